@@ -61,8 +61,8 @@ def placed(
     ----------
     schedule : Schedule
         Of as many ranks as there are members.
-    members : array of int32, shape (schedule.ranks,)
-        Who plays each of its ranks.
+    members : array of int32, shape (schedule.ranks,) or (groups, schedule.ranks)
+        Who plays each of its ranks; the rows of several groups follow each other.
     chunks : int
         Of the larger collective it works on, a multiple of the schedule's own.
     after : int
@@ -74,12 +74,12 @@ def placed(
     -------
     Columns
     """
-    finer = np.int32(chunks // schedule.chunks)
+    finer, groups = np.int32(chunks // schedule.chunks), members.size // schedule.ranks
     return Columns(
-        step=schedule.step + np.int32(after),
-        source=members[schedule.source],
-        target=members[schedule.target],
-        first_chunk=schedule.first_chunk * finer + np.int32(first),
-        count=schedule.count * finer,
-        reduce=schedule.reduce,
+        step=np.tile(schedule.step + np.int32(after), groups),
+        source=members.take(schedule.source, axis=-1).ravel(),
+        target=members.take(schedule.target, axis=-1).ravel(),
+        first_chunk=np.tile(schedule.first_chunk * finer + np.int32(first), groups),
+        count=np.tile(schedule.count * finer, groups),
+        reduce=np.tile(schedule.reduce, groups),
     )

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable
+from itertools import groupby
 from math import isqrt, lcm
 from typing import Annotated, Literal
 
@@ -138,8 +140,9 @@ def hierarchical(
     among = ALL_REDUCES[outer](leaders)
     chunks = lcm(among.chunks, segments)
     parts: list[Columns] = []
+    alike = [np.array([*some]) for _, some in groupby(groups, len)]
     for channel in range(channels):
-        led = [np.roll(group, -channel) for group in groups]
+        led = [np.roll(some, -channel, axis=1) for some in alike]
         parts += _three_phases(led, among, inner, segments, chunks, channel * chunks)
     return merged(ranks.count, channels * chunks, parts)
 
@@ -152,8 +155,11 @@ def _three_phases(
     chunks: int,
     first: int,
 ) -> list[Columns]:
-    """Return the rows of a channel that works on *chunks* from *first* on."""
-    leaders = np.array([group[0] for group in groups], np.int32)
+    """Return the rows of a channel that works on *chunks* from *first* on.
+
+    *groups* of one size that follow each other are the rows of one array.
+    """
+    leaders = np.concatenate([some[:, 0] for some in groups])
     sums = _within(groups, reduce, inner, segments, chunks=chunks, first=first, after=0)
     length = max((int(part.step[-1]) + 1 for part in sums if len(part.step)), default=0)
     middle = placed(among, leaders, chunks=chunks, first=first, after=length)
@@ -165,15 +171,16 @@ def _three_phases(
 def members_of_groups(ranks: Ranks, size: int | None) -> list[NDArray[np.int32]]:
     """Return the ranks of each group: of *size* each, the topology's own, or about sqrt(m) each."""
     m = ranks.count
-    rank = np.arange(m, dtype=np.int32)
     if size is None and ranks.groups is not None:
-        names = np.asarray(ranks.groups)
-        return [rank[names == name] for name in dict.fromkeys(ranks.groups)]
+        members = defaultdict(list)
+        for number, name in enumerate(ranks.groups):
+            members[name].append(number)
+        return [np.array(each, np.int32) for each in members.values()]
     if size is None:
         size = isqrt(m - 1) + 1
     if size < 1:
         raise ScheduleError(f'hierarchical: size(={size}) must be >= 1')
-    return np.split(rank, range(size, m, size))
+    return np.split(np.arange(m, dtype=np.int32), range(size, m, size))
 
 
 def _within(
@@ -186,6 +193,6 @@ def _within(
     """Play *collective* in each group at the same time."""
     by_size = {
         size: collective(Ranks(size), shape=shape, segments=segments)
-        for size in {len(group) for group in groups}
+        for size in {some.shape[1] for some in groups}
     }
-    return [placed(by_size[len(group)], group, **place) for group in groups]
+    return [placed(by_size[some.shape[1]], some, **place) for some in groups]
