@@ -346,8 +346,7 @@ def positions(graph: nx.Graph[int]) -> dict[int, tuple[float, float]]:
     if all('x' in data and 'y' in data for _, data in graph.nodes(data=True)):
         return {node: (float(data['x']), float(data['y'])) for node, data in graph.nodes(data=True)}
     switches = [node for node, data in graph.nodes(data=True) if data.get('kind') == 'switch']
-    hosts = [node for node in graph.nodes if node not in set(switches)]
-    places = _circle(sorted(hosts), 1.0)
+    places = _circle(sorted(graph.nodes - set(switches)), 1.0)
     places.update(_circle(sorted(switches), 0.0 if len(switches) == 1 else 0.5))
     return places
 

@@ -6,6 +6,7 @@ the same time under every algorithm: comparisons are paired.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable
 from functools import cache
@@ -164,10 +165,9 @@ class _Intermittent:
             period += 1
 
     def _period(self, device: int, time: float) -> int:
-        period = 0
         ends = self._ends.get(device, [])
         if ends and time < ends[-1]:
-            return int(np.searchsorted(ends, time, side='right'))
+            return bisect_right(ends, time)
         period = len(ends)
         while self._end(device, period) <= time:
             period += 1
