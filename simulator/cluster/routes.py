@@ -14,12 +14,13 @@ from numpy.typing import NDArray
 from simulator.cluster.kernel import paths
 from simulator.cluster.kernel.words import NONE
 from simulator.cluster.network import FixedRoutes, Network, Routing
-from simulator.cluster.state import ROUTE, TREE
+from simulator.cluster.state import ARC, ROUTE, SEARCH, TREE
 from simulator.errors import TopologyError
 
 __all__ = ['RouteTable']
 
 _FIRST, _SECOND = np.zeros(1, np.int32), np.ones(1, np.int32)
+_HOPS = 1024  # that weigh as much as a unit of latency
 
 
 class RouteTable:
@@ -63,11 +64,12 @@ class RouteTable:
         self._expected: dict[tuple[int, int], int] = {}
         self._pairs: NDArray[np.int64] = np.empty(0, np.int64)
         self._enlarge(64)
-        self._tree = np.zeros(network.nodes, TREE)
-        self._access = _only_links(network)
-        leaves = np.flatnonzero(self._access != NONE)
+        self._arcs = _arcs(network)
+        self._trees, self._searches = np.zeros((2, network.nodes), TREE), np.zeros(2, SEARCH)
+        self._trees['distance'], self._trees['place'] = paths.FAR, NONE
+        leaves = np.flatnonzero(np.diff(network.first) == 1)
         self._root = np.arange(network.nodes)
-        self._root[leaves] = network.target[self._access[leaves]]
+        self._root[leaves] = self._arcs['node'][network.first[leaves]]
 
     def of(self, source: int, target: int) -> int:
         """Return the number of the route from device *source* to device *target*."""
@@ -165,15 +167,18 @@ class RouteTable:
             numbers = self._take(network.fixed, numbers)
         source = self._pairs[numbers] // network.nodes
         order = numbers[np.argsort(self._root[source], kind='stable')]
-        done = 0
-        while done < len(order):
+        while len(order):
+            self.path = _lengthened(self.path, self._used + network.nodes)
             done, self._used = paths.trace_pairs(
-                self._pairs, order, done, self.routing == 'ecmp', self._access, network.first,
-                network.links_by_source, network.target, network.latency, self._tree, self.path,
-                self._used, self.routes,
+                self._pairs, order, self.routing == 'ecmp', self._root, network.first, self._arcs,
+                network.latency, self._trees, self._searches, self.path, self._used, self.routes,
             )  # fmt: skip
-            if done < len(order):
-                self._go_on(*divmod(int(self._pairs[order[done]]), network.nodes))
+            if not done:
+                start, end = divmod(int(self._pairs[order[0]]), network.nodes)
+                raise TopologyError(
+                    f'no route from node {start} to node {end}: the graph is not connected.'
+                )
+            order = order[done:]
         self.hops = max(self.hops, int(self.routes['hops'][asked].max()))
 
     def _take(self, fixed: FixedRoutes, numbers: NDArray[np.int64]) -> NDArray[np.int64]:
@@ -203,14 +208,6 @@ class RouteTable:
         others: NDArray[np.int64] = numbers[~given]
         return others
 
-    def _go_on(self, source: int, target: int) -> None:
-        """Enlarge the room for paths, the search having stopped at this pair."""
-        if self._tree['distance'][target] == np.inf:
-            raise TopologyError(
-                f'no route from node {source} to node {target}: the graph is not connected.'
-            )
-        self.path = _lengthened(self.path, 2 * len(self.path))
-
     def _enlarge(self, size: int) -> None:
         """Make a hash table of *size* places for the pairs known so far."""
         pairs = np.empty(size // 2, np.int64)
@@ -221,12 +218,20 @@ class RouteTable:
         paths.fill_table(self._keys, self._numbers, pairs, self.count)
 
 
-def _only_links(network: Network) -> NDArray[np.int64]:
-    """Return for each node its only link, NONE where it has none or more."""
-    access = np.full(network.nodes, NONE)
-    single = np.flatnonzero(np.diff(network.first) == 1)
-    access[single] = network.links_by_source[network.first[single]]
-    return access
+def _arcs(network: Network) -> NDArray[Any]:
+    """Return the links by the node that they leave, with their lengths.
+
+    Lengths are whole numbers, so that sums tie in whichever order they are taken: the latency, in
+    picoseconds unless all together would overflow, and a trifle for the hop.
+    """
+    links = network.links_by_source
+    unit = 10 ** np.ceil(np.log10(max(network.latency.sum(), 1e3))) / 1e15
+    lengths = np.rint(network.latency / unit).astype(np.int64) * _HOPS + 1
+    arcs = np.empty(len(links), ARC)
+    arcs['node'], arcs['link'] = network.target[links], links
+    arcs['back'] = np.argsort(links)[links ^ 1]
+    arcs['length'], arcs['length_back'] = lengths[links], lengths[links ^ 1]
+    return arcs
 
 
 def _lengthened(array: NDArray[Any], size: int) -> NDArray[Any]:

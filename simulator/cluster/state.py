@@ -17,6 +17,7 @@ from typing import Any
 import numpy as np
 
 __all__ = [
+    'ARC',
     'ARRAYS',
     'BUCKET',
     'CARGO',
@@ -30,6 +31,7 @@ __all__ = [
     'QUEUED',
     'RANK',
     'ROUTE',
+    'SEARCH',
     'SLOT',
     'SPAN_ROW',
     'TASK',
@@ -125,7 +127,21 @@ ROUTE = _record(latency='f8', first='i8', hops='i4', source='i4', target='i4')
 RANK = _record(entry='i8', now='i8', before='i8', step='i8')
 
 # A node in the search for shortest paths, and the k-th node of its heap, kept at place k.
-TREE = _record(distance='f8', hops='i8', routes='f8', wanted='i8', place='i8', heap='i8')
+ARC = _record(  # a link, as the search for routes sees it
+    node='i8',  # to which it leads
+    link='i4',
+    back='i4',  # the arc that leads the other way
+    length='i8',
+    length_back='i8',
+)
+TREE = _record(
+    distance='i8',
+    routes='f8',  # how many shortest ones lead here
+    arc='i8',  # to the lowest node from which one of them comes
+    place='i8',  # in the heap
+    heap='i8',  # the node at this place of the heap
+)
+SEARCH = _record(open='i8', settled='i8', work='i8')  # nodes, nodes, and arcs followed
 
 DEVICE = _record(
     rate='f8',  # 1 = nominal, 0 = down

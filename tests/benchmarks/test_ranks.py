@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 
+import pytest
 import simpy
 
 RUN = """
@@ -12,9 +13,10 @@ from simulator import run
 
 
 def timed(ranks, folder):
-    cluster = {'topology': {'star': {'workers': ranks}}}
+    cluster = {'topology': {sys.argv[3]: {'workers': ranks}}}
     cluster['link'] = {'bandwidth': '10 Gb/s', 'latency': '50 us'}
-    study = {'collective': {'algorithm': 'hierarchical', 'bytes': '100 MB'}}
+    algorithm = {'hierarchical': {'outer': sys.argv[4]}}
+    study = {'collective': {'algorithm': algorithm, 'bytes': '100 MB'}}
     record = {'messages': False, 'spans': False}
     scenario = {'name': 'ranks', 'cluster': cluster, 'training': study, 'record': record}
     begun = time.process_time()
@@ -43,12 +45,17 @@ def timeouts(count):
     return count, None
 
 
-def test_the_cost_of_a_rank(benchmark, tmp_path, rated):
+# a ring among groups of a fixed size has as many messages as there are groups, squared
+@pytest.mark.parametrize(
+    ('topology', 'outer'), [('star', 'ring'), ('gpu_nodes', 'tree'), ('leaf_spine', 'tree')]
+)
+def test_the_cost_of_a_rank(benchmark, tmp_path, rated, topology, outer):
     figures = {}
 
     def once():
         for ranks in (16_384, 65_536):
             command = [sys.executable, '-c', RUN, str(ranks), str(tmp_path / str(ranks))]
+            command += topology, outer
             done = subprocess.run(command, capture_output=True, text=True, check=True)
             figures[ranks] = json.loads(done.stdout)
 
@@ -58,8 +65,9 @@ def test_the_cost_of_a_rank(benchmark, tmp_path, rated):
     benchmark.extra_info |= {str(ranks): figures[ranks] for ranks in figures}
     for ranks, each in figures.items():
         print(
-            f'\nhierarchical over {ranks:,} ranks: {each["cpu"]:.1f} s of CPU from the scenario to '
-            f'its summary, {costs[ranks]:.0f} simpy processes a rank, peak {each["gib"]:.2f} GiB'
+            f'\nhierarchical over {ranks:,} ranks of {topology}: {each["cpu"]:.1f} s of CPU from '
+            f'the scenario to its summary, {costs[ranks]:.0f} simpy processes a rank, '
+            f'peak {each["gib"]:.2f} GiB'
         )
     assert costs[65_536] < 1.5 * costs[16_384]
     assert figures[65_536]['gib'] < 2

@@ -1,12 +1,22 @@
-"""Routes, compiled: pairs of devices numbered by hash, shortest paths traced on trees."""
+"""Routes, compiled: pairs of devices numbered by hash, shortest paths by bidirectional search.
+
+Dijkstra's search goes out from both ends of a route, each time on the side that will have followed
+fewer links (Pohl, "Bi-directional Search", Machine Intelligence 6, 1971). So the two meet at a
+switch that all hosts are wired to without opening it. The forward search goes on from target to
+target: many routes from one source cost at most a few times its whole tree.
+
+A search is a *tree*, ``state.TREE`` by node, and the counters of a ``state.SEARCH``. The arcs that
+leave node v, ``state.ARC``, are ``arcs[first[v]:first[v + 1]]``, to lower nodes first.
+"""
 
 from __future__ import annotations
 
 import numpy as np
 
-from simulator.cluster.kernel.words import INFINITY, NONE, ZERO, entry, inner
+from simulator.cluster.kernel.words import NONE, ONE, ZERO, entry, inner
 
-NEAR = 1e-9  # two latencies nearer than this, relatively, tie
+FAR = np.int64(1 << 61)  # the distance of what has not been reached; two of them can be added
+SETTLED = np.int64(-2)  # in place of a place in the heap
 
 
 @inner
@@ -58,198 +68,178 @@ def number_pairs(keys, numbers, count, nodes, devices, source, target, begin, ro
 
 
 @inner
-def is_nearer(tree, a, b):
-    """Whether node *a* comes before *b*: by latency, hops, whether a route ends there."""
-    one, other = tree[a], tree[b]
-    if one.distance != other.distance:
-        return one.distance < other.distance
-    if one.hops != other.hops:
-        return one.hops < other.hops
-    return one.wanted > other.wanted
-
-
-@inner
-def pop(tree, size):
-    """Take the nearest node out of the heap of *size* nodes."""
+def pop(tree, search):
+    """Settle the nearest node of the heap; settled ones are listed from the other end."""
     nearest = tree[0].heap
-    node = tree[size - 1].heap
-    place = 0
-    while True:
+    search.open -= 1
+    node, place = tree[search.open].heap, 0
+    while 2 * place + 1 < search.open:
         child = 2 * place + 1
-        if child >= size - 1:
-            break
-        if child + 2 < size and is_nearer(tree, tree[child + 1].heap, tree[child].heap):
-            child += 1
-        if not is_nearer(tree, tree[child].heap, node):
+        if child + 1 < search.open:
+            child += tree[tree[child + 1].heap].distance < tree[tree[child].heap].distance
+        if tree[tree[child].heap].distance >= tree[node].distance:
             break
         tree[place].heap = tree[child].heap
         tree[tree[place].heap].place = place
         place = child
-    tree[place].heap = node
-    tree[node].place = place
+    tree[place].heap, tree[node].place = node, place
+    search.settled += 1
+    tree[len(tree) - search.settled].heap, tree[nearest].place = nearest, SETTLED
     return nearest
 
 
 @inner
-def push(tree, node, size):
-    """Put *node* into the heap of *size* nodes, or up to where it now belongs; return the size."""
+def push(tree, search, node):
+    """Put *node* into the heap, or up to where it now belongs."""
     place = tree[node].place
     if place == NONE:
-        place = size
-        size += 1
+        place = search.open
+        search.open += 1
     while place > 0:
         above = tree[(place - 1) >> 1].heap
-        if not is_nearer(tree, node, above):
+        if tree[above].distance <= tree[node].distance:
             break
-        tree[place].heap = above
-        tree[above].place = place
+        tree[place].heap, tree[above].place = above, place
         place = (place - 1) >> 1
-    tree[place].heap = node
-    tree[node].place = place
-    return size
+    tree[place].heap, tree[node].place = node, place
 
 
 @inner
-def ties(tree, node, k, links, target, latency):
-    """Whether the k-th link, the other way, ends a shortest route to *node*, which it leaves."""
-    before = tree[target[links[k]]]
-    through = before.distance + latency[links[k] ^ 1]
-    return before.hops + 1 == tree[node].hops and through <= tree[node].distance * (1 + NEAR)
+def restart(tree, search, root):
+    """Begin a search at *root*; only what the last one has reached is cleared."""
+    for place in range(-search.settled, search.open):
+        reached = tree[tree[place].heap]
+        reached.distance, reached.place = FAR, NONE
+    search.open = search.settled = 0
+    tree[root].distance, tree[root].routes = 0, 1.0
+    push(tree, search, root)
 
 
 @inner
-def grow(tree, root, missing, first, links, target, latency):
-    """Dijkstra from *root*, until the *missing* nodes at which routes end are reached.
-
-    Counts the shortest routes to each node on the way.
-    """
-    for node in range(len(tree)):
-        tree[node].distance = INFINITY
-        tree[node].hops = len(tree)
-        tree[node].place = NONE
-        tree[node].routes = 0.0
-    tree[root].distance = 0.0
-    tree[root].hops = 0
-    tree[root].routes = 1.0
-    size = push(tree, root, ZERO)
-    while size > 0 and missing > 0:
-        node = pop(tree, size)
-        size -= 1
-        missing -= tree[node].wanted
-        hops = tree[node].hops + 1
-        for k in range(first[node], first[node + 1]):
-            other = tree[target[links[k]]]
-            through = tree[node].distance + latency[links[k]]
-            if through < other.distance or (through == other.distance and hops < other.hops):
-                other.distance = through
-                other.hops = hops
-                size = push(tree, target[links[k]], size)
-            elif ties(tree, node, k, links, target, latency):
-                tree[node].routes += other.routes
-
-
-@inner
-def step_back(tree, node, first, links, target, latency):
-    """Return the link that ends a shortest route to *node*: from the lowest node of several."""
-    best = NONE
+def expand(tree, search, opposite, is_backward, first, arcs):
+    """Follow the arcs of the nearest node; return the length of the shortest whole route met."""
+    node, shortest = pop(tree, search), FAR
     for k in range(first[node], first[node + 1]):
-        lower = best == NONE or target[links[k]] < target[best ^ 1]
-        if lower and ties(tree, node, k, links, target, latency):
-            best = links[k] ^ 1
-    return best
+        arc = arcs[k]
+        other = tree[arc.node]
+        through = tree[node].distance + (arc.length_back if is_backward else arc.length)
+        if through < other.distance:
+            other.distance, other.routes, other.arc = through, tree[node].routes, arc.back
+            push(tree, search, arc.node)
+            shortest = min(shortest, through + opposite[arc.node].distance)
+        elif through == other.distance:
+            other.routes += tree[node].routes
+            other.arc = min(other.arc, arc.back)
+    return shortest
 
 
 @inner
-def draw_back(tree, node, chosen, first, links, target, latency):
-    """Return the link that ends the *chosen* shortest route to *node*, and which one is left."""
-    best = NONE
-    for k in range(first[node], first[node + 1]):
-        if ties(tree, node, k, links, target, latency):
-            best = links[k] ^ 1
-            routes = tree[target[links[k]]].routes
-            if chosen < routes:
-                break
-            chosen -= routes
-    return best, chosen
-
-
-@inner
-def start_of(key, nodes, access, target):
-    """Return the node whose tree serves the pair *key*: behind the source's only link, if any."""
-    link = access[key // nodes]
-    return key // nodes if link == NONE else target[link]
-
-
-@inner
-def grow_for(tree, pairs, order, k, nodes, access, first, links, target, latency):
-    """Grow the tree that serves the k-th pair of *order*, and those after it from the same root."""
-    root = start_of(pairs[order[k]], nodes, access, target)
-    missing, end = ZERO, k
-    while end < len(order) and start_of(pairs[order[end]], nodes, access, target) == root:
-        goal = tree[pairs[order[end]] % nodes]
-        missing += 1 - goal.wanted
-        goal.wanted = 1
-        end += 1
-    grow(tree, root, missing, first, links, target, latency)
-    for j in range(k, end):
-        tree[pairs[order[j]] % nodes].wanted = 0
-    return end
-
-
-@inner
-def trace(tree, key, spread, nodes, access, first, links, target, latency, path, begin, route):
-    """Write the links of the route of the pair *key* into *path* from *begin* on."""
-    source, node = key // nodes, key % nodes
-    end = begin + (0 if node == source else tree[node].hops + (access[source] != NONE))
-    if tree[node].distance == INFINITY or end > len(path):
-        return NONE
-    route.first, route.hops, route.source, route.target = begin, end - begin, source, node
-    route.latency = 0.0
-    chosen = np.floor(mixed(key) * 2.0**-32 * tree[node].routes)
-    for place in range(end - 1, begin - 1, -1):
-        if place == begin and access[source] != NONE:
-            path[place] = access[source]
-        elif spread:
-            path[place], chosen = draw_back(tree, node, chosen, first, links, target, latency)
+def meet(forward, backward, searches, target, first, arcs):
+    """Search until each link of each shortest route is followed; return how long these are."""
+    ahead, behind = searches[0], searches[1]
+    restart(backward, behind, target)
+    length = forward[target].distance
+    while ahead.open and behind.open:
+        near, far = forward[0].heap, backward[0].heap
+        if forward[near].distance + backward[far].distance >= length:
+            break
+        work_ahead = ahead.work + first[near + 1] - first[near]
+        work_behind = behind.work + first[far + 1] - first[far]
+        if work_ahead <= work_behind:
+            ahead.work = work_ahead
+            length = min(length, expand(forward, ahead, backward, ZERO, first, arcs))
         else:
-            path[place] = step_back(tree, node, first, links, target, latency)
-        node = target[path[place] ^ 1]
-    for place in range(begin, end):
-        route.latency += latency[path[place]]
+            behind.work = work_behind
+            length = min(length, expand(backward, behind, forward, ONE, first, arcs))
+    return length
+
+
+@inner
+def routes_over(arc, distance, length, forward, backward):
+    """Return how many shortest routes come in against an arc of a node so far from the root."""
+    before = distance - arc.length_back
+    ahead, behind = forward[arc.node], backward[arc.node]
+    if behind.place == SETTLED:
+        return behind.routes if length - behind.distance == before else 0.0
+    return ahead.routes if ahead.distance == before else 0.0
+
+
+@inner
+def count_routes(forward, backward, settled, target, length, first, arcs):
+    """Count shortest routes on, through the nodes settled backward; return those to *target*."""
+    routes = forward[target].routes
+    for place in range(len(backward) - settled, len(backward)):  # the target is the last
+        node, routes = backward[place].heap, 0.0
+        distance = length - backward[node].distance
+        for k in range(first[node], first[node + 1]):
+            routes += routes_over(arcs[k], distance, length, forward, backward)
+        backward[node].routes = routes
+    return routes
+
+
+@inner
+def trace(forward, backward, node, chosen, length, first, arcs, path, end):
+    """Write the *chosen* shortest route to *node* into *path*, last link first; return its end.
+
+    Routes are numbered from 0: seen from the target, those over lower nodes come first.
+    """
+    distance = length
+    while distance:
+        taken = first[node] if backward[node].place == SETTLED else forward[node].arc
+        for k in range(taken, first[node + 1]):
+            routes = routes_over(arcs[k], distance, length, forward, backward)
+            if routes > 0:
+                taken = k
+                if chosen < routes:
+                    break
+                chosen -= routes
+        path[end] = arcs[taken].link ^ 1
+        node, distance, end = arcs[taken].node, distance - arcs[taken].length_back, end + 1
     return end
 
 
 @entry
 def trace_pairs(
-    pairs, order, begin, spread, access, first, links, target, latency, tree, path, used, routes
+    pairs, order, spread, roots, first, arcs, latency, trees, searches, path, used, routes
 ):
-    """Find the routes of *pairs* (keys) in *order*, by root, from place *begin* of it on.
+    """Find the routes of *pairs* (keys) in *order*, by root; if *spread*, by a hash among ties.
 
-    A route from a device with but one link (*access*, by node; NONE where there are more) is that
-    link and a route from the node behind it: devices there share a tree. Writes links into *path*
-    from *used* on, and rows of *routes*; returns pairs done and *used*, and stops short where
-    *path* is full.
+    A route from a device with but one link is that link and a route from the node behind it, its
+    root: devices there share a search. Writes links into *path* from *used* on, and rows of
+    *routes*; returns pairs done and *used*. It stops short where *path* may not hold another
+    route, or there is none.
     """
-    nodes = len(tree)
-    end = begin
-    for k in range(begin, len(order)):
-        if k >= end:
-            end = grow_for(tree, pairs, order, k, nodes, access, first, links, target, latency)
-        after = trace(
-            tree,
-            pairs[order[k]],
-            spread,
-            nodes,
-            access,
-            first,
-            links,
-            target,
-            latency,
-            path,
-            used,
-            routes[order[k]],
-        )
-        if after == NONE:
-            return k, used
-        used = after
+    forward, backward, nodes, root = trees[0], trees[1], len(roots), NONE
+    for done in range(len(order)):
+        key, end = pairs[order[done]], used
+        source, target = key // nodes, key % nodes
+        if roots[source] != root:
+            root = roots[source]
+            restart(forward, searches[0], root)
+            searches[0].work = searches[1].work = 0
+        if source != target:
+            length = meet(forward, backward, searches, target, first, arcs)
+            if length == FAR or used + nodes > len(path):
+                return done, used
+            ties = count_routes(forward, backward, searches[1].settled, target, length, first, arcs)
+            chosen = np.floor(mixed(key) * 2.0**-32 * ties) if spread else 0.0
+            end = trace(forward, backward, target, chosen, length, first, arcs, path, used)
+            if source != root:
+                path[end] = arcs[first[source]].link
+                end += 1
+        route = routes[order[done]]
+        route.first, route.hops, route.source, route.target = used, end - used, source, target
+        route.latency = turn(path, used, end, latency)
+        used = end
     return len(order), used
+
+
+@inner
+def turn(path, begin, end, latency):
+    """Reverse the links of a route; return its latency."""
+    for k in range((end - begin) // 2):
+        path[begin + k], path[end - 1 - k] = path[end - 1 - k], path[begin + k]
+    total = 0.0
+    for place in range(begin, end):
+        total += latency[path[place]]
+    return total

@@ -28,7 +28,9 @@ SAME = 1e-12  # two rates nearer than this, relatively, are one
 INFINITY = np.inf
 
 _BARE: dict[str, Any] = {'no_cpython_wrapper': True, 'no_cfunc_wrapper': True}
-inner = njit(error_model='numpy', **_BARE)
+# the kernel allocates nothing, so references to its arrays need not be counted
+_PLAIN: dict[str, Any] = {'error_model': 'numpy', '_nrt': False}
+inner = njit(**_PLAIN, **_BARE)
 
 
 def entry(function: Callable[..., Any], *, nogil: bool = True, **options: Any) -> Any:
@@ -37,7 +39,7 @@ def entry(function: Callable[..., Any], *, nogil: bool = True, **options: Any) -
     numba's stamp of a function is a hash of the file it stands in: after a change elsewhere (in
     what it calls, in the records it works on) it would load what fits no more.
     """
-    compiler = njit(cache=True, error_model='numpy', nogil=nogil, **options)
+    compiler = njit(cache=True, nogil=nogil, **_PLAIN, **options)
     dispatcher = compiler(function)
     dispatcher._cache._cache_file._source_stamp = _stamp()  # noqa: SLF001 - there is no other way
     return dispatcher

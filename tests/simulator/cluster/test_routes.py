@@ -72,6 +72,39 @@ def test_fewer_hops_win_where_latencies_tie_then_lower_nodes():
     assert nodes(table.of(1, 0)) == [4, 0]
 
 
+@pytest.mark.parametrize('seed', range(12))
+def test_of_all_routes_that_tie_the_lowest_is_taken_though_directions_differ(seed):
+    rng = np.random.default_rng(seed)
+    wired = nx.connected_watts_strogatz_graph(20, 4, 0.3, seed=seed)
+    network = Network.of(wired, hosts=20, bandwidth=1.0, latency=0.0)
+    tenths = rng.integers(1 + seed % 4, size=len(network.latency))
+    network.latency[:] = tenths / 10  # of which sums differ in their last bits
+    graph, alone, together = as_graph(network), RouteTable(network), RouteTable(network)
+    together.between(np.arange(20), *np.divmod(np.arange(400), 20))
+    length = lambda _, __, edge: 100 * tenths[edge['link']] + 1
+    for source, target in np.ndindex(20, 20):
+        lowest = min(nx.all_shortest_paths(graph, source, target, length), key=lambda e: e[::-1])
+        for table in (alone, together):
+            assert network.target[table.links_of(table.of(source, target))].tolist() == lowest[1:]
+
+
+@pytest.mark.parametrize('topology', ['gpu_nodes', 'leaf_spine', 'star'])
+def test_a_route_takes_as_much_searching_in_a_large_cluster_as_in_a_small_one(topology):
+    def links_followed(workers):
+        graph = TOPOLOGIES[topology](workers=workers)
+        table = RouteTable(Network.of(graph, hosts=workers, bandwidth=1.0, latency=5e-5))
+        table.of(0, workers - 1)
+        return table._searches['work'].sum()
+
+    assert 0 < links_followed(4096) == links_followed(1024)
+
+
+def test_latencies_of_years_do_not_overflow():
+    network = Network.of(nx.cycle_graph(5), hosts=5, bandwidth=1.0, latency=1e9)
+    table = RouteTable(network)
+    assert network.target[table.links_of(table.of(0, 3))].tolist() == [4, 3]
+
+
 def test_many_pairs_are_found_at_once_and_known_from_then_on():
     graph = TOPOLOGIES['star'](workers=200)
     network = Network.of(graph, hosts=200, bandwidth=1.0, latency=0.5)
