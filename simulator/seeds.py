@@ -146,11 +146,11 @@ def _is_fresh(rng: np.random.Generator) -> bool:
 
 def _as_text(seed: int, purpose: str, places: dict[str, SupportsIndex | str]) -> str:
     """Return a name as JSON: it tells device=3 from device='3', and no two parts run together."""
-    named = [
-        f'{_quoted(place)}:'
-        + (_quoted(where) if isinstance(where, str) else f'{operator.index(where):d}')
-        for place, where in sorted(places.items())
-    ]
+    named = []
+    for place in sorted(places):
+        where = places[place]
+        text = _quoted(where) if isinstance(where, str) else int(operator.index(where))
+        named.append(f'{_quoted(place)}:{text}')
     return f'[{seed},{_quoted(purpose)},{{{",".join(named)}}}]'
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
@@ -15,6 +16,7 @@ __all__ = ['Envelope', 'Transport']
 RELIABLY = WATCH | RELIABLE
 
 
+@dataclass(eq=False, repr=False, slots=True)
 class Envelope:
     """What travels: the world times *size*, and never looks into *payload*.
 
@@ -31,27 +33,19 @@ class Envelope:
         Seconds: when it was handed over.
     box : object, optional
         Is handed it by `put`.
-    callbacks : list of callable, or None
+    callbacks : tuple of callable, or None
         Told of its arrival; None when it has arrived.
     """
 
-    __slots__ = ('box', 'callbacks', 'payload', 'sent', 'size', 'source', 'target')
+    source: int
+    target: int
+    size: float
+    payload: Any
+    sent: float
+    box: Any = None
+    callbacks: Any = None
 
     _ok, _value = True, None  # as events of simpy have them
-
-    def __init__(
-        self,
-        source: int,
-        target: int,
-        size: float,
-        payload: Any,
-        sent: float,
-        box: Any = None,
-        callbacks: list[Any] | None = None,
-    ):
-        self.source, self.target, self.size, self.payload = source, target, size, payload
-        self.sent, self.box = sent, box
-        self.callbacks: Any = callbacks
 
 
 class Transport:
@@ -106,7 +100,7 @@ class Transport:
         task = submit(now, TRANSFER, route, size, tag, step, 0, flags)
         if task < 0:
             task = fabric.number(now, TRANSFER, route, size, tag, step, 0, flags)
-        tell = [self._deliver] if target in self._mortal else [] if box is None else [box.put]
+        tell = (self._deliver if box is None or target in self._mortal else box.put,)
         envelope = clock.completions[task] = Envelope(source, target, size, payload, now, box, tell)
         return envelope
 

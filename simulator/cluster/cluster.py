@@ -94,6 +94,8 @@ class Cluster:
     fabric : Fabric
     workers, servers : list of int
         Hosts by role.
+    speeds : memoryview
+        Of the devices, flop/s, for the fastest look.
     seeds : Seeds
         Of all draws of the run.
     tags : Tags
@@ -132,6 +134,7 @@ class Cluster:
         self.graph = graph
         self.network = network
         self.devices = devices
+        self.speeds = np.asarray(devices.speed, float).data
         self.recorder = recorder
         self.straggler = straggler or none(seeds, network.hosts)
         self.tags = Tags()
@@ -163,14 +166,7 @@ class Cluster:
         self.servers = self._with_role('server')
 
     def compute(
-        self,
-        device: int,
-        flops: float,
-        count: int = 1,
-        *,
-        operation: str,
-        step: int,
-        done: Any = None,
+        self, device: int, flops: float, count: int = 1, *, operation: str, step: int
     ) -> Any:
         """Let *device* do *count* steps of so many *flops*, each stretched by the straggler law.
 
@@ -180,15 +176,16 @@ class Cluster:
             Fires when all are done.
         """
         seconds = self.seconds(device, flops, count)
-        return self.work(device, seconds, operation, 'compute', step, done)
+        return self.work(device, seconds, operation, 'compute', step)
 
     def seconds(self, device: int, flops: float, count: int = 1) -> float:
         """Draw how long *count* steps of so many *flops* take *device*, begun now."""
-        nominal = flops / self.devices.speed.item(device)
+        nominal = flops / self.speeds[device]
         now = end = self.clock.now
         stretched = self.straggler
-        for _ in range(count):
+        while count > 0:
             end += stretched(device, end, nominal)
+            count -= 1
         return end - now
 
     def work(

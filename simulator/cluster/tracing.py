@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -29,8 +31,6 @@ class Tags:
 
     Attributes
     ----------
-    all : list of Tag
-        By number.
     numbers : dict of (str, str) to int
         `number` without the call; what is new gets a number when it is looked up.
 
@@ -42,23 +42,16 @@ class Tags:
     """
 
     def __init__(self) -> None:
-        self.all: list[Tag] = []
-        self.numbers = _Numbers(self.all)
+        self.numbers = defaultdict[tuple[str, str], int](count().__next__)
+
+    @property
+    def all(self) -> list[Tag]:
+        """The tags, by number."""
+        return [Tag(*each) for each in self.numbers]
 
     def number(self, name: str, detail: str = '') -> int:
         """Return the number of a tag, a new one if it is new."""
         return self.numbers[name, detail]
-
-
-class _Numbers(dict[tuple[str, str], int]):
-    def __init__(self, tags: list[Tag]):
-        super().__init__()
-        self._tags = tags
-
-    def __missing__(self, key: tuple[str, str]) -> int:
-        number = self[key] = len(self._tags)
-        self._tags.append(Tag(*key))
-        return number
 
 
 class Tracer:

@@ -7,7 +7,7 @@ from numpy.typing import NDArray
 
 Indices = NDArray[np.intp]
 
-LEAST, MOST = 8, 128
+LEAST, MOST = 32, 128
 """Samples that are drawn at once, at the first call and after some: many runs are short."""
 
 
@@ -33,6 +33,8 @@ class Batches:
     >>> np.sort([*next(batches), *next(batches)])
     array([3, 5, 7, 9])
     """
+
+    __slots__ = ('_ahead', '_batches', '_drawn', '_rng', '_shard', '_taken', '_whole', 'size')
 
     def __init__(self, shard: Indices, size: int | None, rng: np.random.Generator):
         self._shard = shard

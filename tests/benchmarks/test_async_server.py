@@ -62,7 +62,7 @@ def train(folder):
 
 
 def test_a_thousand_asynchronous_workers(benchmark, tmp_path):
-    """Target: at least one gradient step per 60 bare timeouts; on Python 3.11 it takes 65 to 70."""
+    """Target: at least one gradient step per 60 bare timeouts."""
     with threadpool_limits(1):
         train(tmp_path / 'warm')
         runs, rates, ratios = iter(range(100)), [], []

@@ -17,7 +17,7 @@ from simulator.robust.aggregation import problems
 from simulator.training.algorithm import algorithm
 from simulator.training.experiment import ELEMENT
 from simulator.training.facts import Facts
-from simulator.training.runtime import Node, Steps, joined
+from simulator.training.runtime import Node, Steps, Vector, joined
 from simulator.units import Seconds
 
 if TYPE_CHECKING:
@@ -215,15 +215,15 @@ def worker(node: Node) -> Steps:
     """Fetch the model, compute there, push what comes of it; again and again."""
     if node.life:
         node.send(node.servers, 'join')  # it is back, and has no model
-    places = list(zip(node.servers, node.parts(len(node.servers)), strict=True))
+    places = [*zip(node.servers, node.parts(len(node.servers)), strict=True)]
     while node.running:
-        parts = []
+        parts: tuple[Vector, ...] = ()
         for server, _ in places:
-            message = yield node.receive('model', source=server)
-            parts.append(message.model)
+            parts += ((yield node.receive('model', source=server)).model,)
         contribution = yield node.contribution(joined(parts))
         for server, part in places:
             node.send(server, gradient=contribution[part])
+        del contribution  # else all workers hold two gradients while they compute
 
 
 @algorithm(
@@ -329,7 +329,8 @@ class WorkerTracker:
 
     def released(self) -> list[int]:
         """Return the idle workers that may proceed."""
-        released, updates = sorted(self._idle), self.updates
+        released, updates = [*self._idle], self.updates
+        released.sort()
         self._idle.clear()
         if (may_proceed := self._rule.may_proceed) is not None:
             done, slowest = self._finished, self._slowest

@@ -165,7 +165,7 @@ class Aggregation:
             if len(messages) == 1 and self.quality is None and own is None:  # without a clock
                 vector, flops_of = getattr(messages[0], name), self.flops_of_one
                 node.use(vector.contributions or messages[0].contributions)
-                return node.busy(flops_of(vector.length), 'mean', result=vector)
+                return node.busy(flops_of(vector.length), 'mean', 'aggregate', vector)
         brought = [(each.source, each.contributions, getattr(each, name)) for each in messages]
         node.use(*(vector.contributions or used for _, used, vector in brought))
         if own is not None:  # in its place: no result depends on the order of arrival
@@ -313,9 +313,8 @@ def note_quorum(node: Node, messages: Messages) -> None:
     runtime = node.runtime
     place = (node.now, messages.round, node.device, messages.kind)
     senders = [runtime.nodes[each.source] for each in messages]
-    runtime.quorums += [(*place, e.device, int(e.byzantine is not None)) for e in senders]
+    runtime.score.quorums += [(*place, e.device, int(e.byzantine is not None)) for e in senders]
     if runtime.byzantine is not None and not node.byzantine and messages:
         count = sum(each.byzantine is not None for each in senders)
-        runtime.byzantine_shares.append(count / len(messages))
-        board = runtime.experiment.scoreboard
-        board.metric('byzantine_in_quorum', count, device=node.device, step=messages.round)
+        runtime.average('byzantine_in_quorums', count / len(messages))
+        runtime.board.metric('byzantine_in_quorum', count, device=node.device, step=messages.round)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
 
@@ -12,7 +12,6 @@ from simulator.catalogue.calls import defined_at, described_value
 from simulator.errors import AlgorithmError, StalledError
 from simulator.learning import Optimizer
 from simulator.learning.arrays import Floats
-from simulator.learning.requests import GRADIENT
 from simulator.training.runtime.aggregation import first_vector
 from simulator.training.runtime.graph import (
     Contribution,
@@ -27,6 +26,9 @@ from simulator.training.runtime.vectors import Vector, checked, cut, operand, re
 from simulator.training.runtime.work import Agent, Work
 
 __all__ = ['Computing']
+
+# of local steps: optimizer, correction, and steps of the whole round; None for one gradient
+Local: TypeAlias = tuple[Optimizer, Vector | None, int | None] | None
 
 MOST = 10_000  # times that a worker may compute in one round, before it is told to end it
 FEW = 3  # optimizers that a program may well use, before it is taken for one that makes them anew
@@ -71,7 +73,7 @@ class Computing(Agent):
         self.trained: dict[Optimizer, Vector] = {}  # from whose state of the optimizer it goes on
         self.calls: Any = 0, None  # a round, and its collectives by kind
         self.computing: Any = None  # what is still being computed, where it leaves in buckets
-        self.at_main, self.unclaimed = False, []
+        self.at_main, self.unclaimed = False, ()
         self.inbox.clear()
 
     def hold(self, model: Any = None, memory: Any = None, outgoing: Any = None) -> None:
@@ -113,7 +115,8 @@ class Computing(Agent):
             return self._timed('gradient', model)
         if runtime.settings.one_step:
             return runtime.pieces.contribution(self, model)  # type: ignore[no-any-return]
-        return self._timed('contribution', model, self.steps, runtime.experiment.optimizer)
+        local = runtime.experiment.optimizer, None, None
+        return self._timed('contribution', model, self.steps, local)
 
     def train(
         self,
@@ -139,7 +142,7 @@ class Computing(Agent):
         if correction is not None:
             operand(self.initial, checked('train(correction=...)', correction))
             chosen = corrected(chosen)
-        return self._timed('train', model, steps, chosen, correction, round_steps)
+        return self._timed('train', model, steps, (chosen, correction, round_steps))
 
     @property
     def steps(self) -> int:
@@ -151,17 +154,9 @@ class Computing(Agent):
         """Whether it is Byzantine, and waits for nothing and nobody now."""
         return bool(self.byzantine and self.runtime.byzantine.timing(self).rushes)
 
-    def _timed(
-        self,
-        name: str,
-        model: Vector,
-        steps: int = 1,
-        optimizer: Optimizer = GRADIENT,
-        correction: Vector | None = None,
-        round_steps: int | None = None,
-    ) -> Work:
+    def _timed(self, name: str, model: Vector, steps: int = 1, local: Local = None) -> Work:
         """Return the work of computing what `asked` returns."""
-        if not isinstance(model, Vector) or model.kind != 'model':
+        if not isinstance(model, Vector) or not model.is_model():
             raise AlgorithmError(f'node.{name} begins at a model, not at {model!r}')
         if self.role != 'worker':
             raise AlgorithmError(f'node.{name}: servers hold no data; let workers compute')
@@ -169,32 +164,25 @@ class Computing(Agent):
         if self.byzantine and self.rushes and self.at_once < IDLE:
             stand_in = self.runtime.byzantine.stand_in(self, name, model)
             return self.claimed(self.busy(0.0, name, 'compute', stand_in))
-        found = self.asked(name, model, steps, optimizer, correction, round_steps)
-        work = Work(name, found)
-        experiment = self.runtime.experiment
-        compute, flops = experiment.cluster.compute, experiment.gradient_flops[self.number]
-        compute(self.device, flops, steps, operation='gradient', step=self.round, done=work)
-        return self.claimed(work)
+        found = self.asked(name, model, steps, local)
+        work, experiment = Work(name, found), self.runtime.experiment
+        cluster, flops = experiment.cluster, experiment.gradient_flops[self.number]
+        seconds = cluster.seconds(self.device, flops, steps)
+        cluster.work(self.device, seconds, 'gradient', 'compute', self.round, work)
+        self.unclaimed += (work,)
+        return work
 
-    def asked(
-        self,
-        name: str,
-        model: Vector,
-        steps: int = 1,
-        optimizer: Optimizer = GRADIENT,
-        correction: Vector | None = None,
-        round_steps: int | None = None,
-    ) -> Vector:
+    def asked(self, name: str, model: Vector, steps: int = 1, local: Local = None) -> Vector:
         """Return a gradient, a model or a change, as *name* says; who asks sees to the time."""
         found: Vector
         runtime = self.runtime
         if self.byzantine:
             misled = bool(runtime.byzantine.attacks(self, 'data'))
             runtime.experiment.learning.mislead(self.number, on=misled)
-        if optimizer is GRADIENT:
+        if local is None:
             found, last = runtime.graph.local_steps(self.number, model)
         else:
-            round_, done = self.stepped
+            (optimizer, correction, round_steps), (round_, done) = local, self.stepped
             first = done if round_steps and round_ == self.round else 0
             self.stepped = self.round, first + steps
             taken = range(first, first + steps)
@@ -211,7 +199,7 @@ class Computing(Agent):
                 raise StalledError(f'{told}; {runtime.experiment.cluster.diagnosis()}')
             raise AlgorithmError(f'{told}: end rounds, or train with steps=... for many at once')
         self.contributions += last.contributions
-        if optimizer is not GRADIENT:
+        if local is not None:
             if name != 'train' or runtime.settings.worker_momentum:
                 found = found - model
             found.contributions = self.contributions  # also what it went on from
@@ -354,17 +342,16 @@ class Computing(Agent):
         self, flops: float, name: str, activity: str = 'aggregate', result: Any = None
     ) -> Work:
         """Keep the device busy for as long as so many operations on vectors take."""
-        work = Work(name, result)
-        experiment = self.runtime.experiment
+        work, experiment = Work(name, result), self.runtime.experiment
         if not flops and activity == 'compute':
             work.callbacks = None
             return work
         cluster = experiment.cluster
-        seconds = flops * experiment.scale.parameters / cluster.devices.speed.item(self.device)
+        seconds = flops * experiment.scale.parameters / cluster.speeds[self.device]
         cluster.work(self.device, seconds, name, activity, self.round, work)
         return work
 
-    def parts(self, count: int) -> list[slice]:
+    def parts(self, count: int) -> Sequence[slice]:
         """Return the slices of so many parts of the model, as even as can be."""
         return cut(self.runtime.experiment.parameters, count)
 

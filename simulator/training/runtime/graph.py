@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache, partial
-from itertools import count
+from itertools import chain, count
 from typing import Any, NamedTuple, Self
 from weakref import ref
 
@@ -59,7 +59,7 @@ class Stepped(NamedTuple):
 NOTHING = np.empty(0, np.float32)
 
 parameters_of = operator.attrgetter('parameters')
-number_of = operator.attrgetter('number')
+number_of, operands_of = operator.attrgetter('number'), operator.attrgetter('operands')
 
 
 def elements_of(state: Any) -> int:
@@ -95,11 +95,12 @@ class Batched:
 
 @dataclass(eq=False)
 class Training(Batched):
-    """Some local steps of workers, or their gradients; all have batches of one *shape*."""
+    """Some local steps of workers, or their gradients; all take as many steps and samples."""
 
     pool: GradientPool
     optimizer: Optimizer
-    shape: tuple[int, ...]
+    steps: int
+    samples: int
 
     def __call__(self, rows: list[Any]) -> Iterator[Any]:
         """Return what becomes of each."""
@@ -150,7 +151,7 @@ class Graph:
     def bind(self, operands: Iterable[Any]) -> None:
         """Let the adversary decide what its nodes have sent among *operands*: it is used now."""
         for each in operands:
-            if each.__class__ is Vector and each.level == UNBOUND:
+            if type(each) is Vector and each.level == UNBOUND:
                 decided = each.function()
                 self.bind((decided,))
                 each.function, each.operands, each.level = np.asarray, (decided,), OPEN
@@ -180,8 +181,7 @@ class Graph:
             made = operands[0].made = operands[0].made or {}
             found = made[key]() if key in made else None
         if found is None:
-            if like is None:
-                like = self.nothing
+            like = self.nothing if like is None else like
             length = like.length if length is None else length
             age, kind, first = next(self.numbers), like.is_gradient, like.start
             found = Vector(self, age, function, operands, length, like.weight, kind, common, first)
@@ -214,7 +214,7 @@ class Graph:
         if self.watched:
             self.bind(operands)
         training, weight = self._training, 0.0 if is_gradient else start.weight
-        train = training(optimizer, batches.shape)
+        train = training(optimizer, steps, batches.size)
         age, of = next(self.numbers), (contribution,)
         found = Vector(
             self, age, train, operands, start.length, weight, is_gradient, False, start.start, of
@@ -259,15 +259,14 @@ class Graph:
 
     def _needed(self, wanted: Iterable[Vector]) -> list[Vector]:
         """Return all that is to be computed, what was made first first."""
-        stack, needed = list(wanted), []
-        while stack:
-            vector = stack.pop()
-            if vector.__class__ is Vector and vector.level > 0:
-                if vector.level == UNBOUND:
-                    self.bind((vector,))
-                vector.level = -1  # it has been met
-                needed.append(vector)
-                stack += vector.operands
+        wanted, needed = [*wanted], list[Vector]()
+        if self.watched:  # all that these are made of is decided already
+            self.bind(wanted[::-1])
+        for some in chain([wanted], map(operands_of, needed)):  # which grows meanwhile
+            for vector in some:
+                if type(vector) is Vector and vector.level > 0:
+                    vector.level = -1  # it has been met
+                    needed.append(vector)
         needed.sort(key=number_of)
         return needed
 
@@ -279,9 +278,9 @@ def _by_level(needed: list[Vector]) -> defaultdict[int, defaultdict[Any, list[Ve
     for vector in needed:
         level, together = -1, None
         for each in vector.operands:
-            if each.__class__ is Vector and each.level < level:
+            if type(each) is Vector and each.level < level:
                 level = each.level
-        if isinstance(vector.function, Batched):
+        if issubclass(type(vector.function), Batched):
             level, together = level - 1, (vector.function, vector.length)
         vector.level = level
         levels[-level][together].append(vector)
@@ -319,7 +318,7 @@ def corrected(optimizer: Optimizer) -> Optimizer:
 
 
 def _is_common(operand: Any) -> bool:
-    return operand.common if isinstance(operand, Vector) else operand.__class__ is not np.ndarray
+    return operand.common if isinstance(operand, Vector) else type(operand) is not np.ndarray
 
 
 @lru_cache(maxsize=256)

@@ -109,7 +109,7 @@ class Waiting(Work):
 
     def __init__(self, inbox: Inbox, name: str, kinds: tuple[str, ...], source: int | None = None):
         node = inbox.node
-        self.name, self.callbacks = name, []
+        self.name, self.callbacks = name, ()
         self.steps = self.result = None
         self.inbox, self.kinds, self.source = inbox, kinds, source
         self.since, self.step, self.stands_still = node.clock.now, node.round, node.at_main
@@ -119,7 +119,10 @@ class Waiting(Work):
         inbox = self.inbox
         if inbox.arrived and inbox.hand_over(self):
             return
-        inbox.waiting[self] = None
+        if self.name == 'ask':
+            inbox.asked[self] = None
+        else:
+            inbox.waiting += (self,)
         if timeout is not None:
             inbox.alarm(timeout, self.give_up)
         if inbox.still_waits is not None:
@@ -134,7 +137,10 @@ class Waiting(Work):
         """End it now, and record the time."""
         inbox = self.inbox
         node = inbox.node
-        inbox.waiting.pop(self, None)
+        if inbox.waiting == (self,):  # as a rule
+            inbox.waiting = ()
+        else:
+            inbox.withdraw(self)
         if result is not None:
             if not node.keeps_model:
                 node.follow(result)
@@ -142,8 +148,9 @@ class Waiting(Work):
             elif node.role == 'server':
                 node.heard.append(result)
         if self.stands_still and (now := node.clock.now) > self.since:
-            kind, recorder = self.kinds[0], node.runtime.recorder
-            recorder.span(node.device, 'wait', kind, self.step, self.since, now)
+            node.runtime.recorder.span(
+                node.device, 'wait', self.kinds[0], self.step, self.since, now
+            )
         self.result = result
         callbacks, self.callbacks = self.callbacks, None
         for tell in callbacks or ():
@@ -248,7 +255,7 @@ class Quorum(Waiting):
         messages = Messages(found, self.kinds[0], round_)
         if self.senders or self.count:
             others = any(each.source != node.id for each in messages)
-            node.runtime.heard[others] += 1
+            node.runtime.score.heard[others] += 1
         if node.runtime.settings.notes_quorums:
             note_quorum(node, messages)
         self.finish(messages)
@@ -262,7 +269,8 @@ class Inbox:
         self.deadline = 0.0  # until when, in seconds, it waits or has last waited
         # is told when it waits on, although messages have come: for who holds back his own
         self.still_waits: Callable[[], None] | None = None
-        self.waiting: dict[Waiting, None] = {}  # who takes the next messages
+        self.waiting: tuple[Waiting, ...] = ()  # who takes the next messages
+        self.asked: dict[Any, None] = {}  # who waits for a reply, which finds it by itself
         # the latest messages of each sender and kind: who has crashed may need them again
         self.log: dict[Any, deque[Any]] | None = None
         if node.device in node.runtime.experiment.cluster.mortal:
@@ -271,9 +279,9 @@ class Inbox:
 
     def clear(self) -> None:
         """Forget everything; who waits is not told."""
-        for each in self.waiting:
+        for each in (*self.waiting, *self.asked):
             each.callbacks = None
-        self.waiting.clear()
+        self.waiting, self.asked = (), {}
         self.arrived: defaultdict[str, deque[Message]] = defaultdict(deque)
         # of kinds that are collected, by round and sender
         self.held: defaultdict[str, dict[int, dict[int, Message]]] = defaultdict(dict)
@@ -289,8 +297,8 @@ class Inbox:
         kind, source, is_taken = message.kind, message.source, False
         if (message.remarks or self.gone or self.log is not None) and self._answers(envelope):
             return
-        for each in [*self.waiting]:
-            if kind not in each.kinds or each.source not in (None, source):
+        for each in self.waiting:
+            if kind not in each.kinds or (each.source is not None and each.source != source):
                 continue
             # one receives it, but all who collect see it
             if not is_taken or (each in self.waiting and not isinstance(each, Reception)):
@@ -343,6 +351,11 @@ class Inbox:
 
     # who waits
 
+    def withdraw(self, work: Work) -> None:
+        """Let some work wait for messages no longer."""
+        self.asked.pop(work, None)
+        self.waiting = tuple(each for each in self.waiting if each is not work)
+
     def expects_only(self, senders: Collection[int]) -> bool:
         """Whether the node waits for a quorum that messages of some senders would complete."""
         quorums = [each for each in self.waiting if isinstance(each, Quorum)]
@@ -352,7 +365,7 @@ class Inbox:
         """Wait for a sender no longer, or not for what it owes rounds *before* one."""
         if before == inf:
             self.gone.add(sender)
-        for each in [*self.waiting]:
+        for each in self.waiting:
             if isinstance(each, Quorum) and each.round < before and sender in each.awaited:
                 each.awaited.discard(sender)
                 each.look(each.round)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from simulator.training.runtime.node import Node
     from simulator.training.runtime.runtime import Runtime
 
-__all__ = ['Membership', 'Replication', 'State']
+__all__ = ['Membership', 'State']
 
 ROUNDS = 4  # whose beginnings are remembered
 
@@ -69,7 +69,7 @@ class Membership:
         self.awaited: dict[int, Any] = {}  # the state that is on its way to a node
         self.excluded: set[int] = set()  # who has left, or takes part no longer
         self._saved: dict[int, dict[int, State]] = {}
-        self._latest = 0
+        self._latest, self.replication = 0, Replication(runtime)
         self.cluster.on_crash.append(self.crashed)
         self.cluster.on_return.append(self.returned)
         self.cluster.diagnoses.append(self.diagnosis)
@@ -109,7 +109,7 @@ class Membership:
     def save(self, node: Node) -> None:
         """Keep with what a node begins its round; who is back joins the one who begins it first."""
         if self.runtime.settings.replicas:
-            self.runtime.replication.send(node)
+            self.replication.send(node)
         if self.runtime.board.ended or not self.runtime.uses_collectives:
             return
         saved = self._saved.setdefault(node.id, {})
@@ -177,8 +177,8 @@ class Membership:
                 self.waiting.remove(node.id)
             elif self.runtime.uses_collectives and node.id in self.members:
                 self._miss(node)
-            elif node in self.runtime.replication.servers:
-                self.runtime.replication.crashed(node)
+            elif node in self.replication.servers:
+                self.replication.crashed(node)
         self.runtime.score.settle()
 
     def _miss(self, node: Node) -> None:
@@ -207,7 +207,7 @@ class Membership:
                 self.start(node)
             elif self.runtime.uses_collectives and not is_awaited and node.role == 'worker':
                 self.waiting.append(node.id)
-            elif node not in self.runtime.replication.servers:  # else its newest copy takes over
+            elif node not in self.replication.servers:  # else its newest copy takes over
                 self.fetch(node)
 
     def fetch(self, node: Node) -> None:
@@ -245,7 +245,7 @@ class Membership:
         sent = self.awaited[node.id] = experiment.transport.send(
             source.device, node.device, size, over, kind='model', step=source.round
         )
-        sent.callbacks.append(over)
+        sent.callbacks += (over,)
 
     def _begin(self, node: Node, state: State) -> None:
         """Let a node that is back begin with the state it has got."""
@@ -308,7 +308,7 @@ class Membership:
         for node in nodes.values():
             places = ', '.join(e.place for e in self.running.get(node.id, ()) if e.is_own)
             at = places and f' ({places})'
-            waits = [*node.inbox.waiting]
+            waits = [*node.inbox.waiting, *node.inbox.asked]
             # what goes on in the background may well wait for ever
             for waiting in [each for each in waits if each.stands_still] or waits:
                 what = ' or '.join(waiting.kinds)

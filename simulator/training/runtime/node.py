@@ -11,7 +11,7 @@ from simulator.catalogue.calls import described_value
 from simulator.errors import AlgorithmError, resembling
 from simulator.training.runtime.aggregation import each_has_one, first_vector
 from simulator.training.runtime.computing import Computing
-from simulator.training.runtime.inbox import Message, Quorum, Reception, Waiting
+from simulator.training.runtime.inbox import Message, Quorum, Reception
 from simulator.training.runtime.sender import Sent
 from simulator.training.runtime.vectors import Vector, checked
 from simulator.training.runtime.work import NUMBERS, Steps, Work
@@ -89,9 +89,9 @@ class Node(Computing):
 
     def follow(self, message: Any) -> None:
         """Take over the round of what it has received: it keeps no model, and no rounds."""
-        begins, self.round = message.round > self.round, message.round
-        self.done = self.round - 1
-        if begins and self.runtime.keeps_rounds:
+        begins = self.runtime.keeps_rounds and message.round > self.round
+        self.round, self.done = message.round, message.round - 1
+        if begins:
             self.runtime.membership.save(self)
 
     def metric(
@@ -103,10 +103,11 @@ class Node(Computing):
         """
         if not isinstance(value, NUMBERS):
             raise AlgorithmError(f'node.metric takes a number, not {described_value(value)}')
-        self.runtime.average(f'mean_{name}', value)
+        runtime, board = self.runtime, self.runtime.board
+        runtime.average(f'mean_{name}', value)
         if listed:
-            node = self if of is None else self.runtime.nodes[of]
-            self.runtime.board.metric(name, value, device=node.device)
+            device = self.device if of is None else runtime.nodes[of].device
+            runtime.recorder.metric(self.clock.now, board.rounds, board.epochs, device, name, value)
 
     # others
 
@@ -209,10 +210,10 @@ class Node(Computing):
         inbox = self.inbox
         reception = Reception(inbox, 'receive', kinds, source)
         if timeout is None and not inbox.arrived and inbox.still_waits is None:  # as a rule
-            inbox.waiting[reception] = None
+            inbox.waiting += (reception,)
         else:
             reception.register(timeout)
-        self.unclaimed.append(reception)
+        self.unclaimed += (reception,)
         return reception
 
     def arrived(self, kind: str) -> list[Message]:
@@ -323,8 +324,9 @@ class Node(Computing):
         They are called *name* there, by default as the first one is; one's *own* counts as another
         one. Where there are *weights*, the weighted mean is taken instead.
         """
-        aggregate = self.runtime.aggregation.aggregate
-        return self.claimed(aggregate(self, messages, name, rule, weights, own))
+        work = self.runtime.aggregation.aggregate(self, messages, name, rule, weights, own)
+        self.unclaimed += (work,)
+        return work
 
     def use(self, *contributions: Sequence[Contribution], result: Any = None) -> Any:
         """Take note of what it goes on from, or sends on: others have computed that.
@@ -379,13 +381,12 @@ class Node(Computing):
 
     def first(self, *waiting: Work) -> Work:
         """Return the result of what is done first; the others are given up."""
-        self.unclaimed.clear()  # all of them are waited for here
+        self.unclaimed = ()  # all of them are waited for here
         together = Work('first')
 
         def done(work: Any) -> None:
             for each in waiting:
-                if each is not work and isinstance(each, Waiting):
-                    each.inbox.waiting.pop(each, None)
+                self.inbox.withdraw(each)
             if not together.done:
                 together.finish(work.result)
 
@@ -393,5 +394,5 @@ class Node(Computing):
             if each.callbacks is None:
                 done(each)
                 break
-            each.callbacks.append(done)
+            each.callbacks += (done,)
         return self.claimed(together)

@@ -10,8 +10,6 @@ from math import inf
 from types import CodeType, FunctionType
 from typing import Any, Literal, NoReturn, TypeAlias
 
-import numpy as np
-
 from simulator.catalogue.calls import defined_at
 from simulator.errors import AlgorithmError, StalledError
 from simulator.learning import frozen
@@ -24,7 +22,7 @@ from simulator.training.runtime.byzantine import Byzantine
 from simulator.training.runtime.channel import Channel
 from simulator.training.runtime.collective import Collectives, Pieces
 from simulator.training.runtime.graph import Graph
-from simulator.training.runtime.membership import Membership, Replication
+from simulator.training.runtime.membership import Membership
 from simulator.training.runtime.node import Node
 from simulator.training.runtime.score import Score
 from simulator.training.runtime.sender import Sender
@@ -165,10 +163,7 @@ class Runtime:
         self.figures: dict[str, Any] = {}  # of the summary, besides what all runs have
         self.departed: set[int] = set()  # nodes that have left for good
         self.drawn: dict[tuple[int, str], Any] = {}  # by round and name, what nodes draw alike
-        self.quorums: list[tuple[Any, ...]] = []  # rows of the table
-        self.byzantine_shares: list[float] = []  # of Byzantine nodes in quorums
         self.sums: dict[str, tuple[float, int]] = {}  # of figures that are means; and how many
-        self.heard = [0, 0]  # how often a node has waited for others: in vain, and not
         self.renews = False  # whether programs make optimizers again and again
         # options that programs have met, and whether they did what those say, or went past them
         self.heeded: dict[tuple[str, bool], bool] = {}
@@ -185,14 +180,13 @@ class Runtime:
         self.pieces = Pieces(self)
         self.sender = Sender(self)
         self.score = Score(self)
-        self.replication = Replication(self)
         self.membership = Membership(self)
 
     def _made(self, role: str, devices: Sequence[int]) -> tuple[int, ...]:
         """Make the nodes of a role: one a device, or where the model is in parts, one a part."""
         if role not in self.programs.by_role:
             return tuple(devices)
-        parts = [slice(0, self.experiment.parameters)] * len(devices)
+        parts: Sequence[slice] = [slice(0, self.experiment.parameters)] * len(devices)
         if role == 'server' and self.settings.sharded:
             parts = cut(self.experiment.parameters, self.settings.shards or len(devices))
         hosts, count = self.experiment.cluster.network.hosts, len(devices)
@@ -237,12 +231,10 @@ class Runtime:
             figures |= self.mixing.near(1).gap(self.settings.weights)
         if self.aggregation.quality is not None:
             figures['rounds_per_second'] = board.rounds / max(board.now, 1e-12)
-        if self.quorums:
+        if quorums := self.score.quorums:
             names = 'time', 'step', 'node', 'kind', 'source', 'byzantine'
-            columns = dict(zip(names, zip(*self.quorums, strict=True), strict=True))
+            columns = dict(zip(names, zip(*quorums, strict=True), strict=True))
             experiment.recorder.extend('quorums', columns)
-        if self.byzantine_shares:
-            figures['byzantine_in_quorums'] = float(np.mean(self.byzantine_shares))
         return figures
 
     def average(self, name: str, value: float) -> None:
@@ -253,7 +245,7 @@ class Runtime:
     @property
     def doubts(self) -> Iterator[str]:
         """What is odd about the run, but may be meant."""
-        in_vain, heard = self.heard
+        in_vain, heard = self.score.heard
         if self.timeout is not None and in_vain > heard:
             yield (
                 f'{in_vain:,} of {in_vain + heard:,} times that a node waited for others, it heard '

@@ -41,6 +41,8 @@ class Score:
         self._a_round = len(runtime.workers if self.of_servers else scored)  # so many updates
         self._used: defaultdict[int, dict[int, Sequence[Contribution]]] = defaultdict(dict)
         self._have_differed = False  # models of nodes, ever
+        self.quorums: list[tuple[Any, ...]] = []  # rows of the table
+        self.heard = [0, 0]  # how often a node has waited for others: in vain, and not
         self.centre_of = runtime.settings.centre or average
         if len(scored) > 1 and not self.in_parts:
             self.board.evaluator = self.evaluate
@@ -51,7 +53,7 @@ class Score:
     def finished(self, node: Node) -> None:
         """Take note that a node has finished its round."""
         counts = node in self.done and node.round > self.board.rounds
-        self._use(node, node.round, counts=counts)
+        self._use(node, node.round, counts)
         if not counts:
             return
         self._behind -= self.done[node] <= self.board.rounds
@@ -71,7 +73,7 @@ class Score:
         Of a server, so many as there are workers are a round; of peers, one of each.
         """
         counts = node in self.done
-        self._use(node, 0, counts=counts)
+        self._use(node, 0, counts)
         if not counts:
             return node.done
         who = node if self.of_servers else None
@@ -83,7 +85,7 @@ class Score:
             self._over(0)
         return done
 
-    def _use(self, node: Node, round_: int, *, counts: bool) -> None:
+    def _use(self, node: Node, round_: int, counts: bool) -> None:
         """Take what a node has used since its last round: that of others, or its own.
 
         What a server heard and did not aggregate, its program has put into the model by itself.

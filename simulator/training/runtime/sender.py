@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -47,7 +47,7 @@ class Sent(list[Any]):
             tell()
             return
         for each in self:
-            each.callbacks.append(lambda _: tell() if self.done else None)
+            each.callbacks += (lambda _: tell() if self.done else None,)
 
 
 class Sender:
@@ -59,7 +59,7 @@ class Sender:
     """
 
     def __init__(self, runtime: Runtime):
-        self.runtime, self.channel = runtime, runtime.channel
+        self.runtime, self.channel, self.nodes = runtime, runtime.channel, dict(runtime.nodes)
         self.transport, self.scale = runtime.experiment.transport, runtime.experiment.scale
         self.byzantine: Any = runtime.byzantine
         self.is_plain = runtime.channel.plain and runtime.byzantine is None
@@ -88,27 +88,30 @@ class Sender:
         """
         if not isinstance(kind, str):
             raise AlgorithmError(f'give {described_value(kind)} a name: node.send(to, model=...)')
-        kind, nodes, sent = kind or next(iter(content), ''), self.runtime.nodes, Sent()
-        targets = [nodes[to]] if isinstance(to, INTEGERS) else [nodes[each] for each in to]
+        for name in content:
+            kind = kind or name
+        targets = to if type(to) is list else (to,) if isinstance(to, INTEGERS) else [*to]
         if not targets:
-            return sent
-        if remarks or lost is not None:
+            return Sent()
+        if remarks is not NO_REMARKS or lost is not None:
             remarks = remarks if lost is None else {**remarks, 'lost': (node.life, lost)}
             remarks = remarks if self.once.isdisjoint(remarks) else {**remarks, 'once': True}
-        if not self.is_plain and (node.byzantine or not self.channel.plain):
-            return self._send_each(node, targets, kind, content, round_, size, remarks)
-        if self.byzantine is not None:  # all get the same, at once
-            self.byzantine.overhear(node, kind, content)
-        message: Any = Draft(node, kind, content, round_, remarks)
+        if not self.is_plain:
+            if node.byzantine or not self.channel.plain:
+                return self._send_each(node, targets, kind, content, round_, size, remarks)
+            self.byzantine.overhear(node, kind, content)  # all get the same, at once
+        message, sent = Draft(node, kind, content, round_, remarks), Sent()
         weight, round_ = self.weight(content, size) or CONTROL, message.round
         device, transport, reliable = node.device, self.transport, 'once' not in remarks
-        for target in targets:
+        for each in targets:
+            target = self.nodes.get(each) or self.runtime.nodes[each]  # which refuses it
             end, box = target.device, target.inbox
             sent.append(transport.send(device, end, weight, message, kind, round_, reliable, box))
         return sent
 
-    def _send_each(self, node: Node, targets: list[Node], *what: Any) -> Sent:
+    def _send_each(self, node: Node, to: Sequence[int], *what: Any) -> Sent:
         """Send to each what it is to get, when its sender likes."""
+        targets = [self.runtime.nodes[each] for each in to]
         apart = node.byzantine and self.byzantine.tells_apart(node, targets)
         messages: list[tuple[Node, Message, float]] = []
         for target in targets:
@@ -125,7 +128,7 @@ class Sender:
 
         if flops := self.channel.flops(node, what[1]):
             sent.append(node.busy(flops, 'compress', 'compute'))
-            sent[0].callbacks.append(go)
+            sent[0].callbacks += (go,)
         else:
             go()
         return sent
@@ -164,8 +167,8 @@ class Sender:
     def weight(self, content: Content, size: Bytes) -> float:
         """Return the bytes of all that is sent as it is."""
         total = size or 0.0
-        for name, each in content.items():
-            if type(each) is Vector and each.bytes is None:  # as a rule
+        for name in content:
+            if type(each := content[name]) is Vector and each.bytes is None:  # as a rule
                 total += each.length * self.channel.element
             else:
                 total += self.size(name, each, size)
@@ -203,14 +206,14 @@ class Sender:
         """Let nobody get what has been sent by now: all begin anew."""
         self._kept.clear()
         for each in self.under_way():
-            each.callbacks = []
+            each.callbacks = ()
 
     def lost(self, envelope: Any) -> None:
         """Take note that a message was given up, or its receiver has crashed."""
         message, cluster = envelope.payload, self.runtime.experiment.cluster
         if callable(message):  # a state, not what a program has sent
             message()
-        if not isinstance(message, Message) or envelope.callbacks == []:
+        if not isinstance(message, Message) or envelope.callbacks == ():
             return  # nobody is to get it
         if envelope.callbacks is not None:  # else it has arrived, at one who had crashed since
             (_, *tell), envelope.callbacks = envelope.callbacks, None
@@ -233,8 +236,7 @@ class Sender:
         for each in node.inbox.still_needed() if node.returns == 'copy' else ():
             self._keep(node, each, had=True)
         nodes = self.runtime.nodes.values() if self.asks else ()
-        waiting = [each for other in nodes for each in other.inbox.waiting]
-        asked = [each for each in waiting if each.name == 'ask' and each.source == node.id]
+        asked = [each for other in nodes for each in other.inbox.asked if each.source == node.id]
         for answer in sorted(asked, key=attrgetter('since')):
             answer.give_up()
 

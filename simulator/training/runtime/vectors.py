@@ -10,6 +10,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -82,22 +83,24 @@ class Vector:
     @property
     def kind(self) -> str:
         """``'model'``, ``'change'`` or ``'gradient'``."""
-        if self.is_gradient:
-            return 'gradient'
-        return 'model' if abs(self.weight) > 1e-6 else 'change'
+        return 'model' if self.is_model() else 'gradient' if self.is_gradient else 'change'
+
+    def is_model(self) -> bool:
+        """Whether it is of that kind; this is quicker to ask."""
+        return not self.is_gradient and abs(self.weight) > 1e-6
 
     def arguments(self) -> list[Any]:
         """Return what its function is called with, and let go of that."""
         values = []
         for each in self.operands:  # a comprehension takes twice as long for so few
-            values.append(each.result if each.__class__ is Vector else each)  # noqa: PERF401
+            values.append(each.result if type(each) is Vector else each)  # noqa: PERF401
         self.operands = ()
         return values
 
     def compute(self) -> None:
         """Compute it; its operands are there."""
         result = self.function(*self.arguments())
-        self.result = frozen(result) if result.__class__ is ndarray else result
+        self.result = frozen(result) if type(result) is ndarray else result
         self.function, self.level = None, DONE
 
     def put(self, part: slice, new: Any) -> Vector:
@@ -134,8 +137,10 @@ class Vector:
         return _combined(operator.truediv, self, other)
 
     def __getitem__(self, part: slice) -> Vector:
-        if part.__class__ is not slice:
+        if type(part) is not slice:
             raise AlgorithmError(f'vector[{part!r}]: take a slice, or an entry of vector.value')
+        if part.stop == self.length and not part.start and part.step is None:  # all of it
+            return self
         start, stop, step = part.indices(self.length)
         if step != 1:
             raise AlgorithmError(f'vector[{part}]: takes slices without a step')
@@ -179,11 +184,12 @@ def refuse_work(given: Any) -> None:
         given.not_there_yet()
 
 
-def cut(length: int, parts: int) -> list[slice]:
+@lru_cache
+def cut(length: int, parts: int) -> Sequence[slice]:
     """Return the slices of so many parts of a vector, as even as can be."""
     least, more = divmod(length, parts)
     ends = [k * least + min(k, more) for k in range(parts + 1)]
-    return [slice(ends[k], ends[k + 1]) for k in range(parts)]
+    return tuple(map(slice, ends, ends[1:]))
 
 
 def weight_of(vector: Vector, scale: Scale) -> float:
@@ -238,7 +244,7 @@ def _combined(function: Callable[..., Any], one: Vector, other: Any) -> Vector:
     """Return a sum, difference, product or quotient; weights are reckoned in the same way."""
     other = operand(one, other)
     adds = function in (operator.add, operator.sub)
-    if adds and other.__class__ is float and other == 0.0:
+    if adds and type(other) is float and other == 0.0:
         return one
     found = one.graph.derive(function, one, other, like=one)
     if adds and isinstance(other, Vector):
@@ -248,6 +254,6 @@ def _combined(function: Callable[..., Any], one: Vector, other: Any) -> Vector:
         if found.kind != 'model':
             both = dict.fromkeys((*(one.contributions or ()), *(other.contributions or ())))
             found.contributions = tuple(each for each in both if not each.counted)
-    elif not adds and other.__class__ is float:
+    elif not adds and type(other) is float:
         found.weight = function(one.weight, other) if other else 0.0
     return found

@@ -43,7 +43,7 @@ class Work:
     def __init__(self, name: str, result: Any = None, steps: Steps | None = None):
         self.name, self.result, self.steps = name, result, steps
         # None when it is done, or has steps to run
-        self.callbacks: list[Callable[[Any], None]] | None = [] if steps is None else None
+        self.callbacks: tuple[Callable[[Any], None], ...] | None = () if steps is None else None
 
     @property
     def done(self) -> bool:
@@ -90,7 +90,7 @@ class Program:
     ):
         self._node, self._task, self.is_main = node, task, is_main
         self._stack: list[Any] = [steps]  # the last one runs, and those before it wait for it
-        self._resume = self.resume
+        self._resume = (self.resume,)  # as a rule, all callbacks of what it waits for
 
     def resume(self, work: Any = Work('begin')) -> None:
         """Begin, or go on, as what it has waited for is over; errors tell where it was."""
@@ -107,14 +107,13 @@ class Program:
                     if not stack:
                         self._end(value)
                     continue
-                if node.unclaimed == [work]:  # as a rule
-                    node.unclaimed = []
+                if node.unclaimed == (work,):  # as a rule
+                    node.unclaimed = ()
                 else:
                     work = work if isinstance(work, Work) else self._work_of(work)
                     self._claim(work)
                 if (callbacks := work.callbacks) is not None:
-                    node.at_once = 0
-                    callbacks.append(self._resume)
+                    node.at_once, work.callbacks = 0, callbacks + self._resume
                     break
                 value = work.result
                 if work.steps is None:
@@ -160,7 +159,7 @@ class Program:
     def _claim(self, work: Any) -> None:
         """Refuse to go on if anything else was asked for than *work*, which is waited for now."""
         forgotten = [each.name for each in self._node.unclaimed if each is not work]
-        self._node.unclaimed.clear()
+        self._node.unclaimed = ()
         if forgotten:
             name = forgotten[0]
             raise AlgorithmError(
@@ -217,7 +216,7 @@ class Agent:
         self._draws: list[float] = []
         self.at_once = 0  # how often it has gone on since it last waited
         self.at_main = False  # whether its main program is at work
-        self.unclaimed: list[Work] = []  # what was asked for, and has to be waited for
+        self.unclaimed: tuple[Work, ...] = ()  # what was asked for, and has to be waited for
 
     @property
     def now(self) -> float:
@@ -248,8 +247,7 @@ class Agent:
                 'node.start takes what takes simulated time, such as node.all_reduce(...), or what '
                 f'a function with `yield` returns once it is called, not {described_value(work)}'
             )
-        if work in self.unclaimed:
-            self.unclaimed.remove(work)
+        self.unclaimed = tuple(each for each in self.unclaimed if each is not work)
 
         def waiting() -> Steps:
             return (yield work)
@@ -279,7 +277,7 @@ class Agent:
 
     def claimed(self, work: Work) -> Work:
         """Note that *work* has to be yielded, or started, before anything else."""
-        self.unclaimed.append(work)
+        self.unclaimed += (work,)
         return work
 
     # what is drawn

@@ -73,7 +73,7 @@ def test_staleness_is_the_updates_since_the_worker_read_the_model(make_experimen
         if kind == 'model':
             reads[target] = len(arrivals)
         else:
-            event.callbacks.append(lambda _: arrivals.append((source, len(arrivals))))
+            event.callbacks += (lambda _: arrivals.append((source, len(arrivals))),)
         return event
 
     def note(time, step, epoch, device, name, value):
