@@ -21,7 +21,7 @@ from simulator.robust.arrays import stacked_rows
 from simulator.robust.measures import Closeness, byzantine_share
 from simulator.training.gossip.neighbours import Neighbourhood, neighbourhood
 from simulator.training.runtime.graph import samples_of
-from simulator.training.runtime.vectors import Vector
+from simulator.training.runtime.vectors import Vector, summed
 from simulator.training.runtime.work import Work
 
 if TYPE_CHECKING:
@@ -243,8 +243,7 @@ class Mixing:
     def weights(self, node: Node) -> Mapping[int, float]:
         """Return what a node gives to each neighbour's vector; its own takes the rest."""
         shares = self.near(node.round).weights(node.number, self.runtime.settings.weights)
-        workers = self.runtime.workers
-        return {workers[number]: share for number, share in shares.items()}
+        return {self.runtime.workers[number]: share for number, share in shares.items()}
 
     def mixed(self, own: Vector, vectors: Sequence[Vector], weights: Sequence[float]) -> Vector:
         """Return what becomes of one's own vector and others."""
@@ -304,8 +303,7 @@ def weighted(vectors: Sequence[Vector], weights: Sequence[float]) -> Vector:
     total = float(sum(each_has_one('aggregate', weights, vectors)))
     if not total:
         raise AlgorithmError('node.aggregate: weights that sum to 0 have no mean')
-    parts = (each * (float(w) / total) for each, w in zip(vectors, weights, strict=True))
-    return sum(parts)  # type: ignore[return-value]
+    return summed([each * (float(w) / total) for each, w in zip(vectors, weights, strict=True)])
 
 
 def note_quorum(node: Node, messages: Messages) -> None:

@@ -186,7 +186,7 @@ class Runtime:
         """Make the nodes of a role: one a device, or where the model is in parts, one a part."""
         if role not in self.programs.by_role:
             return tuple(devices)
-        parts: Sequence[slice] = [slice(0, self.experiment.parameters)] * len(devices)
+        parts = [slice(0, self.experiment.parameters)] * len(devices)
         if role == 'server' and self.settings.sharded:
             parts = cut(self.experiment.parameters, self.settings.shards or len(devices))
         hosts, count = self.experiment.cluster.network.hosts, len(devices)
@@ -206,7 +206,7 @@ class Runtime:
     @DIVERGENCE
     def run(self) -> dict[str, Any]:
         """Run to the end; return what the summary says of it."""
-        experiment = self.experiment
+        experiment, board = self.experiment, self.board
         if self.servers and 'server' in self.programs.by_role:
             homes = sorted({self.nodes[each].device for each in self.servers})
             experiment.transport.expect(homes, experiment.workers)
@@ -215,7 +215,6 @@ class Runtime:
         for each in (*self.servers, *self.workers):
             if each in self.nodes:
                 self.membership.start(self.nodes[each])
-        board = experiment.scoreboard
         board.parameters = self.score.centre_of(self.score.values())
         experiment.run(patience=None if self.ends_rounds else FEW_EVENTS * len(self.nodes))
         if board.now >= (board.stop.time or inf) and not (self.ends_rounds or board.rounds):

@@ -10,7 +10,6 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -38,6 +37,7 @@ __all__ = [
     'operand',
     'refuse_work',
     'stacked',
+    'summed',
     'weight_of',
 ]
 
@@ -184,12 +184,11 @@ def refuse_work(given: Any) -> None:
         given.not_there_yet()
 
 
-@lru_cache
-def cut(length: int, parts: int) -> Sequence[slice]:
+def cut(length: int, parts: int) -> list[slice]:
     """Return the slices of so many parts of a vector, as even as can be."""
     least, more = divmod(length, parts)
     ends = [k * least + min(k, more) for k in range(parts + 1)]
-    return tuple(map(slice, ends, ends[1:]))
+    return [slice(ends[k], ends[k + 1]) for k in range(parts)]
 
 
 def weight_of(vector: Vector, scale: Scale) -> float:
@@ -242,18 +241,27 @@ def operand(vector: Vector, other: Any) -> Any:
 
 def _combined(function: Callable[..., Any], one: Vector, other: Any) -> Vector:
     """Return a sum, difference, product or quotient; weights are reckoned in the same way."""
-    other = operand(one, other)
     adds = function in (operator.add, operator.sub)
+    if adds and isinstance(other, Vector):
+        return summed((one, other), function)
+    other = operand(one, other)
     if adds and type(other) is float and other == 0.0:
         return one
     found = one.graph.derive(function, one, other, like=one)
-    if adds and isinstance(other, Vector):
-        found.weight = function(one.weight, other.weight)
-        found.is_gradient = one.is_gradient and other.is_gradient
-        found.contributions = None  # a model is made of all that has ever been computed
-        if found.kind != 'model':
-            both = dict.fromkeys((*(one.contributions or ()), *(other.contributions or ())))
-            found.contributions = tuple(each for each in both if not each.counted)
-    elif not adds and type(other) is float:
+    if not adds and type(other) is float:
         found.weight = function(one.weight, other) if other else 0.0
+    return found
+
+
+def summed(vectors: Sequence[Vector], function: Any = operator.add) -> Vector:
+    """Return the sum of vectors, or their difference; who has computed them is gathered once."""
+    found, *others = vectors
+    for each in others:
+        one, found = found, found.graph.derive(function, found, operand(found, each), like=found)
+        found.weight = function(one.weight, each.weight)
+        found.is_gradient = one.is_gradient and each.is_gradient
+        found.contributions = None  # a model is made of all that has ever been computed
+    if others and not found.is_model():
+        behind = [e for each in vectors for e in each.contributions or () if not e.counted]
+        found.contributions = tuple(dict.fromkeys(behind))
     return found

@@ -16,7 +16,7 @@ def inbox_with(found):
         settings=SimpleNamespace(notes_quorums=False),
         experiment=SimpleNamespace(cluster=SimpleNamespace(mortal=set())),
         membership=SimpleNamespace(begun={}),
-        heard=[0, 0],
+        score=SimpleNamespace(heard=[0, 0]),
         departed=set(),
     )
     node = SimpleNamespace(
