@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from bisect import bisect, bisect_left
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import chain, pairwise
+from itertools import chain, count, pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 import numpy as np
@@ -17,7 +18,7 @@ from simulator.errors import AlgorithmError
 from simulator.learning import Model
 from simulator.learning.profiles import LayerProfile
 from simulator.training.collective import Collective
-from simulator.training.runtime.exchanges import Exchange, entered, exchange_of
+from simulator.training.runtime.exchanges import Counts, Exchange, entered, exchange_of
 from simulator.training.runtime.inbox import Messages
 from simulator.training.runtime.vectors import Vector, cut, joined, mean
 from simulator.training.runtime.work import Steps, Work
@@ -65,10 +66,10 @@ class Collectives:
 
     def members(self, node: Node, group: Peers) -> tuple[int, ...]:
         """Return who takes part with a node: a group, but for those it has excluded."""
-        found = node.members
+        found, node.group = node.members, ()
         if group is not None:
-            found = tuple(sorted({*found}.intersection(map(int, group))))
-        if node.id not in found:
+            found = node.group = tuple(e for e in sorted({*map(int, group)}) if _has(found, e))
+        if not _has(found, node.id):
             raise AlgorithmError(f'node {node.id} is none of the group {list(found)} it calls')
         return found
 
@@ -90,8 +91,7 @@ class Collectives:
         Which one it is, is settled now: it may go on in the background, or be held back.
         """
         members = self.members(node, group)
-        counts = [1 if brought is None else brought.get(each, 0) for each in members]
-        if (counts[members.index(node.id)] > 0) is not (vector is not None):
+        if (brought is None or brought.get(node.id, 0) > 0) is not (vector is not None):
             raise AlgorithmError(
                 'node.all_reduce: where some members bring nothing, all say how many vectors each '
                 'brings: brought={member: count}'
@@ -99,56 +99,40 @@ class Collectives:
         name = self._name(node, members, node.initial if vector is None else vector)
         if group is not None:  # what is sent to other groups has memories of its own
             name = f'{name} among {members}'
-        return self._all_reduced(node, vector, members, counts, name, brought is None)
+        counts = None if brought is None else [brought.get(each, 0) for each in members]
+        return self._all_reduced(node, vector, members, counts, name)
 
     def _all_reduced(
-        self,
-        node: Node,
-        vector: Vector | None,
-        members: tuple[int, ...],
-        counts: list[int],
-        name: str,
-        aggregates: bool,
+        self, node: Node, vector: Vector | None, members: tuple[int, ...], counts: Counts, name: str
     ) -> Steps:
-        """Enter an all-reduce; return what comes of it."""
-        calls = yield from self._entered(node, vector, members, counts, name)
+        """Let each part leave when it is ready; return what comes of all."""
+        calls = []
+        for part, ready in self.runtime.pieces.of(node, vector):
+            yield ready
+            piece = (node.initial if vector is None else vector)[part]
+            key = members, piece.start, len(piece), name
+            if (exchange := self._known.get(key)) is None:
+                exchange = self._known[key] = exchange_of(self.runtime, members, len(piece))
+            brings = None if vector is None else piece
+            calls.append((exchange, (yield from exchange.enter(node, brings, counts, name))))
         since = node.clock.now
         for _, leaving in calls:
             yield leaving
         node.waited('all_reduce', since)
         lengths = [exchange.length for exchange, _ in calls]
-        work = self._aggregated(node, sum(map(bool, counts)), lengths)
-        if aggregates:  # else it may compute, and aggregate afterwards, but forwards
+        work = self._aggregated(node, len(members) - (counts or []).count(0), lengths)
+        if counts is None:  # else it may compute, and aggregate afterwards, but forwards
             yield work
         outcomes = [exchange.outcome(leaving.result) for exchange, leaving in calls]
-        rank = members.index(node.id)
+        rank = bisect_left(members, node.id)
         result = joined([found[rank % len(found)] for found, _ in outcomes[::-1]])
         return node.use(outcomes[0][1], result=result)
 
     def _name(self, node: Node, members: tuple[int, ...], like: Vector) -> str:
         """Return the name of a call: the how-manieth of its kind it is in the node's round."""
         if node.calls[0] != node.round:
-            node.calls = node.round, Counter()
-        calls = node.calls[1]
-        kind = (members, like.start, len(like))
-        calls[kind] += 1
-        return str(calls[kind])
-
-    def _entered(
-        self, node: Node, vector: Any, members: tuple[int, ...], counts: list[int], name: str
-    ) -> Steps:
-        """Let each part leave when it is ready; return exchanges, and the work of leaving each."""
-        calls = []
-        for part, ready in self.runtime.pieces.of(node, vector):
-            yield ready
-            piece = (node.initial if vector is None else vector)[part]
-            key = members, piece.start, len(piece), name
-            if key not in self._known:
-                self._known[key] = exchange_of(self.runtime, members, len(piece))
-            exchange = self._known[key]
-            brings = None if vector is None else piece
-            calls.append((exchange, (yield from exchange.enter(node, brings, counts, name))))
-        return calls
+            node.calls = node.round, defaultdict(lambda: count(1))
+        return str(next(node.calls[1][members, like.start, len(like)]))
 
     def _aggregated(self, node: Node, count: int, lengths: list[int]) -> Work:
         """Return the work of aggregating so many vectors, if there is more to do than to add up."""
@@ -227,6 +211,11 @@ class Collectives:
         return [each for each, _ in call.by_rank]
 
 
+def _has(members: Sequence[int], member: int) -> bool:
+    """Whether somebody is among members, which ascend."""
+    return bisect_left(members, member) < bisect(members, member)
+
+
 class Bucket(NamedTuple):
     """A part of the gradient, and its share of the work of the backward pass."""
 
@@ -291,13 +280,9 @@ def buckets_of(
     if buckets != 'layers':
         return [Bucket(part, 1 / int(buckets)) for part in cut(model.dimension, int(buckets))[::-1]]
     layers = [(each.parameters, each.flops) for each in large or model.layers]
-    return _by_layer(model.dimension, layers)[::-1]
-
-
-def _by_layer(dimension: int, layers: Sequence[tuple[int, float]]) -> list[Bucket]:
     sizes, work = np.array(layers, float).T
-    ends = np.rint(np.cumsum(sizes) / sizes.sum() * dimension).astype(int)
+    ends = np.rint(np.cumsum(sizes) / sizes.sum() * model.dimension).astype(int)
     ends, layer = np.unique([0, *ends], return_index=True)  # the first layer that ends there
     shares = np.add.reduceat(work / work.sum(), [0, *layer[1:-1]])
     parts = [slice(*each) for each in pairwise(ends.tolist())]
-    return list(map(Bucket, parts, shares.tolist()))
+    return list(map(Bucket, parts, shares.tolist()))[::-1]

@@ -42,7 +42,7 @@ class Computing(Agent):
     __slots__ = (
         *('_model', 'byzantine', 'calls', 'computing', 'contributions', 'disk', 'done', 'excluded'),
         *('handed_out', 'heard', 'inbox', 'initial', 'keeps_model', 'life', 'members', 'memory'),
-        *('number', 'outgoing', 'returns', 'role', 'stepped', 'trained', 'used'),
+        *('group', 'number', 'outgoing', 'returns', 'role', 'stepped', 'trained', 'used'),
     )
 
     def __init__(self, runtime: Any, id_: int, device: int, number: int, role: str):
@@ -57,6 +57,7 @@ class Computing(Agent):
         self.disk: dict[Any, Any] = {}
         self.life, self.done = 0, 0.0
         self.members: tuple[int, ...] = ()
+        self.group: tuple[int, ...] = ()  # with whom it has last met, if these were not all members
         self.excluded: set[int] = set()
         self.inbox = Inbox(self)  # type: ignore[arg-type]
         self.memory: dict[Any, Any] = {}
@@ -351,7 +352,7 @@ class Computing(Agent):
         cluster.work(self.device, seconds, name, activity, self.round, work)
         return work
 
-    def parts(self, count: int) -> Sequence[slice]:
+    def parts(self, count: int) -> list[slice]:
         """Return the slices of so many parts of the model, as even as can be."""
         return cut(self.runtime.experiment.parameters, count)
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from operator import getitem, itemgetter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary
 
 import numpy as np
@@ -31,7 +32,9 @@ if TYPE_CHECKING:
     from simulator.training.runtime.node import Node
     from simulator.training.runtime.runtime import Runtime
 
-__all__ = ['Exchange', 'entered', 'exchange_of', 'fits_exchange', 'gathering']
+__all__ = ['Counts', 'Exchange', 'entered', 'exchange_of', 'fits_exchange', 'gathering']
+
+Counts: TypeAlias = list[int] | None  # of the vectors that members bring, by rank; None: one each
 
 
 class Entry(NamedTuple):
@@ -64,6 +67,7 @@ class Exchange:
         self.waits = False  # whether sizes are known only when all have come
         self.by_row = False  # whether they are those of transfers, not of chunks
         self.known: Vector | None = None
+        self.one_each = [1] * len(members)
 
     @cached_property
     def groups(self) -> list[Group]:
@@ -71,14 +75,10 @@ class Exchange:
         group = self.runtime.collectives.group
         return [group(self.members, self.schedule, 'all_reduce') for _ in self.phases]
 
-    def enter(self, node: Node, vector: Vector | None, counts: Sequence[int], name: str) -> Steps:
-        """Let a member make its next call; return the work of leaving it, as `entered` does.
-
-        *counts* are how many vectors the members bring, by rank.
-        """
-        rank = self.members.index(node.id)
-        entry = Entry(node)
-        leaving = None
+    def enter(self, node: Node, vector: Vector | None, counts: Counts, name: str) -> Steps:
+        """Let a member make its next call; return the work of leaving it, as `entered` does."""
+        rank, counts = bisect_left(self.members, node.id), counts or self.one_each
+        entry, leaving = Entry(node), None
         if vector is not None:
             contributions, known = vector.contributions or node.contributions, None
             if vector.kind == 'model' and self.runtime.channel.compressor is not None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ['Membership', 'State']
 
-ROUNDS = 4  # whose beginnings are remembered
+ROUNDS = 4  # whose beginnings are remembered, besides those that a crash may lead back to
 
 
 class State(NamedTuple):
@@ -66,7 +66,7 @@ class Membership:
         self.lost: dict[int, float] = {}  # members that have crashed and are waited for, since when
         self.waiting: list[int] = []  # who is back, and takes part from the next round on
         self.begun: dict[int, int] = {}  # in which round those began that are back
-        self.awaited: dict[int, Any] = {}  # the state that is on its way to a node
+        self.awaited: dict[int, Any] = {}  # of a state on its way to a node: round, and callback
         self.excluded: set[int] = set()  # who has left, or takes part no longer
         self._saved: dict[int, dict[int, State]] = {}
         self._latest, self.replication = 0, Replication(runtime)
@@ -114,16 +114,21 @@ class Membership:
             return
         saved = self._saved.setdefault(node.id, {})
         saved[node.round] = State.of(node)
-        saved.pop(node.round - ROUNDS, None)
+        over = self.runtime.board.rounds if self.cluster.mortal else node.round
+        while (oldest := next(iter(saved))) <= min(over, node.round - ROUNDS):
+            del saved[oldest]
         if node.round > self._latest:
-            self._latest, newcomers, self.waiting = node.round, self.waiting, []
-            if newcomers:
-                self.members = tuple(sorted({*self.members, *newcomers}))
-            for each in newcomers:
-                self.copy(self.runtime.nodes[each], [node], node.round)
+            self._latest = node.round
+            self._admit([node])
         if node.members is not self.members and node.id in self.members:
             out = node.excluded  # of which a Byzantine member may know first
             node.members = tuple(e for e in self.members if e not in out) if out else self.members
+
+    def _admit(self, holders: Sequence[Node]) -> None:
+        """Let who is back join those that have begun the latest round."""
+        while holders and self.waiting:
+            self.members = tuple(sorted({*self.members, newcomer := self.waiting.pop(0)}))
+            self.copy(self.runtime.nodes[newcomer], holders, self._latest)
 
     def repeat(self) -> None:
         """Let all who are there begin the first round anew that not all of them have finished."""
@@ -143,7 +148,7 @@ class Membership:
             if node.returns == 'nothing':
                 node.round, node.done = round_, round_ - 1
                 self.start(node)
-            elif getattr(self.awaited.get(node.id), 'tag', None) != round_:  # it is on its way
+            elif node.id not in self.awaited or self.awaited[node.id][0] != round_:
                 self.copy(node, holders, round_)
         for node, state in begun.items():
             state.restore(node, state.sent)
@@ -207,6 +212,9 @@ class Membership:
                 self.start(node)
             elif self.runtime.uses_collectives and not is_awaited and node.role == 'worker':
                 self.waiting.append(node.id)
+                if not self.lost and not self.runtime.board.wants(self._latest):  # none follows
+                    over = [each for each, saved in self._saved.items() if self._latest in saved]
+                    self._admit([self.runtime.nodes[each] for each in over])
             elif node not in self.replication.servers:  # else its newest copy takes over
                 self.fetch(node)
 
@@ -222,17 +230,17 @@ class Membership:
         self.copy(node, [min(living, key=lambda e: (e.id not in near, e.round, e.id))])
 
     def copy(self, node: Node, holders: Sequence[Node], round_: int | None = None) -> None:
-        """Send a node a state, with which it starts: of several, each gets it from another holder.
+        """Send a node a state, with which it starts: from a holder of its group, if there is one.
 
         It is the beginning of a round, or what the holder has when it arrives. Where members are
         waited for, it is kept until the round is repeated.
         """
-        source = holders[node.id % len(holders)]
-        experiment = self.runtime.experiment
+        holders = [each for each in holders if each.id in node.group] or holders
+        source, experiment = holders[node.id % len(holders)], self.runtime.experiment
         saved = None if round_ is None else self._saved[source.id][round_]
 
         def over(arrived: Any = None) -> None:
-            if self.awaited.get(node.id) is not sent:
+            if self.awaited.get(node.id) != (round_, over):
                 return
             state = saved or State.of(source)
             if arrived and state.model is not None:
@@ -242,9 +250,9 @@ class Membership:
                 self.fetch(node)
 
         size = experiment.state_bytes((saved or State.of(source)).elements)
-        sent = self.awaited[node.id] = experiment.transport.send(
-            source.device, node.device, size, over, kind='model', step=source.round
-        )
+        self.awaited[node.id] = round_, over
+        ends = source.device, node.device
+        sent = experiment.transport.send(*ends, size, over, kind='model', step=source.round)
         sent.callbacks += (over,)
 
     def _begin(self, node: Node, state: State) -> None:

@@ -60,8 +60,7 @@ class Node(Computing):
 
     def rounds(self) -> Iterator[int]:
         """Count rounds until the run's stop; at the end of each, the node's model is scored."""
-        board = self.runtime.experiment.scoreboard
-        while board.wants(self.round):
+        while self.runtime.board.wants(self.round):
             yield self.round
             self.finish()
 
@@ -81,8 +80,11 @@ class Node(Computing):
 
     def updated(self) -> None:
         """Count an update of an algorithm without rounds: so many as nodes are scored are one."""
+        is_member = self.role == 'worker' and self.runtime.uses_collectives  # all are in one round
+        if is_member and self.keeps_model:
+            self.finish()
+            return
         self.done = self.runtime.score.updated(self)
-        is_member = self.runtime.uses_collectives and self.role == 'worker'  # all are in one round
         self.round = self.round + 1 if is_member else int(self.done) + 1
         if self.runtime.keeps_rounds:
             self.runtime.membership.save(self)

@@ -65,7 +65,7 @@ class Sender:
         self.is_plain = runtime.channel.plain and runtime.byzantine is None
         # who asks learns that nobody answers; who waits for some time only goes on without
         self.once = {'asked', 'answers', *(['lost'] if runtime.timeout is not None else [])}
-        self.recomputes, self.asks = map(runtime.programs.uses, ('recompute', 'ask'))
+        self.recomputes = runtime.programs.uses('recompute')
         # by receiver; then by whether it has got them before it crashed, sender and kind
         self._kept: defaultdict[int, defaultdict[tuple[bool, int, str], list[Envelope]]]
         self._kept = defaultdict(lambda: defaultdict(list))
@@ -104,7 +104,7 @@ class Sender:
         weight, round_ = self.weight(content, size) or CONTROL, message.round
         device, transport, reliable = node.device, self.transport, 'once' not in remarks
         for each in targets:
-            target = self.nodes.get(each) or self.runtime.nodes[each]  # which refuses it
+            target = self.nodes.get(each) or self.runtime.nodes[each]  # slower, but names the error
             end, box = target.device, target.inbox
             sent.append(transport.send(device, end, weight, message, kind, round_, reliable, box))
         return sent
@@ -235,8 +235,7 @@ class Sender:
         """Keep what a node has got and may need again; let nobody wait for its answers."""
         for each in node.inbox.still_needed() if node.returns == 'copy' else ():
             self._keep(node, each, had=True)
-        nodes = self.runtime.nodes.values() if self.asks else ()
-        asked = [each for other in nodes for each in other.inbox.asked if each.source == node.id]
+        asked = [e for each in self.nodes.values() for e in each.inbox.asked if e.source == node.id]
         for answer in sorted(asked, key=attrgetter('since')):
             answer.give_up()
 

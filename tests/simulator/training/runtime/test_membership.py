@@ -477,3 +477,55 @@ def test_where_no_algorithm_has_replicas_nobody_is_told_to_keep_some(play):
     crash = {'churn': {'devices': 4, 'at': '2.5 s'}}
     with pytest.raises(StalledError, match=r'no copy is left at 2\.5 s$'):
         play(server, worker=worker, faults=crash, stop={'rounds': 9})
+
+
+def averaging(node):
+    for _ in node.rounds():
+        yield node.sleep(1)
+        yield node.all_reduce(node.model)
+
+
+def test_who_is_back_after_a_byzantine_member_has_finished_alone_gets_its_model(play, away):
+    faults, settings = away((0, 0.5, 9), (2, 0.5, 9)), {'timeout': 0.25}
+    runtime = play(averaging, workers=3, faults=faults, attack='sign_flip', settings=settings)
+    assert runtime.board.rounds == 3
+    assert runtime.board.now == pytest.approx(9, abs=0.1)
+
+
+def test_a_state_that_is_on_its_way_is_not_sent_again_when_the_round_is_repeated(play, away):
+    """Two are away, and back within the 2 s that a state takes."""
+
+    def program(node):
+        node.memory['history'] = np.zeros(500_000, np.float32)
+        yield from averaging(node)
+
+    runtime = play(program, faults=away((1, 1.5, 2), (2, 1.5, 3)))
+    assert runtime.experiment.cluster.fabric.totals['bytes'] == pytest.approx(2 * 2e6, rel=0.02)
+
+
+def test_updates_that_are_repeated_after_a_crash_count_once(play, away):
+    """Two of three have counted their third update when the last one crashes."""
+
+    def program(node):
+        while node.running:
+            node.apply((yield node.all_reduce((yield node.gradient(node.model)))))
+            yield node.sleep(0.1 + 0.9 * (node.id == 1))
+            node.updated()
+
+    runtime = play(program, workers=3, faults=CRASH, stop={'rounds': 6})
+    assert [each.round for each in runtime.nodes.values()] == [7, 7, 7]
+    assert runtime.board.samples == 6 * 3 * 32
+
+
+def test_a_group_that_is_far_ahead_goes_back_to_its_own_state(play):
+    def program(node):
+        group = node.memory.setdefault('group', (0, 1) if node.id < 2 else (2, 3))
+        seen.add((node.id, group))
+        for _ in node.rounds():
+            yield node.sleep(1 if node.id < 2 else 0.1)
+            yield node.all_reduce(node.model, (0, 1) if node.id < 2 else (2, 3))
+
+    seen = set()
+    play(program, faults=CRASH, stop={'rounds': 20})
+    assert {group for id_, group in seen if id_ >= 2} == {(2, 3)}
+    assert {group for id_, group in seen if id_ == 1} == {(0, 1)}
