@@ -60,8 +60,10 @@ def check_adversary(
     for role, section in _given(scenario.adversary):
         place: Place = ('adversary', role)
         if role not in known:
-            those = f'it has {", ".join(known)}' if known else 'nobody can be Byzantine there'
-            yield Fault(place, f'{name} has no {role}; {those}', at_key=True)
+            told = f'{name} has no {role}; it has {", ".join(known)}'
+            if not known:
+                told = f'{name} takes no adversary: nobody can be Byzantine there'
+            yield Fault(place, told, at_key=True)
             continue
         yield from _check_nodes(place, section, graph, known[role], seeds)
         yield from _check_period(place, section)
@@ -101,7 +103,7 @@ def _devices(
         raise ScenarioError(f'count(={count}) must be at most {len(hosts)}, all {role} there are')
     if section.where == 'cut':
         return tuple(sorted(hosts_at_the_cut(graph, hosts)[:count]))
-    order = seeds.stream('byzantine', role=role).permutation(len(hosts))
+    order = seeds.stream('byzantine', role=f'{known.hosts}s').permutation(len(hosts))
     return tuple(sorted(hosts[k] for k in order[:count]))
 
 

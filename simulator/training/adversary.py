@@ -158,7 +158,8 @@ class Adversary:
         if not sees:
             seen |= {'weights': None, 'senders': None}
         to = -1 if seen.get('target') is None else seen['target']
-        rng = self._seeds.stream('attack', role=role, step=seen.get('step', 0), to=to, place=place)
+        name = role if role == 'servers' else 'workers'  # peers and ranks draw as these do
+        rng = self._seeds.stream('attack', role=name, step=seen.get('step', 0), to=to, place=place)
         view = View(honest() if sees else own, own, rng, **seen)
         for number, choice in enumerate(chosen):
             memory = self._memories[role, about, number]
