@@ -13,6 +13,7 @@ from simulator.traces import read_manifest
 
 STAR = {'star': {'workers': 8}}
 SERVED = {'star': {'workers': 8, 'servers': 1}}
+SLOW = {**SMALL['cluster'], 'topology': STAR, 'link': {'bandwidth': '5 Mb/s', 'latency': '50 us'}}
 ALGORITHMS = {
     'bsp': ('parameter_server', {}, SERVED),
     'asp': ('parameter_server', {'clock': 'asp', 'buffer': 6}, SERVED),
@@ -158,6 +159,47 @@ def test_members_may_crash_while_others_still_begin_anew(tmp_path, seed):
         'training': {'all_reduce': {'wait_for': 7}},
     }
     assert summary_of(scenario, tmp_path / 'run')['rounds'] > 0
+
+
+def with_outages(scenario, *outages):
+    """Let devices be away from one microsecond to another."""
+    spans = [{'devices': who, 'at': f'{at} us', 'until': f'{to} us'} for who, at, to in outages]
+    return {**scenario, 'cluster': {**scenario['cluster'], 'faults': [{'churn': e} for e in spans]}}
+
+
+@pytest.mark.parametrize(
+    ('scenario', 'outages'),
+    [
+        (scenario_of('dpsgd', 'rushing', 'stragglers') | {'seed': 551}, [(1, 1171, 1429)]),
+        (
+            scenario_of('choco') | {'cluster': SLOW},
+            [(3, 1952, 2145), (3, 2488, 2795), (7, 1234, 1632), (2, 1604, 2847)],
+        ),
+        (scenario_of('guanyu') | {'training': 'guanyu'}, [(13, 5123, 5347)]),
+    ],
+    ids=['neighbours are far ahead', 'twice in a row', 'a server in the last round'],
+)
+def test_the_run_goes_on_with_who_comes_back(tmp_path, scenario, outages):
+    scenario = with_outages(scenario, *outages)
+    assert summary_of(scenario, tmp_path / 'run')['rounds'] == 8
+
+
+def test_servers_that_are_missing_from_a_quorum_are_named(tmp_path):
+    scenario = with_outages(scenario_of('guanyu'), (14, 2000, 2100), (15, 2150, 2200))
+    with pytest.raises(BosphorusError, match='device 14 has crashed, and has not got a model'):
+        summary_of(scenario, tmp_path / 'run')
+
+
+def test_who_rushes_computes_nothing_with_buckets_either(tmp_path):
+    scenario = scenario_of('all_reduce', 'rushing') | {'training': {'all_reduce': {'buckets': 3}}}
+    assert summary_of(scenario, tmp_path / 'run')['samples'] == 8 * 6 * 8  # rounds, honest, batch
+
+
+@pytest.mark.parametrize('name', ['peers', 'ranks'])
+def test_peers_and_ranks_are_other_words_for_workers(name):
+    scenario, attackers = scenario_of('dpsgd'), {'count': 2, 'attack': 'gaussian'}
+    one, other = (tried(scenario | {'adversary': {each: attackers}}) for each in (name, 'workers'))
+    assert one == other
 
 
 @pytest.mark.slow

@@ -127,7 +127,8 @@ def guanyu(
 
     Who is late drops what is over: a worker goes on with the latest step of which it has enough
     models; a server that hears of enough servers which have finished a later step takes the median
-    of theirs. So does one that comes back from a crash; a worker that does is sent their models.
+    of theirs. So does one that comes back from a crash, and until then it counts among the f; a
+    worker that comes back is sent their models.
 
     The model of the run is the coordinate-wise median of the honest servers'; `server_distance`
     is the largest distance (L2) between two of them.

@@ -254,14 +254,11 @@ class Mixing:
 
     def expect_routes(self) -> None:
         """Find all routes to neighbours at once, which is faster, unless there are very many."""
-        near = self.near(1)
-        if sum(near.degrees) > MOST_ROUTES:
-            return
-        pairs = [(peer, other) for peer in range(len(near.degrees)) for other in near.targets(peer)]
-        source, target = np.array(pairs, np.int64).reshape(-1, 2).T
-        experiment = self.runtime.experiment
-        table, devices = experiment.cluster.fabric.table, np.array(experiment.workers, np.int64)
-        table.between(devices, source, target)
+        near, experiment = self.near(1), self.runtime.experiment
+        if sum(near.degrees) <= MOST_ROUTES:
+            pairs = [(peer, to) for peer in range(len(near.degrees)) for to in near.targets(peer)]
+            ends = np.array(pairs, np.int64).reshape(-1, 2).T
+            experiment.cluster.fabric.table.between(np.array(experiment.workers), *ends)
 
     def ids(self, numbers: Sequence[int]) -> Sequence[int]:
         """Return what workers are called, given their numbers."""

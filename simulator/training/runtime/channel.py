@@ -192,7 +192,7 @@ class Channel:
         size = self.experiment.scale.packet(compressor, vector.length, size, kept)
         self.runtime.heeded[OPTION[node.role], True] = True
         if vector.kind != 'model':  # what of a model goes out depends on its receivers: see `owed`
-            self._count(node, vector.length, size)
+            self.count(node, vector.length, size)
         sent['sent', place] = count + 1, total + size
         return found, size
 
@@ -240,10 +240,10 @@ class Channel:
         node.outgoing[key] = now
         whole = self.element * place.length
         size = whole if reached is None else min(whole, now - reached)
-        self._count(node, place.length, size)
+        self.count(node, place.length, size)
         return size
 
-    def _count(self, node: Node, length: int, size: float) -> None:
+    def count(self, node: Node, length: int, size: float) -> None:
         """Take note of bytes that are sent, and of what they would be as floats."""
         self.totals[node.role] += self.element * length, size
 
@@ -254,9 +254,8 @@ class Channel:
     def _draws(self, node: Node, place: Place) -> np.random.Generator:
         if place not in node.streams:
             number = str(len(node.streams))
-            seeds = self.experiment.cluster.seeds
             where = 'server ' + number if node.role == 'server' else number
-            node.streams[place] = seeds.stream('compression', sender=node.number, place=where)
+            node.streams[place] = node.seeds.stream('compression', sender=node.number, place=where)
         return node.streams[place]
 
     def figures(self) -> dict[str, float]:

@@ -19,7 +19,7 @@ from simulator.learning import Model
 from simulator.learning.profiles import LayerProfile
 from simulator.training.collective import Collective
 from simulator.training.runtime.exchanges import Counts, Exchange, entered, exchange_of
-from simulator.training.runtime.inbox import Messages
+from simulator.training.runtime.inbox import Draft, Messages
 from simulator.training.runtime.vectors import Vector, cut, joined, mean
 from simulator.training.runtime.work import Steps, Work
 
@@ -66,9 +66,9 @@ class Collectives:
 
     def members(self, node: Node, group: Peers) -> tuple[int, ...]:
         """Return who takes part with a node: a group, but for those it has excluded."""
-        found, node.group = node.members, ()
+        found, node.group = node.members, set() if group is None else {*map(int, group)}
         if group is not None:
-            found = node.group = tuple(e for e in sorted({*map(int, group)}) if _has(found, e))
+            found = tuple(each for each in sorted(node.group) if _has(found, each))
         if not _has(found, node.id):
             raise AlgorithmError(f'node {node.id} is none of the group {list(found)} it calls')
         return found
@@ -148,7 +148,8 @@ class Collectives:
     def all_gather(self, node: Node, group: Peers, content: dict[str, Any]) -> Steps:
         """Return the messages of all members."""
         members = self.members(node, group)
-        message, size = self.runtime.sender.composed(node, next(iter(content)), content)
+        meant = Draft(node, next(iter(content)), content, None, {})
+        message, size = self.runtime.sender.composed(node, meant, None, None)
         yield node.busy(self.runtime.channel.flops(node, content), 'compress', 'compute')
         found = yield from self._met(all_gather, node, members, message, size)
         return Messages(found, message.kind, node.round)
@@ -245,7 +246,7 @@ class Pieces:
 
     def of(self, node: Node, vector: Vector | None) -> Iterable[tuple[slice, Work]]:
         """Return the parts in which a vector leaves, and the work of computing each."""
-        if len(self.buckets) < 2 or vector is None:
+        if len(self.buckets) < 2 or vector is None or (node.byzantine and not node.computing):
             return [(each.part, node.busy(0.0, 'contribution', 'compute')) for each in self.buckets]
         (gradient, ready), node.computing = node.computing or (None, ()), None
         if vector is not gradient:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -57,7 +57,7 @@ class Computing(Agent):
         self.disk: dict[Any, Any] = {}
         self.life, self.done = 0, 0.0
         self.members: tuple[int, ...] = ()
-        self.group: tuple[int, ...] = ()  # with whom it has last met, if these were not all members
+        self.group: Collection[int] = ()  # whom it has named for its last collective, if not all
         self.excluded: set[int] = set()
         self.inbox = Inbox(self)  # type: ignore[arg-type]
         self.memory: dict[Any, Any] = {}
@@ -112,7 +112,7 @@ class Computing(Agent):
     def contribution(self, model: Vector) -> Work:
         """Return what the scenario's local steps ask for: a gradient, or the change they make."""
         runtime = self.runtime
-        if runtime.pieces.alone:  # the whole gradient, in one piece
+        if runtime.pieces.alone or (runtime.settings.one_step and self.rushes):  # in one piece
             return self._timed('gradient', model)
         if runtime.settings.one_step:
             return runtime.pieces.contribution(self, model)  # type: ignore[no-any-return]

@@ -145,8 +145,7 @@ class Exchange:
 
     def _derived(self, function: Any, *operands: Any, common: bool = True) -> Vector:
         """Return what a function makes of vectors and other values, like the first of these."""
-        graph = self.runtime.graph
-        like = next(e for e in operands if isinstance(e, Vector))
+        graph, like = self.runtime.graph, next(e for e in operands if isinstance(e, Vector))
         found = graph.derive(function, *operands, length=self.length, like=like, pure=False)
         found.common = common  # whether all members hold it
         return found
@@ -288,9 +287,7 @@ class Factored(Exchange):
 
     def _sent(self, entry: Entry, name: str) -> Entry:
         channel, node = self.runtime.channel, entry.node
-        totals = channel.totals[node.role]
-        totals[0] += self.length * channel.element
-        totals[1] += channel.usual(self.length)
+        channel.count(node, self.length, channel.usual(self.length))
         said = channel.said(node, ('all_reduce', name), entry.vector)
         return entry._replace(vector=said, flops=channel.compressor.flops(self.length))
 

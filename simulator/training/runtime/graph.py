@@ -90,8 +90,6 @@ def has_state(optimizer: Optimizer) -> bool:
 class Batched:
     """A function ``rows -> results`` of the values of many vectors, which are computed together."""
 
-    __slots__ = ()
-
 
 @dataclass(eq=False)
 class Training(Batched):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Iterable
-from functools import partial
 from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
@@ -20,7 +19,7 @@ __all__ = ['Draft', 'Inbox', 'Message', 'Messages']
 
 Content: TypeAlias = dict[str, Any]
 NO_REMARKS: Content = {}  # what there is to remark on most messages
-LOGGED = 4  # messages of one kind from one sender; neighbours are less than that many rounds apart
+LOGGED = 4  # messages of one kind from one sender that are kept, at least
 
 
 class Draft:
@@ -272,9 +271,8 @@ class Inbox:
         self.waiting: tuple[Waiting, ...] = ()  # who takes the next messages
         self.asked: dict[Any, None] = {}  # who waits for a reply, which finds it by itself
         # the latest messages of each sender and kind: who has crashed may need them again
-        self.log: dict[Any, deque[Any]] | None = None
-        if node.device in node.runtime.experiment.cluster.mortal:
-            self.log = defaultdict(partial(deque, maxlen=LOGGED))
+        is_mortal = node.device in node.runtime.experiment.cluster.mortal
+        self.log: dict[Any, list[Any]] | None = defaultdict(list) if is_mortal else None
         self.clear()
 
     def clear(self) -> None:
@@ -323,8 +321,16 @@ class Inbox:
         if message.source not in self.node.runtime.departed:
             self.gone.discard(message.source)
         if self.log is not None:
-            self.log[message.source, message.kind].append(envelope)
+            self.keep(self.log[message.source, message.kind], envelope, LOGGED)
         return False
+
+    def keep(self, kept: list[Any], envelope: Any, least: int) -> list[Any]:
+        """Add a message to those *kept*; return the oldest, which go once their round is over."""
+        kept.append(envelope)
+        dropped, board = [], self.node.runtime.board
+        while len(kept) > least and kept[0].payload.round <= board.rounds:
+            dropped.append(kept.pop(0))
+        return dropped
 
     def hand_over(self, waiting: Waiting) -> bool:
         """Hand the first message that fits to who begins to wait; return whether there was one."""

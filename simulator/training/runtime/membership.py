@@ -117,18 +117,24 @@ class Membership:
         over = self.runtime.board.rounds if self.cluster.mortal else node.round
         while (oldest := next(iter(saved))) <= min(over, node.round - ROUNDS):
             del saved[oldest]
-        if node.round > self._latest:
-            self._latest = node.round
-            self._admit([node])
+        is_first, self._latest = node.round > self._latest, max(node.round, self._latest)
+        self._admit(is_first)
         if node.members is not self.members and node.id in self.members:
-            out = node.excluded  # of which a Byzantine member may know first
+            later = {each for each, first in self.begun.items() if first > node.round}
+            out = later | node.excluded  # of which a Byzantine member may know first
             node.members = tuple(e for e in self.members if e not in out) if out else self.members
 
-    def _admit(self, holders: Sequence[Node]) -> None:
-        """Let who is back join those that have begun the latest round."""
-        while holders and self.waiting:
-            self.members = tuple(sorted({*self.members, newcomer := self.waiting.pop(0)}))
-            self.copy(self.runtime.nodes[newcomer], holders, self._latest)
+    def _admit(self, is_new: bool) -> None:
+        """Let who is back join a *new* round; it gets the state once its group has come so far."""
+        nodes = self.runtime.nodes
+        for each in [*self.waiting]:
+            if is_new and each not in self.members:
+                self.members, self.begun[each] = tuple(sorted((*self.members, each))), self._latest
+            if first := self.begun.get(each):
+                group = _group_of(each, [nodes[e] for e in self.members if e in self._saved])
+                if holders := [e for e in group if e.round >= first and first in self._saved[e.id]]:
+                    self.waiting.remove(each)
+                    self.copy(nodes[each], holders, first)
 
     def repeat(self) -> None:
         """Let all who are there begin the first round anew that not all of them have finished."""
@@ -180,7 +186,7 @@ class Membership:
                     each.inbox.expect_no_more(node.id)
             if node.id in self.waiting:
                 self.waiting.remove(node.id)
-            elif self.runtime.uses_collectives and node.id in self.members:
+            if self.runtime.uses_collectives and node.id in self.members:
                 self._miss(node)
             elif node in self.replication.servers:
                 self.replication.crashed(node)
@@ -212,9 +218,7 @@ class Membership:
                 self.start(node)
             elif self.runtime.uses_collectives and not is_awaited and node.role == 'worker':
                 self.waiting.append(node.id)
-                if not self.lost and not self.runtime.board.wants(self._latest):  # none follows
-                    over = [each for each, saved in self._saved.items() if self._latest in saved]
-                    self._admit([self.runtime.nodes[each] for each in over])
+                self._admit(not self.runtime.board.wants(self._latest))  # no other one follows
             elif node not in self.replication.servers:  # else its newest copy takes over
                 self.fetch(node)
 
@@ -235,7 +239,7 @@ class Membership:
         It is the beginning of a round, or what the holder has when it arrives. Where members are
         waited for, it is kept until the round is repeated.
         """
-        holders = [each for each in holders if each.id in node.group] or holders
+        holders = _group_of(node.id, holders)
         source, experiment = holders[node.id % len(holders)], self.runtime.experiment
         saved = None if round_ is None else self._saved[source.id][round_]
 
@@ -257,6 +261,8 @@ class Membership:
 
     def _begin(self, node: Node, state: State) -> None:
         """Let a node that is back begin with the state it has got."""
+        if not self.runtime.uses_collectives:  # messages before its last return are given up
+            state = state._replace(round=max(state.round, self.begun.get(node.id, 1)))
         node.round, node.model = state.round, state.model  # a round may end with it alone
         self.runtime.score.begun(node)
         if self.lost:
@@ -313,6 +319,8 @@ class Membership:
         if not self.runtime.ends_rounds:
             yield 'no round ever ends, so no model is evaluated: write `for _ in node.rounds():`'
         yield from self.runtime.doubts
+        for each in sorted(self.runtime.score.joining):
+            yield f'device {nodes[each].device} has crashed, and has not got a model since'
         for node in nodes.values():
             places = ', '.join(e.place for e in self.running.get(node.id, ()) if e.is_own)
             at = places and f' ({places})'
@@ -331,6 +339,11 @@ class Membership:
             yield f'device {nodes[left].device} has left in round {nodes[left].round}'
         for member in self.lost:  # it is down, as the cluster says
             yield f'the workers wait for device {nodes[member].device}'
+
+
+def _group_of(member: int, nodes: Sequence[Node]) -> Sequence[Node]:
+    """Return the nodes that name a member in their group; else those that name none, or all."""
+    return [e for e in nodes if member in e.group] or [e for e in nodes if not e.group] or nodes
 
 
 class Replication:

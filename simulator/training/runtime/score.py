@@ -27,8 +27,7 @@ class Score:
     """A round is over when all honest nodes that keep a model, and are up, have finished it."""
 
     def __init__(self, runtime: Runtime):
-        self.runtime, self.experiment = runtime, runtime.experiment
-        self.board = runtime.experiment.scoreboard
+        self.runtime, self.experiment, self.board = runtime, runtime.experiment, runtime.board
         self.of_servers = runtime.programs.keeper == 'server'
         everyone = [each for each in runtime.nodes.values() if each.keeps_model]
         self.in_parts = len({each.initial.start for each in everyone}) > 1
@@ -64,7 +63,8 @@ class Score:
     def begun(self, node: Node) -> None:
         """Wait for no round before the one that a node begins in that is back from a crash."""
         if node in self.done:
-            self.done[node] = max(self.done[node], node.round - 1)
+            kept = 0 if self.runtime.uses_collectives else self.done[node]  # members repeat rounds
+            self.done[node] = max(kept, node.round - 1)
             self.settle()
 
     def updated(self, node: Node) -> float:
@@ -102,10 +102,12 @@ class Score:
 
     @property
     def joining(self) -> set[int]:
-        """Who is back, and takes part in an all-reduce from a later round on, or a repeated one."""
-        if not self.runtime.uses_collectives:
-            return set()
-        return {*self.runtime.membership.waiting, *self.runtime.membership.awaited}
+        """Who is back, and holds up no round until an all-reduce or its program has let it in."""
+        runtime = self.runtime
+        if runtime.uses_collectives:
+            return {*runtime.membership.waiting, *runtime.membership.awaited}
+        may_lack = runtime.programs.returns == 'nothing' and self.experiment.cluster.mortal
+        return {each.id for each in self.done if each.model is None} if may_lack else set()
 
     def settle(self) -> None:
         """Count the rounds that are over."""
@@ -114,7 +116,7 @@ class Score:
             awaited = [each for each, done in self.done.items() if done < now]
             self._behind = len(awaited)
             here = [each for each in awaited if each.device not in down and each.id not in joining]
-            if here or len(awaited) == len(self.done) or (self.in_parts and awaited):
+            if here or len(awaited) == len(self.done) or (self.in_parts and awaited) or not self.up:
                 break  # of a model in parts, nobody else has those that are missing
             self._over(now)
 
@@ -165,8 +167,7 @@ class Score:
 
     def figures(self) -> dict[str, float]:
         """Return what the summary says of nodes beside each other."""
-        found = dict[str, float]()
-        values = self.values()
+        found, values = dict[str, float](), self.values()
         if self.of_servers and self.done:
             first, rounds = next(iter(self.done.items()))
             updates = self._updates[first] or rounds
@@ -238,12 +239,8 @@ def largest_distance(models: Sequence[Floats]) -> float:
     >>> largest_distance([np.zeros(2), np.array([3.0, 4.0]), np.zeros(2)])
     5.0
     """
-    apart = [
-        float(np.linalg.norm(np.subtract(one, other, dtype=np.float64)))
-        for one, other in combinations(models, 2)
-        if one is not other
-    ]
-    return max(apart, default=0.0)
+    apart = (np.subtract(a, b, dtype=np.float64) for a, b in combinations(models, 2) if a is not b)
+    return float(max(map(np.linalg.norm, apart), default=0.0))
 
 
 def average(models: Sequence[Floats]) -> Floats:

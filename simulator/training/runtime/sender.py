@@ -28,7 +28,7 @@ CONTROL = 8.0
 """Bytes of a message that holds nothing but who sends it, and of a number."""
 
 INTEGERS: Any = (int, np.integer)
-KEPT = 8  # messages of one kind from one sender, kept for who is away
+KEPT = 8  # messages of one kind from one sender, kept for who is away, at least
 
 
 class Sent(list[Any]):
@@ -96,12 +96,12 @@ class Sender:
         if remarks is not NO_REMARKS or lost is not None:
             remarks = remarks if lost is None else {**remarks, 'lost': (node.life, lost)}
             remarks = remarks if self.once.isdisjoint(remarks) else {**remarks, 'once': True}
+        message: Any = Draft(node, kind, content, round_, remarks)
         if not self.is_plain:
             if node.byzantine or not self.channel.plain:
-                return self._send_each(node, targets, kind, content, round_, size, remarks)
+                return self._send_each(node, targets, message, size)
             self.byzantine.overhear(node, kind, content)  # all get the same, at once
-        message, sent = Draft(node, kind, content, round_, remarks), Sent()
-        weight, round_ = self.weight(content, size) or CONTROL, message.round
+        sent, weight, round_ = Sent(), self.weight(content, size) or CONTROL, message.round
         device, transport, reliable = node.device, self.transport, 'once' not in remarks
         for each in targets:
             target = self.nodes.get(each) or self.runtime.nodes[each]  # slower, but names the error
@@ -109,14 +109,14 @@ class Sender:
             sent.append(transport.send(device, end, weight, message, kind, round_, reliable, box))
         return sent
 
-    def _send_each(self, node: Node, to: Sequence[int], *what: Any) -> Sent:
+    def _send_each(self, node: Node, to: Sequence[int], meant: Message, size: Bytes) -> Sent:
         """Send to each what it is to get, when its sender likes."""
         targets = [self.runtime.nodes[each] for each in to]
         apart = node.byzantine and self.byzantine.tells_apart(node, targets)
         messages: list[tuple[Node, Message, float]] = []
         for target in targets:
             if apart or not messages:
-                message, weight = self.composed(node, *what, to=target if apart else None)
+                message, weight = self.composed(node, meant, size, target if apart else None)
             total = weight
             for place, one in message.remarks.get('places', ()):
                 total += self.channel.owed(node, target, place) - one
@@ -126,27 +126,18 @@ class Sender:
         def go(_: Any = None) -> None:
             sent[:] = [carry(node, *each) for each in messages]
 
-        if flops := self.channel.flops(node, what[1]):
+        if flops := self.channel.flops(node, vars(meant)):
             sent.append(node.busy(flops, 'compress', 'compute'))
             sent[0].callbacks += (go,)
         else:
             go()
         return sent
 
-    def composed(
-        self,
-        node: Node,
-        kind: str,
-        content: Content,
-        round_: int | None = None,
-        size: Bytes = None,
-        remarks: Content = NO_REMARKS,
-        *,
-        to: Any = None,
-    ) -> tuple[Any, float]:
-        """Return what a node sends, passed through the channel, and its bytes."""
+    def composed(self, node: Node, meant: Any, size: Bytes, to: Node | None) -> tuple[Any, float]:
+        """Return the message that a node has *meant*, passed through the channel, and its bytes."""
+        kind, content, remarks = meant.kind, vars(meant), meant.remarks
         if self.is_plain:
-            return Draft(node, kind, content, round_, remarks), self.weight(content, size)
+            return meant, self.weight(content, size)
         total, said, places = size or 0.0, dict(content), []
         for name, each in content.items():
             if not isinstance(each, Vector):
@@ -162,7 +153,7 @@ class Sender:
             truth = next((each for each in content.values() if isinstance(each, Vector)), None)
             honest = self.runtime.graph.honest(truth) if truth and node.byzantine else truth
             remarks = {**remarks, 'truth': honest}
-        return Draft(node, kind, said, round_, remarks), total
+        return Draft(node, kind, said, meant.round, remarks), total
 
     def weight(self, content: Content, size: Bytes) -> float:
         """Return the bytes of all that is sent as it is."""
@@ -242,10 +233,9 @@ class Sender:
     def _keep(self, node: Node, envelope: Envelope, *, had: bool = False) -> None:
         """Keep a message for who is away, but no more than the latest of a sender and kind."""
         kept = self._kept[node.id][had, envelope.payload.source, envelope.payload.kind]
-        kept.append(envelope)
-        old = kept.pop(0) if len(kept) > KEPT else None
-        if old is not None and not had:
-            self.give_up(old.payload, node)
+        for old in node.inbox.keep(kept, envelope, KEPT):
+            if not had:
+                self.give_up(old.payload, node)
 
     def deliver(self, node: Node) -> None:
         """Send a node that is back again what it may wait for, if the sender is there."""

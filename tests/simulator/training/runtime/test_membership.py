@@ -529,3 +529,32 @@ def test_a_group_that_is_far_ahead_goes_back_to_its_own_state(play):
     play(program, faults=CRASH, stop={'rounds': 20})
     assert {group for id_, group in seen if id_ >= 2} == {(2, 3)}
     assert {group for id_, group in seen if id_ == 1} == {(0, 1)}
+
+
+@pytest.mark.parametrize('outage', [(0, 0.8), (2.5, 3.1), (2.5, 9)])
+def test_who_is_back_joins_its_own_slow_group_when_that_has_come_so_far(play, away, outage):
+    def program(node):
+        group = (0, 1) if node.id < 2 else (2, 3)
+        for round_ in node.rounds():
+            assert node.memory.get('last', (group, 0)) == (group, round_ - 1)
+            node.memory['last'] = group, round_
+            yield node.sleep(1 if node.id < 2 else 0.1)
+            yield node.all_reduce(node.model, group)
+
+    faults, settings = away((1, *outage)), {'timeout': 0.25}
+    runtime = play(program, faults=faults, stop={'rounds': 20}, settings=settings)
+    assert runtime.board.rounds == 20
+
+
+def test_a_group_that_goes_on_while_another_waits_keeps_the_round_to_repeat(play, away):
+    """Node 2 is back in round 3 of the slow group, which does ten more until node 3 is."""
+
+    def program(node):
+        group = (0, 1) if node.id < 2 else (2, 3)
+        for _ in node.rounds():
+            assert node.memory.setdefault('group', group) == group or node.life
+            yield node.sleep(1 if node.id < 2 else 0.1)
+            yield node.all_reduce(node.model, group)
+
+    runtime = play(program, faults=away((2, 2.2, 2.5), (3, 2.2, 13)), stop={'rounds': 30})
+    assert runtime.board.rounds == 30

@@ -39,7 +39,14 @@ def client(node, *, steps: int = 5):
         node.reply(task, change=(yield node.train(task.model, steps)) - task.model)
 
 
-@algorithm(worker=client)
+def rejoining_client(node, *, steps: int = 5):
+    """Say so when it is back: it is asked only when it has answered."""
+    if node.life:
+        node.send(node.servers, 'join')
+    yield from client(node, steps=steps)
+
+
+@algorithm(worker=rejoining_client)
 def fedbuff(node, *, buffer: int = 3, concurrency: int = 6):
     """Update with every so many changes, old ones weighing less (Nguyen et al. 2022)."""
     rng, idle = node.rng('clients'), list(node.workers)
@@ -52,10 +59,12 @@ def fedbuff(node, *, buffer: int = 3, concurrency: int = 6):
     for number in node.rounds():
         pushes = []
         while len(pushes) < buffer:
-            push = yield node.receive('change')
-            pushes.append(push.replace(change=push.change * (1 + number - push.round) ** -0.5))
-            idle.append(push.source)
-            start()
+            push = yield node.receive('change', 'join')
+            if push.kind == 'change':
+                pushes.append(push.replace(change=push.change * (1 + number - push.round) ** -0.5))
+            if push.source not in idle:
+                idle.append(push.source)
+                start()
         node.apply((yield node.aggregate(pushes)))
 
 
