@@ -550,11 +550,12 @@ def test_a_group_that_goes_on_while_another_waits_keeps_the_round_to_repeat(play
     """Node 2 is back in round 3 of the slow group, which does ten more until node 3 is."""
 
     def program(node):
-        group = (0, 1) if node.id < 2 else (2, 3)
+        group = (0, 1) if node.id < 2 else (2, 3, 4)
         for _ in node.rounds():
-            assert node.memory.setdefault('group', group) == group or node.life
+            assert node.memory.setdefault('group', group) == group
             yield node.sleep(1 if node.id < 2 else 0.1)
             yield node.all_reduce(node.model, group)
 
-    runtime = play(program, faults=away((2, 2.2, 2.5), (3, 2.2, 13)), stop={'rounds': 30})
+    faults = away((2, 2.2, 2.5), (3, 2.2, 13))
+    runtime = play(program, workers=5, faults=faults, stop={'rounds': 30})
     assert runtime.board.rounds == 30
