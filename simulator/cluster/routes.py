@@ -222,7 +222,7 @@ def _arcs(network: Network) -> NDArray[Any]:
     """Return the links by the node that they leave, with their lengths.
 
     Lengths are whole numbers, so that sums tie in whichever order they are taken: the latency, in
-    picoseconds unless all together would overflow, and a trifle for the hop.
+    picoseconds unless all together would overflow, and a small cost a hop, which breaks ties.
     """
     links = network.links_by_source
     unit = 10 ** np.ceil(np.log10(max(network.latency.sum(), 1e3))) / 1e15

@@ -126,7 +126,6 @@ ROUTE = _record(latency='f8', first='i8', hops='i4', source='i4', target='i4')
 # gate and the one before.
 RANK = _record(entry='i8', now='i8', before='i8', step='i8')
 
-# A node in the search for shortest paths, and the k-th node of its heap, kept at place k.
 ARC = _record(  # a link, as the search for routes sees it
     node='i8',  # to which it leads
     link='i4',
@@ -134,6 +133,8 @@ ARC = _record(  # a link, as the search for routes sees it
     length='i8',
     length_back='i8',
 )
+
+# A node in the search for shortest paths, and the k-th node of its heap, kept at place k.
 TREE = _record(
     distance='i8',
     routes='f8',  # how many shortest ones lead here

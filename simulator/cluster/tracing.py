@@ -119,9 +119,10 @@ class Tracer:
 
     def spans(self, rows: Records) -> None:
         """Record computations and reductions, ``state.SPAN_ROW``."""
-        names = [tag.name for tag in self._tags.all] + ['reduce']
-        details = [tag.detail or tag.name for tag in self._tags.all]
-        activity = np.where(rows['reduce'] > 0, len(self._tags.all), rows['tag'])
+        tags = self._tags.all
+        names = [tag.name for tag in tags] + ['reduce']
+        details = [tag.detail or tag.name for tag in tags]
+        activity = np.where(rows['reduce'] > 0, len(tags), rows['tag'])
         self._recorder.extend(
             'spans',
             {

@@ -229,13 +229,13 @@ def trace_pairs(
                 end += 1
         route = routes[order[done]]
         route.first, route.hops, route.source, route.target = used, end - used, source, target
-        route.latency = turn(path, used, end, latency)
+        route.latency = reverse(path, used, end, latency)
         used = end
     return len(order), used
 
 
 @inner
-def turn(path, begin, end, latency):
+def reverse(path, begin, end, latency):
     """Reverse the links of a route; return its latency."""
     for k in range((end - begin) // 2):
         path[begin + k], path[end - 1 - k] = path[end - 1 - k], path[begin + k]

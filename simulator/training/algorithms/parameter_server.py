@@ -17,7 +17,7 @@ from simulator.robust.aggregation import problems
 from simulator.training.algorithm import algorithm
 from simulator.training.experiment import ELEMENT
 from simulator.training.facts import Facts
-from simulator.training.runtime import Node, Steps, Vector, joined
+from simulator.training.runtime import Node, Steps, joined
 from simulator.units import Seconds
 
 if TYPE_CHECKING:
@@ -217,9 +217,9 @@ def worker(node: Node) -> Steps:
         node.send(node.servers, 'join')  # it is back, and has no model
     places = [*zip(node.servers, node.parts(len(node.servers)), strict=True)]
     while node.running:
-        parts: tuple[Vector, ...] = ()
+        parts = []
         for server, _ in places:
-            parts += ((yield node.receive('model', source=server)).model,)
+            parts += [(yield node.receive('model', source=server)).model]
         contribution = yield node.contribution(joined(parts))
         for server, part in places:
             node.send(server, gradient=contribution[part])

@@ -66,9 +66,9 @@ class Collectives:
 
     def members(self, node: Node, group: Peers) -> tuple[int, ...]:
         """Return who takes part with a node: a group, but for those it has excluded."""
-        found, node.group = node.members, set() if group is None else {*map(int, group)}
+        found, node.last_group = node.members, set() if group is None else {*map(int, group)}
         if group is not None:
-            found = tuple(each for each in sorted(node.group) if _has(found, each))
+            found = tuple(each for each in sorted(node.last_group) if _has(found, each))
         if not _has(found, node.id):
             raise AlgorithmError(f'node {node.id} is none of the group {list(found)} it calls')
         return found
@@ -158,7 +158,7 @@ class Collectives:
         """Return this node's part of the mean."""
         members = self.members(node, group)
         said = self.runtime.channel.said(node, ('reduce_scatter', ''), vector)  # sums: as they are
-        part = cut(len(vector), len(members))[members.index(node.id)]
+        part = cut(len(vector), len(members))[bisect_left(members, node.id)]
         size = self.runtime.experiment.wire_bytes(part.stop - part.start)
         found = yield from self._met(reduce_scatter, node, members, said, size)
         mine = [each[part] for each in found]
@@ -207,7 +207,7 @@ class Collectives:
                 found = found[[options['root']]]
             return own_chunk_sizes(found, group.schedule.chunks)
 
-        call = yield entered(group, members.index(node.id), sizes, (brought, size))
+        call = yield entered(group, bisect_left(members, node.id), sizes, (brought, size))
         node.waited(group.name, since)
         return [each for each, _ in call.by_rank]
 

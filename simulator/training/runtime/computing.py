@@ -42,7 +42,7 @@ class Computing(Agent):
     __slots__ = (
         *('_model', 'byzantine', 'calls', 'computing', 'contributions', 'disk', 'done', 'excluded'),
         *('handed_out', 'heard', 'inbox', 'initial', 'keeps_model', 'life', 'members', 'memory'),
-        *('group', 'number', 'outgoing', 'returns', 'role', 'stepped', 'trained', 'used'),
+        *('last_group', 'number', 'outgoing', 'returns', 'role', 'stepped', 'trained', 'used'),
     )
 
     def __init__(self, runtime: Any, id_: int, device: int, number: int, role: str):
@@ -57,7 +57,7 @@ class Computing(Agent):
         self.disk: dict[Any, Any] = {}
         self.life, self.done = 0, 0.0
         self.members: tuple[int, ...] = ()
-        self.group: Collection[int] = ()  # whom it has named for its last collective, if not all
+        self.last_group: Collection[int] = ()  # of its last collective, if that was not of all
         self.excluded: set[int] = set()
         self.inbox = Inbox(self)  # type: ignore[arg-type]
         self.memory: dict[Any, Any] = {}

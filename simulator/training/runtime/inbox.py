@@ -147,9 +147,8 @@ class Waiting(Work):
             elif node.role == 'server':
                 node.heard.append(result)
         if self.stands_still and (now := node.clock.now) > self.since:
-            node.runtime.recorder.span(
-                node.device, 'wait', self.kinds[0], self.step, self.since, now
-            )
+            kind, recorder = self.kinds[0], node.runtime.recorder
+            recorder.span(node.device, 'wait', kind, self.step, self.since, now)
         self.result = result
         callbacks, self.callbacks = self.callbacks, None
         for tell in callbacks or ():

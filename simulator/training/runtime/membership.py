@@ -343,7 +343,8 @@ class Membership:
 
 def _group_of(member: int, nodes: Sequence[Node]) -> Sequence[Node]:
     """Return the nodes that name a member in their group; else those that name none, or all."""
-    return [e for e in nodes if member in e.group] or [e for e in nodes if not e.group] or nodes
+    own = [each for each in nodes if member in each.last_group]
+    return own or [each for each in nodes if not each.last_group] or nodes
 
 
 class Replication:

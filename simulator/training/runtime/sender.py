@@ -231,7 +231,7 @@ class Sender:
             answer.give_up()
 
     def _keep(self, node: Node, envelope: Envelope, *, had: bool = False) -> None:
-        """Keep a message for who is away, but no more than the latest of a sender and kind."""
+        """Keep a message for who is away, and give up those that are too old by now."""
         kept = self._kept[node.id][had, envelope.payload.source, envelope.payload.kind]
         for old in node.inbox.keep(kept, envelope, KEPT):
             if not had:
