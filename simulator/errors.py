@@ -1,8 +1,8 @@
 """Exceptions for all errors that a user can cause.
 
-A message states what was expected, what was found and how to fix it::
+A message states in complete sentences what was expected, what was found and how to fix it::
 
-    krum: f(=4) must be in 0..3 for n=10
+    krum requires n >= 2f + 3, found n=6 and f=2. Reduce `f` or add workers.
 
 The command line catches `BosphorusError` and prints only its message. Any other exception is a bug
 in the simulator and keeps its traceback.
@@ -29,6 +29,7 @@ __all__ = [
     'ScheduleError',
     'StalledError',
     'TopologyError',
+    'as_sentence',
     'did_you_mean',
     'exit_called',
     'must_be_known',
@@ -73,13 +74,14 @@ class AlgorithmError(BosphorusError, ValueError):
     Parameters
     ----------
     message : str
+        Description of the error.
     place : str, optional
         The ``file:line`` in the algorithm's code.
 
     Examples
     --------
-    >>> str(AlgorithmError('lengths differ: 9 and 3', 'mine.py:7'))
-    'mine.py:7: lengths differ: 9 and 3'
+    >>> str(AlgorithmError('Expected 9 values, found 3.', 'mine.py:7'))
+    'mine.py:7: Expected 9 values, found 3.'
     """
 
     def __init__(self, message: str, place: str = ''):
@@ -103,14 +105,14 @@ class PluginError(BosphorusError):
 
 
 def exit_called(error: SystemExit) -> str:
-    """Return an error message that locates a call to `exit`."""
+    """Return an error message with the file and line at which `exit` was called."""
     while isinstance(error.__cause__, SystemExit):  # SimPy re-raises a copy of a process's error
         error = error.__cause__
     frames = [
         frame for frame in extract_tb(error.__traceback__) if '_sitebuiltins' not in frame.filename
     ]
     where = f'{frames[-1].filename}:{frames[-1].lineno}: ' if frames else ''
-    return f'{where}exit({error.code!r}) was called; raise an exception with a message instead'
+    return f'{where}exit({error.code!r}) was called. Raise an exception with a message instead.'
 
 
 def must_be_known(what: str, name: str, known: Iterable[str]) -> None:
@@ -126,11 +128,11 @@ def must_be_known(what: str, name: str, known: Iterable[str]) -> None:
     >>> must_be_known('table', 'mesages', ['messages', 'spans'])
     Traceback (most recent call last):
         ...
-    simulator.errors.BosphorusError: there is no table 'mesages', did you mean 'messages'?
+    simulator.errors.BosphorusError: Unknown table 'mesages'. Did you mean 'messages'?
     """
     names = list(known)
     if name not in names:
-        raise BosphorusError(f'there is no {what} {name!r}{did_you_mean(name, names)}')
+        raise BosphorusError(f'Unknown {what} {name!r}{did_you_mean(name, names)}')
 
 
 class Problem(NamedTuple):
@@ -149,10 +151,10 @@ class Problem(NamedTuple):
 
     Examples
     --------
-    >>> print(Problem('must be a time', 'stop.time', 'a.yaml', 3, 14))
-    a.yaml:3:14: error: stop.time: must be a time
-    >>> print(Problem('needs n >= 3', 'training'))
-    error: training: needs n >= 3
+    >>> print(Problem('Expected a time.', 'stop.time', 'a.yaml', 3, 14))
+    a.yaml:3:14: error: stop.time: Expected a time.
+    >>> print(Problem('At least 3 workers are required.', 'training'))
+    error: training: At least 3 workers are required.
     """
 
     message: str
@@ -176,10 +178,13 @@ class ScenarioError(BosphorusError, ValueError):
 
     Examples
     --------
-    >>> error = ScenarioError([Problem('missing', 'stop', 'a.yaml', 9, 1), Problem('b', 'seed')])
+    >>> stop = Problem('Expected a mapping.', 'stop', 'a.yaml', 9, 1)
+    >>> error = ScenarioError([stop, Problem('Expected an integer.', 'seed')])
     >>> print(error)
-    error: seed: b
-    a.yaml:9:1: error: stop: missing
+    error: seed: Expected an integer.
+    a.yaml:9:1: error: stop: Expected a mapping.
+    >>> error.messages
+    'Expected an integer. Expected a mapping.'
     """
 
     def __init__(self, problems: Iterable[Problem] | str):
@@ -194,27 +199,46 @@ class ScenarioError(BosphorusError, ValueError):
     @property
     def messages(self) -> str:
         """All messages on one line, without their positions."""
-        return '; '.join(problem.message for problem in self.problems)
+        messages = [problem.message for problem in self.problems]
+        return ' '.join([*map(as_sentence, messages[:-1]), *messages[-1:]])
 
     def __str__(self) -> str:
         return '\n'.join(str(problem) for problem in self.problems)
 
 
+def as_sentence(text: str) -> str:
+    """Append a period to *text* unless it already ends a sentence.
+
+    Use this before appending a sentence to a message from a plug-in or another library.
+
+    Examples
+    --------
+    >>> as_sentence('Permission denied'), as_sentence("Did you mean 'krum'?")
+    ('Permission denied.', "Did you mean 'krum'?")
+    """
+    return text if text.endswith(('.', '?', '!')) else f'{text}.'
+
+
 def resembling(word: object, known: Iterable[str]) -> str:
     """Return a message suffix that suggests a name similar to *word*, or '' if there is none.
+
+    A non-empty suffix starts with the period that ends the preceding sentence. To end the sentence
+    in both cases, write ``resembling(word, known) or '.'``.
 
     Examples
     --------
     >>> resembling('krun', ['mean', 'krum']), resembling('x', ['mean', 'krum'])
-    (", did you mean 'krum'?", '')
+    (". Did you mean 'krum'?", '')
     """
     lowered = {name.lower(): name for name in sorted(known)}
-    near = get_close_matches(str(word).lower(), lowered, n=1, cutoff=0.61)
-    return f', did you mean {lowered[near[0]]!r}?' if near else ''
+    matches = get_close_matches(str(word).lower(), lowered, n=1, cutoff=0.61)
+    return f'. Did you mean {lowered[matches[0]]!r}?' if matches else ''
 
 
 def did_you_mean(word: object, known: Iterable[str]) -> str:
-    """Return a message suffix that suggests a similar name or lists the valid ones.
+    """Return a message suffix that suggests a similar name or lists the valid names.
+
+    The suffix starts with the period that ends the preceding sentence.
 
     Parameters
     ----------
@@ -226,21 +250,23 @@ def did_you_mean(word: object, known: Iterable[str]) -> str:
     Returns
     -------
     str
-        ``", did you mean 'x'?"``, a list of the valid names, or '' if there are none.
+        ``". Did you mean 'x'?"``, a list of the valid names, or only a period if *known* is empty.
 
     Examples
     --------
     >>> did_you_mean('krun', ['mean', 'krum'])
-    ", did you mean 'krum'?"
+    ". Did you mean 'krum'?"
     >>> did_you_mean('x', ['mean', 'krum'])
-    '; valid names: krum, mean'
+    '. Valid names: krum, mean.'
     >>> did_you_mean('x', [])
-    ''
+    '.'
     """
     names = sorted(known)
-    if not names or (meant := resembling(word, names)):
-        return meant if names else ''
+    if not names:
+        return '.'
+    if suggestion := resembling(word, names):
+        return suggestion
     shown = ', '.join(names[:MAX_LISTED])
     if len(names) > MAX_LISTED:
         shown += f' and {len(names) - MAX_LISTED} more'
-    return f'; valid names: {shown}'
+    return f'. Valid names: {shown}.'

@@ -69,21 +69,21 @@ def test_figures_reports_and_comparisons(found, tmp_path):
 @pytest.mark.parametrize(
     ('ask', 'told'),
     [
-        (lambda found: found.plot(x='byte'), "no axis 'byte', did you mean 'bytes'"),
+        (lambda found: found.plot(x='byte'), "Unknown axis 'byte'. Did you mean 'bytes'"),
         (
             lambda found: found.plot(y='acuracy'),
-            "no metric 'acuracy', did you mean 'test_accuracy'",
+            "Unknown metric 'acuracy'. Did you mean 'test_accuracy'",
         ),
         (
             lambda found: found.heat_map('variant', 'variant', by='loss'),
-            "no measure 'loss', did you mean 'test_loss'",
+            "Unknown measure 'loss'. Did you mean 'test_loss'",
         ),
         (
             lambda found: found.compare().difference('loss', 'few', 'many'),
-            "no measure 'loss', did you mean 'test_loss'",
+            "Unknown measure 'loss'. Did you mean 'test_loss'",
         ),
-        (lambda found: found.table('mesages'), "no table 'mesages', did you mean 'messages'"),
-        (lambda found: found.table('messages', ['byte']), "messages 'byte', did you mean 'bytes'"),
+        (lambda found: found.table('mesages'), "Unknown table 'mesages'. Did you mean 'messages'"),
+        (lambda found: found.table('messages', ['byte']), "messages 'byte'. Did you mean 'bytes'"),
         (lambda found: run(SCENARIO, jobs=0), r'`jobs` must be a positive .*, found 0'),
     ],
 )
@@ -280,7 +280,7 @@ def test_an_error_ends_with_its_message_and_shows_the_line_once(tmp_path, capsys
     with pytest.raises(RunFolderError) as failed:
         run(ALONE, **WITH_WRONG, out=tmp_path, progress=progress)
     said = f'{failed.value}\n{capsys.readouterr().err}'
-    assert "'maen', did you mean 'mean'? (in round 1, called with vectors =" in said
+    assert "'maen'. Did you mean 'mean'? (in round 1, called with vectors =" in said
     assert said.count('return vectors.maen') == 1
     assert len(failed.traceback) == 2  # this test, and one line of ours
     assert failed.value.__suppress_context__

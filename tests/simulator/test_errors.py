@@ -33,11 +33,16 @@ def test_problems_survive_pickling():
 @pytest.mark.parametrize(
     ('word', 'hint'),
     [
-        ('topolgy', ", did you mean 'topology'?"),
-        ('TOPOLOGY', ", did you mean 'topology'?"),
-        ('zzz', '; valid names: digits, link, moons, topology'),
-        ('mnist', '; valid names: digits, link, moons, topology'),
+        ('topolgy', ". Did you mean 'topology'?"),
+        ('TOPOLOGY', ". Did you mean 'topology'?"),
+        ('zzz', '. Valid names: digits, link, moons, topology.'),
+        ('mnist', '. Valid names: digits, link, moons, topology.'),
     ],
 )
 def test_hints(word, hint):
     assert did_you_mean(word, ['topology', 'link', 'moons', 'digits']) == hint
+
+
+def test_messages_are_joined_as_sentences():
+    problems = [Problem(text, line=line) for line, text in enumerate(['A.', 'B?', 'c', 'd'])]
+    assert ScenarioError(problems).messages == 'A. B? c. d'

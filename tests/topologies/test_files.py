@@ -102,7 +102,7 @@ def test_places_of_the_file_are_kept(written):
         (
             'n.csv',
             'source,target,bandwith\na,b,1\n',
-            "n.csv:2: no attribute 'bandwith', did you mean 'bandwidth'",
+            "n.csv:2: no attribute 'bandwith'. Did you mean 'bandwidth'",
         ),
         ('n.csv', 'source,target\na,b\nc\n', r'n.csv:3: 1 cell where the header has 2'),
         ('n.csv', 'source,target\na,b,c\n', r'n.csv:2: 3 cells where the header has 2'),
@@ -137,7 +137,7 @@ def test_places_of_the_file_are_kept(written):
         ),
         ('n.json', '{"nodes": [{"id": 1, "kind": "hub"}], "links": []}', 'one of host, switch'),
         ('n.json', '{"nodes": [{"id": 1, "role": "boss"}], "links": []}', 'worker, server'),
-        ('n.json', '{"nodes": [{"id": 1, "rol": "worker"}], "links": []}', "did you mean 'role'"),
+        ('n.json', '{"nodes": [{"id": 1, "rol": "worker"}], "links": []}', "Did you mean 'role'"),
         ('n.json', '{"nodes": [{"id": 1, "group": 1.5}], "links": []}', 'must be a whole number'),
         (
             'n.json',

@@ -85,7 +85,7 @@ def test_by_default_there_is_a_city_for_each_worker_while_there_are_any():
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ({'cities': ['Pariss']}, "no city 'Pariss', did you mean 'Paris'"),
+        ({'cities': ['Pariss']}, "no city 'Pariss'. Did you mean 'Paris'"),
         ({'cities': ['Paris', 'Paris']}, 'has a duplicate'),
         ({'cities': []}, r'expected 1\.\.3'),
         ({'cities': list(CITIES)[:4]}, r'1\.\.3 cities, at most one per worker, found 4'),

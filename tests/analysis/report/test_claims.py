@@ -144,7 +144,7 @@ def test_a_scenario_compares_by_a_column(tmp_path, by, title):
 
 
 def test_a_misspelled_column_is_rejected(tmp_path):
-    with pytest.raises(ScenarioError, match="did you mean 'test_accuracy'"):
+    with pytest.raises(ScenarioError, match="Did you mean 'test_accuracy'"):
         study_of(tmp_path, compare={'by': 'test_acuracy'})
 
 

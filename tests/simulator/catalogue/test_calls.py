@@ -90,7 +90,7 @@ USES = {
             'models',
             'task',
             'from simulator.plugin import dense; return dense(4, 3, "he")',
-            "mine.py:5: mine (model): unknown initialization 'he'; valid names: glorot_normal, ",
+            "mine.py:5: mine (model): unknown initialization 'he'. Valid names: glorot_normal, ",
         ),
         ('attacks', 'view', 'return view.own[:, :2]', 'an array of shape (2, 3), or (3,) for all'),
         (

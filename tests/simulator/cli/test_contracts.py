@@ -56,7 +56,7 @@ def test_options_can_be_given(tmp_path):
     found = checked(tmp_path / 'mine.py', RULE, '--set', 'first.number=99')
     assert 'IndexError' in found.stdout
     wrong = checked(tmp_path / 'mine.py', RULE, '--set', 'frist.number=1')
-    assert "unknown component, did you mean 'first'?" in wrong.stderr
+    assert "unknown component. Did you mean 'first'?" in wrong.stderr
     wrong = checked(tmp_path / 'mine.py', RULE, '--set', 'first.number=none')
     assert 'first.number: must be a whole number' in wrong.stderr
 

@@ -341,7 +341,7 @@ def test_a_plug_in_that_calls_exit_is_told_of(place):
     result = bosphorus('check', 'small.yaml', *words, 'cluster.topology={quitting: {workers: 3}}')
     assert result.exit_code == 2
     assert (
-        'own.py:7: exit(0) was called; raise an exception with a message instead' in result.stderr
+        'own.py:7: exit(0) was called. Raise an exception with a message instead' in result.stderr
     )
     leaves = 'training.parameter_server.aggregation=leaving'
     result = bosphorus('run', 'learning.yaml', '--no-report', *words, leaves)

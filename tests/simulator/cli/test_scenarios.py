@@ -53,7 +53,7 @@ def test_a_file_wins():
 @pytest.mark.parametrize(
     ('name', 'words'),
     [
-        ('quickstrat', "is neither a file nor a built-in scenario, did you mean 'quickstart'"),
+        ('quickstrat', "is neither a file nor a built-in scenario. Did you mean 'quickstart'"),
         ('node_dies', 'is ambiguous; specify gossip/node_dies or stragglers/node_dies'),
         ('missing.yaml', 'No such file'),
     ],

@@ -174,7 +174,7 @@ NODE = '"nodes": [{"id": "conv"}, {"id": "b"}]'
         ('[]', 'with a `nodes` list'),
         ('{"nodes": [3]}', 'node 0 must be an object, not 3'),
         ('{"nodes": [{"flops": 1}]}', 'node 0: the operation has no `id`'),
-        ('{"nodes": [{"id": "a", "flop": 1}]}', "unknown key `flop`, did you mean 'flops'"),
+        ('{"nodes": [{"id": "a", "flop": 1}]}', "unknown key `flop`. Did you mean 'flops'"),
         ('{"nodes": [{"id": "a"}, {"id": "a"}]}', "operation 'a' is defined twice"),
         ('{"nodes": [{"id": "a", "output": -3}]}', r"operation 'a': `output` .* found -3"),
         ('{"nodes": [{"id": "a", "output": "3 km"}]}', "operation 'a': output: "),
@@ -184,7 +184,7 @@ NODE = '"nodes": [{"id": "conv"}, {"id": "b"}]'
         (
             f'{{{NODE}, "edges": [{{"source": "b", "target": "comv"}}]}}',
             (
-                "edge 0: the edge b -> comv refers to the unknown operation 'comv', did you mean "
+                "edge 0: the edge b -> comv refers to the unknown operation 'comv'. Did you mean "
                 "'conv'"
             ),
         ),

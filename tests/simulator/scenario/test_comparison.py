@@ -44,7 +44,7 @@ def test_it_is_no_part_of_the_runs_and_stands_in_their_manifests(tmp_path):
     ('compare', 'words'),
     [
         ('{by: speed}', 'compare.by: must be one of'),
-        ('{baseline: 3 MB}', "'3 MB' is neither a variant nor a varied value, did you mean '2 MB'"),
+        ('{baseline: 3 MB}', "'3 MB' is neither a variant nor a varied value. Did you mean '2 MB'"),
         ('{by: makespan}', 'if training is placement or model_parallel; use time_per_call'),
         ('{by: final_loss}', 'is not measured if training is collective; use time_per_call'),
         ('{with: ring}', 'compare.with: '),

@@ -98,7 +98,7 @@ def test_what_the_command_line_decides_is_not_varied():
         ('{a: [1], exclude: [1]}', 'f:1:19: error: vary.exclude: must be a list of mappings'),
         (
             '{ab: [1], exclude: [{a: 1}]}',
-            "f:1:22: error: vary.exclude.a: is not varied, did you mean 'ab'?",
+            "f:1:22: error: vary.exclude.a: is not varied. Did you mean 'ab'?",
         ),
         (
             '{a: [1 s, 2 s], exclude: [{a: 1000 ms}]}',
@@ -106,11 +106,11 @@ def test_what_the_command_line_decides_is_not_varied():
         ),
         (
             '{a: [1], exclude: [{variant: yy}]}',
-            "f:1:30: error: vary.exclude.variant: 'yy' is not a variant; valid names: base",
+            "f:1:30: error: vary.exclude.variant: 'yy' is not a variant. Valid names: base",
         ),
         (
             '{a: [1], include: [{variant: z, a: 2}]}',
-            "f:1:30: error: vary.include.variant: 'z' is not a variant; valid names: base",
+            "f:1:30: error: vary.include.variant: 'z' is not a variant. Valid names: base",
         ),
     ],
 )

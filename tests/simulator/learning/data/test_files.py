@@ -93,7 +93,7 @@ def test_real_targets_are_values(archive, shape):
     ('arrays', 'message'),
     [
         ({'inputs': INPUTS}, "^[^(]*: no array 'targets'"),
-        ({'input': INPUTS, 'targets': LABELS}, "no array 'inputs', did you mean 'input'"),
+        ({'input': INPUTS, 'targets': LABELS}, "no array 'inputs'. Did you mean 'input'"),
         ({'inputs': np.array([{}]), 'targets': LABELS}, 'not a NumPy archive of numbers'),
         ({'inputs': INPUTS.astype('U3'), 'targets': LABELS}, 'not numbers'),
         ({'inputs': INPUTS, 'targets': np.where(LABELS, np.inf, 0.0)}, 'targets of sample 1 are'),

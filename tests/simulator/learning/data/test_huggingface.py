@@ -145,7 +145,7 @@ def test_tables_arrays_and_text(datasets):
         ({'a': LABELS, 'b': LABELS}, {}, "set `target` to one of 'a', 'b'"),
         ({'a': LABELS, 'who': WRITERS, 'y': LABELS}, {}, 'set `inputs`'),
         ({'a': LABELS, 'y': LABELS}, {'client': 'who'}, "client: no column 'who'"),
-        ({'a': LABELS, 'y': LABELS}, {'split': 'trian'}, "did you mean 'train'"),
+        ({'a': LABELS, 'y': LABELS}, {'split': 'trian'}, "Did you mean 'train'"),
         ({'a': LABELS, 'y': LABELS}, {'config': 'x'}, 'no configurations'),
         ({'a': [None, 1.0] * 20, 'y': LABELS}, {}, '20 missing values'),
         ({'a': [[1], [1, 2]] * 20, 'y': LABELS}, {}, 'arrays of one shape'),

@@ -125,7 +125,7 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
             {},
             r":22: column 'size' has a missing value .*; set `missing`",
         ),
-        (HEADER + ROWS, {'target': 'knid'}, "no column 'knid', did you mean 'kind'"),
+        (HEADER + ROWS, {'target': 'knid'}, "no column 'knid'. Did you mean 'kind'"),
         (HEADER + ROWS, {'drop': ['weight']}, "no column 'weight'"),
         (HEADER + ROWS, {'drop': ['size', 'colour']}, 'no feature column is left'),
         (HEADER + ROWS, {'kind': 'values'}, "'kind' holds text; `kind: values` needs"),

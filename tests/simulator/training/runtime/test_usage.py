@@ -201,7 +201,7 @@ def test_an_attack_without_effect_is_reported(simulate, sections, problem):
 @pytest.mark.parametrize(
     ('declaration', 'problem'),
     [
-        ({'uses': ['allreduce']}, "did you mean 'all_reduce'"),
+        ({'uses': ['allreduce']}, "Did you mean 'all_reduce'"),
         ({'uses': {'server': ['apply']}}, "no program runs on a 'server'"),
         ({'steps_option': 'steps'}, "no option 'steps'"),
         ({'scored': 'cloud'}, "unknown role 'cloud'"),

@@ -323,7 +323,7 @@ def evaluates_by_a_number(node):
         (applies_a_model, 'node.apply takes a gradient or a change; assign a model to node.model'),
         (keeps_a_change, 'node.model cannot be a change: add it to a model, or call node.apply'),
         (keeps_work, 'node.train(...) takes time: write `yield node.train(...)`'),
-        (misspells, "a node has no attribute 'modle', did you mean 'model'?"),
+        (misspells, "a node has no attribute 'modle'. Did you mean 'model'?"),
         (keeps_a_part, 'node.model must have 9 values, got 3'),
         (never_waits, 'at 0 s without waiting: its loop must yield something that takes time'),
         (never_waits_for_long, 'the program continued 10,000 times at 0 s without waiting'),
@@ -331,7 +331,7 @@ def evaluates_by_a_number(node):
         (trains_a_gradient, 'node.train expects a model, got <gradient of 9 numbers>'),
         (
             asks_for_what_is_not_there,
-            "the message 'greeting' has no 'word', did you mean 'words'?",
+            "the message 'greeting' has no 'word'. Did you mean 'words'?",
         ),
         (says_no_size, "the size of 'words' is unknown: pass size=..."),
         (sends_a_value, 'or send the vector instead of its value'),
