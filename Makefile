@@ -1,10 +1,10 @@
-# Everything these targets need they install themselves, into .venv.
+# Each target installs its own dependencies into .venv.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 RUNS := $(VENV)/.ready
 READY := $(VENV)/.ready-dev
-# where it is set, every process compiles all modules anew
+# Clear this variable: without cached bytecode, every process recompiles every module.
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo test test-slow test-random test-newest test-lowest test-torch torch mutants validate reproduce lock docs bench clean
@@ -13,12 +13,12 @@ export PYTHONDONTWRITEBYTECODE :=
 demo: $(RUNS)
 	$(BIN)/bosphorus run scenarios/quickstart.yaml
 
-# First what keeps one core busy, two of them at a time; the longest of them begin first.
+# Run the single-threaded checks two at a time, then the unit tests on all cores.
 test: $(READY) kernel
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target lint contracts types doctest
 	@$(MAKE) --no-print-directory unit
 
-# what a run needs; then what the checks need besides
+# Runtime dependencies, followed by the development tools.
 $(RUNS): pyproject.toml .ci/constraints.txt .ci/environment.py
 	@$(PYTHON) .ci/environment.py $(VENV)
 
@@ -26,7 +26,7 @@ $(READY): $(RUNS)
 	@$(PYTHON) .ci/environment.py $(VENV) dev
 	@touch $@
 
-# an environment is of no use where its folder was moved or its Python is gone
+# Rebuild the environment if the checkout was moved or its interpreter was removed.
 ifeq ($(shell grep -sF '$(CURDIR)/$(BIN)/python' $(BIN)/pip && $(BIN)/python -c ''),)
 .PHONY: $(RUNS)
 endif
@@ -41,20 +41,20 @@ types: $(READY)
 contracts: $(READY)
 	$(BIN)/lint-imports
 
-# once, and not by each process of the tests; set-up has done it, unless the kernel has changed since
+# Compile the kernel once, instead of in each test process. This is a no-op if the cache is current.
 kernel: $(READY)
 	@$(BIN)/python -c 'from simulator.cluster.compiling import compile_kernel; compile_kernel(rare=True)'
 
 doctest: $(READY)
 	$(BIN)/pytest --doctest-modules simulator topologies analysis
 
-# benchmarks are for `make bench` alone
+# Only `make bench` runs the benchmarks.
 UNMEASURED := -p no:benchmark --ignore tests/benchmarks
 
 unit: $(READY)
 	$(BIN)/pytest -n auto --dist worksteal -m 'not slow and not torch' $(UNMEASURED) tests
 
-# the compiled kernel once more with every array access checked
+# Run the kernel tests again with bounds checking.
 KERNEL_TESTS := $(foreach what,kernel fair fifo computations failures graph growth fabric,\
 	tests/simulator/cluster/test_$(what).py)
 
@@ -64,12 +64,12 @@ boundscheck: $(READY)
 test-slow: boundscheck
 	$(BIN)/pytest -n auto -m slow $(UNMEASURED) tests
 
-# tests on drawn examples, on other ones each time
+# Run the property-based tests with new random examples.
 test-random: $(READY)
 	$(BIN)/pytest -n auto -m 'hypothesis and not slow and not torch' $(UNMEASURED) \
 		--hypothesis-profile=random tests
 
-# Every check with the newest versions that pyproject.toml allows today, and the tests with the lowest
+# Run all checks with the newest versions that pyproject.toml allows, or the tests with the oldest.
 test-newest: VERSIONS := highest
 test-lowest: VERSIONS := lowest-direct
 test-newest test-lowest: test-%: $(BIN)/uv
@@ -78,7 +78,7 @@ test-newest test-lowest: test-%: $(BIN)/uv
 	touch .venv-$*/.ready .venv-$*/.ready-dev
 	$(MAKE) VENV=.venv-$* $(if $(filter newest,$*),test,unit)
 
-# those that compare with torch, in an environment of their own: torch is large
+# Run the comparisons with PyTorch in a separate environment, because PyTorch is large.
 test-torch:
 	$(MAKE) VENV=.venv-torch torch
 
@@ -88,7 +88,7 @@ with-torch: $(READY)
 torch: with-torch
 	$(BIN)/pytest -m torch $$(grep -rl --include='*.py' 'mark\.torch' tests)
 
-# the exact versions that set-up installs, the same for Python 3.11 to 3.14, each there as a wheel
+# Pin one set of versions that has wheels for Python 3.11 to 3.14.
 lock: $(BIN)/uv
 	echo hatchling | $(BIN)/uv pip compile --quiet --upgrade --universal --fork-strategy fewest \
 		--python-version 3.11 --extra dev --extra docs --only-binary :all: --no-annotate \
@@ -100,24 +100,25 @@ lock: $(BIN)/uv
 $(BIN)/uv: $(READY)
 	$(BIN)/python -m pip install -qq uv
 
-# which of the small mistakes in tests/mutants.toml no test notices; only='krum seeds' takes some
+# List the bugs in tests/mutants.toml that no test detects. only='krum seeds' selects a subset.
 mutants: $(READY)
 	$(BIN)/python tests/mutants.py $(only)
 
-# what is simulated beside what was measured on real sockets
+# Compare simulated collectives with measurements on real sockets.
 validate: $(READY)
 	$(BIN)/python tests/validation/collectives.py
 
-# Published experiments on Fashion-MNIST; takes hours, and resumes. only='niid_bench/fedavg' runs one cell.
+# Reproduce published experiments on Fashion-MNIST. This takes hours and reuses finished cells.
+# only='niid_bench/fedavg' runs one cell.
 reproduce: $(RUNS)
 	$(BIN)/python -m tests.reproduce $(only)
 
-# the generated pages of the manual, and the JSON Schema of scenario files
+# Regenerate the manual's reference pages and the JSON Schema for scenario files.
 reference: $(RUNS)
 	$(BIN)/python docs/_tools/reference.py
 	$(BIN)/bosphorus schema > scenarios/scenario.schema.json
 
-# the manual as a searchable site that works offline
+# Build the manual as a searchable site that works offline.
 docs: reference $(VENV)/.ready-docs
 	$(BIN)/mkdocs build
 	@echo site/index.html

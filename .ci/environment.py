@@ -1,7 +1,7 @@
-"""Install the project into an environment that is made for it.
+"""Create a virtual environment and install the project into it.
 
-The Makefile calls it: `python3 .ci/environment.py .venv` makes the environment from nothing, with
-what a run needs; `python3 .ci/environment.py .venv dev` adds what the checks need.
+The Makefile calls this script. `python3 .ci/environment.py .venv` creates the environment with the
+runtime dependencies, and `python3 .ci/environment.py .venv dev` adds the development tools.
 """
 
 import os
@@ -11,19 +11,22 @@ import sys
 from contextlib import nullcontext
 from pathlib import Path
 
-LOCK = Path('.ci', 'constraints.txt')  # as the Makefile sees it: pip takes no spaces here
+LOCK = Path('.ci', 'constraints.txt')  # relative, because pip splits PIP_CONSTRAINT at spaces
 LOCKED = {'PIP_CONSTRAINT': LOCK, 'PIP_BUILD_CONSTRAINT': LOCK}
 
 
 def main(folder, extra=''):
-    """Install into *folder*; return what went wrong, if anything did."""
-    if sys.version_info < (3, 11):  # noqa: UP036 - the one line that older ones reach
+    """Install the project into *folder*, and return an error message or None."""
+    if sys.version_info < (3, 11):  # noqa: UP036 - this script also runs on older versions
         version = '.'.join(map(str, sys.version_info[:3]))
-        return f'Bosphorus needs Python 3.11 or newer, {sys.executable} is {version}: make PYTHON=…'
+        return (
+            f'Bosphorus requires Python 3.11 or newer, but {sys.executable} is {version}. '
+            'Select another interpreter with `make PYTHON=...`.'
+        )
     ready = Path(folder, '.ready')
-    ready.unlink(missing_ok=True)  # whatever ends this half-way: the next call begins anew
-    purpose = {'dev': 'the checks need', 'docs': 'the manual needs'}.get(extra, 'a run needs')
-    print(f'Installing what {purpose} into {folder}; it takes about a minute', flush=True)
+    ready.unlink(missing_ok=True)  # so that an interrupted installation restarts from scratch
+    purpose = {'dev': 'development', 'docs': 'documentation'}.get(extra, 'runtime')
+    print(f'Installing {purpose} dependencies into {folder} (about a minute).', flush=True)
     if not extra:
         subprocess.run([sys.executable, '-m', 'venv', '--clear', folder], check=True)
     with nullcontext() if extra else compiling(folder):
@@ -35,9 +38,10 @@ def main(folder, extra=''):
 
 
 def compiling(folder):
-    """Compile the kernel while pip fetches what it does without.
+    """Compile the network kernel in the background while pip installs the other packages.
 
-    Nothing depends on it: `install` tells what goes wrong, the first run compiles what is missing.
+    Failures are ignored here: `install` reports pip errors, and the first run compiles any function
+    that is not cached.
     """
     if pip(folder, 'numba', 'networkx', '--only-binary=:all:', **LOCKED):
         return nullcontext()
@@ -48,36 +52,40 @@ def compiling(folder):
 
 
 def install(folder, extra):
-    """Install locked versions or, where some can't be had, the newest; return what went wrong."""
+    """Install the locked versions, or the newest ones if some are unavailable.
+
+    Return an error message, or '' on success.
+    """
     project = '--editable', f'.[{extra}]' if extra else '.'
     problem = pip(folder, *project, '--only-binary=:all:', **LOCKED)
     if re.search(r'from versions: (?!none)|ResolutionImpossible', problem):
-        print(f'Not all versions in {LOCK.name} can be had here: installing the newest', flush=True)
+        print(f'Some versions in {LOCK.name} are unavailable. Installing the newest.', flush=True)
         problem = pip(folder, *project, '--prefer-binary')
-    if unknown(problem):
+    if package := missing_package(problem):
         return (
-            f'The package registry does not answer, or does not know {unknown(problem)[1]}: '
-            'installing needs a connection to one, this once'
+            f'The package index is unreachable or does not have {package}. '
+            'Check your network connection. Only the first installation requires one.'
         )
-    return problem and f'{problem}\nInstalling broke off; the same command begins it anew'
+    return problem and f'{problem}\nThe installation failed. Run the same command to try again.'
 
 
-def pip(folder, *what, **settings):
-    """Install *what* options and packages name; return pip's complaint, or nothing."""
+def pip(folder, *arguments, **variables):
+    """Run `pip install` with extra environment variables, and return its error output or ''."""
     command = [Path(folder, 'bin', 'python'), '-m', 'pip', 'install', '--quiet', '--no-compile']
-    done = subprocess.run(
-        [*command, '--disable-pip-version-check', *what],
-        env={**os.environ, **settings},
+    result = subprocess.run(
+        [*command, '--disable-pip-version-check', *arguments],
+        env={**os.environ, **variables},
         stderr=subprocess.PIPE,
         text=True,
         check=False,
     )
-    return done.stderr.strip() if done.returncode else ''
+    return result.stderr.strip() if result.returncode else ''
 
 
-def unknown(problem):
-    """Find what pip was offered no version of: the first package, where there is no connection."""
-    return re.search(r'requirement (\S+) .*\(from versions: none\)', problem)
+def missing_package(problem):
+    """Return the package for which pip found no versions, as happens when it is offline."""
+    match = re.search(r'requirement (\S+) .*\(from versions: none\)', problem)
+    return match and match[1]
 
 
 if __name__ == '__main__':

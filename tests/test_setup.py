@@ -1,4 +1,4 @@
-"""Set-up: the lock file fits what the project asks for, the mistakes to plant fit the source."""
+"""Check the installer, the lock file and the list of deliberate bugs."""
 
 import os
 import runpy
@@ -32,9 +32,9 @@ def test_the_lock_holds_one_fitting_version_of_all_that_is_asked_for():
 
 def test_an_old_python_is_told_what_is_needed(monkeypatch, tmp_path):
     monkeypatch.setattr(sys, 'version_info', (3, 9, 18, 'final', 0))
-    told = ENVIRONMENT['main'](str(tmp_path / 'made'))
-    assert 'needs Python 3.11 or newer' in told
-    assert '3.9.18' in told
+    message = ENVIRONMENT['main'](str(tmp_path / 'made'))
+    assert 'requires Python 3.11 or newer' in message
+    assert '3.9.18' in message
     assert not (tmp_path / 'made').exists()
 
 
@@ -47,9 +47,9 @@ def test_without_a_registry_nothing_half_made_counts_as_ready(monkeypatch, tmp_p
     monkeypatch.setenv('PIP_RETRIES', '0')
     monkeypatch.chdir(ROOT)
     (tmp_path / '.ready').touch()
-    told = ENVIRONMENT['main'](str(tmp_path))
-    assert 'registry does not answer' in told
-    assert told.count('\n') == 0
+    message = ENVIRONMENT['main'](str(tmp_path))
+    assert 'index is unreachable' in message
+    assert message.count('\n') == 0
     assert not (tmp_path / '.ready').exists()
 
 
@@ -57,20 +57,20 @@ ABSENT = 'ERROR: Could not find a version that satisfies the requirement a==2 (f
 
 
 @pytest.mark.parametrize(
-    ('complaint', 'tries'), [(ABSENT, 2), ('ReadTimeoutError: Read timed out.', 1), ('', 1)]
+    ('error', 'tries'), [(ABSENT, 2), ('ReadTimeoutError: Read timed out.', 1), ('', 1)]
 )
-def test_only_a_locked_version_that_is_gone_makes_way_for_the_newest(complaint, tries, monkeypatch):
-    """A connection that breaks off does not."""
+def test_only_a_locked_version_that_is_gone_makes_way_for_the_newest(error, tries, monkeypatch):
+    """A network error must not trigger the fallback."""
     asked = []
 
     def pip(*arguments, **settings):
         asked.append(settings)
-        return complaint if len(asked) == 1 else ''
+        return error if len(asked) == 1 else ''
 
     monkeypatch.setitem(ENVIRONMENT['install'].__globals__, 'pip', pip)
-    told = ENVIRONMENT['install']('made', '')
+    message = ENVIRONMENT['install']('made', '')
     assert len(asked) == tries
-    assert ('begins it anew' in told) == ('timed out' in complaint)
+    assert ('try again' in message) == ('timed out' in error)
 
 
 def test_each_mistake_to_plant_has_its_place_in_the_source():
