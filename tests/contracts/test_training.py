@@ -51,13 +51,13 @@ REFUSED = {
     ('push_sum', 'compression'): 'must arrive uncompressed',
     ('push_sum', 'robust rules'): 'sums shares',
     ('pairwise', 'robust rules'): 'averages pairs',
-    ('push', 'robust rules'): 'meets one model at a time',
-    ('pull', 'robust rules'): 'meets one model at a time',
-    ('push_pull', 'robust rules'): 'meets one model at a time',
-    ('demo', 'local steps'): 'exchanges momentum each step',
-    ('moshpit', 'robust rules'): 'the shortest row of the grid',
-    ('btard', 'robust rules'): 'its checks hold for that rule alone',
-    ('btard', 'compression'): 'of btard compare what was sent',
+    ('push', 'robust rules'): 'merges one model at a time',
+    ('pull', 'robust rules'): 'merges one model at a time',
+    ('push_pull', 'robust rules'): 'merges one model at a time',
+    ('demo', 'local steps'): 'exchanges momentum at every step',
+    ('moshpit', 'robust rules'): 'shortest grid row',
+    ('btard', 'robust rules'): 'its verification holds only for that rule',
+    ('btard', 'compression'): 'btard does not support compression',
 }
 
 
@@ -139,9 +139,9 @@ def test_every_feature_takes_effect_or_is_refused_with_the_reason(plain, algorit
             'has no deadline',
         ),
         ('push', {'timeout': '1 s'}, 'never waits for a specific peer'),
-        ('bsp', {'timeout': '1 s'}, 'write sync: {bsp: {timeout: 1 s}}'),
-        ('streaming_diloco', {'compression': ['low_rank']}, 'needs whole layers'),
-        ('decoupled_diloco', {'compression': ['low_rank']}, 'needs whole layers'),
+        ('bsp', {'timeout': '1 s'}, 'Use `sync: {bsp: {timeout: 1 s}}`'),
+        ('streaming_diloco', {'compression': ['low_rank']}, 'requires whole layers'),
+        ('decoupled_diloco', {'compression': ['low_rank']}, 'requires whole layers'),
     ],
 )
 def test_what_has_no_meaning_is_refused_before_the_run(algorithm, sections, said):

@@ -1,1 +1,1 @@
-"""The built-in algorithms, each a short program on the runtime."""
+"""Built-in distributed training algorithms."""

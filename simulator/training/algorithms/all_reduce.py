@@ -1,4 +1,4 @@
-"""Data-parallel training by all-reduce, among all workers or group by group."""
+"""Data-parallel training with all-reduce: DDP and Moshpit SGD."""
 
 from __future__ import annotations
 
@@ -29,13 +29,16 @@ USES = ('contribution', 'all_reduce', 'apply', 'send', 'receive')
 
 
 def synchronous_sgd(node: Node) -> Steps:
-    """All-reduce gradients; with the scenario's local steps, this is local SGD (Stich 2019)."""
+    """Run synchronous SGD, all-reducing the gradients in every round.
+
+    If the scenario sets `local_steps`, this is local SGD (Stich 2019).
+    """
     for _ in node.rounds():
         node.apply((yield node.all_reduce((yield node.contribution(node.model)))))
 
 
 def compute(node: Node, *, late: Late) -> Steps:
-    """Compute gradients on the latest model, and notify the coordinator as each is ready."""
+    """Compute gradients in a loop, and notify the coordinator whenever a gradient is ready."""
     while node.running:
         started_in = node.round
         contribution = yield node.contribution(node.model)
@@ -45,8 +48,9 @@ def compute(node: Node, *, late: Late) -> Steps:
         else:
             node.metric('staleness', node.memory['called'] + 1 - started_in)
         while node.round <= max(started_in, node.memory.get('called', 0)):
-            done: Any = node.receive('all_reduce')  # until its open all-reduces have ended
-            done.step = started_in  # the round under which the traces show the wait
+            # wait until this worker's pending all-reduces finish
+            done: Any = node.receive('all_reduce')
+            done.step = started_in  # traces attribute the wait to this round
             yield done
 
 
@@ -64,7 +68,10 @@ def take_part(node: Node) -> Steps:
 
 
 def coordinate(node: Node, *, wait_for: int, late: Late) -> Steps:
-    """Start the next all-reduce once *wait_for* workers are ready. Runs on the first member."""
+    """Start the next all-reduce as soon as *wait_for* workers are ready.
+
+    Only the first member of the group acts as the coordinator.
+    """
     round_ = node.round
     reports: list[Message] = []
     while node.running and node.id == node.members[0]:
@@ -83,37 +90,45 @@ def coordinate(node: Node, *, wait_for: int, late: Late) -> Steps:
 
 
 def valid(*, wait_for: int | None, late: Late, buckets: int | str, **options: Any) -> None:
-    """Reject options that contradict each other."""
+    """Raise a `ValueError` if the all-reduce options conflict."""
     if late == 'apply' and wait_for is None:
         raise ValueError('`late: apply` requires `wait_for`. Set `wait_for` or remove `late`.')
     fits_exchange(**options)
     one_step = (options['local_steps'], options['local_growth']) == (1, 1.0)
     low_rank = uses_low_rank(options)
     conflicts = {
-        f'{low_rank} needs the whole gradient': bool(low_rank),
-        'wait_for selects workers whose gradient is complete': wait_for is not None,
-        'they need local_steps: 1 and no local_growth, one backward pass': not one_step,
+        f'`{low_rank}` requires the whole gradient': bool(low_rank),
+        '`wait_for` selects workers by when their gradient is complete': wait_for is not None,
+        (
+            'buckets require a single backward pass per round (`local_steps: 1` and no '
+            '`local_growth`)'
+        ): not one_step,
     }
     for reason, applies in conflicts.items():
         if applies and buckets != 1:
             raise ValueError(
-                f'buckets(={buckets}) are sent before the gradient is complete, but {reason}. Use '
-                'buckets: 1.'
+                f'`buckets: {buckets}` sends parts of the gradient before it is complete, but '
+                f'{reason}. Set `buckets: 1`.'
             )
 
 
 def enough(facts: RunInfo, **options: Any) -> Iterator[str]:
-    """Report a group or quorum that is larger than the number of workers."""
+    """Yield an error if `wait_for`, `group` or `quorum` exceeds the number of workers."""
     for name in ('wait_for', 'group', 'quorum'):
         count = options.get(name) or 0
         if count > facts.workers:
-            yield f'{name}(={count}) must be at most {facts.workers}, the number of workers'
+            yield (
+                f'`{name}` must be at most the number of workers ({facts.workers}), found {count}.'
+            )
 
 
 def predict(
     facts: RunInfo, *, algorithm: Choice, aggregation: Choice, **options: Any
 ) -> dict[str, float]:
-    """Return the traffic of a run of known length in which every round waits for all workers."""
+    """Predict the total bytes and messages of an all-reduce run.
+
+    The result is empty unless the number of rounds is known and every round waits for all workers.
+    """
     if options.get('wait_for') not in {None, facts.workers} or options['compression']:
         return {}
     buckets = options.get('fragments') or options.get('buckets', 1)
@@ -143,27 +158,29 @@ def predict(
     check=enough,
     predict=predict,
     aggregated=lambda facts, *, wait_for, **_: wait_for or facts.workers,
-    too_few='increase wait_for',
+    too_few='Increase `wait_for`.',
 )
 def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'drop') -> Programs:
     """Data-parallel training (DDP): workers all-reduce their gradients, and each applies the mean.
 
-    By default a round waits for all workers. With `wait_for`, it starts as soon as that many are
-    ready, like backup workers at a parameter server. The others keep computing, forward data along
-    the schedule without adding to it, and then continue from the newest model. Each worker reports
-    to the first one when it is ready, and that one starts the all-reduce (8 bytes per message).
+    By default, a round waits for all workers. With `wait_for`, the all-reduce starts as soon as
+    that many workers are ready, like backup workers at a parameter server. The other workers keep
+    computing, forward data without contributing to it, and then continue from the newest model.
+    Each worker notifies the first worker when it is ready, and the first worker starts the
+    all-reduce (8 bytes per message).
 
-    A crash aborts the collectives in progress, and the group restarts the round: when the worker
-    is back and has a copy of the model, or without it after `timeout`. A worker that returns later
-    receives the model and joins the next round. The run fails if no worker holds the model.
+    A crash aborts the collectives in progress. The group restarts the round once the worker has
+    recovered and received a copy of the model, or without that worker after `timeout`. A worker
+    that recovers later receives the model and joins the next round. The run fails if no worker
+    holds the model.
 
     Parameters
     ----------
     wait_for : int, optional
         Number of fastest workers whose gradients are used in each round. The default is all.
     late : {'drop', 'apply'}
-        Whether a late gradient is dropped, or added to the next round on top of its `wait_for`
-        gradients.
+        Whether a late gradient is dropped, or is used in the next round in addition to the
+        `wait_for` gradients of that round.
 
     References
     ----------
@@ -182,12 +199,12 @@ def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'dro
 
 
 def side_of(workers: int, side: int | None, axes: int) -> int:
-    """Return the side of the grid: the given one, or the smallest that fits all workers."""
+    """Return the grid's side length, by default the smallest that fits all workers."""
     return side or next(m for m in range(1, workers + 1) if m**axes >= workers)
 
 
 def shortest_row(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> int:
-    """Return the size of the smallest group."""
+    """Return the number of workers in the smallest row of the Moshpit grid."""
     members = range(facts.workers)
     length = side_of(facts.workers, side, axes)
     return min(
@@ -195,12 +212,11 @@ def shortest_row(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> in
     )
 
 
-def fit(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> Iterator[str]:
-    """Report a grid that is too small."""
+def check_grid(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> Iterator[str]:
+    """Yield an error if the Moshpit grid is too small to hold all workers."""
     if side_of(facts.workers, side, axes) ** axes < facts.workers:
         yield (
-            f'`side` ({side}) is too small: a {side}^{axes} grid cannot hold {facts.workers} '
-            'workers'
+            f'A {side}^{axes} grid cannot hold {facts.workers} workers. Increase `side` or `axes`.'
         )
 
 
@@ -216,18 +232,18 @@ def row(members: Sequence[int], member: int, side: int, axis: int) -> Sequence[i
     uses=('train', 'all_reduce', 'apply'),
     steps_option='inner_steps',
     vector_names={'worker': ()},
-    check=fit,
+    check=check_grid,
     aggregated=shortest_row,
-    too_few='the shortest row of the grid has that many: use fewer axes, or a larger side',
+    too_few='Here n is the size of the shortest grid row, so reduce `axes` or increase `side`.',
 )
 def moshpit(
     node: Node, *, inner_steps: InnerSteps = 50, side: Count | None = None, axes: Count = 2
 ) -> Steps:
     """Moshpit SGD: train locally, then average models along each axis of a grid in turn.
 
-    On a full grid every worker ends with the global mean, using only small groups. If workers are
-    missing, each averaging still brings the models closer to it. The groups are formed from the
-    current members.
+    On a full grid, every worker obtains the global mean while communicating only in small groups.
+    If the grid is incomplete, each averaging step still brings the models closer to the global
+    mean. Groups are formed from the workers that are currently members.
 
     Parameters
     ----------
@@ -236,7 +252,7 @@ def moshpit(
     side : int, optional
         Workers per row of the grid (M). The default is the smallest that fits all workers.
     axes : int
-        Dimensions of the grid (d), which is also the number of averagings per round.
+        Number of grid dimensions (d), which is also the number of averaging steps per round.
 
     References
     ----------

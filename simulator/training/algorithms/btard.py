@@ -1,4 +1,4 @@
-"""BTARD: peers without a trusted server clip gradients, validate each other and ban attackers."""
+"""BTARD: Byzantine-tolerant all-reduce without a trusted server."""
 
 from __future__ import annotations
 
@@ -18,13 +18,16 @@ from simulator.training.runtime import Node, Steps, joined
 __all__ = ['btard']
 
 HASH_BYTES = 32  # SHA-256
-MAX_ITERATIONS = 100  # of centered clipping
+MAX_ITERATIONS = 100  # iteration limit of centered clipping
 TOLERANCE = 1e-3  # rounding error allowed in a mean of products that should be 0
 FINITE = partial(np.nan_to_num, posinf=0.0, neginf=0.0)  # non-finite values become 0
 
 
-def pull(radius: float, center: Floats, vectors: Floats) -> Floats:
-    """Return the mean of the (n, d) vectors' offsets from *center*, each clipped to *radius*."""
+def mean_clipped_difference(radius: float, center: Floats, vectors: Floats) -> Floats:
+    """Return the mean of the differences between *vectors* and *center*, clipped to *radius*.
+
+    *vectors* has shape (n, d). Each difference is clipped to an L2 norm of at most *radius*.
+    """
     differences = vectors - center
     norms = np.linalg.norm(differences, axis=1, keepdims=True)
     return np.asarray(
@@ -33,9 +36,10 @@ def pull(radius: float, center: Floats, vectors: Floats) -> Floats:
 
 
 def clipped(radius: float, *parts: Floats) -> Floats:
-    """Return the fixed point of v <- v + mean_i min(1, radius / |g_i - v|) (g_i - v).
+    """Aggregate gradient slices with centered clipping.
 
-    It starts at the coordinate-wise median, and stops when a step is shorter than 1e-6.
+    The result is the fixed point of v <- v + mean_i min(1, radius / |g_i - v|) (g_i - v). The
+    iteration starts at the coordinate-wise median and stops when the step norm falls below 1e-6.
 
     Examples
     --------
@@ -45,40 +49,43 @@ def clipped(radius: float, *parts: Floats) -> Floats:
     vectors = cleaned(parts).astype(np.float64)
     center = np.median(vectors, axis=0)
     for _ in range(MAX_ITERATIONS):
-        step = pull(radius, center, vectors)
+        step = mean_clipped_difference(radius, center, vectors)
         center += step
         if not np.linalg.norm(step) > 1e-6:
             break
     return center.astype(np.float32)
 
 
-def unbalanced(
+def fails_verification(
     radius: float, center: Floats, parts: list[Floats], rng: np.random.Generator
 ) -> bool:
-    """Return whether the clipped differences have a nonzero sum along a random direction."""
+    """Return whether *center* fails the verification of centered clipping.
+
+    For a correct *center*, the clipped differences sum to zero along a random direction.
+    """
     along = rng.standard_normal(len(center))
-    product = pull(radius, center, cleaned(parts).astype(np.float64)) @ along
+    product = mean_clipped_difference(radius, center, cleaned(parts).astype(np.float64)) @ along
     return not abs(product) <= TOLERANCE * radius * np.linalg.norm(along)
 
 
 def checks(peers: Sequence[int], validators: int, rng: np.random.Generator) -> dict[int, int]:
-    """Return a random mapping from each validator to the peer that it checks.
+    """Select random validators, and map each validator to the peer that it checks.
 
     Examples
     --------
     >>> checks(range(5), 2, np.random.default_rng(0))
     {2: 1, 4: 0}
     """
-    drawn = rng.permutation(peers).tolist()
-    return dict(zip(drawn[:validators], reversed(drawn), strict=False))
+    shuffled = rng.permutation(peers).tolist()
+    return dict(zip(shuffled[:validators], reversed(shuffled), strict=False))
 
 
 def check(facts: RunInfo, *, validators: int, **_: Any) -> Iterator[str]:
     """Yield an error if there are fewer than two workers per validator."""
     if 2 * validators > facts.workers:
         yield (
-            f'`validators` ({validators}) requires at least {2 * validators} workers, found '
-            f'{facts.workers}'
+            f'`validators: {validators}` requires at least {2 * validators} workers, found '
+            f'{facts.workers}. Reduce `validators` or add workers.'
         )
 
 
@@ -87,23 +94,30 @@ def check(facts: RunInfo, *, validators: int, **_: Any) -> Iterator[str]:
     vector_names={'worker': ('part', 'centre')},
     check=check,
     without={
-        'aggregation': 'btard clips, and its checks hold for that rule alone',
-        'compression': 'validators of btard compare what was sent with what they compute, exactly',
+        'aggregation': (
+            'btard always uses centered clipping, because its verification holds only for '
+            'that rule.'
+        ),
+        'compression': (
+            'btard does not support compression, because validators compare the received '
+            'gradients with exact recomputations.'
+        ),
     },
 )
 def btard(
     node: Node, *, radius: Annotated[float, Gt(0)] = 1.0, validators: Annotated[int, Ge(0)] = 1
 ) -> Steps:
-    """BTARD: peer j clips and averages slice j of all gradients, and validators ban attackers.
+    """BTARD: Byzantine-tolerant all-reduce with centered clipping and random validators.
 
-    Peers first publish the hashes of their slices, so that they cannot change them later. Each
-    peer receives its slice of every gradient and returns the clipped mean. The clipped differences
-    to that mean, projected on a random vector, must sum to 0, or the aggregator has cheated.
-    Random validators recompute the gradients of other peers from the public seeds of their
-    batches, and a mismatch leads to a ban. Byzantine validators accuse no one.
+    Peers first publish the hashes of their gradient slices, so that they cannot change them later.
+    Peer j receives slice j of every gradient and returns the clipped mean. The clipped differences
+    from that mean, projected onto a random vector, must sum to 0; otherwise the aggregator has
+    cheated. Random validators recompute the gradients of other peers from the public seeds of their
+    batches, and a mismatch leads to a ban. Byzantine validators never accuse a peer.
 
-    Two simplifications leave the numbers and the bytes unchanged: a validator compares only the
-    slice that it received itself, and each aggregator sums the projections of its own slice.
+    The implementation makes two simplifications that affect neither the results nor the traffic: a
+    validator compares only the slice that it received itself, and each aggregator sums the
+    projections of its own slice.
 
     Parameters
     ----------
@@ -129,14 +143,14 @@ def btard(
         parts = [message.part for message in messages]
         flops = 6.0 * len(parts) * len(parts[0]) * 10  # about ten iterations of clipping
         center = yield node.compute(partial(clipped, radius), *parts, flops=flops, pure=True)
-        centers = yield node.all_gather(centre=center)  # scenarios name it in `adversary.vectors`
+        centers = yield node.all_gather(centre=center)  # `adversary.vectors` uses this name
         aggregate = joined([message.centre for message in centers])
         node.apply((yield node.compute(FINITE, aggregate, pure=True)))
 
         published = next(message.centre for message in centers if message.source == node.id)
         banned = sorted(set(peers) - {message.source for message in messages})  # silent peers
         values = [part.value for part in parts]
-        has_cheated = unbalanced(radius, published.value, values, node.rng('products'))
+        has_cheated = fails_verification(radius, published.value, values, node.rng('products'))
         if has_cheated or (node.byzantine and banned):  # an attacker did not wait for them
             banned = [node.id]
         suspects = checks(peers, validators, node.common_rng('validators'))

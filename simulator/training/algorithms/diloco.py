@@ -1,4 +1,4 @@
-"""Low-communication training: the DiLoCo family, which takes many local steps, and DeMo."""
+"""Low-communication training algorithms: the DiLoCo family and DeMo."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SPARSE = [
     COMPRESSORS.choice('two_bit'),
     COMPRESSORS.choice('error_feedback', decay=0.95),
 ]
-"""SparseLoCo's compression: the largest entries in two bits each, with error feedback."""
+"""SparseLoCo's compression: top-k sparsification, 2-bit quantization and error feedback."""
 
 FAMILY: dict[str, Any] = {
     'steps_option': 'inner_steps',
@@ -45,11 +45,11 @@ ALL_REDUCES_CHANGES: dict[str, Any] = FAMILY | {
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
 )
 def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
-    """DiLoCo: train locally, then apply the mean change with an outer Nesterov optimizer.
+    """DiLoCo: train locally, then apply the mean update with an outer Nesterov optimizer.
 
-    Each worker keeps the state of its inner optimizer, usually `adamw`. With
-    ``outer_optimizer: {sgd: {lr: 1}}`` this is plain model averaging. For the same method over a
-    parameter server or gossip, give those algorithms `local_steps` and `outer_optimizer`.
+    Each worker keeps the state of its inner optimizer, usually `adamw`. With ``outer_optimizer:
+    {sgd: {lr: 1}}`` this is plain model averaging. To run the same method over a parameter server
+    or gossip, set `local_steps` and `outer_optimizer` on those algorithms.
 
     Parameters
     ----------
@@ -75,10 +75,11 @@ def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
     },
 )
 def sparse_loco(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
-    """SparseLoCo: train locally, then exchange the largest entries of the change in two bits each.
+    """SparseLoCo: train locally, then exchange top-k pseudo-gradients quantized to 2 bits.
 
-    Error feedback with a slight decay takes the place of outer momentum. Every worker downloads
-    all packets. With 12 bits per index and 2 per value, a packet has 0.219 bits per parameter.
+    Error feedback with a slight decay replaces outer momentum. Every worker downloads the
+    compressed updates of all other workers. With 12 bits per index and 2 bits per value, an update
+    takes 0.219 bits per parameter.
 
     Parameters
     ----------
@@ -96,18 +97,24 @@ def sparse_loco(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
 
 
 def valid_fragments(*, inner_steps: int, fragments: int, **options: Any) -> None:
-    """Reject a fragment count that does not divide `inner_steps` or breaks low-rank compression."""
+    """Raise a `ValueError` if `fragments` conflicts with other options.
+
+    It must divide `inner_steps`, and must be 1 with low-rank compression.
+    """
     if inner_steps % fragments:
         raise ValueError(
-            f'inner_steps(={inner_steps}) must be a multiple of fragments(={fragments}), which are '
-            'sent one after another'
+            '`inner_steps` must be a multiple of `fragments`, found '
+            f'inner_steps={inner_steps} and fragments={fragments}. Fragments are sent at '
+            'equal intervals.'
         )
     if fragments > 1 and (name := uses_low_rank(options)):
-        raise ValueError(f'{name} needs whole layers, but fragments cut them. Use fragments: 1.')
+        raise ValueError(
+            f'`{name}` requires whole layers, but fragments split layers. Set `fragments: 1`.'
+        )
 
 
 def valid_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
-    """Reject overlapping fragment transfers and an incompatible `exchange` option."""
+    """Raise a `ValueError` if fragment transfers would overlap or `exchange` is incompatible."""
     valid_fragments(**options)
     if not options['compression'] or options['aggregation'].name != 'mean':
         options |= {'exchange': 'gather'}  # the default exchange applies to compressed means only
@@ -115,8 +122,9 @@ def valid_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
     interval = options['inner_steps'] // options['fragments']
     if fragment_sync_delay >= interval:
         raise ValueError(
-            f'fragment_sync_delay(={fragment_sync_delay}) must be less than inner_steps / '
-            f'fragments (={interval}), so that a fragment is back before the next one leaves'
+            '`fragment_sync_delay` must be less than `inner_steps` / `fragments` = '
+            f'{interval}, found {fragment_sync_delay}. Each fragment must return before the '
+            'next fragment is sent.'
         )
 
 
@@ -140,9 +148,9 @@ def streaming_diloco(
 ) -> Steps:
     """Streaming DiLoCo: synchronize one fragment of the model at a time while training continues.
 
-    Each fragment is exchanged once per round, in 4 bits per value and summed in float32, and is
-    applied some steps later. This lowers the peak bandwidth. The evaluated model is the one that
-    all workers share.
+    Each fragment is exchanged once per round and applied a few steps later, which lowers the peak
+    bandwidth. Values are sent in 4 bits and summed in float32. Evaluation uses the global model
+    that all workers share.
 
     Parameters
     ----------
@@ -188,7 +196,7 @@ def random_groups(
     vector_names={'worker': ('meeting', 'change')},
     check=enough,
     aggregated=lambda _, *, group, **__: group,
-    too_few='increase group',
+    too_few='Increase `group`.',
 )
 def noloco(
     node: Node,
@@ -238,7 +246,7 @@ def noloco(
 
 
 MAX_LEAD = 1000
-"""Maximum number of fragment intervals a learner trains while all its fragments are in transit."""
+"""Maximum number of fragment intervals that a learner trains while all fragments are in transit."""
 
 
 def learner(
@@ -248,10 +256,13 @@ def learner(
     fragments: Count = 24,
     fragment_sync_delay: Count = 2,
 ) -> Steps:
-    """Train without blocking: send fragments in turn, and apply the merged ones as they arrive."""
+    """Run a Decoupled DiLoCo learner, which trains without waiting for the synchronizer.
+
+    The learner sends its fragments in turn, and applies merged fragments as they arrive.
+    """
     (server,) = node.servers
-    synced = node.initial  # each fragment as it last came from the server
-    if node.life:  # it has lost its model in a crash
+    synced = node.initial  # the latest version of each fragment received from the server
+    if node.life:  # the model was lost in a crash
         node.send(server, 'join')
         synced = (yield node.receive('model')).model
     model = synced
@@ -271,10 +282,10 @@ def learner(
                     model = model.put(parts[index], answer.fragment)
                     synced = synced.put(parts[index], answer.fragment)
                     node.round = answer.next_round
-            if due in returned:  # it has not changed since
+            if due in returned:  # the fragment was just replaced, so there is no update
                 continue
             if due in in_transit:  # submit it on its next turn
-                is_rushing = node.now == start  # such an attacker computes nothing
+                is_rushing = node.now == start  # a rushing attacker skips the computation
                 if is_rushing or steps_taken - max(submitted_at) >= MAX_LEAD * interval:
                     yield in_transit[due]
                 continue
@@ -292,13 +303,13 @@ def learner(
 
 
 def welcome(node: Node) -> Steps:
-    """Send the model to learners that rejoin."""
+    """Send the current model to learners that rejoin after a crash."""
     while node.running:
         node.reply((yield node.receive('join')), model=node.model)
 
 
 def merge(node: Node, changes: Sequence[Message], next_round: int) -> Steps:
-    """Apply the learners' changes to one fragment, and send the result back to them."""
+    """Aggregate the learners' updates to a fragment, and reply with the updated fragment."""
     weights = [message.steps * message.batch**2 for message in changes]  # samples^2 / steps
     is_mean = node.rule.name == 'mean'  # robust rules weight all learners equally
     change = yield node.aggregate(changes, weights=weights if is_mean else None)
@@ -312,8 +323,8 @@ def check(facts: RunInfo, **options: Any) -> Iterator[str]:
     """Yield an error unless there is exactly one server and enough workers for the quorum."""
     if facts.servers != 1:
         yield (
-            'requires exactly one server (the synchronizer), but the topology has '
-            f'{facts.servers} servers'
+            'decoupled_diloco requires exactly one server (the synchronizer), but the '
+            f'topology has {facts.servers} servers.'
         )
     yield from enough(facts, **options)
 
@@ -329,23 +340,23 @@ def check(facts: RunInfo, **options: Any) -> Iterator[str]:
     valid=valid_fragments,
     check=check,
     aggregated=lambda _, *, quorum, **__: quorum,
-    too_few='an update can have that few: increase quorum',
+    too_few='An update may use as few as `quorum` learners, so increase `quorum`.',
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
 )
 def decoupled_diloco(
     node: Node, *, fragments: Count = 24, quorum: Count = 1, margin: Annotated[float, Ge(0)] = 0.5
 ) -> Steps:
-    """Decoupled DiLoCo: learners never wait, and a synchronizer merges the fragments that arrive.
+    """Decoupled DiLoCo: learners train without blocking while a synchronizer merges fragments.
 
-    Fragments are synchronized in turn. For each, the synchronizer waits for a quorum of learners,
-    and then for others as long as that does not delay the quorum. It weights the changes by
-    samples^2 / steps, takes an outer step, and sends the fragment back to replace the learner's
-    copy. Slow or crashed learners do not block the others.
+    Fragments are synchronized in turn. For each fragment, the synchronizer waits for a quorum of
+    learners, and then for further learners as long as that does not delay the quorum. It weights
+    the updates by samples^2 / steps, takes an outer step, and sends the fragment back to replace
+    the learner's copy. Slow or crashed learners do not block the others.
 
     Parameters
     ----------
     inner_steps : int
-        Steps in which a learner submits each fragment once (H).
+        Number of local steps during which a learner submits each fragment once (H).
     fragments : int
         Number of nearly equal slices of the model (P).
     fragment_sync_delay : int
@@ -368,8 +379,8 @@ def decoupled_diloco(
                 changes.append((yield node.receive(kind)))
             if len(changes) < len(node.workers):
                 transit = node.now - changes[-1].sent  # the reply takes about as long
-                spare = min(message.due for message in changes) - node.now - transit
-                yield node.sleep(margin * max(0.0, spare))
+                slack = min(message.due for message in changes) - node.now - transit
+                yield node.sleep(margin * max(0.0, slack))
                 changes += node.arrived(kind)
             node.metric('learners', len(changes))
             yield from merge(node, changes, node.round + (index + 1 == fragments))
@@ -378,7 +389,9 @@ def decoupled_diloco(
 @algorithm(
     uses=('gradient', 'all_reduce', 'apply'),
     vector_names={'worker': ()},
-    without={'local_steps': 'demo exchanges momentum each step. For local steps, use sparse_loco'},
+    without={
+        'local_steps': 'demo exchanges momentum at every step. For local steps, use `sparse_loco`.'
+    },
     defaults={
         'sparse_average': 'senders',
         'compression': [
@@ -388,7 +401,7 @@ def decoupled_diloco(
     },
 )
 def demo(node: Node) -> Steps:
-    """DeMo: keep momentum local, exchange its largest DCT coefficients, and step along the sign.
+    """DeMo: exchange the largest DCT coefficients of the local momentum, and take sign steps.
 
     Each step, m <- 0.999 m + g. The largest coefficients of the cosine transform of m are sent and
     subtracted from m, so the momentum is the error-feedback buffer. Every worker sums what all

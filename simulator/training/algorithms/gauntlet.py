@@ -1,4 +1,4 @@
-"""Gauntlet: a validator tests contributions, and aggregates those of the best-rated peers."""
+"""Gauntlet: permissionless training in which a validator rates the peers' contributions."""
 
 from __future__ import annotations
 
@@ -20,14 +20,21 @@ from simulator.units import Seconds
 __all__ = ['gauntlet', 'ranked']
 
 Count = Annotated[int, Ge(1)]
-NEW = 25.0, 25 / 3, 0.0
-"""The rating of a new peer: the mean and standard deviation of its skill, as in OpenSkill, and a
-score from -1 to 1 for how often its contribution helps more on its own data than on random data."""
+INITIAL_RATING = 25.0, 25 / 3, 0.0
+"""The initial rating of a peer.
+
+It consists of the mean and standard deviation of the peer's skill, as in OpenSkill, and an own-data
+score from -1 to 1. That score measures how often the peer's contribution reduces the loss more on
+its assigned data than on random data.
+"""
 NOISE = 25 / 6  # standard deviation of one performance (beta)
 
 
 def ranked(skills: Floats) -> Floats:
-    """Update skill means and standard deviations (n, 2), ordered from winner to last place.
+    """Return the updated skill ratings after a ranked match.
+
+    *skills* has shape (n, 2) and holds the mean and standard deviation of each peer's skill,
+    ordered from first to last place.
 
     References
     ----------
@@ -51,13 +58,13 @@ def ranked(skills: Floats) -> Floats:
     return np.column_stack([means + moves, deviations])
 
 
-def sure_skills(ratings: Floats) -> Floats:
-    """Return conservative skill estimates (n,), which are 0 for a new peer."""
+def conservative_skills(ratings: Floats) -> Floats:
+    """Return a conservative skill estimate per peer: the mean minus three standard deviations."""
     return np.asarray(ratings[:, 0] - 3 * ratings[:, 1])
 
 
 def contributor(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
-    """Train on each received model, and reply with the change."""
+    """Run a peer that trains on each received model and replies with its update."""
     if node.life:
         node.send(node.servers, 'join')  # recovered from a crash
     while node.running:
@@ -65,8 +72,11 @@ def contributor(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
         node.reply(task, change=(yield node.train(task.model, inner_steps)) - task.model)
 
 
-def answers(node: Node, timeout: float | None) -> Steps:
-    """Ask all peers for their changes. If every peer is offline, wait for one to rejoin."""
+def collect_updates(node: Node, timeout: float | None) -> Steps:
+    """Request an update from every peer, and return the replies.
+
+    If all peers are offline, this waits for a peer to rejoin.
+    """
     while True:
         start = node.now
         changes = []
@@ -84,37 +94,39 @@ def answers(node: Node, timeout: float | None) -> Steps:
 def evaluate(
     node: Node, ratings: Floats, changes: Sequence[Any], *, samples: int, memory: float
 ) -> Steps:
-    """Test contributions, and update the ratings of their senders."""
-    saved: dict[int, float] = {}
+    """Measure how much each contribution reduces the loss, and update its sender's rating."""
+    loss_reductions: dict[int, float] = {}
     for message in changes:
         models = [node.model, node.model + message.change]
         gains = []
         for batch in (node.samples(samples, of=message), node.samples(samples)):
             before, after = yield node.loss(models, batch)
             gains.append(float(before - after))
-        saved[message.number] = gains[0]
+        loss_reductions[message.number] = gains[0]
         own = np.sign(gains[0] - gains[1])
         ratings[message.number, 2] = memory * ratings[message.number, 2] + (1 - memory) * own
-    if saved:
-        best_first = sorted(saved, key=lambda peer: -saved[peer])
+    if loss_reductions:
+        best_first = sorted(loss_reductions, key=lambda peer: -loss_reductions[peer])
         ratings[best_first, :2] = ranked(ratings[best_first, :2])
 
 
-def chosen(ratings: Floats, changes: Sequence[Any], *, counted: int, guarded: bool) -> list[Any]:
+def best_contributions(
+    ratings: Floats, changes: Sequence[Any], *, counted: int, guarded: bool
+) -> list[Any]:
     """Return the contributions of the peers with the best scores."""
     own = ratings[:, 2]
-    scores = sure_skills(ratings) * (np.abs(own) if guarded else own)
+    scores = conservative_skills(ratings) * (np.abs(own) if guarded else own)
     good = [message for message in changes if not guarded or own[message.number] >= 0]
     best = sorted(good, key=lambda message: -scores[message.number])[:counted]
     return sorted(best, key=lambda message: message.source)
 
 
 def check(facts: RunInfo, **_: Any) -> Iterator[str]:
-    """Report a topology without exactly one validator."""
+    """Yield an error unless the topology has exactly one server, which is the validator."""
     if facts.servers != 1:
         yield (
-            'requires exactly one server (the validator), but the topology has '
-            f'{facts.servers} servers'
+            'gauntlet requires exactly one server (the validator), but the topology has '
+            f'{facts.servers} servers.'
         )
 
 
@@ -128,7 +140,7 @@ def check(facts: RunInfo, **_: Any) -> Iterator[str]:
     vector_names={'worker': ('change',), 'server': ()},
     check=check,
     aggregated=lambda facts, *, counted, **_: min(counted, facts.workers),
-    too_few='increase counted',
+    too_few='Increase `counted`.',
     defaults={'compression': SPARSE, 'sparse_average': 'senders'},
 )
 def gauntlet(
@@ -144,12 +156,12 @@ def gauntlet(
 ) -> Steps:
     """Gauntlet: rate peers by how much their contributions reduce the loss, and aggregate the best.
 
-    In each round, the validator tests some contributions on the data assigned to their senders, and
-    on random data. They are ranked by the loss reduction on the assigned data, which updates the
-    peers' skill ratings. A peer whose contributions usually reduce the loss more on random data is
-    copying or harmful, and is rejected. A peer's score is its skill times how often it reduces the
-    loss more on its own data. The contributions of the best peers are scaled to their median norm
-    and aggregated.
+    In each round, the validator tests a sample of the contributions on the data assigned to their
+    senders and on random data. It ranks them by the loss reduction on the assigned data, and
+    updates the peers' skill ratings from that ranking. A peer whose contributions usually reduce
+    the loss more on random data is considered to be copying or harmful, and is rejected. A peer's
+    score is its skill multiplied by how often it reduces the loss more on its own data. The
+    contributions of the best peers are scaled to their median norm and aggregated.
 
     Parameters
     ----------
@@ -164,9 +176,11 @@ def gauntlet(
     memory : float
         Decay of the moving average that tracks whether a peer uses its own data.
     late : float
-        Factor on the skill of a peer that is late or sends non-finite values.
+        Factor by which the skill of a peer is multiplied when it is late or sends non-finite
+        values.
     timeout : time, optional
-        Time to wait for contributions. By default, until their senders crash.
+        Time to wait for contributions. By default, the validator waits until each peer replies or
+        crashes.
     guarded : bool
         Reject peers whose own-data score is negative. Otherwise two negative factors multiply to a
         high score, so the peer that most increases the loss on its own data ranks first. A public
@@ -176,9 +190,9 @@ def gauntlet(
     ----------
     .. [1] "Covenant-72B", report on a public run of 72B parameters, 2026, arXiv:2603.08163.
     """
-    ratings = node.memory.setdefault('ratings', np.tile(NEW, (len(node.workers), 1)))
+    ratings = node.memory.setdefault('ratings', np.tile(INITIAL_RATING, (len(node.workers), 1)))
     for _ in node.rounds():
-        changes = yield from answers(node, timeout)
+        changes = yield from collect_updates(node, timeout)
         if not changes:
             continue
         values = node.values(message.change for message in changes)
@@ -188,10 +202,10 @@ def gauntlet(
         }
         good = [message for message in changes if np.isfinite(norms[message.source])]
         failed = np.delete(np.arange(len(ratings)), [message.number for message in good])
-        ratings[failed, 0] -= (1 - late) * np.abs(sure_skills(ratings[failed]))
+        ratings[failed, 0] -= (1 - late) * np.abs(conservative_skills(ratings[failed]))
         tried = [good[place] for place in node.rng('tries').permutation(len(good))[:tries]]
         yield from evaluate(node, ratings, tried, samples=samples, memory=memory)
-        best = chosen(ratings, good, counted=counted, guarded=guarded)
+        best = best_contributions(ratings, good, counted=counted, guarded=guarded)
         for message in good:
             node.metric('counted', float(message in best), of=message.source)
         if best and not any(problems(node.rule, len(best))):

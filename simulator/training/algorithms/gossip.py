@@ -33,47 +33,62 @@ RANDOMIZED_RULES = frozenset({'bucketing', 'dnc'})
 
 
 def check(facts: RunInfo, **options: Any) -> Iterator[str]:
-    """Report conflicts between the protocol, the overlay and the aggregation."""
+    """Yield an error for each conflict between the protocol, overlay and aggregation rule."""
     protocol, overlay, redraws = (options[name] for name in ('protocol', 'overlay', 'redraw_every'))
     yield from _check_protocol(facts, **options)
     if overlay is None and redraws:
-        yield 'redraw_every needs an overlay to redraw'
+        yield '`redraw_every` requires an overlay. Set `overlay` or remove `redraw_every`.'
     if overlay is not None and overlay.options.get('one_peer') and not redraws:
-        yield 'overlay exponential: one_peer needs redraw_every, such as 1'
+        yield (
+            'The `one_peer` option of the exponential overlay requires `redraw_every`. Set '
+            'it, for example `redraw_every: 1`.'
+        )
     try:
         near = first_round(facts, overlay)
     except BosphorusError as error:
         yield f'overlay {error}'
         return
     if near.graph.is_directed() and not protocol.properties.directed:
-        yield (f'{protocol.name} needs bidirectional links, but overlay {overlay.name} is directed')
+        yield (
+            f'{protocol.name} requires bidirectional links, but the overlay {overlay.name} is '
+            'directed. Use an undirected overlay or another protocol.'
+        )
     if overlay is None and not near.connected:
-        yield 'the workers are not all connected, and servers do not forward; set an overlay'
+        yield (
+            'The workers do not form a connected graph, because servers do not forward '
+            'gossip messages. Set `overlay`.'
+        )
     elif overlay is not None or facts.graph is not None:
         yield from _check_mix(near, protocol, options['aggregation'])
 
 
 def _check_protocol(facts: RunInfo, *, protocol: Choice, **options: Any) -> Iterator[str]:
-    """Report options that the protocol does not support, and required ones that are missing."""
+    """Yield an error for each option that the protocol does not support or that is missing."""
     name, compression = protocol.name, options['compression']
     for option, why in protocol.properties.without.items():
         if is_set(option, options[option]):
-            yield f'{name} takes no {option}: it {why}'
+            yield f'{name} does not support `{option}`, because it {why}. Remove `{option}`.'
     if protocol.is_own and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
-        known = calls['worker']
+        worker_calls = calls['worker']
         for option, value in options.items():
             functions = NEEDS.get(option, ())
-            if functions and known.isdisjoint(functions) and is_set(option, value):
-                yield f'{option} has no effect on {name}, which calls no node.{functions[0]}'
+            if functions and worker_calls.isdisjoint(functions) and is_set(option, value):
+                yield (
+                    f'`{option}` has no effect on {name}, which never calls '
+                    f'`node.{functions[0]}`. Remove `{option}`.'
+                )
     if protocol.options.get('consensus_step', 1) is None:
         compressor = _compressor(facts, compression, shapes=[(1, 1)])
         if contraction(compressor, facts.parameters or 1)[1] is None:
-            names = ', '.join(each.name for each in compression)
-            yield f'{name} needs a consensus_step here; {names} guarantees no contraction factor'
+            names = ', '.join(stage.name for stage in compression)
+            yield (
+                f'{name} cannot derive a default step size, because {names} guarantees no '
+                'contraction factor. Set `consensus_step`.'
+            )
 
 
 def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Iterator[str]:
-    """Check the aggregation rule against the peer that receives the fewest models."""
+    """Yield an error if a peer may receive too few models for the aggregation rule."""
     rule, n = aggregation.properties.rule(**aggregation.options), _fewest_models(near, protocol)
     if rule is not None and (misfits := [*gossip_problems(rule)]):
         yield from misfits
@@ -82,27 +97,36 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
         f = aggregation.options['f']
         if n - 1 <= 2 * f:
             yield (
-                f'cs_plus needs more than 2f neighbors per peer, or the peer never mixes: f={f}, '
-                f'but a peer may get only {n - 1} models. Use a denser overlay or a smaller f.'
+                f'cs_plus requires more than 2f neighbors per peer, found f={f} and a peer '
+                f'that may receive only {n - 1} models. That peer would never mix. Use a '
+                'denser overlay or reduce `f`.'
             )
     if rule is None or n is None:
         return
-    for each in (rule, rule.options.get('rule')):
-        if isinstance(each, Choice) and each.name in RANDOMIZED_RULES:
-            yield f'{each.name} is randomized, but peers share no random generator'
-    found = [each.replace('monna', aggregation.name) for each in problems(rule, n)]
+    for candidate in (rule, rule.options.get('rule')):
+        if isinstance(candidate, Choice) and candidate.name in RANDOMIZED_RULES:
+            yield (
+                f'{candidate.name} is randomized, but gossip peers do not share a random '
+                'generator. Use a deterministic rule.'
+            )
+    errors = [problem.replace('monna', aggregation.name) for problem in problems(rule, n)]
     if rule.name == 'median' and n < 3:
-        found.append(f'median is the mean of n={n} models, its own among them; it needs n >= 3')
-    few = 'meets one model at a time' if n == 2 else f'may bring a peer {n - 1} models'
-    few = f'{protocol.name} {few}'
+        errors.append(f'median requires n >= 3 to differ from the mean, found n={n}.')
+    for error in errors:
+        yield f"{error} Here n includes the peer's own model, and {_why_few(near, protocol, n)}."
+
+
+def _why_few(near: Neighborhood, protocol: Choice, n: int) -> str:
+    """Return a clause that explains whether the graph or the protocol limits a peer to n models."""
     if n <= protocol.properties.partners(len(near.degrees), **protocol.options):
-        few = f'some peer may get the models of {n - 1} neighbor{"s" * (n > 2)} only'
-    for problem in found:
-        yield f'{problem}; {few}, beside its own'
+        return f'a peer may receive models from only {n - 1} neighbor{"s" * (n != 2)}'
+    if n == 2:
+        return f'{protocol.name} merges one model at a time'
+    return f'{protocol.name} may deliver only {n - 1} models to a peer'
 
 
 def _fewest_models(near: Neighborhood, protocol: Choice) -> int | None:
-    """Return the fewest models that any peer mixes at once, including its own."""
+    """Return the minimum number of models that a peer mixes at once, including its own."""
     partners = protocol.properties.partners
     if partners is None:
         return None
@@ -110,41 +134,48 @@ def _fewest_models(near: Neighborhood, protocol: Choice) -> int | None:
 
 
 def _compressor(facts: RunInfo, compression: Sequence[Choice], **context: Any) -> Compressor:
-    """Return the model compressor, without error feedback because peers send differences."""
-    bare = [each for each in compression if each.name != 'error_feedback']
-    return composed(bare, workers=facts.workers, **context)
+    """Build the compressor for the models that peers exchange.
+
+    Error feedback is omitted, because peers send differences.
+    """
+    stages = [stage for stage in compression if stage.name != 'error_feedback']
+    return composed(stages, workers=facts.workers, **context)
 
 
 def predict(
     facts: RunInfo, *, protocol: Choice, compression: Sequence[Choice], overlay: Any, **_: Any
 ) -> dict[str, float]:
-    """Predict the traffic of a run of known length with a fixed number of messages per round.
+    """Predict the traffic and the spectral gap of a gossip run.
 
-    Also return the spectral gap: the contraction of disagreement per round without gradients, when
-    every peer mixes with all its neighbors.
+    Traffic is predicted only if the number of rounds and the messages per round are fixed. The
+    spectral gap measures how fast disagreement contracts per round without gradients, when every
+    peer mixes with all its neighbors.
     """
     if facts.rounds is None or facts.parameters is None:
         return {}
     near = first_round(facts, overlay)
     model = _packed_bytes(facts, compression)
-    figures = near.gap(protocol.options.get('weights', 'metropolis'))
+    metrics = near.gap(protocol.options.get('weights', 'metropolis'))
     properties = protocol.properties
     if (
         properties.extra_bytes is None
         or model is None
         or (overlay and not overlay.properties.counted)
     ):
-        return figures
+        return metrics
     max_partners = properties.partners(len(near.degrees), **protocol.options)
     messages = facts.rounds * sum(min(max_partners, degree) for degree in near.degrees)
-    return figures | {
+    return metrics | {
         'bytes': messages * (model + properties.extra_bytes),
         'messages': float(messages),
     }
 
 
 def _packed_bytes(facts: RunInfo, compression: Sequence[Choice]) -> float | None:
-    """Return the bytes of a sent model, or None if they depend on its values or shapes."""
+    """Return the size in bytes of a model after compression.
+
+    The result is None if the size depends on the model's values or layer shapes.
+    """
     length = facts.parameters or 0
     if not compression:
         return length * ELEMENT * facts.scale.bytes
@@ -159,11 +190,12 @@ def _packed_bytes(facts: RunInfo, compression: Sequence[Choice]) -> float | None
 def promises(
     facts: RunInfo, *, protocol: Choice, aggregation: Choice, overlay: Choice | None, **options: Any
 ) -> dict[str, Any]:
-    """Return the rule's guarantees for an honest peer; empty if the rule has no f.
+    """Return the robustness guarantees of the aggregation rule for an honest peer.
 
-    `n` is the number of models that a peer aggregates, including its own, and `liars` the number of
-    Byzantine ones. Both refer to the honest peer with the smallest margin in the first round. If
-    receivers are random or the overlay is resampled, all Byzantine peers may reach the same peer.
+    The result is empty if the rule has no `f`. `n` is the number of models that a peer aggregates,
+    including its own, and `liars` is the number of Byzantine models among them. Both refer to the
+    honest peer with the smallest margin in the first round. If receivers are random or the overlay
+    is resampled, all Byzantine peers may reach the same peer.
     """
     rule, f = aggregation.properties.rule(**aggregation.options), aggregation.options.get('f')
     near = first_round(facts, overlay)
@@ -174,20 +206,25 @@ def promises(
     counts = [(n, min(facts.byzantine, n - 1))]
     if protocol.name == 'dpsgd' and options['redraw_every'] is None:
         honest = (near.sources(peer) for peer in range(facts.workers) if peer not in byzantine)
-        counts = [(1 + len(each), len(byzantine.intersection(each))) for each in honest] or counts
+        counts = [
+            (1 + len(peers), len(byzantine.intersection(peers))) for peers in honest
+        ] or counts
 
-    def to_spare(each: tuple[int, int]) -> int:
-        n, byzantine = each
-        survived = tolerance(rule, n) if rule else None
-        return (survived or 0) - byzantine
+    def margin(count: tuple[int, int]) -> int:
+        n, byzantine = count
+        tolerated = tolerance(rule, n) if rule else None
+        return (tolerated or 0) - byzantine
 
-    n, present = min(counts, key=to_spare)
+    n, present = min(counts, key=margin)
     guarantees = {'n': n, 'f': f} if rule is None else promised(rule, n, present)
     return guarantees | {'rule': aggregation.plain(), 'liars': present}
 
 
 def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
-    """Return the Byzantine peers' capabilities. Only protocols using `collect` have a deadline."""
+    """Return the attack capabilities of Byzantine peers under the given protocol.
+
+    Only protocols that call `collect` have a deadline.
+    """
     uses = protocol.properties.uses
     calls = {call for call in USES if call != 'collect' or uses is None or call in uses}
     declared = TrainingProperties(vector_names={} if protocol.is_own else {'worker': VECTORS})

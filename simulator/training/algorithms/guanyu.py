@@ -20,7 +20,10 @@ MEDIAN = RULES.choice('median')
 
 
 class PerRole(Options):
-    """One count for servers and one for workers. A missing count is derived from the topology."""
+    """A pair of counts, for servers and for workers.
+
+    An omitted count is derived from the topology.
+    """
 
     servers: Annotated[int, Ge(0)] | None = None
     """The count for servers."""
@@ -31,7 +34,10 @@ class PerRole(Options):
 def numbers_of(
     nodes: int, role: str, byzantine: PerRole | None = None, quorum: PerRole | None = None, **_: Any
 ) -> tuple[int, int]:
-    """Return (Byzantine count f, quorum size q) for a role; both default to their maximum."""
+    """Return the number of tolerated Byzantine nodes f and the quorum size q for a role.
+
+    Both default to their maximum.
+    """
     declared, wanted = getattr(byzantine, role, None), getattr(quorum, role, None)
     f = max(0, (nodes - 3) // 3) if declared is None else declared
     return f, nodes - f if wanted is None else wanted
@@ -42,11 +48,15 @@ def check(facts: RunInfo, *, aggregation: Choice, **options: Any) -> Iterator[st
     for role, n in (('servers', facts.servers), ('workers', facts.workers)):
         f, q = numbers_of(n, role, **options)
         if n < 3 * f + 3:
-            remedy = f', or byzantine: {{{role}: {n // 3 - 1}}}' if n >= 3 else ''
-            yield f'needs n >= 3f + 3 {role}: n={n}, f={f}; use more {role}{remedy}'
+            remedy = f' or set `byzantine: {{{role}: {n // 3 - 1}}}`' if n >= 3 else ''
+            yield (
+                f'guanyu requires n >= 3f + 3 {role}, found n={n} and f={f}. Add {role}{remedy}.'
+            )
         elif not 2 * f + 3 <= q <= n - f:
-            problem = f'needs 2f + 3 <= q <= n - f for {role}: q={q}, f={f}, n={n}'
-            yield f'{problem}; use quorum: {{{role}: {min(max(q, 2 * f + 3), n - f)}}}'
+            yield (
+                f'guanyu requires 2f + 3 <= q <= n - f for {role}, found q={q}, f={f} and n={n}. '
+                f'Set `quorum: {{{role}: {min(max(q, 2 * f + 3), n - f)}}}`.'
+            )
     if any(problems(aggregation, q)):  # the general check reports these
         return
     name, tolerated, declared = (
@@ -55,33 +65,39 @@ def check(facts: RunInfo, *, aggregation: Choice, **options: Any) -> Iterator[st
         aggregation.options.get('f'),
     )
     if tolerated is not None and tolerated < f:
-        problem = (
-            f'{name} tolerates {tolerated} Byzantine gradients in a quorum of q={q}, not f={f}'
+        yield (
+            f'{name} tolerates {tolerated} Byzantine gradients in a quorum of q={q}, but f={f} is '
+            f'required. Use another rule or set `byzantine: {{workers: {tolerated}}}`.'
         )
-        yield f'{problem}; use another rule, or byzantine: {{workers: {tolerated}}}'
     if declared is not None and declared < f:
-        problem = f'{name} is configured with f={declared}, but must tolerate {f} Byzantine workers'
-        yield f'{problem}; use {name}: {{f: {f}}}, or byzantine: {{workers: {declared}}}'
+        yield (
+            f'{name} is configured with f={declared}, but must tolerate {f} Byzantine workers. '
+            f'Set `{name}: {{f: {f}}}` or `byzantine: {{workers: {declared}}}`.'
+        )
 
 
 def predict(facts: RunInfo, *, gather_every: int, **options: Any) -> dict[str, float]:
-    """Predict the traffic of a run of known length, assuming that its last step completes.
+    """Predict the total bytes and messages of a GuanYu run with a known number of rounds.
 
-    Each step sends n_ps n_wr models and as many gradients. Each exchange between servers sends n_ps
-    (n_ps - 1) models.
+    The last step is assumed to complete. Each step sends n_ps * n_wr models and as many gradients.
+    Each exchange between servers sends n_ps * (n_ps - 1) models.
     """
     compressed = options.get('compression') or options.get('compression_down')
     if facts.rounds is None or facts.parameters is None or compressed:
         return {}
-    meetings = facts.rounds // gather_every
+    exchanges = facts.rounds // gather_every
     messages = 2 * facts.rounds * facts.servers * facts.workers
-    messages += meetings * facts.servers * (facts.servers - 1)
+    messages += exchanges * facts.servers * (facts.servers - 1)
     size = facts.parameters * ELEMENT * facts.scale.bytes
     return {'bytes': messages * size, 'messages': float(messages)}
 
 
 def worker(node: Node, *, byzantine: PerRole | None = None, quorum: PerRole | None = None) -> Steps:
-    """Compute a gradient at the median of a quorum of server models; send it to all servers."""
+    """Run a GuanYu worker.
+
+    In each step, the worker takes the median of a quorum of server models, computes a gradient at
+    that model, and sends the gradient to all servers.
+    """
     _, servers = numbers_of(len(node.servers), 'servers', byzantine, quorum)
     if node.life:  # after a crash, its last gradient and the models sent since may be lost
         node.round -= 1
@@ -109,12 +125,12 @@ def welcome(node: Node) -> Steps:
     vector_names={'worker': ('gradient',), 'server': ('exchange',)},
     center=MEDIAN,
     defaults={'aggregation': MEDIAN},
-    without={'timeout': 'guanyu waits only for quorums, so late nodes do not delay it'},
+    without={'timeout': 'guanyu waits only for quorums, so late nodes do not delay it.'},
     notes_quorums=True,
     check=check,
     predict=predict,
     aggregated=lambda facts, **options: numbers_of(facts.workers, 'workers', **options)[1],
-    too_few='that is the size of a quorum of workers',
+    too_few='Here n is the quorum size for workers.',
 )
 def guanyu(
     node: Node,
@@ -161,23 +177,23 @@ def guanyu(
     """
     _, servers = numbers_of(len(node.servers), 'servers', byzantine, quorum)
     _, workers = numbers_of(len(node.workers), 'workers', byzantine, quorum)
-    if node.life:  # it lost its model in a crash, so it catches up with a quorum of servers
-        met = yield node.collect('exchange', servers, later=True)
-        node.model = yield node.aggregate(met, rule='median')
-        node.follow(met)
+    if node.life:  # the model was lost in a crash, so recover it from a quorum of servers
+        models = yield node.collect('exchange', servers, later=True)
+        node.model = yield node.aggregate(models, rule='median')
+        node.follow(models)
         node.finish()
     node.start(welcome(node))
     for number in node.rounds():
         node.send(node.workers, model=node.model)
         ahead = node.collect('exchange', servers, later=True, since=number + 1)
-        found = yield node.first(node.collect('gradient', workers), ahead)
-        if found.kind == 'gradient':
-            node.apply((yield node.aggregate(found)))
+        messages = yield node.first(node.collect('gradient', workers), ahead)
+        if messages.kind == 'gradient':
+            node.apply((yield node.aggregate(messages)))
             if number % gather_every:
                 continue
             node.send(node.others, 'exchange', model=node.model)
             ahead = node.collect('exchange', servers, later=True, since=number + 1)
-            found = yield node.first(node.collect('exchange', servers - 1), ahead)
-        own = node.model if found.round == number else None  # else the others are ahead
-        node.model = yield node.aggregate(found, rule='median', own=own)
-        node.follow(found)
+            messages = yield node.first(node.collect('exchange', servers - 1), ahead)
+        own = node.model if messages.round == number else None  # else the others are ahead
+        node.model = yield node.aggregate(messages, rule='median', own=own)
+        node.follow(messages)

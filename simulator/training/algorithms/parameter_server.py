@@ -1,4 +1,4 @@
-"""The parameter server: workers compute gradients, and servers keep and update the model."""
+"""Parameter server training and its synchronization modes (BSP, SSP, ASP, backup workers)."""
 
 from __future__ import annotations
 
@@ -26,9 +26,10 @@ BSP = CLOCKS.choice('bsp')
 
 
 class Standing(NamedTuple):
-    """The number of rounds completed by a worker (*finished*) and by the *slowest* worker.
+    """The progress of a worker relative to the slowest worker.
 
-    *lag* is the number of updates made since it last fetched the model.
+    *finished* and *slowest* are the numbers of rounds completed by this worker and by the slowest
+    worker. *lag* is the number of server updates since this worker last fetched the model.
     """
 
     finished: int
@@ -66,14 +67,14 @@ class ClockRule:
 
 
 def bsp(workers: int, *, timeout: Annotated[Seconds, Gt(0)] | None = None) -> ClockRule:
-    """Bulk-synchronous: a barrier separates rounds.
+    """Bulk synchronous parallel (BSP): all workers synchronize at a barrier after every round.
 
     Parameters
     ----------
     timeout : time, optional
-        How long a server waits for all gradients after sending the model. It then proceeds with
-        those it has, at least one. Late gradients are dropped, and their workers continue from the
-        current model. By default there is no timeout.
+        Time that a server waits for all gradients after sending the model. It then proceeds with
+        the gradients received so far, provided there is at least one. Late gradients are dropped,
+        and their workers continue from the current model. By default there is no timeout.
 
     References
     ----------
@@ -119,14 +120,15 @@ def backup(
     """
     if wait_for > workers:
         raise ScenarioError(
-            f'backup: `wait_for` ({wait_for}) must not exceed the number of workers ({workers})'
+            f'backup: `wait_for` must be at most the number of workers ({workers}), found '
+            f'{wait_for}.'
         )
     rule = replace(bsp(workers), collects=wait_for)
     return rule if late == 'drop' else replace(rule, counts=None)
 
 
 def ssp(workers: int, *, staleness: Annotated[int, Ge(0)]) -> ClockRule:
-    """Stale-synchronous: no worker is more than s rounds ahead of the slowest.
+    """Stale synchronous parallel (SSP): no worker runs more than s rounds ahead of the slowest.
 
     Each gradient is applied when it arrives, with the factor 1/n, so that s = 0 is BSP.
 
@@ -155,7 +157,7 @@ def ssp(workers: int, *, staleness: Annotated[int, Ge(0)]) -> ClockRule:
 
 
 def asp(workers: int, *, damped: bool = False) -> ClockRule:
-    """Asynchronous: no worker waits, and each gradient is applied in full when it arrives.
+    """Asynchronous parallel (ASP): each gradient is applied on arrival, and workers never wait.
 
     Parameters
     ----------
@@ -181,7 +183,7 @@ def asp(workers: int, *, damped: bool = False) -> ClockRule:
 def check(
     facts: RunInfo, *, sync: Choice, buffer: int | None, buffer_staleness: int | None, **_: Any
 ) -> Iterator[str]:
-    """Report a synchronization mode or buffer that does not fit the cluster."""
+    """Yield an error if `sync` and `buffer` conflict with each other or with the worker count."""
     try:
         rule = sync(facts.workers)
     except ScenarioError as error:  # the sync rule requires more workers than exist
@@ -189,21 +191,26 @@ def check(
         return
     if buffer is None:
         if buffer_staleness is not None:
-            yield 'buffer_staleness needs a buffer'
+            yield (
+                '`buffer_staleness` requires `buffer`. Set `buffer` or remove `buffer_staleness`.'
+            )
     elif rule.synchronous:
-        reason = f'{sync.name} collects {rule.collects} gradients anyway'
-        yield f'buffer is for asynchronous clocks; {reason}'
+        reason = f'{sync.name} already collects {rule.collects} gradients per update'
+        yield f'`buffer` requires an asynchronous `sync` mode, but {reason}. Remove `buffer`.'
     elif buffer > facts.workers:
-        yield f'`buffer` ({buffer}) must not exceed the number of workers ({facts.workers})'
+        yield (f'`buffer` must be at most the number of workers ({facts.workers}), found {buffer}.')
 
 
 def predict(
     facts: RunInfo, *, sync: Choice, shards: int | None, **options: Any
 ) -> dict[str, float]:
-    """Predict the traffic of a BSP run of known length: two models per worker per round."""
+    """Predict the total bytes and messages of a BSP run with a known number of rounds.
+
+    Each worker transfers two model-sized vectors per round.
+    """
     if facts.rounds is None or facts.parameters is None or sync.name != 'bsp':
         return {}
-    if any(options.get(each) for each in ('compression', 'compression_down', 'replicas')):
+    if any(options.get(name) for name in ('compression', 'compression_down', 'replicas')):
         return {}
     passes = 2 * facts.workers * facts.rounds
     return {
@@ -213,18 +220,18 @@ def predict(
 
 
 def worker(node: Node) -> Steps:
-    """Repeatedly fetch the model, compute a contribution and push it."""
+    """Run a worker that repeatedly fetches the model, computes a gradient and pushes it."""
     if node.life:
-        node.send(node.servers, 'join')  # it lost its model in a crash
-    places = [*zip(node.servers, node.parts(len(node.servers)), strict=True)]
+        node.send(node.servers, 'join')  # the model was lost in a crash
+    shards = [*zip(node.servers, node.parts(len(node.servers)), strict=True)]
     while node.running:
         parts = []
-        for server, _ in places:
+        for server, _ in shards:
             parts += [(yield node.receive('model', source=server)).model]
         contribution = yield node.contribution(joined(parts))
-        for server, part in places:
+        for server, part in shards:
             node.send(server, gradient=contribution[part])
-        del contribution  # else all workers hold two gradients while they compute
+        del contribution  # otherwise every worker holds two gradients while it computes
 
 
 @algorithm(
@@ -237,9 +244,11 @@ def worker(node: Node) -> Steps:
     sharded=True,
     check=check,
     predict=predict,
-    without={'timeout': 'only bsp waits for all workers: write sync: {bsp: {timeout: 1 s}}'},
+    without={'timeout': 'Only `bsp` waits for all workers. Use `sync: {bsp: {timeout: 1 s}}`.'},
     aggregated=lambda facts, *, sync, buffer, **_: buffer or sync(facts.workers).collects,
-    too_few='use more gradients per update: with asynchronous sync, set a buffer',
+    too_few=(
+        'Use more gradients per update, for example by setting `buffer` if `sync` is asynchronous.'
+    ),
 )
 def parameter_server(
     node: Node,
@@ -253,15 +262,16 @@ def parameter_server(
     Each server sends its slice of the model to the workers that `sync` lets proceed. Once it has
     enough gradients, it aggregates them and updates its slice.
 
-    A worker that crashes loses its state, and asks the servers for the model when it is back.
-    Meanwhile `bsp` (up to its timeout) and `ssp` wait for it; `asp` and `backup` continue. If a
-    server crashes, the run fails unless it has `replicas`: then the newest copy takes over, and all
-    nodes restart the round.
+    A worker that crashes loses its state, and requests the model from the servers when it recovers.
+    Meanwhile `bsp` (up to its timeout) and `ssp` wait for it, while `asp` and `backup` continue. If
+    a server crashes, the run fails unless it has `replicas`. In that case the newest replica takes
+    over, and all nodes restart the round.
 
     Parameters
     ----------
     sync : synchronization mode
-        When workers may proceed, and how many gradients make an update.
+        Synchronization mode, which determines when workers may proceed and how many gradients are
+        used per update.
     buffer : int
         With asynchronous `sync`: aggregate the latest gradient of each worker once this many
         workers have sent one, instead of applying each gradient alone.
@@ -278,8 +288,8 @@ def parameter_server(
     rule = sync(len(node.workers))
     tracker = WorkerTracker(rule, node.workers, buffer, buffer_staleness)
     staleness, deadline = 0, None
-    some_are_stale = rule.collects < len(node.workers) or rule.timeout is not None
-    if not some_are_stale:
+    can_be_stale = rule.collects < len(node.workers) or rule.timeout is not None
+    if not can_be_stale:
         node.metric('staleness', 0, listed=False)
     while node.running:
         if released := tracker.released():
@@ -292,16 +302,16 @@ def parameter_server(
             tracker.joined(push.source)
         elif push is not None:
             staleness = tracker.pushed(push)
-            if some_are_stale:
+            if can_be_stale:
                 node.metric('staleness', staleness, of=push.source)
         late = deadline is not None and node.now >= deadline
-        if taken := tracker.taken(fewest(node.rule, rule.collects) if late else None):
+        if taken := tracker.taken(min_vectors(node.rule, rule.collects) if late else None):
             deadline = None
             node.apply((yield node.aggregate(taken, 'gradient')), factor=rule.factor(staleness))
             node.finish() if rule.synchronous else node.updated()
 
 
-def fewest(rule: Choice, most: int) -> int:
+def min_vectors(rule: Choice, most: int) -> int:
     """Return the minimum number of vectors that *rule* accepts, capped at *most*."""
     return next((n for n in range(1, most) if not any(problems(rule, n))), most)
 
@@ -339,32 +349,37 @@ class WorkerTracker:
         self._idle.clear()
         if (may_proceed := self._rule.may_proceed) is not None:
             done, slowest = self._finished, self._slowest
-            for each in released:
-                if not may_proceed(Standing(done[each], slowest, updates - self._fetched[each])):
-                    self._held.add(each)
-            released = [each for each in released if each not in self._held]
-        for each in released:
-            self._fetched[each] = updates
+            for worker in released:
+                if not may_proceed(
+                    Standing(done[worker], slowest, updates - self._fetched[worker])
+                ):
+                    self._held.add(worker)
+            released = [worker for worker in released if worker not in self._held]
+        for worker in released:
+            self._fetched[worker] = updates
         return released
 
     def _ask_all(self) -> None:
-        """Recheck all blocked workers after an update or when the slowest worker advances."""
+        """Mark all blocked workers to be checked again by `released`."""
         self._idle |= self._held
         self._held.clear()
 
     def joined(self, worker: int) -> None:
-        """Record that a worker has restarted: it has no model and will push again."""
+        """Record that a worker has restarted and must fetch the model again."""
         self._idle.add(worker)
         self._held.discard(worker)
         self._fetched[worker] = -1
         self._forget(worker)
 
     def _forget(self, worker: int) -> None:
-        for old in [each for each in self._pushes if each.source == worker]:
+        for old in [push for push in self._pushes if push.source == worker]:
             del self._pushes[old]
 
     def pushed(self, push: Message) -> int:
-        """Record a gradient and return its staleness: the updates since its model was fetched."""
+        """Record a pushed gradient and return its staleness.
+
+        Staleness is the number of server updates since the worker fetched the model.
+        """
         worker, rule = push.source, self._rule
         staleness = self.updates - self._fetched[worker]
         self._idle.add(worker)
@@ -378,7 +393,7 @@ class WorkerTracker:
         return staleness
 
     def _count(self, worker: int) -> None:
-        """Count a round that a worker has finished."""
+        """Record that a worker has finished a round."""
         self._held.discard(worker)
         self._finished[worker] = finished = self._finished[worker] + 1
         self._ended[finished] += 1
@@ -388,7 +403,10 @@ class WorkerTracker:
             self._ask_all()
 
     def taken(self, least: int | None = None) -> list[Message]:
-        """Return the next update's gradients in worker order, or [] if there are too few yet."""
+        """Take the gradients for the next update, sorted by worker.
+
+        The result is empty if too few gradients have arrived.
+        """
         if self._oldest is not None:
             oldest = self.updates - self._oldest
             self._pushes = {push: after for push, after in self._pushes.items() if after >= oldest}

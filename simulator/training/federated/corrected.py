@@ -21,7 +21,7 @@ __all__ = ['effective_steps', 'fednova', 'scaffold']
 
 @dataclass(frozen=True, kw_only=True)
 class SgdOptions(RoundOptions):
-    """The options of algorithms that are derived for local SGD."""
+    """Options shared by SCAFFOLD and FedNova, which assume SGD as the local optimizer."""
 
     def validate(self, shared: Mapping[str, Any]) -> None:
         """Reject aggregation rules that require a reference update computed by the server."""
@@ -31,16 +31,17 @@ class SgdOptions(RoundOptions):
             raise ValueError(
                 f'aggregation: {rule.name} compares client updates with a reference update '
                 'from the server, but this algorithm sends control variates or normalized '
-                'updates. Use fedavg or another rule.'
+                'updates. Use `fedavg` or another rule.'
             )
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Require SGD as the local optimizer."""
+        """Yield an error unless the local optimizer is SGD."""
         yield from super().problems(facts)
         if facts.optimizer is not None and facts.optimizer.builtin != 'sgd':
             yield (
-                'needs sgd as learning.optimizer, with or without momentum, not '
-                f'{facts.optimizer.name}. An adaptive optimizer can be the server_optimizer.'
+                'This algorithm requires `sgd` (with or without momentum) as '
+                f'`learning.optimizer`, found {facts.optimizer.name}. To use an adaptive '
+                'optimizer, set it as `server_optimizer`.'
             )
 
 
@@ -49,12 +50,16 @@ class ScaffoldOptions(SgdOptions):
     """The options of SCAFFOLD."""
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
-        """Weight clients equally, as the paper does."""
+        """Return the option defaults, with uniform client weights as in the paper."""
         return super().defaults(shared) | {'weighting': self.weighting or 'uniform'}
 
 
 def scaffold_client(node: Node, options: ScaffoldOptions) -> Steps:
-    """Train with drift correction, and reply with the model and control variate updates."""
+    """Run a SCAFFOLD client.
+
+    The client trains with drift correction, and replies with the updates to the model and to its
+    control variate.
+    """
     disk = node.disk
     while node.running:
         task = yield node.receive('task')
@@ -79,7 +84,7 @@ def scaffold_client(node: Node, options: ScaffoldOptions) -> Steps:
 
 @federated(ScaffoldOptions, client=scaffold_client, sends=('change', 'control'))
 def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
-    """SCAFFOLD: control variates correct the drift of local training toward a client's own data.
+    """SCAFFOLD: federated averaging with control variates that correct client drift.
 
     After each local step a client moves by -lr (c - c_i), outside any momentum buffer, where c_i
     estimates its own update direction and c is the mean of all c_i (option II of the paper).
@@ -112,7 +117,9 @@ def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
 
 
 def effective_steps(optimizer: Choice, steps: int) -> float:
-    """Return FedNova's a_i: the sum of the coefficients of all gradients after some SGD steps.
+    """Return the effective number of local steps, a_i in the FedNova paper.
+
+    This is the sum of the coefficients of all gradients after *steps* SGD steps.
 
     Examples
     --------
@@ -126,7 +133,7 @@ def effective_steps(optimizer: Choice, steps: int) -> float:
 
 
 def fednova_client(node: Node, options: SgdOptions) -> Steps:
-    """Train locally, and reply with the update divided by the effective number of steps."""
+    """Run a FedNova client, which divides its update by its effective number of steps."""
     while node.running:
         task = yield node.receive('task')
         epochs = options.draw_epochs(node)
@@ -141,7 +148,7 @@ def fednova_client(node: Node, options: SgdOptions) -> Steps:
 def fednova(node: Node, options: SgdOptions) -> Steps:
     """FedNova: normalized averaging, so that clients with more local steps do not dominate.
 
-    Each change is divided by its client's effective number of steps, and the average is multiplied
+    Each update is divided by its client's effective number of steps, and the average is multiplied
     by the mean of those numbers.
 
     References

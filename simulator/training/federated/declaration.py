@@ -1,4 +1,4 @@
-"""`@federated`: `@algorithm` for programs that take their options as one dataclass."""
+"""The `@federated` decorator, which defines an algorithm whose options are a dataclass."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ Program = Callable[[Node, Options], Steps]
 
 USES = {'worker': ('receive', 'train', 'send'), 'server': ('receive', 'aggregate', 'apply', 'send')}
 WITHOUT = {
-    'weighted': 'use weighting: samples or weighting: uniform',
-    'privacy': 'it is available in fedavg, fedprox and ditto',
+    'weighted': 'Use `weighting: samples` or `weighting: uniform`.',
+    'privacy': 'Differential privacy is available only in `fedavg`, `fedprox` and `ditto`.',
 }
 
 
@@ -34,14 +34,14 @@ def federated(
     sends: tuple[str, ...] = ('change',),
     **properties: Any,
 ) -> Callable[[Program[Options]], Algorithm]:
-    """Make an algorithm from the programs of a server and its clients.
+    """Return a decorator that builds a federated algorithm from server and client programs.
 
     Each program is called as ``program(node, options)``.
 
     Parameters
     ----------
     options_type : type
-        Its fields are the algorithm's options, and its methods validate them.
+        Dataclass whose fields are the algorithm's options and whose methods validate them.
     client, edge : generator function
         The programs of the clients and, if there are any, of the edge servers.
     sends : tuple of str
@@ -70,7 +70,7 @@ def federated(
             'valid': lambda **options: own(options).validate(options),
             'check': check,
             'aggregated': lambda facts, **options: own(options).aggregated(facts),
-            'too_few': 'increase clients_per_round',
+            'too_few': 'Increase `clients_per_round`.',
             'federated': True,
         }
         return algorithm(**declared | properties)(_with_keywords(server, options_type))
@@ -79,7 +79,7 @@ def federated(
 
 
 def _with_keywords(program: Program[Options], options_type: type[Options]) -> Callable[..., Steps]:
-    """Return a program whose keyword-only parameters are the fields of *options_type*."""
+    """Wrap *program* so that it accepts the fields of *options_type* as keyword arguments."""
     latest: list[Any] = [None, None]  # keywords and their dataclass, which all clients share
 
     def with_keywords(node: Node, **keywords: Any) -> Steps:
@@ -108,7 +108,7 @@ def _with_keywords(program: Program[Options], options_type: type[Options]) -> Ca
 
 
 def _documented(program: Callable[..., Any], options_type: type) -> str:
-    """Return a program's docstring with the descriptions of its options."""
+    """Return a program's docstring, extended with a Parameters section for its options."""
     descriptions: dict[str, str] = {}
     for base in reversed(options_type.__mro__[:-1]):
         descriptions |= read_doc(base).parameters

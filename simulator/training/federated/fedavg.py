@@ -1,4 +1,4 @@
-"""FedAvg, and the algorithms that change only its clients: FedProx and Ditto."""
+"""FedAvg and its client-side variants, FedProx and Ditto."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class PrivateOptions(RoundOptions):
     privacy: Privacy | None = None
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
-        """Default to Poisson sampling and equal weights under differential privacy."""
+        """Return the option defaults: Poisson sampling and equal weights if `privacy` is set."""
         defaults = super().defaults(shared)
         if self.privacy is not None:
             defaults['sampling'] = self.sampling or SAMPLERS.choice('poisson')
@@ -49,10 +49,15 @@ class PrivateOptions(RoundOptions):
         return defaults
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Reject options that let one client change the mean by more than the clipping bound."""
+        """Reject weighting by samples under differential privacy.
+
+        It would let a single client change the mean by more than the clipping bound.
+        """
         super().validate(shared)
         if self.privacy is not None and self.weighting == 'samples':
-            raise ValueError('privacy needs equal weights. Remove weighting: samples.')
+            raise ValueError(
+                '`privacy` requires equal client weights. Remove `weighting: samples`.'
+            )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,15 +74,18 @@ class FedAvgOptions(PrivateOptions):
     local_layers: Annotated[list[str], MinLen(1)] | None = None
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Reject compressors and rules that need the whole model if only a part is sent."""
+        """Reject `local_layers` if the compressor or aggregation rule requires the whole model."""
         super().validate(shared)
         rule = shared['aggregation']
         needs_model = not inputs_of(rule).isdisjoint({'layers', 'model', 'server_update'})
         if self.local_layers and (name := rule.name if needs_model else uses_low_rank(shared)):
-            raise ValueError(f'{name} needs the whole model. Remove it, or remove local_layers.')
+            raise ValueError(
+                f'`{name}` requires the whole model, but `local_layers` keeps part of it on '
+                f'the clients. Remove `{name}` or `local_layers`.'
+            )
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Check the names of the local layers."""
+        """Yield an error if `local_layers` does not match the layers of the model."""
         yield from super().problems(facts)
         if self.local_layers and facts.model is not None:
             layers = [layer.name for layer in facts.model.layers if layer.parameters]
@@ -90,7 +98,11 @@ class FedAvgOptions(PrivateOptions):
 def serve(
     node: Node, options: PrivateOptions, shared: SharedLayers | None = None, *, timed: bool = False
 ) -> Steps:
-    """Run the FedAvg server, exchanging only *shared* layers; *timed* adds a timestamp to tasks."""
+    """Run the FedAvg server.
+
+    If *shared* is given, only the shared layers are exchanged. If *timed* is true, each task
+    includes the time at which it was sent.
+    """
     server = Server(node, options)
     private_mean = None
     if options.privacy is not None:
@@ -109,7 +121,7 @@ def _timestamp(node: Node) -> Callable[[int], dict[str, Any]]:
 
 
 def client(node: Node, options: ClientOptions) -> Steps:
-    """Train on each task's model, and reply with the change."""
+    """Run a client that trains on each received model and replies with its update."""
     while node.running:
         task = yield node.receive('task')
         epochs = options.draw_epochs(node)
@@ -168,22 +180,24 @@ class FedProxOptions(PrivateOptions):
         the local and x the global model.
     partial_work : bool
         Let a slow client stop after fewer epochs (or `local_steps`), so that its update arrives
-        before the `deadline`. It does at least one, and reserves twice its download time for the
-        upload.
+        before the `deadline`. The client completes at least one epoch or step, and reserves twice
+        its download time for the upload.
     """
 
     mu: Annotated[float, Ge(0), Alias('proximal_mu')] = 0.01
     partial_work: bool = False
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Require a deadline for partial work."""
+        """Reject `partial_work` without a `deadline`."""
         super().validate(shared)
         if self.partial_work and self.deadline is None:
-            raise ValueError('partial_work needs a deadline, such as deadline: 60 s')
+            raise ValueError(
+                '`partial_work` requires a deadline. Set `deadline`, for example `deadline: 60 s`.'
+            )
 
 
 def fedprox_client(node: Node, options: FedProxOptions) -> Steps:
-    """Train with the proximal term, and reply with the change."""
+    """Run a FedProx client, which trains with the proximal term and replies with its update."""
     while node.running:
         task = yield node.receive('task')
         epochs = options.draw_epochs(node)
@@ -240,11 +254,11 @@ class DittoOptions(PrivateOptions):
     Parameters
     ----------
     regularization : float
-        Lambda: lambda (v - x) is added to the gradient of a personal model v, where x is the
-        global model. With 0, each client trains alone.
+        Regularization strength (lambda). The term lambda (v - x) is added to the gradient of a
+        personal model v, where x is the global model. With 0, each client trains independently.
     personal_epochs : float, optional
-        Passes over a client's data per task for its personal model. By default it trains as long
-        as for the global model.
+        Number of epochs per task for the personal model. By default, it is trained for as long as
+        the global model.
     """
 
     regularization: Annotated[float, Ge(0), Alias('lambda', 'lam')] = 0.1
@@ -252,7 +266,7 @@ class DittoOptions(PrivateOptions):
 
 
 def ditto_client(node: Node, options: DittoOptions) -> Steps:
-    """Train the global and personal models, and reply with the global model's update."""
+    """Run a Ditto client, which trains both the global model and its personal model."""
     while node.running:
         task = yield node.receive('task')
         epochs = options.draw_epochs(node)

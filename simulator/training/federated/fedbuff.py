@@ -41,24 +41,30 @@ class FedBuffOptions(ClientOptions):
         """Reject Poisson sampling, which requires synchronous rounds."""
         super().validate(shared)
         if self.sampling.builtin == 'poisson':
-            raise ValueError('sampling: poisson needs synchronous rounds. Use uniform or by_size.')
+            raise ValueError(
+                '`sampling: poisson` requires synchronous rounds. Use `uniform` or `by_size`.'
+            )
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Reject a concurrency greater than the number of clients."""
+        """Yield an error if `concurrency` exceeds the number of clients."""
         if (count := count_of(self.concurrency, facts.workers)) > facts.workers:
-            yield f'concurrency(={count}) must be at most {facts.workers}, the number of clients'
+            yield (
+                f'`concurrency` must be at most the number of clients ({facts.workers}), '
+                f'found {count}.'
+            )
 
     def aggregated(self, facts: RunInfo) -> int:
-        """Return the buffer size."""
+        """Return the number of updates per aggregation, which is the buffer size."""
         return self.buffer_size
 
 
-@federated(FedBuffOptions, client=client, too_few='increase buffer_size')
+@federated(FedBuffOptions, client=client, too_few='Increase `buffer_size`.')
 def fedbuff(node: Node, options: FedBuffOptions) -> Steps:
     """FedBuff: clients train asynchronously, and the server steps whenever its buffer is full.
 
-    When a client reports or drops out, the server sends the current model to a newly sampled one.
-    It averages the buffered updates with equal weights, each scaled down by its staleness.
+    When a client reports or drops out, the server sends the current model to a newly sampled
+    client. The server averages the buffered updates with equal weights, after scaling each down
+    according to its staleness.
 
     References
     ----------

@@ -1,4 +1,4 @@
-"""Hierarchical FedAvg: edge servers average their clients, and a cloud server averages those."""
+"""Hierarchical FedAvg with clients, edge servers and a cloud server."""
 
 from __future__ import annotations
 
@@ -35,29 +35,33 @@ class HierarchicalOptions(RoundOptions):
     edge_rounds : int
         Rounds that each edge server runs with its clients per round of the cloud.
     cloud_aggregation : aggregation rule
-        Rule that combines the changes of the edge servers. `aggregation` applies at the edges.
+        Rule with which the cloud aggregates the updates of the edge servers. The edge servers use
+        `aggregation`.
     """
 
     edge_rounds: Annotated[int, Ge(1), Le(10_000)] = 2
     cloud_aggregation: Annotated[Choice, RULES] = MEAN
 
     def clients_per_server(self, facts: RunInfo) -> int:
-        """Return the number of clients of the smallest edge server."""
+        """Return the minimum number of clients per edge server."""
         return facts.workers // (facts.servers - 1)
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Require a client per edge server, and enough edge servers for the cloud's rule."""
+        """Yield an error if there are too few clients, or too few edge servers to aggregate."""
         edges = facts.servers - 1
         if edges > facts.workers:
-            yield f'{edges} edge servers need at least as many clients; there are {facts.workers}'
+            yield (
+                f'Each edge server requires at least one client, found {edges} edge servers '
+                f'and {facts.workers} clients. Add clients or remove edge servers.'
+            )
             return
         yield from super().problems(facts)
         for problem in problems(self.cloud_aggregation, edges):
-            yield f'cloud_aggregation: {problem}; add edge servers'
+            yield f'cloud_aggregation: {problem} Here n is the number of edge servers.'
 
 
 def edge(node: Node, options: HierarchicalOptions) -> Steps:
-    """Run an edge server: train its clients with FedAvg and send the update to the cloud."""
+    """Run an edge server, which runs FedAvg with its clients and sends the update to the cloud."""
     edges = node.with_role('edge')
     server = Server(node, options, cut(len(node.workers), len(edges))[edges.index(node.id)])
     while node.running:
@@ -77,9 +81,9 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
     """Hierarchical FedAvg: edge servers run FedAvg, and the cloud averages their models.
 
     The first server is the cloud, and the others are edge servers. Clients are divided among the
-    edge servers in consecutive blocks. A round is one round of the cloud, which waits for every
-    edge server that is online and weights it by its clients. `compression_down` applies to all that
-    servers send, including from edge to cloud.
+    edge servers in consecutive blocks. Rounds are counted at the cloud, which waits for every edge
+    server that is online and weights it by its clients. `compression_down` applies to everything
+    that servers send, including messages from edge to cloud.
 
     References
     ----------

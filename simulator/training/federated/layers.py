@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from simulator.errors import did_you_mean
+from simulator.errors import resembling
 from simulator.training.runtime import Message, Node, Vector, joined
 
 __all__ = ['SharedLayers', 'layers_named']
 
 
 def layers_named(names: Sequence[str], layers: Sequence[str], norms: Sequence[str]) -> list[str]:
-    """Return the *layers* that `local_layers` names; *norms* are the normalization layers.
+    """Resolve the names in `local_layers` to a list of model layers.
+
+    *layers* lists all layers of the model, and *norms* lists its normalization layers.
 
     Raises
     ------
@@ -28,15 +30,22 @@ def layers_named(names: Sequence[str], layers: Sequence[str], norms: Sequence[st
     for name in names:
         matches = [layer for layer in layers if name == layer or layer.startswith(f'{name}.')]
         if not matches and name == 'normalization' and not norms:
-            raise ValueError('the model has no normalization layers. Add some, or remove the name.')
-        if not matches and name not in groups:
             raise ValueError(
-                f'unknown layer {name!r}{did_you_mean(name, [*groups, *layers])} (valid names: '
-                f'{", ".join([*groups, *layers])})'
+                'The model has no normalization layers. Remove `normalization` from the '
+                'list, or use a model that has them.'
+            )
+        if not matches and name not in groups:
+            valid_names = [*groups, *layers]
+            raise ValueError(
+                f'Unknown layer {name!r}{resembling(name, valid_names) or "."} '
+                f'Valid names: {", ".join(valid_names)}.'
             )
         local.update(matches or groups[name])
     if len(local) == len(layers):
-        raise ValueError('every layer is local, so nothing would be shared. Name fewer layers.')
+        raise ValueError(
+            'All layers are local, so nothing would be shared. Remove at least one layer '
+            'from the list.'
+        )
     return [layer for layer in layers if layer in local]
 
 
@@ -56,9 +65,9 @@ class SharedLayers:
         self._shares_statistics = set(self.local).isdisjoint(node.normalization_layers)
         self._parts: list[slice] = []
         start = 0
-        places = sorted((node.layers[name].start, node.layers[name].stop) for name in self.local)
+        bounds = sorted((node.layers[name].start, node.layers[name].stop) for name in self.local)
         end = len(node.initial)
-        for local_start, local_stop in [*places, (end, end)]:
+        for local_start, local_stop in [*bounds, (end, end)]:
             if start < local_start:
                 self._parts.append(slice(start, local_start))
             start = local_stop
@@ -76,7 +85,7 @@ class SharedLayers:
         return model.with_statistics(task.model if self._shares_statistics else own)
 
     def extract(self, vector: Vector) -> Vector:
-        """Return the shared layers of a model or a change, concatenated."""
+        """Return the concatenated shared layers of a model or update."""
         vector = self._to_send(vector)
         return joined([vector[part] for part in self._parts])
 

@@ -30,7 +30,7 @@ EpochsOrDistribution = Annotated[
 
 
 class _CountOrFraction(Plain):
-    """Reads a number of clients as an int, and a fraction of all clients as a float."""
+    """Parser for a number of clients (int) or a fraction of all clients (float)."""
 
     def read(self, data: object) -> int | float:
         if isinstance(data, int) and not isinstance(data, bool) and data >= 1:
@@ -39,7 +39,7 @@ class _CountOrFraction(Plain):
         if isinstance(fraction, float) and 0 < fraction <= 1:
             return fraction
         raise ValueError(
-            f'expected a number of clients such as 10, or a percentage up to 100%, got {data!r}'
+            f'Expected a number of clients such as 10, or a percentage up to 100%, found {data!r}.'
         )
 
     def write(self, value: float) -> int | str:
@@ -71,7 +71,9 @@ def count_of(value: float, clients: int) -> int:
 
 @dataclass(frozen=True, kw_only=True)
 class ClientOptions:
-    """The options of every federated algorithm. Subclasses add options and rules for them.
+    """Base class for the options of federated algorithms.
+
+    Subclasses add further options and their validation.
 
     Parameters
     ----------
@@ -87,7 +89,10 @@ class ClientOptions:
     sampling: Annotated[Choice, SAMPLERS] = None  # type: ignore[assignment]  # see `defaults`
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the defaults that depend on other options, including the *shared* ones."""
+        """Return the defaults that depend on other options.
+
+        *shared* holds the options that are common to all algorithms.
+        """
         has_length = self.local_epochs is not None or shared['local_steps'] is not None
         return {
             'local_epochs': self.local_epochs if has_length else 1.0,
@@ -97,20 +102,25 @@ class ClientOptions:
     def validate(self, shared: Mapping[str, Any]) -> None:
         """Raise a `ValueError` if options contradict each other."""
         if self.local_epochs is not None and shared['local_steps'] is not None:
-            raise ValueError('local_epochs and local_steps are both set. Remove one of them.')
+            raise ValueError(
+                '`local_epochs` and `local_steps` are mutually exclusive. Remove one of them.'
+            )
         if self.local_epochs is not None and shared['local_growth'] != 1.0:
-            raise ValueError('local_growth applies to local_steps. Set local_steps, or remove it.')
+            raise ValueError(
+                '`local_growth` applies only to `local_steps`. Set `local_steps` or remove '
+                '`local_growth`.'
+            )
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Yield the problems with the cluster, the model and the local optimizer."""
+        """Yield an error for each option that conflicts with the cluster, model or optimizer."""
         yield from ()
 
     def aggregated(self, facts: RunInfo) -> int:
-        """Return the number of updates that the aggregation rule gets at once."""
+        """Return the number of updates per aggregation."""
         return facts.workers
 
     def draw_epochs(self, node: Node) -> float | None:
-        """Return the local epochs of a client's next task; None if `local_steps` applies."""
+        """Return the number of epochs for a client's next task, or None if `local_steps` is set."""
         if not isinstance(self.local_epochs, Choice):
             return self.local_epochs
         epochs = float(drawn(self.local_epochs, node.rng('number of epochs'), 1)[0])
@@ -127,8 +137,8 @@ class RoundOptions(ClientOptions):
         Number of updates per round, such as 10 or 5%. The default is all clients. If fewer clients
         are available, the round uses those.
     over_selection : float
-        Select this many times `clients_per_round`, and use the first updates to arrive. With 1.3
-        and 100 clients per round, the server asks 130 clients.
+        Factor by which the server selects more clients than `clients_per_round`. It uses the first
+        updates to arrive. With 1.3 and 100 clients per round, the server selects 130 clients.
     deadline : time, optional
         Time after which a round continues with the updates that have arrived. Late clients finish
         their task, and their updates are dropped. By default there is no limit.
@@ -144,34 +154,34 @@ class RoundOptions(ClientOptions):
     weighting: Literal['samples', 'uniform'] | None = None
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
-        """Add the default weighting."""
+        """Return the option defaults, including the default for `weighting`."""
         defaults = super().defaults(shared)
         supports_weights = shared['aggregation'].properties.promises.weighted_by_samples
         by_samples = supports_weights and defaults['sampling'].builtin != 'by_size'
         return defaults | {'weighting': self.weighting or ('samples' if by_samples else 'uniform')}
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Reject weights for a rule that does not support them."""
+        """Reject `weighting: samples` if the aggregation rule does not support weights."""
         super().validate(shared)
         rule = shared['aggregation']
         if self.weighting == 'samples' and not rule.properties.promises.weighted_by_samples:
             raise ValueError(
-                f'weighting: {rule.name} does not support weights. Use weighting: uniform.'
+                f'weighting: {rule.name} does not support weights. Set `weighting: uniform`.'
             )
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Reject a per-round client count greater than the total number of clients."""
+        """Yield an error if a round would select more clients than exist."""
         yield from super().problems(facts)
         clients = self.clients_per_server(facts)
         if (count := self.cohort_size(clients)) > clients:
             yield (
-                f'clients_per_round(={count}) must be at most {clients}, the number of clients per '
-                f'server. Reduce it, or write a percentage.'
+                '`clients_per_round` must be at most the number of clients per server '
+                f'({clients}), found {count}. Reduce it or specify a percentage.'
             )
         elif self.over_selection > 1 and count == clients:
             yield (
-                '`over_selection` requires spare clients, but every client is already '
-                'selected. Set `clients_per_round` below the number of clients.'
+                '`over_selection` has no effect, because every client is already selected. '
+                'Set `clients_per_round` below the number of clients.'
             )
 
     def aggregated(self, facts: RunInfo) -> int:
@@ -187,5 +197,5 @@ class RoundOptions(ClientOptions):
         return count_of(self.clients_per_round, clients)
 
     def selection_size(self, clients: int) -> int:
-        """Return the number of clients to ask per round, including over-selection."""
+        """Return the number of clients to select per round, including over-selection."""
         return ceil(round(self.cohort_size(clients) * self.over_selection, 9))

@@ -19,7 +19,9 @@ OUTCOMES: tuple[Outcome, ...] = ('used', 'late', 'lost')
 
 
 class ClientPool:
-    """Assigns tasks to sampled clients. A client has at most one task at a time.
+    """The clients of a server, with their availability and open tasks.
+
+    A client has at most one task at a time.
 
     Parameters
     ----------
@@ -57,12 +59,12 @@ class ClientPool:
         return int(self.sizes[self._numbers[client]])
 
     def wait_for_start(self) -> Steps:
-        """Apply the faults at time 0, so that clients that start offline are not selected."""
+        """Wait until faults at time 0 take effect, so that offline clients are not selected."""
         if self._node.now == 0:
             yield self._node.sleep(0)
 
     def select(self, count: int) -> list[int] | None:
-        """Return the ids of about *count* sampled clients; None if no client is available."""
+        """Sample about *count* clients and return their IDs, or None if no client is available."""
         node = self._node
         is_available = self._is_idle.copy()
         is_available[[self._numbers[client] for client in self._offline()]] = False
@@ -84,10 +86,10 @@ class ClientPool:
         node.assign(clients, 'task', **content)
 
     def next_result(self, timeout: float | None = None, *, or_return: bool = False) -> Steps:
-        """Wait until a task ends, and return the client's 'update' or the 'lost' notice.
+        """Wait until a task ends, and return its 'update' or 'lost' message.
 
-        Returns None after *timeout* seconds, for a duplicate message, and with *or_return* when an
-        offline client comes back.
+        The result is None if *timeout* seconds pass or the message is a duplicate. With
+        *or_return*, it is also None when an offline client comes back online.
         """
         node = self._node
         round_ = node.round
@@ -95,11 +97,11 @@ class ClientPool:
         if or_return and (offline := self._offline()):
             waiting = node.first(waiting, node.wait_online(offline))
         message = yield waiting
-        node.round = round_  # an edge server would follow the round of a late reply
+        node.round = round_  # a late reply must not change an edge server's round
         return message if isinstance(message, Message) and self._close(message) else None
 
     def arrived(self) -> list[Message]:
-        """Return the results that arrived while the server was not waiting for any."""
+        """Return the task results that have already arrived, without waiting."""
         messages = [*self._node.arrived('update'), *self._node.arrived('lost')]
         return [message for message in messages if self._close(message)]
 
@@ -113,7 +115,7 @@ class ClientPool:
         return [client for client in self._node.offline if client in self._numbers]
 
     def _close(self, message: Message) -> bool:
-        """Close the task that a message completes; return False if there is none."""
+        """Close the task that *message* completes, and return whether that task was open."""
         round_, start = self.busy.get(message.source, (None, 0.0))
         if message.round != round_:  # a flooding client repeats its replies
             return False

@@ -39,14 +39,16 @@ class Privacy(AliasedModel):
 
 
 class PrivateMean:
-    """Averages updates as DP-FedAvg does, and reports epsilon after each round.
+    """The DP-FedAvg aggregator, which also reports epsilon after each round.
 
-    The server clips what it has decoded, so the bound also holds under compression and attacks.
+    The server clips updates after decoding them, so the bound also holds under compression and
+    attacks.
 
     Parameters
     ----------
     like : Vector
-        A model of the length of an update, with running statistics if updates carry them.
+        A template vector with the dimension of an update. It has running statistics if updates
+        carry them.
     """
 
     def __init__(
@@ -59,13 +61,16 @@ class PrivateMean:
         self._epsilon_after = None
         reasons = [*_reasons_for_no_epsilon(node, options, privacy, like)]
         for reason in reasons:
-            warn(f'privacy: no epsilon is reported, because {reason}')
+            warn(f'privacy: Epsilon is not reported, because {reason}.')
         if not reasons:
             rate = server.cohort_size / len(server.pool.ids)
             self._epsilon_after = epsilon_by_round(rate, privacy.noise_multiplier, privacy.delta)
 
     def __call__(self, updates: Sequence[Message]) -> Steps:
-        """Return the noisy mean of the clipped updates. A round without updates gets noise too."""
+        """Return the mean of the clipped updates plus Gaussian noise.
+
+        Noise is added even in a round without updates.
+        """
         node = self._node
         privacy = self._privacy
         expected = self._server.cohort_size
@@ -89,7 +94,10 @@ class PrivateMean:
 
 
 def epsilon_by_round(rate: float, noise_multiplier: float, delta: float) -> Callable[[int], float]:
-    """Return ``rounds -> epsilon`` for the Poisson-sampled Gaussian mechanism, by Renyi DP."""
+    """Return a function that maps a number of rounds to the privacy loss epsilon.
+
+    It applies Renyi DP accounting to the Poisson-sampled Gaussian mechanism.
+    """
     import dp_accounting
 
     accountant = dp_accounting.rdp.RdpAccountant()
@@ -111,20 +119,20 @@ def _reasons_for_no_epsilon(
     node: Node, options: RoundOptions, privacy: Privacy, like: Vector
 ) -> Iterator[str]:
     if not privacy.noise_multiplier:
-        yield 'noise_multiplier is 0, so updates are only clipped'
+        yield '`noise_multiplier` is 0, so updates are only clipped'
     if options.sampling.builtin != 'poisson':
-        yield f'the accountant assumes sampling: poisson, not {options.sampling.name}'
+        yield f'the privacy accountant assumes `sampling: poisson`, not {options.sampling.name}'
     if options.over_selection > 1:
-        yield 'over_selection makes the use of one update depend on the other clients'
+        yield 'with `over_selection`, whether an update is used depends on the other clients'
     if node.rule.builtin != 'mean':
         yield f'the noise is calibrated to the mean, not to {node.rule.name}'
     if like.has_statistics:
         yield (
-            'batch-norm statistics are shared without clipping or noise; set local_layers: '
-            '[normalization], or use a model without batch normalization'
+            'batch-norm statistics are shared without clipping or noise. Set `local_layers: '
+            '[normalization]` or use a model without batch normalization'
         )
     if find_spec('dp_accounting') is None:
-        yield 'dp-accounting is not installed; run pip install dp-accounting'
+        yield 'dp-accounting is not installed. Install it with `pip install dp-accounting`'
 
 
 def _clip(limit: float, change: Floats) -> Floats:

@@ -1,4 +1,4 @@
-"""Client sampling: which of the available clients the server asks to train."""
+"""Client samplers, which select the clients that train in a round."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ __all__ = ['Clients', 'by_size', 'poisson', 'sample', 'uniform']
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """The server's information about its N clients, indexed from 0. The arrays are read-only.
+    """The information that a client sampler receives about the server's N clients.
+
+    Clients are indexed from 0. The arrays are read-only.
 
     Attributes
     ----------
@@ -52,7 +54,7 @@ def uniform(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
 
 
 def by_size(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
-    """Sample clients one by one, without replacement, in proportion to the samples they hold.
+    """Sample clients without replacement, with probability proportional to their dataset size.
 
     References
     ----------
@@ -87,8 +89,8 @@ def sample(sampler: Choice, clients: Clients, count: int, rng: np.random.Generat
     selection = sampler(clients, count, rng)
     if sampler.is_own and (problem := _problem(selection, clients)):
         raise PluginError(
-            f'{defined_at(sampler.function)}{sampler.name} (client sampler): expected distinct '
-            f'numbers from clients.available, but {problem}'
+            f'{defined_at(sampler.function)}{sampler.name} (client sampler): Expected '
+            f'distinct indices from `clients.available`, but {problem}.'
         )
     return sorted(map(int, selection))
 
@@ -97,7 +99,7 @@ def _problem(selection: Any, clients: Clients) -> str:
     is_sequence = isinstance(selection, list | tuple | set | range | np.ndarray)
     numbers = np.array([*selection]) if is_sequence else None
     if numbers is None or numbers.ndim != 1 or (numbers.size and numbers.dtype.kind not in 'iu'):
-        return f'got {described_value(selection)}'
+        return f'the sampler returned {described_value(selection)}'
     if len(unavailable := np.setdiff1d(numbers, clients.available)):
         return f'client {unavailable[0]} is not available'
     values, counts = np.unique(numbers, return_counts=True)

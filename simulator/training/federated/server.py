@@ -15,13 +15,15 @@ from simulator.training.runtime import Message, Node, Steps
 __all__ = ['Server']
 
 EMPTY_ROUNDS = (
-    'some rounds got too few updates to aggregate and left the model unchanged (see '
-    'failed_rounds): increase deadline or clients_per_round'
+    'Some rounds received too few updates to aggregate and left the model unchanged (see '
+    '`failed_rounds`). Increase `deadline` or `clients_per_round`.'
 )
 
 
 class Server:
-    """Runs synchronous rounds with the workers in *part*; by default with all of them.
+    """A federated server that runs synchronous rounds.
+
+    Its clients are the workers in the slice *part*, by default all workers.
 
     Attributes
     ----------
@@ -73,11 +75,11 @@ class Server:
         return [self.pool.size_of(update.source) for update in updates]
 
     def average(self, updates: Sequence[Message], name: str = 'change') -> Steps:
-        """Return the aggregate of one vector from each update."""
+        """Aggregate the vector called *name* across the given updates."""
         return (yield self._node.aggregate(updates, name, weights=self.weights(updates)))
 
     def _wait_for(self, selected: Sequence[int]) -> Steps:
-        """Return the updates that arrive until there are enough or the deadline has passed."""
+        """Collect updates until enough have arrived or the deadline has passed."""
         node = self._node
         options = self._options
         pending = dict.fromkeys(selected)

@@ -1,9 +1,9 @@
 """Gossip aggregation: how a peer combines its own model with those it received.
 
-Each component takes ``(own, received, weights)``: the peer's model (d,), the neighbors' models, and
-one weight per neighbor. It may take a `Context` as a fourth parameter called `context`. It returns
-a model (d,), which is *own* if nothing was received. All components except `weighted` replace any
-input that is not a finite vector with zeros.
+Each component takes ``(own, received, weights)``: the peer's model of shape (d,), the neighbors'
+models, and one weight per neighbor. It may take a `Context` as a fourth parameter called `context`.
+It returns a model of shape (d,), which is *own* if nothing was received. All components except
+`weighted` replace any input that is not a finite vector with zeros.
 """
 
 from __future__ import annotations
@@ -54,15 +54,22 @@ __all__ = [
 
 Weights = Sequence[float]
 
-NEEDS_ROUNDS = 'balance needs the length of the run. Set stop.rounds, or its option `rounds`.'
-FEW = 4  # up to this many vectors, a loop is faster than a matrix product
-DISTANCES = lambda n, d, **_: 5.0 * n * d  # flops of a distance and a weighted sum of n models
+NEEDS_ROUNDS = (
+    'balance requires the total number of rounds. Set `stop.rounds` or the `rounds` option '
+    'of balance.'
+)
+MAX_VECTORS_FOR_LOOP = 4  # up to this many vectors, a loop is faster than a matrix product
+# FLOPs for the distances to n models and their weighted sum
+DISTANCE_FLOPS = lambda n, d, **_: 5.0 * n * d
 
 
 def mixed(
     choice: Choice, own: Floats, received: Sequence[Floats], weights: Weights, context: Context
 ) -> Outcome:
-    """Apply a gossip aggregation. In the selection, 0 is *own* and k is ``received[k - 1]``."""
+    """Combine a peer's model with the received models, using the given gossip aggregation.
+
+    In the selection of the outcome, index 0 is *own* and index k is ``received[k - 1]``.
+    """
     if choice.builtin == 'balance':
         return _balanced(own, received, context, **choice.options)
     if choice.builtin and (rule := choice.properties.rule(**choice.options)) is not None:
@@ -73,24 +80,31 @@ def mixed(
 
 @cache
 def needs_context(choice: Choice) -> bool:
-    """Return whether a gossip aggregation, or the rule behind it, uses the context."""
+    """Return whether a gossip aggregation, or the rule that it wraps, requires a `Context`."""
     if choice.builtin == 'by_rule':
         return bool(inputs_of(choice.options['rule']))
     return choice.context[3:] == ('context',)
 
 
 def gossip_problems(rule: Choice) -> Iterator[str]:
-    """Yield the reasons why peers cannot apply an aggregation rule to their models."""
-    remedy = 'Use it at a server, or use a gossip rule such as cs_plus or balance'
+    """Yield an error if an aggregation rule cannot be used in gossip."""
+    remedy = (
+        'Use it with a server-based algorithm, or use a gossip rule such as `cs_plus` or `balance`.'
+    )
     if 'server_update' in inputs_of(rule):
-        yield f'{rule.name} needs a server with root data, which gossip does not have. {remedy}'
+        yield (
+            f'{rule.name} requires a server with a root dataset, which gossip does not have. '
+            f'{remedy}'
+        )
     elif on_updates(rule):
         yield f'{rule.name} is defined on updates, but peers exchange models. {remedy}'
 
 
 @MixProperties(flops=lambda n, d, **_: 2.0 * n * d)
 def weighted(own: Floats, received: Sequence[Floats], weights: Weights) -> Floats:
-    """Take the weighted average of the models; the peer's own gets the remaining weight.
+    """Take the weighted average of the peer's own model and its neighbors' models.
+
+    The peer's own model has a weight of 1 minus the sum of the neighbors' weights.
 
     References
     ----------
@@ -103,7 +117,7 @@ def weighted(own: Floats, received: Sequence[Floats], weights: Weights) -> Float
     array([2., 3.])
     """
     rest = own.dtype.type(1.0 - sum(weights))
-    if len(received) > FEW:
+    if len(received) > MAX_VECTORS_FOR_LOOP:
         return np.asarray(rest * own + np.asarray(weights, own.dtype) @ np.stack(received))
     total = rest * own
     for model, weight in zip(received, weights, strict=True):
@@ -111,12 +125,12 @@ def weighted(own: Floats, received: Sequence[Floats], weights: Weights) -> Float
     return total
 
 
-def _one_of_them(*, radius: float | None, f: int | None) -> None:
+def _validate_radius_or_f(*, radius: float | None, f: int | None) -> None:
     if radius is not None and f is not None:
-        raise ValueError('give either radius or f, not both')
+        raise ValueError('`radius` and `f` are mutually exclusive. Remove one of them.')
 
 
-@MixProperties(flops=DISTANCES, valid=_one_of_them)
+@MixProperties(flops=DISTANCE_FLOPS, valid=_validate_radius_or_f)
 def self_centered_clipping(
     own: Floats,
     received: Sequence[Floats],
@@ -165,14 +179,14 @@ def self_centered_clipping(
 
 
 def _radius(lengths: Floats, weights: Floats, f: int) -> float:
-    """Return the adaptive clipping radius from the paper's analysis."""
+    """Return the adaptive clipping radius of ClippedGossip (He et al., 2022)."""
     order = np.argsort(lengths, kind='stable')
     near, far = order[: max(0, len(order) - f)], order[max(0, len(order) - f) :]
     spread = float(weights[near] @ lengths[near] ** 2)
     return float(np.sqrt(spread / weights[far].sum())) if weights[far].sum() > 0 else np.inf
 
 
-@MixProperties(flops=DISTANCES)
+@MixProperties(flops=DISTANCE_FLOPS)
 def cs_plus(
     own: Floats,
     received: Sequence[Floats],
@@ -219,7 +233,7 @@ def cs_plus(
     return own + combined(step * mixing * clip_factors(distances, radius), differences)
 
 
-@MixProperties(flops=DISTANCES)
+@MixProperties(flops=DISTANCE_FLOPS)
 def balance(
     own: Floats,
     received: Sequence[Floats],
@@ -293,7 +307,8 @@ def by_rule(
 ) -> Floats:
     """Apply a server-side aggregation rule to all models, ignoring the graph's weights.
 
-    If models are missing in a round, f is reduced to what the remaining ones can tolerate.
+    If models are missing in a round, f is reduced to the largest value that the rule supports for
+    the remaining models.
 
     Parameters
     ----------
@@ -325,7 +340,7 @@ def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Ch
 
 @cache
 def _fitted(rule: Choice, n: int) -> Choice | None:
-    """Return the rule with f reduced to suit n models, or None if n is still too small."""
+    """Return the rule with `f` reduced as needed for n models, or None if no `f` is valid."""
     for problem in gossip_problems(rule):
         raise ScenarioError(problem)
     f, max_f = rule.options.get('f'), tolerance(rule, n)
@@ -335,7 +350,7 @@ def _fitted(rule: Choice, n: int) -> Choice | None:
 
 
 def of_rule(name: str, summary: str, **properties: Any) -> Callable[..., Floats]:
-    """Wrap an aggregation rule as a gossip aggregation, with its docs and required options."""
+    """Wrap an aggregation rule as a gossip aggregation with the same docs and required options."""
     rule = RULES.entry(name)
     choice = cache(partial(RULES.choice, name))
 
@@ -359,6 +374,6 @@ trimmed_mean = of_rule(
 )
 nearest_neighbor_averaging = of_rule(
     'monna',
-    "Nearest neighbor averaging (MoNNA): average the peer's own model and all but the f farthest.",
-    flops=DISTANCES,
+    "Nearest neighbor averaging (MoNNA): average all models except the f farthest from the peer's.",
+    flops=DISTANCE_FLOPS,
 )

@@ -37,7 +37,7 @@ MAX_PEERS_FOR_GAP = 1000  # peers; the dense eigendecomposition takes cubic time
 
 @dataclass(frozen=True)
 class Neighborhood:
-    """The communication graph of peers 0..n-1 during some period.
+    """The communication graph of peers 0..n-1, valid until the overlay is next resampled.
 
     If *complete* is true, all peers are neighbors, and the edges are not stored.
 
@@ -87,9 +87,10 @@ class Neighborhood:
         return self.complete or bool(reach(self.graph))
 
     def weights(self, peer: int, weighting: Weighting) -> dict[int, float]:
-        """Return a peer's mixing weight for each neighbor; its own model gets the remainder.
+        """Return the mixing weight that a peer assigns to each of its neighbors.
 
-        This is one row of `topologies.mixing`, computed without building the full matrix.
+        The peer's own model gets the remaining weight. This is one row of `topologies.mixing`,
+        computed without building the full matrix.
         """
         degrees = self.degrees if weighting == 'metropolis' else self._largest
         return {other: 1 / (1 + max(degrees[peer], degrees[other])) for other in self.targets(peer)}
@@ -99,9 +100,10 @@ class Neighborhood:
         return [max(self.degrees)] * len(self.degrees)
 
     def gap(self, weighting: Weighting = 'metropolis') -> dict[str, float]:
-        """Return the spectral gap of the weights: 1 - the second largest |eigenvalue|.
+        """Return the spectral gap of the mixing matrix.
 
-        The result is empty for a directed graph, or if there are too many peers.
+        The gap is 1 minus the second-largest absolute eigenvalue. The result is empty for a
+        directed graph, or if there are too many peers.
         """
         if self.graph.is_directed() or len(self.graph) > MAX_PEERS_FOR_GAP:
             return {}
@@ -110,19 +112,22 @@ class Neighborhood:
 
 
 def first_round(facts: RunInfo, overlay: Choice | None) -> Neighborhood:
-    """Return the neighborhood of the first round."""
+    """Return the neighbor graph that is used in the first round."""
     return neighborhood(facts, overlay, Seeds(facts.seed), 0)
 
 
 def neighborhood(facts: RunInfo, overlay: Choice | None, seeds: Seeds, period: int) -> Neighborhood:
-    """Return the neighbor graph for a period, from the overlay or else the physical topology."""
+    """Build the neighbor graph for the given overlay period.
+
+    Without an overlay, the graph is derived from the physical topology.
+    """
     graph, hosts = facts.graph, facts.hosts
     if overlay is not None and overlay.name != 'complete':
         return Neighborhood(overlay(len(hosts), seeds.stream('overlay', period=period), period))
     if overlay is not None or graph is None or _behind_one_switch(graph, hosts):
         return Neighborhood(nx.empty_graph(len(hosts)), complete=True)
-    places = {host: number for number, host in enumerate(hosts)}
-    return Neighborhood(nx.relabel_nodes(host_graph(graph, hosts), places))
+    indices = {host: number for number, host in enumerate(hosts)}
+    return Neighborhood(nx.relabel_nodes(host_graph(graph, hosts), indices))
 
 
 def _behind_one_switch(graph: nx.Graph[int], hosts: Sequence[int]) -> bool:
@@ -146,8 +151,8 @@ def __getattr__(name: str) -> Callable[..., Graph]:
         order = rng.permutation(peers).tolist() if period else range(peers)
         return nx.relabel_nodes(graph, dict(enumerate(order)))
 
-    given = {'workers', 'servers'}
-    options = [option for option in entry.parameters.values() if option.name not in given]
+    implicit = {'workers', 'servers'}
+    options = [option for option in entry.parameters.values() if option.name not in implicit]
     overlay.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]
     overlay.__doc__, overlay.__module__ = entry.function.__doc__, entry.function.__module__
     return OverlayProperties(counted=name != 'erdos_renyi')(overlay)
@@ -155,7 +160,7 @@ def __getattr__(name: str) -> Callable[..., Graph]:
 
 @OverlayProperties(directed=True, counted=True)
 def directed_ring(peers: int, rng: np.random.Generator, period: int) -> Graph:
-    """Connect the peers in a directed ring, in which each sends to its successor.
+    """Connect the peers in a directed ring, in which each peer sends to its successor.
 
     Examples
     --------
@@ -170,12 +175,12 @@ def directed_ring(peers: int, rng: np.random.Generator, period: int) -> Graph:
 def exponential(
     peers: int, rng: np.random.Generator, period: int, *, one_peer: bool = False
 ) -> Graph:
-    """Build an exponential graph: each peer sends to those 1, 2, 4, 8, ... positions ahead.
+    """Build an exponential graph: each peer sends to the peers 1, 2, 4, 8, ... positions ahead.
 
     Parameters
     ----------
     one_peer : bool
-        Send to only one of them, moving to the next whenever the overlay is rebuilt. With
+        Send to only one of these peers, moving to the next whenever the overlay is rebuilt. With
         ``redraw_every: 1`` and n a power of 2, peers reach exact consensus after log2(n) rounds.
 
     References

@@ -120,14 +120,17 @@ def choco(
         node.model = yield node.mix(models, step=step)
 
 
-def drawn(node: Node, most: int, rng: np.random.Generator) -> tuple[Any, Any]:
-    """Sample the receivers of each peer for one round; return them and each peer's senders."""
-    near = {peer: node.neighbors_of(peer) for peer in node.workers}
+def sample_receivers(node: Node, most: int, rng: np.random.Generator) -> tuple[Any, Any]:
+    """Sample the receivers of every peer for one round.
+
+    Return two mappings, from each peer to its receivers and from each peer to its senders.
+    """
+    neighbors = {peer: node.neighbors_of(peer) for peer in node.workers}
     targets = {
         peer: [others[k] for k in rng.permutation(len(others))[:most].tolist()]
-        for peer, others in near.items()
+        for peer, others in neighbors.items()
     }
-    sources: dict[int, list[int]] = {peer: [] for peer in near}
+    sources: dict[int, list[int]] = {peer: [] for peer in neighbors}
     for peer, receivers in targets.items():
         for target in receivers:
             sources[target].append(peer)
@@ -135,7 +138,10 @@ def drawn(node: Node, most: int, rng: np.random.Generator) -> tuple[Any, Any]:
 
 
 def receivers_of(peers: int, *, receivers: int | None = None, **_: Any) -> int:
-    """Return the number of receivers per peer; by default log2(n), as the paper recommends."""
+    """Return the number of receivers per peer in Epidemic Learning.
+
+    The default is log2 of the number of peers, as the paper recommends.
+    """
     return receivers or max(1, ceil(log2(peers)))
 
 
@@ -167,7 +173,7 @@ def epidemic(
     .. [1] De Vos et al., "Epidemic Learning: Boosting Decentralized Learning with Randomized
        Communication", NeurIPS 2023, arXiv:2310.01972.
     """
-    draw = partial(drawn, node, receivers_of(len(node.workers), receivers=receivers))
+    draw = partial(sample_receivers, node, receivers_of(len(node.workers), receivers=receivers))
     for _ in node.rounds():
         targets, sources = node.common('receivers', draw)
         node.apply((yield node.train(node.model)) - node.model)
@@ -257,7 +263,10 @@ def active(node: Node) -> Steps:
 
 
 def passive(node: Node) -> Steps:
-    """Handle averaging requests; while busy, queue those from lower IDs and reject the rest."""
+    """Respond to AD-PSGD averaging requests from other peers.
+
+    While the peer awaits a reply, it queues requests from lower IDs and rejects all others.
+    """
     while node.running:
         offer = yield node.receive('offer')
         waiting = node.memory.get('waiting')
@@ -270,7 +279,10 @@ def passive(node: Node) -> Steps:
 
 
 def average(node: Node, offer: Any) -> None:
-    """Average with an offered model and reply with the result; undo it if the reply is lost."""
+    """Average the peer's model with a neighbor's model, and reply with the result.
+
+    The averaging is undone if the reply is lost.
+    """
     own, middle = node.model, (offer.model + node.model) * 0.5
 
     def undo(_: Any) -> None:
@@ -305,33 +317,33 @@ def pairwise() -> Programs:
 
 
 def walk(node: Node, *, period: float | None, how: str) -> Steps:
-    """Once per period, send the model to a random neighbor, or request its model."""
+    """Periodically send the peer's model to a random neighbor, or request the neighbor's model."""
     wait = period or node.round_time
     yield node.sleep(node.draw() * wait)
     while node.running:
         others = node.in_neighbors if how == 'request' else node.neighbors
         kind = how if others else 'model'  # an isolated peer sends the model to itself
-        content = {} if kind == 'request' else held(node)
+        content = {} if kind == 'request' else model_payload(node)
         node.send(node.one_of(others or [node.id]), kind, **content)
         yield node.sleep(wait)
 
 
-def held(node: Node) -> dict[str, Any]:
-    """Return a peer's message content: its model and the model's age in local steps."""
+def model_payload(node: Node) -> dict[str, Any]:
+    """Return the message payload: the peer's model and its age in local steps."""
     return {'model': node.model, 'age': node.memory.get('age', 0)}
 
 
 def respond(node: Node) -> Steps:
-    """Reply to requests and exchanges with the peer's model, even while it trains."""
+    """Reply to pull and push-pull requests with the peer's current model."""
     while node.running:
         asked = yield node.receive('request', 'exchange')
-        node.reply(asked, **held(node))
+        node.reply(asked, **model_payload(node))
         if asked.kind == 'exchange':
             node.pass_on(asked, 'model')
 
 
 def merge_and_train(node: Node, *, merge: Merge) -> Steps:
-    """Merge the received models into the peer's own, and train the result."""
+    """Merge the received models into the peer's model, and train the result."""
     memory = node.memory
     while node.running:
         messages = [(yield node.receive('model')), *node.arrived('model')]
@@ -353,11 +365,11 @@ def merge_and_train(node: Node, *, merge: Merge) -> Steps:
         node.updated()
 
 
-def walking(how: str, summary: str, **properties: Any) -> Callable[..., Programs]:
-    """Return a random-walk protocol. *how* is the kind of message that a peer initiates."""
+def random_walk_protocol(how: str, summary: str, **properties: Any) -> Callable[..., Programs]:
+    """Create a random-walk protocol in which peers initiate messages of the kind *how*."""
 
     def protocol(*, period: Duration = None, merge: Merge = 'age') -> Programs:
-        """Received models are merged into the peer's own model.
+        """Each peer merges the models that it receives into its own model.
 
         The merged model is trained and becomes the peer's model. Models that arrive during training
         are merged afterward. A model's age is the number of local steps that went into it. A
@@ -393,17 +405,17 @@ def walking(how: str, summary: str, **properties: Any) -> Callable[..., Programs
     return declared(protocol)
 
 
-push = walking(
+push = random_walk_protocol(
     'model',
     'Gossip learning: each peer periodically sends its model to a random neighbor.',
     directed=True,
 )
-pull = walking(
+pull = random_walk_protocol(
     'request',
     'Gossip learning: each peer periodically requests the model of a random neighbor.',
     directed=True,
 )
-push_pull = walking(
+push_pull = random_walk_protocol(
     'exchange',
     'Gossip learning: each peer periodically exchanges models with a random neighbor.',
 )

@@ -134,7 +134,7 @@ def _stragglers(experiment, law):
 
 
 def test_more_backup_workers_than_workers_are_refused(make_experiment, train):
-    with pytest.raises(ScenarioError, match=r'`wait_for` \(5\) must not exceed .* workers \(4\)'):
+    with pytest.raises(ScenarioError, match=r'`wait_for` must be .* workers \(4\), found 5'):
         train(make_experiment(workers=4), 'parameter_server', clock={'backup': {'wait_for': 5}})
 
 

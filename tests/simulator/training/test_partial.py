@@ -320,10 +320,10 @@ def test_where_all_gather_a_byzantine_node_that_is_late_has_no_say(reduce_):
 @pytest.mark.parametrize(
     ('options', 'words'),
     [
-        ({'wait_for': 9}, 'wait_for(=9) must be at most 8, the number of workers'),
+        ({'wait_for': 9}, '`wait_for` must be at most the number of workers (8), found 9'),
         (
             {'wait_for': 4, 'algorithm': 'all_to_all', 'aggregation': {'krum': {'f': 1}}},
-            'krum needs n >= 2f + 3: n=4, f=1; increase wait_for',
+            'Increase `wait_for`.',
         ),
         ({'wait_for': 5, 'algorithm': 'all_to_all', 'aggregation': {'krum': {'f': 1}}}, None),
         ({'wait_for': 8}, None),
@@ -342,7 +342,10 @@ def test_who_is_waited_for_has_to_be_enough(options, words):
     ('options', 'words'),
     [
         ({'late': 'apply'}, '`late: apply` requires `wait_for`'),
-        ({'wait_for': 3, 'buckets': 2}, r'buckets\(=2\) are sent before the gradient is complete'),
+        (
+            {'wait_for': 3, 'buckets': 2},
+            '`buckets: 2` sends parts of the gradient before it is complete',
+        ),
     ],
 )
 def test_what_can_not_go_together_is_refused(make_experiment, train, options, words):

@@ -38,7 +38,7 @@ def test_epsilon_grows_with_the_rounds_as_the_renyi_bound_does(simulate):
 @pytest.mark.parametrize(
     ('options', 'learning', 'reason'),
     [
-        ({'sampling': 'uniform'}, {}, 'assumes sampling: poisson'),
+        ({'sampling': 'uniform'}, {}, 'assumes `sampling: poisson`'),
         ({'over_selection': 1.5}, {}, 'over_selection'),
         ({'aggregation': 'median'}, {}, 'not to median'),
         ({'privacy': {'clip': 1, 'noise_multiplier': 0}}, {}, 'only clipped'),
@@ -72,5 +72,5 @@ def test_the_server_clips_what_an_attacker_sends(simulate):
 
 
 def test_privacy_rejects_weights():
-    with pytest.raises(ValueError, match='equal weights'):
+    with pytest.raises(ValueError, match='equal client weights'):
         scenario({'fedavg': PRIVATE | {'weighting': 'samples'}})

@@ -72,7 +72,11 @@ def test_a_custom_sampler_sees_the_history(simulate, sampler):
 
 @pytest.mark.parametrize(
     ('selection', 'problem'),
-    [([1, 1], 'client 1 was selected twice'), ([99], 'client 99 is not available'), (3, 'got ')],
+    [
+        ([1, 1], 'client 1 was selected twice'),
+        ([99], 'client 99 is not available'),
+        (3, 'returned '),
+    ],
 )
 def test_a_wrong_selection_is_explained(simulate, sampler, selection, problem):
     sampler(lambda clients, count, rng: selection)
@@ -198,13 +202,13 @@ def test_scaffold_sends_twice_as_much_as_fedavg(simulate):
 @pytest.mark.parametrize(
     ('training', 'problem'),
     [
-        ({'fedavg': {'clients_per_round': 0}}, 'expected a number of clients'),
+        ({'fedavg': {'clients_per_round': 0}}, 'Expected a number of clients'),
         ({'fedavg': {'clients_per_round': '120%'}}, 'percentage up to 100%'),
-        ({'fedavg': {'local_epochs': 2, 'local_steps': 5}}, 'both set'),
+        ({'fedavg': {'local_epochs': 2, 'local_steps': 5}}, 'mutually exclusive'),
         ({'fedavg': {'weighting': 'samples', 'aggregation': 'median'}}, 'does not support weights'),
-        ({'fedprox': {'partial_work': True}}, 'needs a deadline'),
-        ({'fedbuff': {'sampling': 'poisson'}}, 'needs synchronous rounds'),
-        ({'fedavg': {'local_layers': ['head'], 'aggregation': 'lasa'}}, 'needs the whole model'),
+        ({'fedprox': {'partial_work': True}}, 'requires a deadline'),
+        ({'fedbuff': {'sampling': 'poisson'}}, 'requires synchronous rounds'),
+        ({'fedavg': {'local_layers': ['head'], 'aggregation': 'lasa'}}, 'requires the whole model'),
         ({'scaffold': {'aggregation': 'fltrust'}}, 'a reference update from the server'),
     ],
 )
@@ -216,17 +220,21 @@ def test_contradictory_options_are_rejected(training, problem):
 @pytest.mark.parametrize(
     ('training', 'sections', 'problem'),
     [
-        ({'fedavg': {'clients_per_round': 9}}, {}, 'must be at most 8'),
-        ({'fedavg': {'over_selection': 1.3}}, {}, 'requires spare clients'),
-        ({'fedavg': {'clients_per_round': 3, 'aggregation': {'krum': {'f': 1}}}}, {}, 'increase c'),
+        ({'fedavg': {'clients_per_round': 9}}, {}, 'clients per server (8), found 9'),
+        ({'fedavg': {'over_selection': 1.3}}, {}, '`over_selection` has no effect'),
+        (
+            {'fedavg': {'clients_per_round': 3, 'aggregation': {'krum': {'f': 1}}}},
+            {},
+            'Increase `c',
+        ),
         ({'fedavg': {'local_layers': ['haed']}}, {}, 'head'),
         ({'fedavg': {'local_layers': ['head']}}, {}, 'nothing would be shared'),
         ({'fedavg': {'local_layers': ['normalization']}}, {}, 'no normalization layers'),
-        ({'fedbuff': {'concurrency': 9}}, {}, 'must be at most 8'),
+        ({'fedbuff': {'concurrency': 9}}, {}, 'number of clients (8), found 9'),
         ('fedavg', {'servers': 2}, 'the topology has 2'),
         ('hierarchical_fedavg', {}, 'at least 2 servers'),
-        ('scaffold', {'learning': {'optimizer': 'adam'}}, 'needs sgd'),
-        ('fednova', {'learning': {'optimizer': 'adam'}}, 'needs sgd'),
+        ('scaffold', {'learning': {'optimizer': 'adam'}}, 'requires `sgd`'),
+        ('fednova', {'learning': {'optimizer': 'adam'}}, 'requires `sgd`'),
     ],
 )
 def test_what_does_not_fit_is_found_before_the_run(training, sections, problem):
@@ -238,7 +246,10 @@ def test_what_does_not_fit_is_found_before_the_run(training, sections, problem):
     ('training', 'advice'),
     [
         ({'fedavg': {'weighted': True}}, 'weighting: samples'),
-        ({'scaffold': {'privacy': {'clip': 1, 'noise_multiplier': 1}}}, 'available in fedavg'),
+        (
+            {'scaffold': {'privacy': {'clip': 1, 'noise_multiplier': 1}}},
+            'available only in `fedavg`',
+        ),
     ],
 )
 def test_options_of_other_algorithms_get_advice(training, advice):

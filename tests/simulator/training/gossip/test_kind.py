@@ -156,15 +156,15 @@ def test_how_a_peer_combines_can_be_replaced(tools):
     [
         (
             {'protocol': 'choco', 'compression': [{'threshold': {'value': 1.0}}]},
-            'needs a consensus_step',
+            'Set `consensus_step`',
         ),
-        ({'protocol': 'push_sum', 'compression': ['int8']}, 'takes no compression'),
-        ({'redraw_every': 2}, 'needs an overlay'),
-        ({'overlay': 'directed_ring'}, 'needs bidirectional links'),
-        ({'protocol': 'pairwise', 'overlay': 'exponential'}, 'needs bidirectional links'),
+        ({'protocol': 'push_sum', 'compression': ['int8']}, 'does not support `compression`'),
+        ({'redraw_every': 2}, 'requires an overlay'),
+        ({'overlay': 'directed_ring'}, 'requires bidirectional links'),
+        ({'protocol': 'pairwise', 'overlay': 'exponential'}, 'requires bidirectional links'),
         (
             {'protocol': 'push_sum', 'overlay': {'exponential': {'one_peer': True}}},
-            'one_peer needs redraw_every',
+            'requires `redraw_every`',
         ),
         ({'overlay': {'random_regular': {'degree': 9}}}, 'degree'),
         ({'overlay': 'hypercube'}, 'power of two'),
@@ -184,5 +184,8 @@ def test_workers_that_servers_keep_apart_are_refused(tools):
     choice = KINDS.read('gossip')
     problems = list(choice.properties.check(facts, **choice.options))
     assert problems == [
-        'the workers are not all connected, and servers do not forward; set an overlay'
+        (
+            'The workers do not form a connected graph, because servers do not forward gossip '
+            'messages. Set `overlay`.'
+        )
     ]

@@ -176,9 +176,9 @@ def problems(topology_facts, protocol, aggregation, overlay=None):
             {'by_rule': {'rule': {'bucketing': {'rule': 'median'}}}},
             'bucketing is randomized,',
         ),
-        ('push', 'median', 'it needs n >= 3; push meets one model at a time'),
+        ('push', 'median', 'push merges one model at a time'),
         ('push', 'self_centered_clipping', None),
-        ('pairwise', 'median', 'takes no aggregation: it always averages pairs of peers'),
+        ('pairwise', 'median', 'does not support `aggregation`, because it always averages pairs'),
         ('push_sum', {'trimmed_mean': {'f': 1}}, 'sums shares instead of aggregating models'),
     ],
 )
@@ -192,9 +192,9 @@ def test_too_few_neighbors_are_told_of(tools, protocol, aggregation, words):
 @pytest.mark.parametrize(
     ('overlay', 'words'),
     [
-        (None, 'epidemic may bring a peer 2 models'),
-        ('random_out', 'some peer may get the models of 1 neighbor only'),
-        ('directed_ring', 'some peer may get the models of 1 neighbor only'),
+        (None, 'epidemic may deliver only 2 models to a peer'),
+        ('random_out', 'a peer may receive models from only 1 neighbor'),
+        ('directed_ring', 'a peer may receive models from only 1 neighbor'),
     ],
 )
 def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, overlay, words):
@@ -203,11 +203,11 @@ def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, ov
     rule, protocol = {'trimmed_mean': {'f': 2}}, {'epidemic': {'receivers': 2}}
     [found] = problems(facts, protocol, rule, overlay)
     assert found.startswith('trimmed_mean needs n >= 2f + 1')
-    assert found.endswith(f'; {words}, beside its own')
+    assert found.endswith(f'own model, and {words}.')
 
 
 def test_clipping_takes_a_radius_or_f():
-    with pytest.raises(ValueError, match='not both'):
+    with pytest.raises(ValueError, match='mutually exclusive'):
         MIXES.read({'self_centered_clipping': {'radius': 2.0, 'f': 1}})
 
 

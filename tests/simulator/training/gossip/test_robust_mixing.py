@@ -40,5 +40,5 @@ def test_balance(round_, accepted):
 
 
 def test_balance_needs_the_length_of_the_run():
-    with pytest.raises(ScenarioError, match=r'Set stop\.rounds'):
+    with pytest.raises(ScenarioError, match=r'Set `stop\.rounds`'):
         balance(np.ones(2), [np.ones(2)], [0.5])

@@ -27,7 +27,7 @@ def of_servers(nodes, f, quorum=None):
 def test_by_default_as_many_may_be_byzantine_as_can_be_borne(nodes):
     f, quorum = numbers_of(nodes, 'servers')
     assert of_servers(nodes, f, quorum) == problems({}, servers=nodes) == []
-    assert 'needs n >= 3f + 3' in of_servers(nodes, f + 1)[0]
+    assert 'n >= 3f + 3' in of_servers(nodes, f + 1)[0]
 
 
 @settings(max_examples=30)
@@ -41,8 +41,8 @@ def test_conditions_are_the_papers(nodes, f, quorum):
 @given(st.integers(3, 60), st.integers(0, 20), st.integers(1, 70))
 def test_the_remedy_helps(nodes, f, quorum):
     for problem in of_servers(nodes, f, quorum):
-        number = int(problem.rpartition('servers: ')[2].rstrip('}'))
-        of_quorum = problem.startswith('needs 2f')
+        number = int(problem.rpartition('servers: ')[2].rstrip('}`.'))
+        of_quorum = problem.startswith('guanyu requires 2f')
         assert of_servers(nodes, f if of_quorum else number, number if of_quorum else None) == []
 
 
@@ -57,9 +57,9 @@ def test_the_remedy_helps(nodes, f, quorum):
         ({'aggregation': {'krum': {'f': 4}}}, 'with f=4, but must tolerate 5 Byzantine workers'),
         ({'aggregation': 'mean'}, 'mean tolerates 0 Byzantine gradients in a quorum of q=13'),
         ({'aggregation': 'mean', 'byzantine': {'workers': 0}}, None),
-        ({'byzantine': {'servers': 2}}, 'needs n >= 3f + 3 servers: n=6, f=2'),
-        ({'quorum': {'workers': 12}}, 'needs 2f + 3 <= q <= n - f for workers: q=12, f=5, n=18'),
-        ({'quorum': {'servers': 6}}, 'needs 2f + 3 <= q <= n - f for servers: q=6, f=1, n=6'),
+        ({'byzantine': {'servers': 2}}, '3f + 3 servers, found n=6 and f=2.'),
+        ({'quorum': {'workers': 12}}, '2f + 3 <= q <= n - f for workers, found q=12, f=5 and n=18'),
+        ({'quorum': {'servers': 6}}, '2f + 3 <= q <= n - f for servers, found q=6, f=1 and n=6'),
         ({'quorum': {'workers': 13, 'servers': 5}}, None),
     ],
 )
@@ -69,7 +69,7 @@ def test_what_does_not_hold_is_told_with_its_numbers(options, words):
 
 
 def test_one_server_is_too_few():
-    assert 'needs n >= 3f + 3 servers: n=1, f=0' in problems({}, servers=1)[0]
+    assert '3f + 3 servers, found n=1 and f=0.' in problems({}, servers=1)[0]
 
 
 def test_numbers_stand_in_the_resolved_scenario():
