@@ -1,4 +1,4 @@
-"""Analysis of run folders: DataFrames, figures and reports.
+"""Load, analyze and plot simulation results, and write reports.
 
 The package reads only the stored runs (see `simulator.traces`), never the simulator's state::
 
@@ -12,12 +12,12 @@ The package reads only the stored runs (see `simulator.traces`), never the simul
     from analysis.report import write
     from analysis.totals import totals
 
-    found = load(Path('runs/quickstart'))  # found.runs, found.skipped
-    curve(found.runs[0])  # a frame: seconds, rounds, bytes, test_accuracy, ...
-    latency(found.runs)['total'].quantile(0.99)
-    learning(plt.gca(), group(found.runs), x='bytes')
-    totals(found.runs)  # one row per run, read from the summaries
-    Criterion(group(found.runs)).title  # the deciding metric
+    loaded = load(Path('runs/quickstart'))  # loaded.runs, loaded.skipped
+    curve(loaded.runs[0])  # a DataFrame: seconds, rounds, bytes, test_accuracy, ...
+    latency(loaded.runs)['total'].quantile(0.99)
+    learning(plt.gca(), group(loaded.runs), x='bytes')
+    totals(loaded.runs)  # one row per run, read from the summaries
+    Criterion(group(loaded.runs)).title  # the primary metric
     compare([Path('runs/quickstart'), Path('runs/other')]).table()
     write([Path('runs/quickstart')], Path('report.html'))
 

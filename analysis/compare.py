@@ -1,4 +1,4 @@
-"""Compare runs: a table of metrics, the settings that differ, and the Pareto front."""
+"""Compare runs by their metrics, their settings and their Pareto optimality."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Comparing:
     skipped : tuple of Skipped
         The folders that were left out, each with the reason.
     by : str or None
-        The measure that `table` is limited to and sorted by.
+        The metric to sort `table` by. If it is set, the table contains only this metric.
     """
 
     groups: tuple[Group, ...]
@@ -50,7 +50,7 @@ class Comparing:
 
     @property
     def differs_in(self) -> dict[str, list[Any]]:
-        """Each setting in which the scenarios differ, with the value in each group.
+        """The settings that differ between the scenarios, each with one value per group.
 
         For example, `', '.join(comparing.differs_in)` gives
         `training.aggregation, cluster.link.bandwidth`.
@@ -59,16 +59,24 @@ class Comparing:
 
     @cached_property
     def target(self) -> Target | None:
-        """The scenario's target or, if unset, one that every run of the best variants reached."""
+        """The target accuracy or loss used for time-to-target metrics.
+
+        If the scenario sets no target, it is a value that every run of the best variants reached.
+        """
         return choose_target(self.groups)
 
     @cached_property
     def figures(self) -> dict[str, Callable[[Run], float]]:
-        """Functions that compute curve-based metrics, such as `area`, from a run, keyed by name."""
+        """The functions that compute metrics from a run's learning curve, keyed by metric name.
+
+        An example is `area`, the normalized area under the accuracy curve.
+        """
         return figures(self.groups, self.target)
 
     def table(self) -> pd.DataFrame:
-        """Return every measure of every group, or rank the groups if `by` is set.
+        """Return a table of statistics for each group and metric.
+
+        If `by` is set, the table contains only that metric and is sorted from best to worst.
 
         Returns
         -------
@@ -110,17 +118,17 @@ class Comparing:
         return table.sort_values('mean', ascending=ascending, kind='stable', ignore_index=True)
 
     def difference(self, by: str, first: str, second: str) -> Contrast:
-        """Return the paired difference (or ratio) of a metric, variant *first* versus *second*.
+        """Return the paired difference (or ratio) in the metric *by* between two variants.
 
-        The result's `significant` attribute indicates whether the difference is statistically
-        significant.
+        The result compares *first* with *second*. Its `significant` attribute indicates whether the
+        difference is statistically significant.
         """
         if self._is_figure(by):
             return contrast(self._values(by, self[first]), self._values(by, self[second]))
         return Criterion(self.groups, by).contrast(self[first], self[second])
 
     def improvement(self, by: str, first: str, second: str) -> float:
-        """Return the probability that a run of *first* beats a run of *second* in a measure."""
+        """Return the probability that a run of *first* outperforms a run of *second* on *by*."""
         highest = self._higher_is_better(by)
         a, b = (self._values(by, self[name]) for name in (first, second))
         probability = Probability(probability_of_improvement(a, b, highest=highest))
@@ -135,7 +143,7 @@ class Comparing:
         return Criterion(self.groups, by).measure.best == 'highest'
 
     def _is_figure(self, by: str) -> bool:
-        """Whether the metric *by* is computed by `figures` rather than by a standard measure."""
+        """Return whether the metric *by* is computed from learning curves, using `figures`."""
         by = by.replace('_to_chosen_target', '_to_target')
         return not (by in FIGURES and applies(by, self.groups)) and by in self.figures
 
@@ -145,7 +153,7 @@ class Comparing:
         return Criterion(self.groups, by).values(g)
 
     def _table_measures(self) -> dict[str, str]:
-        """Return a mapping from each `measure` name in the table to its `figure` name."""
+        """Map each metric name in the table's `measure` column to its name in `figure`."""
         names = {by: FORMER_NAMES.get(by, by) for by in FIGURES if applies(by, self.groups)}
         for name, figure in self.figures.items():
             if name in names.values() or all(isnan(figure(g.first)) for g in self.groups):
@@ -159,7 +167,7 @@ class Comparing:
             if g.label == label:
                 return g
         raise KeyError(
-            f'Unknown variant {label!r}. Valid variants: {", ".join(g.label for g in self.groups)}'
+            f'Unknown variant {label!r}. Valid variants: {", ".join(g.label for g in self.groups)}.'
         )
 
 
@@ -171,24 +179,28 @@ def compare(folders: Sequence[Path] | Path, *, by: str | None = None) -> Compari
     folders : Path or sequence of Path
         Folders accepted by `analysis.load.load`. The runs may come from different scenarios.
     by : str, optional
-        The measure to rank the groups by; see `Comparing.table`.
+        The metric to rank the groups by. See `Comparing.table`.
 
     Examples
     --------
     In a notebook::
 
-        found = compare([Path('runs/quickstart'), Path('runs/clocks-and-stragglers')])
-        found.table()
-        found.differs_in
-        found.difference('time_to_target', 'ring all-reduce', 'parameter server')
+        comparison = compare([Path('runs/quickstart'), Path('runs/clocks-and-stragglers')])
+        comparison.table()
+        comparison.differs_in
+        comparison.difference('time_to_target', 'ring all-reduce', 'parameter server')
     """
-    found = load(folders).checked()
-    runs, older = superseded(run for run in found.runs if run.finished)
-    early = tuple(
-        Skipped(run.folder, f'the run is {run.status}') for run in found.runs if not run.finished
+    loaded = load(folders).checked()
+    runs, older = superseded(run for run in loaded.runs if run.finished)
+    unfinished = tuple(
+        Skipped(run.folder, f'The run did not finish (status: {run.status}).')
+        for run in loaded.runs
+        if not run.finished
     )
-    comparison = Comparing(group(runs), (*found.skipped, *early, *older), by)
+    comparison = Comparing(group(runs), (*loaded.skipped, *unfinished, *older), by)
     if by is not None and comparison.table()['mean'].isna().all():
         valid = ', '.join(comparison._table_measures())  # noqa: SLF001
-        raise BosphorusError(f'compare: no run has a value for {by!r}. Valid measures: {valid}')
+        raise BosphorusError(
+            f'compare: No run has a value for the metric {by!r}. Valid metrics: {valid}.'
+        )
     return comparison

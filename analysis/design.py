@@ -1,4 +1,4 @@
-"""The design of an experiment: which variants are compared, and under which conditions.
+"""Arrange the runs of an experiment as a grid of variants and conditions.
 
 The factors of a study are its variant and its varied keys. Some factors are compared (algorithms);
 the others are conditions (sizes, bandwidths, graphs, attacks). If the only condition is a number,
@@ -38,9 +38,11 @@ _PAPER_NAMES: Final = {
 
 @dataclass(frozen=True)
 class Condition:
-    """A condition shared by all variants: its label, and its value on the axis if there is one.
+    """An experimental condition under which all variants run, such as a bandwidth or an attack.
 
-    `parts` describes the value of each varied key, such as `('2 Byzantine nodes', 'gamma 0.5')`.
+    `value` is the condition's position on the numeric axis of the sweep, or NaN if there is no such
+    axis. `parts` describes the value of each varied key, such as `('2 Byzantine nodes', 'gamma
+    0.5')`.
     """
 
     label: str
@@ -50,7 +52,7 @@ class Condition:
 
 @dataclass(frozen=True, eq=False)
 class Design:
-    """Groups of runs as a table of variants and conditions.
+    """An experimental design: one group of runs per variant and condition.
 
     Attributes
     ----------
@@ -85,34 +87,37 @@ class Design:
         return [g for (_, c), g in sorted(self.cells.items()) if c == condition]
 
     def along(self, variant: int) -> list[tuple[float, Group]]:
-        """Return (axis value, group) for each condition under which *variant* was run."""
+        """Return a variant's groups as (swept value, group) pairs, one per condition it ran."""
         places = [c.value for c in self.conditions]
         return [(places[c], g) for (v, c), g in sorted(self.cells.items()) if v == variant]
 
     def pooled(self, variant: int) -> Group:
-        """Return the runs of one variant under all conditions as one group.
+        """Merge a variant's runs under all conditions into one group.
 
         In a worst-case evaluation, conditions that some variant has not run are excluded.
         """
-        met = [
+        pairs = [
             (c, run) for (v, c), g in sorted(self.cells.items()) if v == variant for run in g.runs
         ]
         if self.worst:
-            met = [(c, run) for c, run in met if (c, run.seed) in self._met_by_all] or met
-        runs = dict.fromkeys(run for _, run in met)
+            pairs = [(c, run) for c, run in pairs if (c, run.seed) in self._met_by_all] or pairs
+        runs = dict.fromkeys(run for _, run in pairs)
         return Group(self.variants[variant], tuple(runs), variant)
 
     @cached_property
     def _met_by_all(self) -> set[tuple[int, int | None]]:
         """The (condition, seed) pairs that every variant has run."""
-        met: dict[int, set[tuple[int, int | None]]] = {}
+        by_variant: dict[int, set[tuple[int, int | None]]] = {}
         for (variant, c), g in self.cells.items():
-            met.setdefault(variant, set()).update((c, run.seed) for run in g.runs)
-        return set.intersection(*met.values())
+            by_variant.setdefault(variant, set()).update((c, run.seed) for run in g.runs)
+        return set.intersection(*by_variant.values())
 
     @property
     def ends(self) -> list[int]:
-        """The first and last condition indices, except the baseline; empty without a baseline."""
+        """The indices of the first and last conditions, for comparison with the baseline condition.
+
+        The baseline condition itself is excluded. The list is empty if there is no such baseline.
+        """
         both = (0, len(self.conditions) - 1)
         return [] if self.reference is None else [end for end in both if end != self.reference]
 
@@ -142,12 +147,12 @@ class Design:
         return f'at {self.at(condition)}' if self.axis else f'with {self.label(condition)}'
 
     def written(self, value: float) -> str:
-        """Format a value on the axis, such as a crossing, in the units of the scenario."""
+        """Format a value of the swept parameter in the units that the scenario uses."""
         return alike(value, self.kind, [c.label for c in self.conditions])
 
     @property
     def groups(self) -> list[Group]:
-        """All groups, variant by variant."""
+        """All groups, ordered by variant."""
         return list(dict.fromkeys(g for _, g in sorted(self.cells.items())))
 
 
@@ -158,7 +163,7 @@ def arrange(
     baseline: Any = None,
     ignored: Sequence[str] = (),
 ) -> Design:
-    """Return the design of a study.
+    """Arrange groups of runs into variants and conditions.
 
     Parameters
     ----------
@@ -166,47 +171,60 @@ def arrange(
     worst : bool
         Whether variants are evaluated by their worst condition, which is then the attack.
     baseline : str or number, optional
-        Name of a variant, or a varied value, as the scenario gives it.
+        The name of the baseline variant, or the baseline value of a varied key, as written in the
+        scenario.
     ignored : sequence of str
         Varied keys that are neither variants nor conditions, because *groups* are pooled over them.
     """
     factors = {key: values for key, values in _factors(groups).items() if key not in ignored}
-    home = next((key for key, values in factors.items() if _place(values, baseline) >= 0), None)
-    judges = groups if home is None else [groups[_place(factors[home], baseline)]]
+    baseline_key = next(
+        (key for key, values in factors.items() if _baseline_index(values, baseline) >= 0), None
+    )
+    reference_groups = (
+        groups
+        if baseline_key is None
+        else [groups[_baseline_index(factors[baseline_key], baseline)]]
+    )
     conditions = [
         key
-        for key in _conditions(factors, home, worst=worst)
+        for key in _conditions(factors, baseline_key, worst=worst)
         # an option that only some variants have is part of those variants
-        if not key.startswith(('training.', 'learning.')) or all(_has(g, key) for g in judges)
+        if not key.startswith(('training.', 'learning.'))
+        or all(_key_applies(g, key) for g in reference_groups)
     ]
-    laid, factors = _repeated(groups, factors, conditions)
-    rows = _combined(factors, [key for key in factors if key not in conditions], laid)
-    columns = _combined(factors, [key for key in factors if key in conditions], laid)
-    places = list(zip(rows.numbers, columns.numbers, strict=True))
-    if len(set(places)) < len(places):  # the factors do not identify the groups uniquely
-        alone = {(k, 0): replace(g, index=k) for k, g in enumerate(groups)}
-        return Design(tuple(g.label for g in groups), (Condition(''),), alone)
-    own = {(row, g): replace(g, index=row) for (row, _), g in zip(places, laid, strict=True)}
-    cells = {place: own[place[0], g] for place, g in zip(places, laid, strict=True)}
+    expanded, factors = _repeat_across_conditions(groups, factors, conditions)
+    rows = _combined(factors, [key for key in factors if key not in conditions], expanded)
+    columns = _combined(factors, [key for key in factors if key in conditions], expanded)
+    positions = list(zip(rows.numbers, columns.numbers, strict=True))
+    if len(set(positions)) < len(positions):  # the factors do not identify the groups uniquely
+        separate = {(k, 0): replace(g, index=k) for k, g in enumerate(groups)}
+        return Design(tuple(g.label for g in groups), (Condition(''),), separate)
+    indexed = {
+        (row, g): replace(g, index=row) for (row, _), g in zip(positions, expanded, strict=True)
+    }
+    cells = {place: indexed[place[0], g] for place, g in zip(positions, expanded, strict=True)}
     attacks = worst and any(map(_is_attack, conditions))
     labeled = zip(columns.names, columns.parts, strict=True)
     headings = tuple(Condition(name, parts=parts) for name, parts in labeled)
-    named = Design(tuple(rows.names), headings, cells, worst=attacks)
-    if home is not None:
-        which = _place(factors[home], baseline)
-        if home in conditions:
-            named = replace(named, reference=columns.numbers[which])
+    design = Design(tuple(rows.names), headings, cells, worst=attacks)
+    if baseline_key is not None:
+        baseline_index = _baseline_index(factors[baseline_key], baseline)
+        if baseline_key in conditions:
+            design = replace(design, reference=columns.numbers[baseline_index])
         else:
-            named = replace(named, baseline=rows.numbers[which])
+            design = replace(design, baseline=rows.numbers[baseline_index])
     return (
-        _scaled(named, next(iter(conditions)), factors, columns) if len(conditions) == 1 else named
+        _with_numeric_axis(design, next(iter(conditions)), factors, columns)
+        if len(conditions) == 1
+        else design
     )
 
 
 def called(key: str, values: Sequence[Any]) -> list[str]:
-    """Return a short name for each value of a setting; equal values get the same name.
+    """Return a short display name for each value of a setting.
 
-    Numbers are prefixed with the last part of *key*, unless *key* is ''.
+    Equal values get the same name. Numbers are prefixed with the last part of *key*, unless *key*
+    is ''.
 
     Examples
     --------
@@ -229,19 +247,21 @@ def called(key: str, values: Sequence[Any]) -> list[str]:
     short = [_name(value) or setting(key, value).strip() for value in values]
     names = []
     for name, value in zip(short, values, strict=True):
-        alike = [v for v, other in zip(values, short, strict=True) if other == name and v != value]
-        options = differences([{'': _by_name(v)} for v in (value, *alike)]) if alike else {}
+        same_name = [
+            v for v, other in zip(values, short, strict=True) if other == name and v != value
+        ]
+        options = differences([{'': _by_name(v)} for v in (value, *same_name)]) if same_name else {}
         details = [
-            f'{option.rpartition(".")[2]} {plain(own)}'
-            for option, (own, *_) in options.items()
-            if own is not None
+            f'{option.rpartition(".")[2]} {plain(option_value)}'
+            for option, (option_value, *_) in options.items()
+            if option_value is not None
         ]
         names.append(f'{name} ({", ".join(details)})' if details else name)
     return names
 
 
 def _by_name(value: Any) -> Any:
-    """Return one or more component choices as a mapping of names to options."""
+    """Convert a component, or a list of components, to a mapping from name to options."""
     if isinstance(value, list):
         return {name: options for item in value for name, options in _by_name(item).items()}
     return {value: {}} if isinstance(value, str) else value
@@ -268,7 +288,7 @@ def _is_wrapper(value: Any) -> bool:
 
 
 def with_rule_names(groups: Sequence[Group]) -> tuple[Group, ...]:
-    """Return *groups* with the wrapped rules in their labels named as in papers."""
+    """Relabel *groups* so that nested aggregation rules are named as in papers (`NNM + Krum`)."""
     labels = [g.label for g in groups]
     for key in dict.fromkeys(key for g in groups for key in g.vary):
         values = [g.vary.get(key) for g in groups]
@@ -281,7 +301,7 @@ def with_rule_names(groups: Sequence[Group]) -> tuple[Group, ...]:
 
 
 def _factors(groups: Sequence[Group]) -> dict[str, list[Any]]:
-    """Return the values of each factor that differs between *groups*."""
+    """Return the settings that differ between *groups*, each with one value per group."""
     varied = [*(key for g in groups for key in g.vary), *changed([g.first for g in groups])]
     keys = dict.fromkeys(['scenario'] * _differ_otherwise(groups, varied) + ['variant', *varied])
     rows = [{'scenario': g.first.name, 'variant': g.first.variant, **g.vary} for g in groups]
@@ -292,28 +312,34 @@ def _factors(groups: Sequence[Group]) -> dict[str, list[Any]]:
 
 
 def _differ_otherwise(groups: Sequence[Group], varied: Sequence[str]) -> bool:
-    """Return whether scenarios with different names also differ in a key outside *varied*."""
-    known = tuple(f'{key}.' for key in varied)
-    alike: dict[str, list[Group]] = {}
+    """Return whether differently named scenarios differ in more than the *varied* keys."""
+    varied_prefixes = tuple(f'{key}.' for key in varied)
+    by_variant: dict[str, list[Group]] = {}
     for g in groups:
-        alike.setdefault(g.first.variant, []).append(g)
+        by_variant.setdefault(g.first.variant, []).append(g)
     return len({g.first.name for g in groups}) > 1 and (
-        ('' in alike and len(alike) > 1)
+        ('' in by_variant and len(by_variant) > 1)
         or any(
-            not f'{path}.'.startswith(known)
-            for same_variant in alike.values()
+            not f'{path}.'.startswith(varied_prefixes)
+            for same_variant in by_variant.values()
             for path in differences([g.scenario for g in same_variant])
         )
     )
 
 
-def _conditions(factors: Mapping[str, list[Any]], home: str | None, *, worst: bool) -> list[str]:
-    """Return the factors that define conditions rather than variants."""
+def _conditions(
+    factors: Mapping[str, list[Any]], baseline_key: str | None, *, worst: bool
+) -> list[str]:
+    """Select the factors that are experimental conditions, as opposed to compared methods."""
     numbers = [
         key for key, values in factors.items() if all(_number(key, value) for value in values)
     ]
-    if home is not None:
-        return [home] if home in numbers else [key for key in factors if key != home]
+    if baseline_key is not None:
+        return (
+            [baseline_key]
+            if baseline_key in numbers
+            else [key for key in factors if key != baseline_key]
+        )
     if worst and (attacks := [*filter(_is_attack, factors)]):
         return attacks
     compared = [
@@ -323,18 +349,28 @@ def _conditions(factors: Mapping[str, list[Any]], home: str | None, *, worst: bo
     return conditions if compared or 'scenario' in factors else numbers
 
 
-def _repeated(
+def _repeat_across_conditions(
     groups: Sequence[Group], factors: Mapping[str, list[Any]], conditions: Sequence[str]
 ) -> tuple[list[Group], dict[str, list[Any]]]:
-    """Repeat each group that lacks a condition key once per value; return groups and factors."""
-    own = [{k: factors[k][n] for k in conditions if _has(g, k)} for n, g in enumerate(groups)]
-    whole = [choice for choice in own if len(choice) == len(conditions)]
-    met = {json.dumps(choice, default=str): choice for choice in whole}.values()
+    """Duplicate groups to which a condition key does not apply, once per value of that key.
+
+    For example, an attack-free baseline then appears under every attack. Returns the expanded
+    groups and their factors.
+    """
+    settings = [
+        {k: factors[k][n] for k in conditions if _key_applies(g, k)} for n, g in enumerate(groups)
+    ]
+    complete = [choice for choice in settings if len(choice) == len(conditions)]
+    distinct = {json.dumps(choice, default=str): choice for choice in complete}.values()
     repeated = list[tuple[int, dict[str, Any]]]()
-    for number, mine in enumerate(own):
-        lacking = len(mine) < len(conditions)
-        places = [choice for choice in met if mine.items() <= choice.items()] if lacking else []
-        repeated += [(number, choice) for choice in places or [mine]]
+    for number, group_settings in enumerate(settings):
+        lacking = len(group_settings) < len(conditions)
+        matches = (
+            [choice for choice in distinct if group_settings.items() <= choice.items()]
+            if lacking
+            else []
+        )
+        repeated += [(number, choice) for choice in matches or [group_settings]]
     return [groups[number] for number, _ in repeated], {
         key: [choice.get(key, values[number]) for number, choice in repeated]
         for key, values in factors.items()
@@ -351,7 +387,11 @@ def _is_method(key: str) -> bool:
 
 @dataclass(frozen=True)
 class _Combined:
-    """The distinct combinations of some factors: their names, and each group's index in them."""
+    """The distinct combinations of factor values in a list of groups.
+
+    `names` and `parts` describe each combination. `numbers` holds the index of each group's
+    combination.
+    """
 
     names: list[str]
     numbers: list[int]
@@ -363,7 +403,7 @@ def _combined(
 ) -> _Combined:
     parts = [
         [
-            name if 'variant' not in keys or _has(group, key) else ''
+            name if 'variant' not in keys or _key_applies(group, key) else ''
             for name, group in zip(called(key, factors[key]), groups, strict=True)
         ]
         for key in keys
@@ -385,8 +425,11 @@ def _combined(
     )
 
 
-def _has(group: Group, key: str) -> bool:
-    """Return whether a key applies to a group; an option of another algorithm does not."""
+def _key_applies(group: Group, key: str) -> bool:
+    """Return whether the scenario key *key* applies to a group.
+
+    For example, an option of another training algorithm does not apply.
+    """
     above = key.rpartition('.')[0]
     return not above or key in group.vary or at(group.scenario, above) is not None
 
@@ -398,19 +441,19 @@ def _unique(names: list[str]) -> list[str]:
     ]
 
 
-def _scaled(
+def _with_numeric_axis(
     design: Design, key: str, factors: Mapping[str, list[Any]], columns: _Combined
 ) -> Design:
-    """Sort the design's conditions along a numeric axis if all values of *key* are numeric."""
-    read = [parsed for value in factors[key] if (parsed := _number(key, value)) is not None]
-    if len(read) < len(factors[key]):
+    """Sort the conditions by the value of *key*, if all of its values are numeric."""
+    numbers = [parsed for value in factors[key] if (parsed := _number(key, value)) is not None]
+    if len(numbers) < len(factors[key]):
         return design
-    known = np.array([number for number, _ in read])
-    values = [float(known[columns.numbers.index(c)]) for c in range(len(design.conditions))]
+    magnitudes = np.array([number for number, _ in numbers])
+    values = [float(magnitudes[columns.numbers.index(c)]) for c in range(len(design.conditions))]
     order = sorted(range(len(values)), key=values.__getitem__)
     texts = [plain(factors[key][columns.numbers.index(c)]) for c in order]
     last = key.rpartition('.')[2]
-    kind = read[0][1]
+    kind = numbers[0][1]
     counted = kind == 'number' and PLURAL.search(last)
     name = f'number of {last.replace("_", " ")}' if counted else last.replace('_', ' ')
     return replace(
@@ -427,7 +470,10 @@ def _scaled(
 
 
 def _number(key: str, setting: Any) -> tuple[float, Kind] | None:
-    """Return a varied number or quantity in base units, and its kind; None for anything else."""
+    """Parse a varied value as a number in base units, and return it with its kind of unit.
+
+    Returns None if the value is neither a number nor a quantity.
+    """
     if isinstance(setting, int | float) and not isinstance(setting, bool):
         return float(setting), 'number'
     if isinstance(setting, str) and (fraction := parse_percentage(setting)) is not None:
@@ -443,8 +489,8 @@ def _number(key: str, setting: Any) -> tuple[float, Kind] | None:
     return None
 
 
-def _place(values: Sequence[Any], baseline: Any) -> int:
-    """Return the index of *baseline* in *values*, or -1."""
+def _baseline_index(values: Sequence[Any], baseline: Any) -> int:
+    """Return the index of *baseline* in *values*, or -1 if it is absent."""
     matches = [
         baseline in (value, _name(value)) or (_is_wrapper(value) and baseline in value)
         for value in values

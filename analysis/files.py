@@ -1,4 +1,4 @@
-"""Output files: atomic replacement, and CSV that is safe to open in a spreadsheet."""
+"""Helpers for writing files atomically and for writing spreadsheet-safe CSV."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def to_csv(frame: pd.DataFrame, *, header: bool = True, float_format: str | None
 
 @contextmanager
 def replacing(path: Path) -> Iterator[Path]:
-    """Yield a temporary path next to *path*; rename it into place when the body succeeds.
+    """Write a file atomically: yield a temporary path, and rename it to *path* on success.
 
     Raises
     ------
@@ -53,7 +53,7 @@ def replacing(path: Path) -> Iterator[Path]:
     except OSError as error:
         reason = error.strerror or str(error)
         raise RunFolderError(
-            f'{path}: cannot be written: {reason}; choose another location'
+            f'{path}: Cannot write the file: {reason}. Choose another location.'
         ) from error
     finally:
         with suppress(OSError):

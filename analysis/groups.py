@@ -43,12 +43,12 @@ NAMES: Final = {
 }
 """Display names for key suffixes whose last part is ambiguous on its own."""
 
-_UNTOLD = ('seed', 'name', 'question')  # keys that do not affect the simulated configuration
+_IGNORED_KEYS = ('seed', 'name', 'question')  # keys that do not affect the simulated configuration
 
 
 @dataclass(frozen=True, eq=False)
 class Group:
-    """Runs of one variant that differ in their seed only.
+    """The runs of one variant that differ only in their seed.
 
     Attributes
     ----------
@@ -66,7 +66,7 @@ class Group:
 
     @property
     def first(self) -> Run:
-        """The run with the lowest seed, which represents the group in single-run figures."""
+        """The run with the lowest seed, used in figures that show a single run."""
         return self.runs[0]
 
     @property
@@ -80,12 +80,12 @@ class Group:
         return self.first.vary
 
     def by_seed(self, figure: Callable[[Run], float]) -> dict[int, float]:
-        """Return the metric *figure* of each run, by seed."""
+        """Apply the function *figure* to each run, and return the results keyed by seed."""
         return {run.seed: figure(run) for run in self.runs}
 
 
 def group(runs: Iterable[Run]) -> tuple[Group, ...]:
-    """Return *runs* as groups, in the order in which each first appears."""
+    """Group the runs that differ only in their seed, in order of first appearance."""
     cells: dict[str, list[Run]] = {}
     for run in runs:
         cells.setdefault(_key(run), []).append(run)
@@ -100,7 +100,7 @@ def group(runs: Iterable[Run]) -> tuple[Group, ...]:
 
 
 def superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...]]:
-    """Split *runs* into the latest ones and older duplicates of the same scenario and seed.
+    """Separate the most recent run of each scenario and seed from its older duplicates.
 
     Rerunning a scenario with newer code creates a second folder; the more recent one is used.
     """
@@ -112,7 +112,7 @@ def superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...
             latest[key] = run
     kept = [run for run in listed if latest[_key(run), run.seed] is run]
     older = [
-        Skipped(run.folder, f'an older run of the same scenario and seed as {newer.id}')
+        Skipped(run.folder, f'The newer run {newer.id} has the same scenario and seed.')
         for run in listed
         if (newer := latest[_key(run), run.seed]) is not run
     ]
@@ -120,7 +120,7 @@ def superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...
 
 
 def flatten(settings: Mapping[str, Any], prefix: str = '') -> dict[str, Any]:
-    """Return nested *settings* as one mapping with dotted keys.
+    """Flatten nested *settings* into one mapping with dotted keys.
 
     Examples
     --------
@@ -137,10 +137,11 @@ def flatten(settings: Mapping[str, Any], prefix: str = '') -> dict[str, Any]:
 
 
 def differences(scenarios: Sequence[Mapping[str, Any]]) -> dict[str, list[Any]]:
-    """Return the settings in which *scenarios* differ: the value in each, None where absent.
+    """Return the settings that differ between *scenarios*, each with one value per scenario.
 
-    If the name of a choice (a single-key mapping such as `{ring: {}}`) differs between scenarios,
-    it is reported as one difference rather than one per option.
+    The value is None if a scenario lacks the setting. If the scenarios use different components
+    (single-key mappings such as `{ring: {}}`), that is reported as one difference rather than one
+    per option.
 
     Examples
     --------
@@ -148,7 +149,9 @@ def differences(scenarios: Sequence[Mapping[str, Any]]) -> dict[str, list[Any]]:
     >>> differences([a, b])
     {'rule': [{'krum': {'f': 2}}, {'mean': {}}]}
     """
-    keys = dict.fromkeys(key for scenario in scenarios for key in scenario if key not in _UNTOLD)
+    keys = dict.fromkeys(
+        key for scenario in scenarios for key in scenario if key not in _IGNORED_KEYS
+    )
     return {
         path: values
         for key in keys
@@ -161,11 +164,11 @@ def changed(runs: Sequence[Run]) -> list[str]:
 
     Such differences come from command-line overrides or edits to the scenario between commands.
     """
-    alike: dict[str, list[Run]] = {}
+    by_variant: dict[str, list[Run]] = {}
     for run in runs:
-        alike.setdefault(str([run.name, run.variant, run.vary]), []).append(run)
+        by_variant.setdefault(str([run.name, run.variant, run.vary]), []).append(run)
     keys = []
-    for same in alike.values():
+    for same in by_variant.values():
         for key in _relevant_differences(same):
             spellings = {run.written_key(key) for run in same}
             keys.append(spellings.pop() if len(spellings) == 1 else key)
@@ -196,7 +199,7 @@ def _item(key: Any, value: Any) -> str:
 
 
 def _differing(path: str, values: list[Any]) -> dict[str, list[Any]]:
-    """Return the differing *values* under *path*, recursing while their structure matches."""
+    """Recursively compare *values*, and return their differences keyed by dotted path."""
     if all(value == values[0] for value in values):
         return {}
     mappings = [value for value in values if isinstance(value, Mapping)]
@@ -206,16 +209,19 @@ def _differing(path: str, values: list[Any]) -> dict[str, list[Any]]:
         return {path: values}
     keys = dict.fromkeys(key for mapping in mappings for key in mapping)
     return {
-        inner: found
+        inner: inner_values
         for key in keys
-        for inner, found in _differing(f'{path}.{key}', [m.get(key) for m in mappings]).items()
+        for inner, inner_values in _differing(
+            f'{path}.{key}', [m.get(key) for m in mappings]
+        ).items()
     }
 
 
 def _scenario(run: Run) -> dict[str, Any]:
-    """Return the resolved scenario, filling in a custom algorithm's default aggregation rule.
+    """Return a run's resolved scenario with the default aggregation rule filled in.
 
-    That default depends on the calls that the algorithm makes, so only the run can record it.
+    For a custom algorithm, that default depends on the calls that the algorithm makes, so it is
+    read from the run's manifest.
     """
     aggregation = run.manifest.get('default_aggregation')
     training = run.scenario.get('training')
@@ -237,7 +243,7 @@ def _relevant_differences(runs: Sequence[Run]) -> dict[str, list[Any]]:
 def _key(run: Run) -> str:
     if 'key' not in run.memory:
         effective = effective_settings(_scenario(run), run.vary)
-        settings = {key: value for key, value in effective.items() if key not in _UNTOLD}
+        settings = {key: value for key, value in effective.items() if key not in _IGNORED_KEYS}
         # the default f can depend on the seed, which determines the placement of Byzantine nodes
         if inferred := (run.manifest.get('default_f') or {}).get('keys'):
             settings = {k: value for k, value in flatten(settings).items() if k not in inferred}
@@ -252,25 +258,28 @@ def _age(run: Run) -> tuple[bool, int, str, str]:
 
 
 def _labels(firsts: Sequence[Run]) -> list[str]:
-    """Return a unique name for each of *firsts*, the first runs of the groups."""
-    varied = _telling([run.vary for run in firsts])
-    names = _telling([{'scenario': run.name, 'variant': run.variant} for run in firsts])
+    """Return a unique label for each group, given the first run of each."""
+    varied = _without_constant_keys([run.vary for run in firsts])
+    names = _without_constant_keys(
+        [{'scenario': run.name, 'variant': run.variant} for run in firsts]
+    )
     labels = [
-        _label(run, tells, values) for run, tells, values in zip(firsts, names, varied, strict=True)
+        _label(run, distinct_names, values)
+        for run, distinct_names, values in zip(firsts, names, varied, strict=True)
     ]
-    told = [[label] for label in labels]
+    label_parts = [[label] for label in labels]
     for label in {label for label in labels if labels.count(label) > 1}:
-        alike = [i for i, other in enumerate(labels) if other == label]
-        for key, values in _relevant_differences([firsts[i] for i in alike]).items():
-            for i, value in zip(alike, values, strict=True):
-                told[i].append(setting(key, value))
-    return _numbered([', '.join(parts) for parts in told])
+        duplicates = [i for i, other in enumerate(labels) if other == label]
+        for key, values in _relevant_differences([firsts[i] for i in duplicates]).items():
+            for i, value in zip(duplicates, values, strict=True):
+                label_parts[i].append(setting(key, value))
+    return _numbered([', '.join(parts) for parts in label_parts])
 
 
-def _telling(mappings: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return *mappings* without the keys whose value is the same in all."""
-    alike = {key for key in mappings[0] if all(m.get(key) == mappings[0][key] for m in mappings)}
-    return [{key: value for key, value in m.items() if key not in alike} for m in mappings]
+def _without_constant_keys(mappings: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Remove the keys that have the same value in all *mappings*."""
+    constant = {key for key in mappings[0] if all(m.get(key) == mappings[0][key] for m in mappings)}
+    return [{key: value for key, value in m.items() if key not in constant} for m in mappings]
 
 
 def _label(run: Run, names: Mapping[str, Any], varied: Mapping[str, Any]) -> str:
@@ -280,7 +289,7 @@ def _label(run: Run, names: Mapping[str, Any], varied: Mapping[str, Any]) -> str
 
 
 def setting(key: str, value: Any) -> str:
-    """Format a value for a label, adding the setting's name unless the value is itself a name.
+    """Format a setting's value for a label, prefixed with the setting's name if it is numeric.
 
     Examples
     --------
@@ -298,7 +307,7 @@ def setting(key: str, value: Any) -> str:
 
 
 def _numbered(labels: list[str]) -> list[str]:
-    """Return *labels* with a number added to those that occur more than once."""
+    """Make *labels* unique by appending a number to duplicates."""
     seen: dict[str, int] = {}
     unique: list[str] = []
     for label in labels:

@@ -1,4 +1,4 @@
-"""Load run folders: summaries are read immediately, and tables on demand.
+"""Load simulation results from run folders.
 
 A `Run` holds the contents of its JSON files. Its tables stay on disk until `Run.table` or
 `Run.batches` reads the requested columns, so reading the totals of a run with a hundred million
@@ -36,7 +36,7 @@ _SECTION = re.compile(r'^(?=[A-Za-z_])', re.MULTILINE)  # keys that are not inde
 
 
 class DamagedRunError(RunFolderError):
-    """Raised when reading a file reveals that a run folder is damaged."""
+    """Raised when a file in a run folder is missing, truncated or unreadable."""
 
     def __init__(self, folder: Path, reason: str):
         super().__init__(f'{folder}: {reason}')
@@ -45,7 +45,7 @@ class DamagedRunError(RunFolderError):
 
 
 class Units(dict[str, str]):
-    """The unit of each column. Frames share one instance, so pandas does not deep-copy it."""
+    """A mapping from column name to unit that pandas shares between frames instead of copying."""
 
     def __deepcopy__(self, memo: object) -> Units:
         return self
@@ -53,7 +53,7 @@ class Units(dict[str, str]):
 
 @dataclass(frozen=True, eq=False)
 class Run:
-    """One run folder.
+    """The results of one simulation, stored in a run folder.
 
     Attributes
     ----------
@@ -74,28 +74,28 @@ class Run:
 
     @property
     def id(self) -> str:
-        """The run's id."""
+        """The unique id of the run."""
         return str(self.manifest['id'])
 
     @property
     def name(self) -> str:
-        """Name of the scenario."""
+        """The name of the scenario."""
         return str(self.manifest['scenario'])
 
     @property
     def variant(self) -> str:
-        """Name of the variant; '' where the scenario has none."""
+        """The name of the variant, or '' if the scenario has no variants."""
         return str(self.manifest['variant'] or '')
 
     @property
     def vary(self) -> dict[str, Any]:
-        """The varied keys of this run, without the seed: seeds are repetitions."""
+        """The varied keys of this run and their values, excluding the seed."""
         vary = self.manifest['vary'] or {}
         return {key: value for key, value in vary.items() if key != 'seed'}
 
     @property
     def plugins(self) -> dict[str, list[str]]:
-        """Names of the plug-in components that the run uses, by plug-in."""
+        """The names of the plug-in components that the run uses, keyed by plug-in."""
         return dict(self.manifest.get('plugins') or {})
 
     @property
@@ -105,7 +105,7 @@ class Run:
 
     @property
     def status(self) -> str:
-        """`finished`, or the reason why the run did not finish."""
+        """The status of the run: `finished`, or the reason why it did not finish."""
         return str(self.manifest['status'])
 
     @property
@@ -119,37 +119,37 @@ class Run:
         try:
             return (self.folder / 'scenario.yaml').read_text(encoding='utf-8')
         except (OSError, UnicodeDecodeError) as error:
-            raise DamagedRunError(self.folder, f'scenario.yaml cannot be read: {error}') from error
+            raise DamagedRunError(self.folder, f'Cannot read scenario.yaml: {error}') from error
 
     @cached_property
     def scenario(self) -> dict[str, Any]:
-        """The resolved scenario; that of a format-1 run is migrated to the current format."""
+        """The resolved scenario, migrated to the current format if necessary."""
         from ruamel.yaml.error import YAMLError
 
         try:
             content = _parsed(self.text)
         except YAMLError as error:
-            raise DamagedRunError(self.folder, 'scenario.yaml is not valid YAML') from error
+            raise DamagedRunError(self.folder, 'scenario.yaml is not valid YAML.') from error
         if not isinstance(content, dict):
             raise DamagedRunError(
-                self.folder, 'scenario.yaml must contain a mapping at the top level'
+                self.folder, 'scenario.yaml must contain a mapping at the top level.'
             )
         return current_scenario(content, self.manifest)
 
     @property
     def question(self) -> str:
-        """The question the scenario answers: its leading comment."""
-        told = self.manifest.get('question') or self.scenario.get('question')
-        return ' '.join(str(told or leading_comment(self.text)).split())
+        """The research question of the scenario, from its `question` key or leading comment."""
+        question = self.manifest.get('question') or self.scenario.get('question')
+        return ' '.join(str(question or leading_comment(self.text)).split())
 
     def standard_key(self, key: str) -> str:
-        """Convert a dotted key, possibly in the user's spelling, to its spelling in `scenario`."""
+        """Convert a dotted key, which may use an alias or an old name, to its standard name."""
         if standard := (self.manifest.get('standard_keys') or {}).get(key):
             return str(standard)
         return key if lookup(self.scenario, key) is not None else standard_path(key)
 
     def written_key(self, key: str) -> str:
-        """Return a dotted key of `scenario` as the user spelled it, if that is known."""
+        """Convert a standard dotted key to the name used in the user's scenario file, if known."""
         spellings = self.manifest.get('standard_keys') or {}
         if self.manifest.get('format') == 1:
             spellings = {path: standard_path(path) for path in _paths(_parsed(self.text))}
@@ -157,27 +157,29 @@ class Run:
         return str(written[0]) if len(written) == 1 else key
 
     def chosen(self, path: str) -> Any:
-        """Format a setting in scenario syntax, omitting options that have their default value."""
+        """Return the setting at the dotted key *path*, omitting options left at their defaults."""
         path = self.standard_key(path)
-        value, found = at(self.scenario, path), self.manifest.get('chosen')
-        if found is None:
+        value, explicit = at(self.scenario, path), self.manifest.get('chosen')
+        if explicit is None:
             return value
         for key in path.split('.'):
             # the setting itself has its default value
-            if not isinstance(found, Mapping) or key not in found:
-                named = isinstance(value, Mapping) and len(value) == 1
-                return next(iter(value)) if named else value
-            found = found[key]
-        return found
+            if not isinstance(explicit, Mapping) or key not in explicit:
+                is_component = isinstance(value, Mapping) and len(value) == 1
+                return next(iter(value)) if is_component else value
+            explicit = explicit[key]
+        return explicit
 
     def rows(self, table: str) -> int:
-        """Return the number of rows of *table*, from the files' footers alone."""
+        """Return the number of rows in *table*, reading only the Parquet footers."""
         return int(self._kept(f'rows of {table}', partial(self._count, table)))
 
     def table(
         self, table: str, columns: Sequence[str] | None = None, where: Any = None
     ) -> pd.DataFrame:
-        """Return *table* as a DataFrame with categorical strings and units in `attrs['units']`.
+        """Read a trace table into a DataFrame.
+
+        String columns are categorical, and `attrs['units']` gives the unit of each column.
 
         Parameters
         ----------
@@ -193,7 +195,7 @@ class Run:
         BosphorusError
             If there is no such table, or no such column.
         DamagedRunError
-            If a part cannot be read or lacks a column.
+            If a file of the table cannot be read or lacks a column.
         """
         empty = self._empty(table, columns)
         dataset = self._dataset(table)
@@ -206,9 +208,10 @@ class Run:
     def batches(
         self, table: str, columns: Sequence[str] | None = None, where: Any = None
     ) -> Iterator[pd.DataFrame]:
-        """Yield *table* in batches, in order. Always yields at least one frame, possibly empty.
+        """Read a trace table in batches, yielding DataFrames in row order.
 
-        Memory use is limited to a few row groups, regardless of the table size.
+        At least one frame is yielded, which may be empty. Memory use is limited to a few row
+        groups, regardless of the table size.
         """
         yield self._empty(table, columns)
         dataset = self._dataset(table)
@@ -229,16 +232,20 @@ class Run:
 
     @contextmanager
     def _blaming(self, table: str) -> Iterator[None]:
-        """Convert errors from reading a damaged file into an error that names this run."""
+        """Convert I/O and Arrow errors raised while reading *table* to `DamagedRunError`."""
         try:
             yield
         except (OSError, pa.ArrowException) as error:
             # strip the folder path from the error message
             reason = _first_line(error).replace(f'{self.folder}{os.sep}', '')
-            raise DamagedRunError(self.folder, f'{table}: {reason}') from error
+            raise DamagedRunError(
+                self.folder, f'Cannot read the `{table}` table: {reason}'
+            ) from error
 
     def check(self) -> None:
-        """Check that all files are present and complete, and read the scenario and table footers.
+        """Check that the run's files are present, complete and readable.
+
+        This reads the scenario and the footers of the tables, but not their rows.
 
         Raises
         ------
@@ -252,10 +259,13 @@ class Run:
             self.rows(table)
 
     def _check_sizes(self, table: str | None) -> None:
-        """Raise `DamagedRunError` if a file of *table* (or of the run) is missing or truncated."""
+        """Raise `DamagedRunError` if a file of *table* is missing or truncated.
+
+        If *table* is None, all files of the run are checked.
+        """
         sums = self.manifest.get('sums')
-        if sums and (wrong := next(damages(self.folder, sums, table), None)):
-            raise DamagedRunError(self.folder, wrong)
+        if sums and (damage := next(damages(self.folder, sums, table), None)):
+            raise DamagedRunError(self.folder, damage)
 
     def _count(self, table: str) -> int:
         dataset = self._dataset(table)
@@ -279,7 +289,8 @@ class Run:
             dataset = ds.dataset(paths, format='parquet')
         if missing := set(traces.TABLES[table].names) - set(dataset.schema.names):
             raise DamagedRunError(
-                self.folder, f'the {table} table is missing columns: {", ".join(sorted(missing))}'
+                self.folder,
+                f'The `{table}` table is missing required columns: {", ".join(sorted(missing))}.',
             )
         is_outdated = table == 'metrics' and is_first_release(self.manifest)
         if is_outdated and has_averaged_accuracy(self.scenario):
@@ -304,36 +315,36 @@ def _paths(settings: Any, prefix: str = '') -> Iterator[str]:
 
 
 class Skipped(NamedTuple):
-    """A skipped folder, and the reason for skipping it."""
+    """A folder that was not loaded, and the reason why."""
 
     folder: Path
     reason: str
 
 
 class Loaded(NamedTuple):
-    """The loaded runs, in order, and the skipped folders."""
+    """The result of `load`: the loaded runs, in order, and the skipped folders."""
 
     runs: tuple[Run, ...]
     skipped: tuple[Skipped, ...]
 
     def without(self, damage: DamagedRunError) -> Loaded:
-        """Return a copy without the damaged run."""
+        """Return a copy in which the run named by *damage* is listed as skipped."""
         runs = tuple(run for run in self.runs if run.folder != damage.folder)
         return Loaded(runs, (*self.skipped, Skipped(damage.folder, damage.reason)))
 
     def checked(self) -> Loaded:
-        """Return a copy without the runs that have a damaged file."""
-        found = self
+        """Check every run's files, and return a copy that lists damaged runs as skipped."""
+        loaded = self
         for run in self.runs:
             try:
                 run.check()
             except DamagedRunError as damage:
-                found = found.without(damage)
-        return found
+                loaded = loaded.without(damage)
+        return loaded
 
 
 def load(folders: Sequence[Path] | Path) -> Loaded:
-    """Find and open the runs in *folders*.
+    """Find and load the runs in *folders*.
 
     Parameters
     ----------
@@ -347,10 +358,10 @@ def load(folders: Sequence[Path] | Path) -> Loaded:
         `runs` includes unfinished runs if they are readable. Folders that are damaged or are not
         run folders are listed in `skipped`.
     """
-    given = [folders] if isinstance(folders, Path) else list(folders)
+    roots = [folders] if isinstance(folders, Path) else list(folders)
     runs: dict[Path, Run] = {}
     skipped: dict[Path, Skipped] = {}
-    for folder in (found for top in given for found in _candidates(Path(top), _DEPTH)):
+    for folder in (candidate for root in roots for candidate in _candidates(Path(root), _DEPTH)):
         key = folder.resolve()
         try:
             runs.setdefault(key, read_run(folder))
@@ -384,7 +395,7 @@ def _with_common_keys(runs: Sequence[Run]) -> tuple[Run, ...]:
 
 
 def read_run(folder: Path) -> Run:
-    """Return the run in *folder*.
+    """Load the run stored in *folder*.
 
     Raises
     ------
@@ -392,8 +403,8 @@ def read_run(folder: Path) -> Run:
         If it is not a run folder, is damaged, or is in a newer format.
     """
     manifest = traces.read_manifest(folder)
-    if wrong := _mistyped(manifest):
-        raise RunFolderError(f'{folder}: manifest.json is damaged: {wrong}')
+    if problem := _type_error(manifest):
+        raise RunFolderError(f'{folder}: manifest.json is damaged. {problem}')
     try:
         summary = traces.read_summary(folder)
     except RunFolderError:
@@ -405,7 +416,7 @@ def read_run(folder: Path) -> Run:
 
 
 def _migrated(run: Run) -> Run:
-    """Return a format-1 run with the manifest and summary that this version would have written."""
+    """Convert the manifest and summary of a run from storage format 1 to the current format."""
     manifest = dict(run.manifest)
     if isinstance(manifest.get('chosen'), Mapping):
         manifest['chosen'] = migrate_scenario(manifest['chosen'], fill=False)
@@ -418,17 +429,17 @@ def _migrated(run: Run) -> Run:
     return replace(run, manifest=manifest, summary=summary)
 
 
-def _mistyped(manifest: Mapping[str, Any]) -> str:
-    """Describe the first manifest value of the wrong type; '' if all types are correct."""
+def _type_error(manifest: Mapping[str, Any]) -> str:
+    """Return an error message for the first manifest value of the wrong type, or '' if none."""
     for key, kind in _TYPES.items():
         value = manifest[key]
         if not isinstance(value, kind) or isinstance(value, bool):
-            return f'`{key}` has the wrong type (found {value!r})'
+            return f'`{key}` has the wrong type, found {value!r}.'
     return ''
 
 
 def _parsed(text: str) -> Any:
-    """Parse a scenario, caching each section because runs of a sweep share most of them."""
+    """Parse a scenario's YAML text, with a cache for the sections that runs of a sweep share."""
     from ruamel.yaml.error import YAMLError
 
     try:
@@ -467,10 +478,10 @@ def _candidates(folder: Path, depth: int) -> list[Path]:
     """Return the run folders in *folder*, or *folder* itself if it contains none."""
     if (folder / 'manifest.json').exists() or depth == 0:
         return [folder]
-    inside = _subfolders(folder)
-    if not inside or any(child.name in traces.TABLES for child in inside):
+    children = _subfolders(folder)
+    if not children or any(child.name in traces.TABLES for child in children):
         return [folder]
-    return [found for child in inside for found in _candidates(child, depth - 1)]
+    return [candidate for child in children for candidate in _candidates(child, depth - 1)]
 
 
 def _subfolders(folder: Path) -> list[Path]:
@@ -479,11 +490,11 @@ def _subfolders(folder: Path) -> list[Path]:
     except OSError:
         return []
     children = [folder / name for name in sorted(entries) if not name.startswith('.')]
-    return [child for child in children if not _beside_a_report(child)]
+    return [child for child in children if not _is_report_data(child)]
 
 
-def _beside_a_report(folder: Path) -> bool:
-    """Whether a folder holds a report's CSV files rather than a run."""
+def _is_report_data(folder: Path) -> bool:
+    """Return whether *folder* is the data folder of a report rather than a run folder."""
     return folder.name.endswith('-data') and (folder / 'runs.csv').exists()
 
 

@@ -1,4 +1,4 @@
-"""The metrics by which variants are compared, as functions of a run.
+"""Metrics for comparing variants, each computed from one run.
 
 A value is NaN if the metric does not apply. It is infinite (censored) if the run diverged or did
 not reach its target.
@@ -57,13 +57,13 @@ def _from_summary(key: str, *, worst: float = float('nan')) -> Callable[[Run], f
 
 
 def _column(run: Run, key: str) -> float:
-    """Return a numeric column of `totals()`; NaN if the run does not have it."""
+    """Return a numeric value from a run's summary, or NaN if it is missing."""
     value = run.summary.get(key)
     return float(value) if isinstance(value, int | float) else float('nan')
 
 
 def goal_of(run: Run) -> Target | None:
-    """Return the target of a run, or None if it has none."""
+    """Return the target accuracy or loss of a run, or None if it has none."""
     if (loss := run.summary.get('target_loss')) is not None:
         return Target('test_loss', float(loss))
     accuracy = run.summary.get('target')
@@ -96,22 +96,24 @@ def _to_target(key: str) -> Callable[[Run], float]:
 
 def _time_per_round(run: Run) -> float:
     rounds, studied = run.summary.get('rounds'), STUDIES & {*run.scenario.get('training', ())}
-    return _whole_rounds(run) / float(rounds) if rounds and not studied else float('nan')
+    return (
+        _seconds_of_complete_rounds(run) / float(rounds) if rounds and not studied else float('nan')
+    )
 
 
 def _time_per_epoch(run: Run) -> float:
     epochs = run.summary.get('epochs')
-    return _whole_rounds(run) / float(epochs) if epochs else float('nan')
+    return _seconds_of_complete_rounds(run) / float(epochs) if epochs else float('nan')
 
 
 def _samples_per_second(run: Run) -> float:
     samples = run.summary.get('samples')
-    seconds = _whole_rounds(run) if samples else 0.0
+    seconds = _seconds_of_complete_rounds(run) if samples else 0.0
     return float(samples) / seconds if samples and seconds else float('nan')
 
 
-def _whole_rounds(run: Run) -> float:
-    """Return the simulated seconds, excluding a last round that `stop.time` cut short.
+def _seconds_of_complete_rounds(run: Run) -> float:
+    """Return a run's simulated time, excluding a final round interrupted by `stop.time`.
 
     A remainder longer than an average round is included, because the run stalled there.
     """
@@ -129,11 +131,11 @@ def even(groups: Iterable[Group]) -> bool:
     return max(sizes) <= 1.01 * min(sizes)
 
 
-def _of_calls(figure: Callable[[Run], float]) -> Callable[[Run], float]:
+def _collective_metric(figure: Callable[[Run], float]) -> Callable[[Run], float]:
     return lambda run: figure(run) if 'collective' in run.summary else float('nan')
 
 
-def _inside(run: Run, part: str, key: str) -> float:
+def _nested_value(run: Run, part: str, key: str) -> float:
     """Return a value from a nested section of the summary; NaN if it is missing."""
     figures = run.summary.get(part)
     value = figures.get(key) if isinstance(figures, Mapping) else None
@@ -141,8 +143,13 @@ def _inside(run: Run, part: str, key: str) -> float:
 
 
 def _peak_memory(run: Run) -> float:
-    """Return the peak bytes on any device: measured for placements, otherwise predicted."""
-    return _inside(run, 'placement' if 'placement' in run.summary else 'predicted', 'peak_memory')
+    """Return the peak memory usage of any device, in bytes.
+
+    It is measured in placement studies and predicted otherwise.
+    """
+    return _nested_value(
+        run, 'placement' if 'placement' in run.summary else 'predicted', 'peak_memory'
+    )
 
 
 STUDIES: Final = frozenset({'collective', 'placement', 'resilience'})
@@ -162,9 +169,9 @@ FIGURES: Final[Mapping[str, Callable[[Run], float]]] = {
     'throughput': _samples_per_second,
     'bytes_sent': _from_summary('bytes'),
     'busiest_link': _from_summary('busiest_link'),
-    'time_per_call': _of_calls(call_seconds),
-    'bus_bandwidth': _of_calls(bus_bandwidth),
-    'makespan': lambda run: _inside(run, 'placement', 'makespan'),
+    'time_per_call': _collective_metric(call_seconds),
+    'bus_bandwidth': _collective_metric(bus_bandwidth),
+    'makespan': lambda run: _nested_value(run, 'placement', 'makespan'),
     'peak_memory': _peak_memory,
     'first_layer_gradient': first_to_last,
     'gradient_error': lambda run: resilience(run, 'relative'),
@@ -240,7 +247,7 @@ class Criterion:
 
     @property
     def target(self) -> Target | None:
-        """The target that all runs share; None if there is none or there are several."""
+        """The target accuracy or loss shared by all runs, or None if there is no single target."""
         return next(iter(self.targets)) if len(self.targets) == 1 else None
 
     @property
@@ -255,17 +262,17 @@ class Criterion:
 
     @property
     def axis_label(self) -> str:
-        """The name of the metric, with its unit if `measure.kind` does not supply one."""
+        """The metric's label for a plot axis, including the unit for throughput."""
         return f'{self.title} ({self.unit})' if self.by == 'throughput' else self.title
 
     @property
     def wins(self) -> str:
-        """The verb phrase that follows the winner's name in a report sentence."""
+        """The phrase that describes the winning variant in a report, following its name."""
         return self._filled(self.measure.wins) + self.under
 
     @property
     def arrives(self) -> str:
-        """The verb phrase for an uncensored run, such as 'converged'."""
+        """The phrase that describes a successful run in a report, such as 'converged'."""
         to_target = self.by.endswith('_to_target')
         return f'reached {self.target or "the target"}' if to_target else 'converged'
 
@@ -280,7 +287,7 @@ class Criterion:
         return self.measure.kind in ('seconds', 'bytes', 'bytes_per_second') or self.by in RATIOS
 
     def titled(self, by: str, target: str = '') -> str:
-        """Return the name of the metric *by* in this study."""
+        """Return the display name of the metric *by*, with the study's target filled in."""
         return self._filled(measure_of(by).title, target)
 
     def figure(self, run: Run) -> float:
@@ -294,7 +301,7 @@ class Criterion:
         return float(run.memory[self.by]) * scale
 
     def values(self, g: Group) -> dict[int, float]:
-        """Return the values by seed, taking the worst if several runs share a seed."""
+        """Return a group's metric values keyed by seed, using the worst if runs share a seed."""
         if g.runs not in self._values:
             by_seed: dict[int, float] = {}
             for run in g.runs:
@@ -314,11 +321,11 @@ class Criterion:
         return any(run.manifest.get('times_drawn', drawn) for run in g.runs)
 
     def mean(self, g: Group) -> float:
-        """Return the mean over seeds; infinite if any run is censored."""
+        """Return a group's mean over seeds, which is infinite if any of its values is."""
         return estimate(list(self.values(g).values())).mean
 
     def arrived(self, g: Group) -> bool:
-        """Return whether any seed has a finite value."""
+        """Return whether any run of the group converged or reached the target (is finite)."""
         return any(map(isfinite, self.values(g).values()))
 
     def diverged(self, g: Group) -> bool:
@@ -326,10 +333,14 @@ class Criterion:
         return not self.by.endswith('_to_target') and all(map(self._diverged, g.runs))
 
     def told(self, g: Group) -> str:
-        """Format the group's mean, or the number of seeds with a finite value if some have none."""
+        """Format a group's mean for a report.
+
+        If some runs diverged or missed the target, the result is a label such as 'diverged',
+        'never' or '3 of 5 seeds' instead.
+        """
         if self.diverged(g):
             return 'diverged'
-        if missed := _missed([*self.values(g).values()], 'seeds'):
+        if missed := _finite_count_label([*self.values(g).values()], 'seeds'):
             return missed
         return f'{quantity(self.mean(g), self.measure.kind)} {self.unit}'.rstrip()
 
@@ -338,10 +349,10 @@ class Criterion:
         if self.diverged(Group('', tuple(runs), 0)):
             return 'diverged'
         noun = 'seeds' if len({run.seed for run in runs}) == len(runs) else 'runs'
-        return _missed([*map(self.figure, runs)], noun)
+        return _finite_count_label([*map(self.figure, runs)], noun)
 
     def before(self, g: Group) -> float:
-        """Return the mean value before training; NaN if the untrained model was not evaluated."""
+        """Return a group's mean value before training, or NaN if it was not evaluated then."""
         column = self.by.replace('final_', 'test_')
         curves = [curve(run) for run in g.runs]
         if not all(column in c and len(c) and c['rounds'].iloc[0] == 0 for c in curves):
@@ -349,7 +360,7 @@ class Criterion:
         return estimate([float(c[column].iloc[0]) for c in curves]).mean
 
     def better(self, a: float, b: float) -> bool:
-        """Return whether *a* is better than *b*."""
+        """Return whether the metric value *a* is better than *b*."""
         return a < b if self.measure.best == 'lowest' else a > b
 
     def is_worse(self, test: Evidence) -> bool:
@@ -363,7 +374,11 @@ class Criterion:
         return value if self.measure.best == 'lowest' else -value
 
     def ranked(self, groups: Iterable[Group]) -> list[Group]:
-        """Return the groups that have values, best first: by censored fraction, then by mean."""
+        """Sort the groups from best to worst, omitting those without a value.
+
+        Groups are ordered first by the fraction of runs with a finite value, and then by the mean
+        of those values.
+        """
         keys: dict[Group, tuple[float, float]] = {}
         for group in groups:
             if values := [value for value in self.values(group).values() if not isnan(value)]:
@@ -373,7 +388,7 @@ class Criterion:
         return sorted(keys, key=keys.__getitem__)
 
     def unlike(self, groups: Iterable[Group]) -> str:
-        """Return why the metric is not comparable between *groups*; '' if it is."""
+        """Return the reason why *groups* cannot be compared on this metric, or '' if they can."""
         scored = self.target.figure if self.target and self.by.endswith('_to_target') else self.by
         if not scored.endswith(('_loss', '_perplexity', '_accuracy')):
             return ''
@@ -388,11 +403,14 @@ class Criterion:
         return 'the vocabularies differ' if len(vocabularies) > 1 else ''
 
     def contrast(self, first: Group, second: Group) -> Contrast:
-        """Return *first* minus *second*, or their ratio; without an interval if incomparable."""
+        """Return the paired difference (or ratio) between *first* and *second*.
+
+        The result has no confidence interval if the groups cannot be compared on this metric.
+        """
         return self.test(first, second).contrast
 
     def test(self, first: Group, second: Group) -> Evidence:
-        """Test *first* against *second*, without correcting for multiple comparisons."""
+        """Test whether two groups differ, without correcting for multiple comparisons."""
         key = first.runs, second.runs
         if key not in self._tests:
             values = self.values(first), self.values(second)
@@ -427,14 +445,17 @@ class Criterion:
 
 
 def _unit(by: str, groups: Sequence[Group]) -> str:
-    """Return the unit of a metric whose kind is `number`; '' if it has none."""
+    """Return the unit to print after a metric that is a count or a rate, or '' if there is none."""
     if by == 'throughput':
         return 'tokens/s' if all(tokens_per_sample(g.first) for g in groups) else 'samples/s'
     return 'rounds' if by == 'rounds_to_target' else ''
 
 
-def _missed(values: Sequence[float], noun: str) -> str:
-    """Return the count of finite values as in '3 of 5 seeds'; '' if all are finite or all NaN."""
+def _finite_count_label(values: Sequence[float], noun: str) -> str:
+    """Describe how many of *values* are finite, as in '3 of 5 seeds' or 'never'.
+
+    Returns '' if all values are finite or all are NaN.
+    """
     finite = int(np.isfinite(values).sum())
     if finite == len(values) or np.isnan(values).all():
         return ''
@@ -442,14 +463,14 @@ def _missed(values: Sequence[float], noun: str) -> str:
 
 
 def _text_task(group: Group) -> str:
-    """Return the task of a text dataset (next, masked, topic); '' for other data."""
+    """Return the task of a text dataset (next, masked or topic), or '' for other data."""
     data = (group.scenario.get('learning') or {}).get('data')
     options = data.get('text') if isinstance(data, Mapping) else None
     return str((options or {}).get('ask') or '')
 
 
 def _far_apart(*samples: Mapping[int, float]) -> bool:
-    """Return whether values span so many orders of magnitude that the largest would dominate.
+    """Return whether the positive, finite values span more than three orders of magnitude.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""Convert results of release 5acbe13 to the current format without modifying the files.
+"""Convert results stored by release 5acbe13 to the current format, in memory.
 
 Where nodes hold different models, that release recorded the accuracy of their average as
 `test_accuracy`. That value is now `average_model_accuracy`, and `test_accuracy` is the mean over
@@ -18,20 +18,21 @@ if TYPE_CHECKING:
 __all__ = ['has_averaged_accuracy', 'migrate_metrics', 'migrate_summary']
 
 AVERAGED_LOSS = (
-    'stored by an earlier release: the test loss is that of the averaged model, not the mean over '
-    'nodes. Rerun the scenario before comparing losses with newer runs'
+    'The run was stored by an earlier release, so its test loss is that of the averaged '
+    'model, not the mean over nodes. Rerun the scenario before comparing its loss with newer '
+    'runs.'
 )
 
 
 def has_averaged_accuracy(scenario: Mapping[str, Any]) -> bool:
-    """Whether the nodes of a scenario can hold different models."""
+    """Return whether the nodes of a scenario can hold different models."""
     training = scenario.get('training')
     is_decentralized = isinstance(training, Mapping) and training.keys() & {'gossip', 'guanyu'}
     return bool(is_decentralized or (scenario.get('adversary') or {}).get('ranks'))
 
 
 def migrate_metrics(metrics: pd.DataFrame) -> pd.DataFrame:
-    """Return the `metrics` table with the three current accuracy metrics, preserving row order."""
+    """Convert the `metrics` table to the current accuracy metrics, preserving row order."""
     metrics = metrics.astype({'metric': str})
     is_accuracy = metrics['metric'] == 'test_accuracy'
     is_averaged = is_accuracy & (metrics['device'] == -1)
@@ -51,7 +52,7 @@ def migrate_metrics(metrics: pd.DataFrame) -> pd.DataFrame:
 
 
 def migrate_summary(run: Run) -> dict[str, Any]:
-    """Return the summary of a run, with the values that later releases record filled in."""
+    """Return a run's summary, adding the values that only later releases record."""
     summary = dict(run.summary)
     if has_averaged_accuracy(run.scenario) and summary.get('test_loss') is not None:
         summary['doubts'] = [AVERAGED_LOSS]

@@ -1,4 +1,4 @@
-"""Significance tests between two variants, and their correction for multiple comparisons."""
+"""Significance tests between pairs of variants, with corrections for multiple comparisons."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Evidence(NamedTuple):
 
     @property
     def too_few_seeds(self) -> bool:
-        """Whether the results are random and there are too few seeds to test them."""
+        """Whether the results depend on the seed and there are too few seeds for a test."""
         return self.contrast.drawn and self.contrast.seeds < SEEDS
 
 
@@ -85,10 +85,10 @@ def paired_test(
     drawn: bool = True,
     resolution: float = 0.0,
 ) -> Evidence:
-    """Test two variants for a difference; the arguments are those of `statistics.contrast`.
+    """Test whether two variants differ significantly.
 
     The test is the paired t-test. If any run is censored, it is the Wilcoxon rank-sum test, in
-    which censored runs tie for the worst rank.
+    which censored runs tie for the worst rank. The arguments are those of `statistics.contrast`.
 
     Examples
     --------
@@ -113,7 +113,10 @@ def paired_test(
 
 
 def _rank_sum_test(first: Floats, second: Floats) -> tuple[float, float]:
-    """Return the two-sided p-value and the z score for two samples of equal size."""
+    """Run a Wilcoxon rank-sum test on two samples of equal size.
+
+    Returns the two-sided p-value and the z score.
+    """
     count = len(first)
     pooled = np.concatenate([first, second])
     # twice the midrank, centered on zero, so that ties have integer scores too
@@ -129,7 +132,10 @@ def _rank_sum_test(first: Floats, second: Floats) -> tuple[float, float]:
 
 @lru_cache(maxsize=256)
 def _sum_distribution(scores: tuple[int, ...]) -> tuple[NDArray[np.int64], Floats]:
-    """Return the possible sums of a random half of *scores*, and their probabilities."""
+    """Return the exact null distribution of the rank sum, as values and probabilities.
+
+    It is the distribution of the sum of a random half of *scores*.
+    """
     half = len(scores) // 2
     limit = sum(map(abs, scores))
     subsets = np.zeros((half + 1, 2 * limit + 1))  # counts by subset size and sum
@@ -162,7 +168,7 @@ def resolution_of(samples: Iterable[Iterable[float]], *, relative: bool = False)
 
 
 def hochberg(p_values: Sequence[float]) -> list[float]:
-    """Return p-values adjusted by Hochberg's step-up procedure; NaNs are not counted.
+    """Adjust p-values with Hochberg's step-up procedure, ignoring NaNs.
 
     References
     ----------
@@ -184,7 +190,7 @@ def hochberg(p_values: Sequence[float]) -> list[float]:
 
 
 def corrected(tests: Mapping[Key, Evidence], families: int = 1) -> dict[Key, Evidence]:
-    """Return a family of tests with their p-values adjusted for multiple comparisons.
+    """Adjust the p-values of a family of tests for multiple comparisons.
 
     If one claim is based on several *families* of tests, `ALPHA` is split evenly among them.
     """
@@ -196,7 +202,7 @@ def corrected(tests: Mapping[Key, Evidence], families: int = 1) -> dict[Key, Evi
 
 
 def seeds_needed(test: Evidence, comparisons: int = 1) -> int | None:
-    """Return how many seeds would detect the observed effect with a power of about 80 %.
+    """Estimate the number of seeds required to detect the observed effect with 80 % power.
 
     The significance level is `ALPHA / comparisons`. The result is None if there is no effect or it
     needs more than `MAX_SEEDS` seeds.

@@ -37,13 +37,16 @@ SAME = 1e-9
 """Largest difference that is treated as rounding error."""
 
 SAME_RATIO = 1e-4
-"""Largest relative difference that is treated as rounding error; clocks get coarse in long runs."""
+"""Largest relative difference that is treated as rounding error.
+
+It allows for the reduced precision of the simulated clock in long runs.
+"""
 
 Floats = NDArray[np.float64]
 
 
 class Estimate(NamedTuple):
-    """Summary of a metric over seeds.
+    """Summary statistics of a metric over seeds.
 
     Attributes
     ----------
@@ -101,12 +104,12 @@ class Contrast(NamedTuple):
 
     @property
     def finite(self) -> bool:
-        """Whether the difference is finite, which requires most runs to be uncensored."""
+        """Whether the difference is finite, which requires finite values from most runs."""
         return bool(np.isfinite(self.value)) and (not self.relative or self.value > 0)
 
     @property
     def significant(self) -> bool:
-        """Whether the interval excludes `neutral`; not corrected for multiple comparisons."""
+        """Whether the confidence interval excludes `neutral`, without multiple-test correction."""
         if self.equal or np.isnan(self.value):
             return False
         return not self.drawn or self.low > self.neutral or self.high < self.neutral
@@ -139,15 +142,18 @@ def estimate(values: ArrayLike) -> Estimate:
 def paired(
     first: Mapping[int, float], second: Mapping[int, float], *, relative: bool = False
 ) -> tuple[Floats, Floats]:
-    """Return the values of the seeds that both variants have; their logarithms if *relative*."""
+    """Return two arrays with the values of the seeds that both variants share.
+
+    If *relative* is true, the arrays contain the logarithms of the values.
+    """
     seeds = sorted(first.keys() & second.keys())
     a, b = (np.array([values[seed] for seed in seeds], float) for values in (first, second))
     if not relative:
-        known = ~(np.isnan(a) | np.isnan(b))
-        return a[known], b[known]
-    known = (a >= 0) & (b >= 0)
+        valid = ~(np.isnan(a) | np.isnan(b))
+        return a[valid], b[valid]
+    valid = (a >= 0) & (b >= 0)
     with np.errstate(divide='ignore'):  # log(0) = -inf is intended
-        return np.log(a[known]), np.log(b[known])
+        return np.log(a[valid]), np.log(b[valid])
 
 
 def contrast(
@@ -217,7 +223,7 @@ def standard_deviation(differences: Floats, resolution: float = 0.0) -> float:
 def interval(values: ArrayLike, resolution: float = 0.0) -> tuple[float, float]:
     """Return Student's 95 % confidence interval for the mean of *values*.
 
-    Both ends are NaN if there are fewer than `SEEDS` values or one is infinite.
+    Both bounds are NaN if there are fewer than `SEEDS` values or any value is infinite.
     """
     array = np.asarray(values, dtype=float)
     count = len(array)
@@ -249,7 +255,7 @@ def _shift(first: Floats, second: Floats) -> tuple[float, float, float]:
 
 @cache
 def student_quantile(freedom: int, level: float = 0.95) -> float:
-    """Return t such that Student's t distribution has probability *level* on [-t, t].
+    """Return the two-sided critical value of Student's t distribution at confidence *level*.
 
     Examples
     --------

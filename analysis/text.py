@@ -1,4 +1,4 @@
-"""Human-readable number formatting: units, significant digits and lists."""
+"""Format numbers, quantities and lists for display."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ _SHARES = ('accuracy', 'utilisation', 'share')
 
 
 def quantity(value: float, kind: Kind, digits: int = 3) -> str:
-    """Format *value* with a suitable unit; NaN becomes a dash.
+    """Format *value* with a suitable unit, or as a dash if it is NaN.
 
     Parameters
     ----------
@@ -95,13 +95,13 @@ def quantity(value: float, kind: Kind, digits: int = 3) -> str:
 
 
 def _long_duration(seconds: float) -> tuple[float, str] | None:
-    """Return the size and name of the unit for a duration of ten minutes or more."""
+    """Return the unit (size in seconds, name) for a duration, or None if it is under 10 minutes."""
     units = ((size, name) for name, size, start in _LONG_DURATIONS if start <= seconds < math.inf)
     return next(units, None)
 
 
 def column_unit(values: Iterable[float], kind: Kind) -> tuple[float, str] | None:
-    """Return one unit for a column of durations, as its size and name.
+    """Choose a common unit for a column of durations, and return its size and name.
 
     It is the unit of the largest value, or a smaller unit if the smallest value would otherwise be
     below 0.01. The result is None for other kinds, and if the values span more than six orders of
@@ -140,9 +140,10 @@ def alike(value: float, kind: Kind, texts: Sequence[str]) -> str:
 
 
 def spread(mean: float, deviation: float, kind: Kind, unit: tuple[float, str] | None = None) -> str:
-    """Format a mean and its standard deviation in the same unit, by default the mean's.
+    """Format a mean and its standard deviation as `mean ± deviation`, in a common unit.
 
-    The deviation is omitted if showing it would take more than one extra digit.
+    The unit defaults to the one that suits the mean. The deviation is omitted if showing it would
+    take more than one extra digit.
 
     Examples
     --------
@@ -157,11 +158,11 @@ def spread(mean: float, deviation: float, kind: Kind, unit: tuple[float, str] | 
     >>> spread(0.01319, 0.0000012, 'seconds')
     '13.2 ms'
     """
-    alone = quantity(mean, kind)
+    mean_text = quantity(mean, kind)
     if unit is not None and math.isfinite(mean):
-        alone = f'{number(mean / unit[0])} {unit[1]}'
+        mean_text = f'{number(mean / unit[0])} {unit[1]}'
     if math.isnan(mean) or math.isnan(deviation):
-        return alone
+        return mean_text
     if kind == 'number' and (0 < abs(mean) < 1e-4 or deviation >= 1e6):
         return f'{mean:.3g} ± {deviation:.3g}'
     if abs(mean) >= LARGE:
@@ -172,7 +173,7 @@ def spread(mean: float, deviation: float, kind: Kind, unit: tuple[float, str] | 
     if deviation > 0:
         decimals += min(1, max(0, -_magnitude(deviation / size) - decimals))
         if not round(deviation / size, decimals):
-            return alone
+            return mean_text
     return f'{mean / size:,.{decimals}f} ± {deviation / size:,.{decimals}f} {name}'.rstrip()
 
 
@@ -200,7 +201,7 @@ def unit_of(kind: Kind, most: float) -> tuple[float, str]:
 
 
 def unit_name(name: str) -> str:
-    """Return the unit of a column from its name: `s`, `byte`, `byte/s`, or `1` if it has none.
+    """Infer a column's unit from its name: `s`, `byte`, `byte/s`, `1/s`, or `1` if unitless.
 
     Examples
     --------
@@ -249,7 +250,7 @@ def share(value: float) -> str:
 
 
 def times(ratio: float) -> str:
-    """Format a ratio as a factor, with two decimals below 2.
+    """Format a ratio as a multiplier, using more decimals for ratios below 2.
 
     Examples
     --------
@@ -287,7 +288,7 @@ def folded(label: str, width: int = 20, lines: int = 2, *, widest: int = 0) -> s
 
 
 def count(number: str, things: str) -> str:
-    """Return *number* followed by the plural noun *things*, made singular for 1.
+    """Join a count and the plural noun *things*, using the singular if the count is 1.
 
     Examples
     --------
@@ -298,7 +299,7 @@ def count(number: str, things: str) -> str:
 
 
 def listed(items: Sequence[str], word: str = 'and') -> str:
-    """Join *items* with commas and a final *word*.
+    """Join *items* with commas, using the conjunction *word* before the last item.
 
     Examples
     --------
@@ -311,7 +312,7 @@ def listed(items: Sequence[str], word: str = 'and') -> str:
 
 
 def kind_of(name: str) -> Kind:
-    """Return the kind of a value from its name.
+    """Infer the kind of a metric (seconds, bytes and so on) from its name.
 
     Examples
     --------

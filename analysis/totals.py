@@ -1,4 +1,4 @@
-"""The final values of many runs as one DataFrame, read from their summaries."""
+"""Collect the final results of many runs in one DataFrame."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def totals(runs: Sequence[Run]) -> pd.DataFrame:
 
 
 def varied(runs: Sequence[Run]) -> list[dict[str, Any]]:
-    """Return the varied values of each run, as numbers or as strings in scenario syntax.
+    """Return each run's values of the varied keys, as numbers or strings in scenario syntax.
 
     Settings that were changed between commands count as varied too.
     """
@@ -69,10 +69,12 @@ def _row(run: Run, settings: Mapping[str, Any]) -> dict[str, Any]:
     }
     row |= settings
     figures = dict.fromkeys(SUMMARY) | dict(run.summary)
-    return row | {key: _number(value) for key, value in figures.items() if _counts(key, value)}
+    return row | {
+        key: _number(value) for key, value in figures.items() if _is_numeric_result(key, value)
+    }
 
 
-def _counts(key: str, value: Any) -> bool:
+def _is_numeric_result(key: str, value: Any) -> bool:
     return key not in ('status', 'predicted') and not isinstance(value, str | Mapping | list)
 
 

@@ -1,4 +1,4 @@
-"""Rankings, baseline comparisons and crossings, each with its family of significance tests.
+"""Rank variants, compare them with a baseline, and find crossover points in sweeps.
 
 Every function here controls the family-wise error rate of the claims it returns at
 `analysis.significance.ALPHA`. `docs/statistics.md` lists the families.
@@ -79,12 +79,15 @@ class Verdict:
 
     @property
     def level(self) -> list[Group]:
-        """The first variant and those that are not significantly behind it."""
+        """The top-ranked variant and all variants that are not significantly worse."""
         return [group for group in self.order if group not in self.beaten]
 
     @property
     def seeds_needed(self) -> int | None:
-        """Seeds needed to determine a winner if the observed differences hold; None if too many."""
+        """The number of seeds required to determine a winner at the observed effect sizes.
+
+        It is None if more than `analysis.significance.MAX_SEEDS` would be required.
+        """
         needed = [seeds_needed(self.tests[group], self.families) for group in self.level[1:]]
         return None if None in needed else max(filter(None, needed), default=None)
 
@@ -98,7 +101,7 @@ class Lead(NamedTuple):
 
 
 class Crossing(NamedTuple):
-    """The point at which one variant overtakes another.
+    """The value of the swept parameter at which one variant overtakes another.
 
     Attributes
     ----------
@@ -139,7 +142,7 @@ def _verdicts(yardstick: Criterion, cases: Sequence[Sequence[Group]]) -> list[Ve
 
 
 def _winner_p_value(yardstick: Criterion, order: Sequence[Group]) -> float:
-    """Return the p-value of the claim that the first variant is the best; NaN if untestable.
+    """Return the p-value for the top-ranked variant being the best, or NaN if it is untestable.
 
     It is the largest two-sided p-value against any rival. No correction for the number of variants
     is needed, because the claim requires every one of the tests to succeed [1]_.
@@ -175,12 +178,12 @@ def _verdict(yardstick: Criterion, order: Sequence[Group], *, won: bool, familie
 
 
 def leaders(yardstick: Criterion, groups: Sequence[Group]) -> list[Group]:
-    """Return the winner or, if there is none, the tied variants that beat all the others."""
+    """Return the winning variant, or else the tied variants that beat all the others."""
     return list(evaluate(yardstick, groups).leaders)
 
 
 def leads(yardstick: Criterion, design: Design) -> list[Lead]:
-    """Return the ranges of the axis that have a winner."""
+    """Return the ranges of the swept parameter in which one variant is significantly the best."""
     ranges: list[Lead] = []
     previous: Group | None = None
     for condition, verdict in zip(design.conditions, verdicts(yardstick, design), strict=True):
@@ -193,9 +196,10 @@ def leads(yardstick: Criterion, design: Design) -> list[Lead]:
 
 
 def baseline_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
-    """Test each variant against the baseline variant, by variant and condition.
+    """Test each variant against the baseline variant under each condition.
 
-    If only the worst condition counts, each variant has a single test, under condition 0.
+    The result is keyed by (variant, condition). In a worst-case evaluation, each variant has a
+    single test, under condition 0.
     """
     if (baseline := design.baseline) is None:
         return {}
@@ -211,7 +215,7 @@ def baseline_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int]
 
 
 def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
-    """Test each variant's result under each condition against its baseline-condition result."""
+    """Test whether each variant's results differ from its results under the baseline condition."""
     if (reference := design.reference) is None:
         return {}
     tests = {
@@ -225,7 +229,7 @@ def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int
 def pair_tests(
     yardstick: Criterion, design: Design
 ) -> dict[tuple[int, int], dict[float, Evidence]]:
-    """Test every pair of variants at every value of the axis, as one family."""
+    """Test every pair of variants at every swept value, correcting for all tests together."""
     lines = [dict(design.along(variant)) for variant in range(len(design.variants))]
     by_pair: dict[tuple[int, int], dict[float, Evidence]] = {
         pair: {} for pair in combinations(range(len(lines)), 2)
@@ -241,7 +245,7 @@ def pair_tests(
 
 
 def pairs(yardstick: Criterion, design: Design) -> dict[tuple[int, int], list[Crossing]]:
-    """Return the crossings of every pair of variants along the axis."""
+    """Return the crossover points of every pair of variants in a sweep."""
     return {
         pair: _crossings(yardstick, design, pair, tests)
         for pair, tests in pair_tests(yardstick, design).items()
@@ -249,8 +253,15 @@ def pairs(yardstick: Criterion, design: Design) -> dict[tuple[int, int], list[Cr
 
 
 def marked(yardstick: Criterion, design: Design) -> list[Crossing]:
-    """Return the crossings to plot, keeping only changes of the winner if there are too many."""
-    crossings = [crossing for own in pairs(yardstick, design).values() for crossing in own]
+    """Select the crossover points to mark in a plot.
+
+    If there are too many, only those at which the overall winner changes are kept.
+    """
+    crossings = [
+        crossing
+        for pair_crossings in pairs(yardstick, design).values()
+        for crossing in pair_crossings
+    ]
     if len(crossings) <= _MAX_MARKED:
         return crossings
     changes = [{a.variant, b.variant} for a, b in pairwise(leads(yardstick, design))]
@@ -258,7 +269,7 @@ def marked(yardstick: Criterion, design: Design) -> list[Crossing]:
 
 
 def ahead(yardstick: Criterion, design: Design, a: int, b: int) -> list[tuple[float, int]]:
-    """Return which of two variants is significantly better at each value; -1 for neither."""
+    """Return which of two variants is significantly better at each swept value (-1: neither)."""
     pair = min(a, b), max(a, b)
     return _ahead(yardstick, pair, pair_tests(yardstick, design)[pair])
 
@@ -276,16 +287,16 @@ def _crossings(
 ) -> list[Crossing]:
     decided = [(x, variant) for x, variant in _ahead(yardstick, pair, tests) if variant >= 0]
     return [
-        Crossing(before, after, *_locate(yardstick, design, pair, (start, end)))
+        Crossing(before, after, *_locate_crossing(yardstick, design, pair, (start, end)))
         for (start, before), (end, after) in pairwise(decided)
         if before != after
     ]
 
 
-def _locate(
+def _locate_crossing(
     yardstick: Criterion, design: Design, pair: tuple[int, int], ends: tuple[float, float]
 ) -> tuple[float, float, float]:
-    """Return the crossing point of two variants between *ends*, and its confidence interval."""
+    """Estimate the crossover point of two variants within *ends*, with a confidence interval."""
     lines = [{x: g for x, g in design.along(v) if ends[0] <= x <= ends[1]} for v in pair]
     places = sorted(lines[0].keys() & lines[1].keys())
     seeds = set.intersection(
@@ -296,10 +307,10 @@ def _locate(
     logarithmic = ends[0] > 0 and ends[1] >= 3 * ends[0]
     axis = [log(x) if logarithmic else x for x in places]
     with np.errstate(invalid='ignore'):  # censored runs on both sides cancel to NaN
-        at = _zero(axis, gaps.mean(axis=1))
+        at = _last_zero_crossing(axis, gaps.mean(axis=1))
     if isnan(at):
         at = (axis[0] + axis[-1]) / 2
-    by_seed = [_zero(axis, column) for column in gaps.T]
+    by_seed = [_last_zero_crossing(axis, column) for column in gaps.T]
     drawn = any(yardstick.drawn(line[places[0]]) for line in lines)
     low, high = interval(by_seed) if drawn and np.isfinite(gaps).all() else (nan, nan)
     return (exp(at), exp(low), exp(high)) if logarithmic else (at, low, high)
@@ -308,15 +319,15 @@ def _locate(
 def _gaps(
     yardstick: Criterion, first: Group, second: Group, seeds: Sequence[int]
 ) -> NDArray[np.float64]:
-    """Return the first variant minus the second, per seed."""
+    """Return the per-seed differences between two groups (log ratios for relative metrics)."""
     by_seed = (yardstick.values(group) for group in (first, second))
     a, b = (np.array([values[seed] for seed in seeds], float) for values in by_seed)
     with np.errstate(divide='ignore', invalid='ignore'):
         return np.asarray(np.log(a) - np.log(b) if yardstick.relative else a - b)
 
 
-def _zero(axis: Sequence[float], gaps: NDArray[np.float64]) -> float:
-    """Return the last zero of the piecewise linear curve through *gaps*; NaN if it has none."""
+def _last_zero_crossing(axis: Sequence[float], gaps: NDArray[np.float64]) -> float:
+    """Return the last zero crossing of *gaps*, interpolated linearly, or NaN if there is none."""
     for k in range(len(axis) - 1, 0, -1):
         before, after = float(gaps[k - 1]), float(gaps[k])
         if before * after <= 0 and before != after:

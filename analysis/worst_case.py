@@ -1,4 +1,4 @@
-"""Studies that vary attacks: pool each variant's runs over the attacks, condition by condition."""
+"""Pool runs over attacks to evaluate each variant under its worst-case attack."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ __all__ = ['Pooled', 'pool_attacks']
 
 
 class Pooled(NamedTuple):
-    """A study whose attacks are pooled.
+    """An experimental design in which each group contains the runs of all attacks.
 
     Attributes
     ----------
@@ -31,15 +31,17 @@ class Pooled(NamedTuple):
     attacks: Mapping[Run, str]
 
     def by_attack(self, cell: Group) -> dict[str, Group]:
-        """Split a cell into one group per attack."""
+        """Split a pooled group into one group per attack."""
         runs: dict[str, list[Run]] = {}
         for run in cell.runs:
             runs.setdefault(self.attacks[run], []).append(run)
-        return {attack: replace(cell, runs=tuple(own)) for attack, own in runs.items()}
+        return {
+            attack: replace(cell, runs=tuple(attack_runs)) for attack, attack_runs in runs.items()
+        }
 
 
 def pool_attacks(groups: Sequence[Group], baseline: Any = None) -> Pooled | None:
-    """Pool *groups* over their attacks.
+    """Merge the groups that differ only in their attack.
 
     Return None if there are fewer than two attacks, or if *baseline* names none of the pooled
     variants or conditions (for example, because it names an attack).
@@ -58,8 +60,8 @@ def pool_attacks(groups: Sequence[Group], baseline: Any = None) -> Pooled | None
         others = [_value(run, key) for key in keys if key not in attack_keys]
         cells.setdefault(json.dumps([run.name, run.variant, others], default=str), []).append(group)
     pooled = [
-        replace(own[0], runs=tuple(run for group in own for run in group.runs))
-        for own in cells.values()
+        replace(members[0], runs=tuple(run for group in members for run in group.runs))
+        for members in cells.values()
     ]
     design = arrange(pooled, baseline=baseline, ignored=attack_keys)
     if baseline is not None and design.baseline is None and design.reference is None:
@@ -82,7 +84,7 @@ def _attack_names(runs: Sequence[Run], keys: Sequence[str]) -> list[str]:
 
 
 def _with_common_attacks(design: Design, attacks: Mapping[Run, str]) -> Design:
-    """Keep only the (attack, seed) pairs that every attacked variant ran, for a fair comparison."""
+    """Keep only the (attack, seed) pairs that all attacked variants ran, for a fair comparison."""
     cells = dict(design.cells)
     for condition in range(len(design.conditions)):
         attacked = [group for group in design.under(condition) if attacks[group.first]]

@@ -1,4 +1,4 @@
-"""Export runs for other tools: tables as CSV, a timeline for trace viewers."""
+"""Export runs as CSV tables or as timelines for trace viewers."""
 
 from analysis.export.tables import write_tables
 from analysis.export.timeline import write_timeline

@@ -1,4 +1,4 @@
-"""Lane assignment and running sums for overlapping time intervals."""
+"""Helpers for laying out overlapping time intervals in a timeline."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Times = NDArray[np.integer[Any]]
 
 
 def lanes(start: Times, end: Times) -> NDArray[np.int64]:
-    """Assign intervals to the fewest lanes such that no two in a lane overlap.
+    """Assign each interval to a lane, using as few lanes as possible without overlaps.
 
     Parameters
     ----------
@@ -34,20 +34,22 @@ def lanes(start: Times, end: Times) -> NDArray[np.int64]:
     """
     taken: list[tuple[int, int]] = []  # (end, lane), earliest end first
     free: list[int] = []
-    assigned, most = np.empty(len(start), np.int64), 0
+    assigned, lane_count = np.empty(len(start), np.int64), 0
     for k, (begins, ends) in enumerate(zip(start.tolist(), end.tolist(), strict=True)):
         while taken and taken[0][0] <= begins:
             heappush(free, heappop(taken)[1])
         if not free:
-            heappush(free, most)
-            most += 1
+            heappush(free, lane_count)
+            lane_count += 1
         assigned[k] = lane = heappop(free)
         heappush(taken, (ends, lane))
     return assigned
 
 
 def steps(start: Times, end: Times, height: NDArray[np.float64]) -> Iterator[tuple[int, float]]:
-    """Yield (time, sum of the active intervals' heights) at each change; the last sum is 0.
+    """Yield (time, total height of the active intervals) whenever an interval starts or ends.
+
+    The last total is 0.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""The tables of a run as CSV."""
+"""Export the trace tables of a run as CSV files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A run as a timeline for trace viewers: Perfetto (ui.perfetto.dev) and chrome://tracing.
+"""Export a run as a timeline for Perfetto (ui.perfetto.dev) or chrome://tracing.
 
 Each device has a track with its computations, reductions and waits. Each link direction has a track
 with its messages; concurrent messages get additional tracks. Counters show the rate of each link
@@ -39,7 +39,7 @@ LANES = 10_000
 
 
 def write_timeline(run: Run, path: Path, *, since: float = 0.0, until: float = float('inf')) -> int:
-    """Write the timeline of *run* to *path*; return how many events it has.
+    """Write the timeline of *run* to *path*, and return the number of events written.
 
     Parameters
     ----------
@@ -63,9 +63,12 @@ def write_timeline(run: Run, path: Path, *, since: float = 0.0, until: float = f
 
 
 def events(run: Run, since: int = 0, until: int = 2**63 - 1) -> Iterator[Event]:
-    """Yield the events of *run* between two times in ns, starting with the track names."""
+    """Yield the trace events of *run* between two times in nanoseconds.
+
+    The metadata events that name a track precede the events on it.
+    """
     yield from chain(
-        _devices(run, since, until), _links(run, since, until), _whole(run, since, until)
+        _devices(run, since, until), _links(run, since, until), _global_metrics(run, since, until)
     )
 
 
@@ -92,13 +95,13 @@ def _microseconds(nanoseconds: int) -> float:
     return nanoseconds / 1000
 
 
-def _named(process: int, name: str, track: int | None = None) -> Event:
+def _name_event(process: int, name: str, track: int | None = None) -> Event:
     """Return the metadata event that names a track or a group of tracks."""
     of = 'process_name' if track is None else 'thread_name'
     return {'ph': 'M', 'name': of, 'pid': process, 'tid': track or 0, 'args': {'name': name}}
 
 
-def _box(process: int, track: int, name: str, kind: str, start: int, end: int) -> Event:
+def _duration_event(process: int, track: int, name: str, kind: str, start: int, end: int) -> Event:
     return {
         'ph': 'X',
         'name': name,
@@ -120,19 +123,19 @@ def _devices(run: Run, since: int, until: int) -> Iterator[Event]:
     spans = spans[(spans['end_ns'] >= since) & (spans['start_ns'] <= until)]
     if spans.empty:
         return
-    yield _named(DEVICES, 'devices')
+    yield _name_event(DEVICES, 'devices')
     roles = run.table('nodes', ['node', 'role']).set_index('node')['role'].astype(str)
     spans = spans.sort_values(['device', 'start_ns', 'end_ns'], kind='stable')
-    for device, own in spans.groupby('device', sort=True):
+    for device, device_spans in spans.groupby('device', sort=True):
         role, number = roles.get(device, ''), int(str(device))
-        lane = lanes(own['start_ns'].to_numpy(), own['end_ns'].to_numpy())
+        lane = lanes(device_spans['start_ns'].to_numpy(), device_spans['end_ns'].to_numpy())
         for k in range(int(lane.max()) + 1):
-            more = f' #{k + 1}' if k else ''
-            yield _named(DEVICES, f'{number} {role}'.strip() + more, number * LANES + k)
-        for k, row in zip(lane.tolist(), _rows(own), strict=True):
+            suffix = f' #{k + 1}' if k else ''
+            yield _name_event(DEVICES, f'{number} {role}'.strip() + suffix, number * LANES + k)
+        for k, row in zip(lane.tolist(), _rows(device_spans), strict=True):
             name = row.operation if row.activity == 'compute' else f'{row.activity} {row.operation}'
             start, end = int(row.start_ns), int(row.end_ns)
-            box = _box(DEVICES, number * LANES + k, name, row.activity, start, end)
+            box = _duration_event(DEVICES, number * LANES + k, name, row.activity, start, end)
             yield box | {'args': {'step': int(row.step)}}
 
 
@@ -145,28 +148,30 @@ def _links(run: Run, since: int, until: int) -> Iterator[Event]:
     carried = messages.merge(run.table('routes'), on=['source', 'target'])
     if carried.empty:
         return
-    yield _named(LINKS, 'links')
+    yield _name_event(LINKS, 'links')
     ends = run.table('links', ['link', 'source', 'target']).set_index('link')
     carried = carried.sort_values(['link', 'started_ns', 'message', 'attempt'], kind='stable')
     names = (ends['source'].astype(str) + '>' + ends['target'].astype(str)).to_dict()
-    for link, own in carried.groupby('link', sort=True):
+    for link, link_messages in carried.groupby('link', sort=True):
         number = int(str(link))
-        yield from _link(number, names[number], own)
+        yield from _link(number, names[number], link_messages)
 
 
-def _link(number: int, name: str, own: pd.DataFrame) -> Iterator[Event]:
+def _link(number: int, name: str, messages: pd.DataFrame) -> Iterator[Event]:
     """Yield the message and transfer rate events for one direction of a link."""
-    start, end = own['started_ns'].to_numpy(), own['delivered_ns'].to_numpy()
+    start, end = messages['started_ns'].to_numpy(), messages['delivered_ns'].to_numpy()
     lane = lanes(start, end)
     for k in range(int(lane.max()) + 1):
-        yield _named(LINKS, f'{name} #{k + 1}' if k else name, number * LANES + k)
-    for k, row in zip(lane.tolist(), _rows(own), strict=True):
+        yield _name_event(LINKS, f'{name} #{k + 1}' if k else name, number * LANES + k)
+    for k, row in zip(lane.tolist(), _rows(messages), strict=True):
         times = int(row.started_ns), int(row.delivered_ns)
         title = f'{row.kind} {row.source}>{row.target}'
         details = {'bytes': row.bytes, 'step': int(row.step), 'message': int(row.message)}
-        yield _box(LINKS, number * LANES + k, title, row.kind, *times) | {'args': details}
+        yield _duration_event(LINKS, number * LANES + k, title, row.kind, *times) | {
+            'args': details
+        }
     seconds = np.maximum(end - start, 1) / 1e9
-    for time, rate in steps(start, end, own['bytes'].to_numpy() * 8 / seconds):
+    for time, rate in steps(start, end, messages['bytes'].to_numpy() * 8 / seconds):
         yield _counter(LINKS, f'rate {name}', time, rate, 'bit/s')
 
 
@@ -177,11 +182,11 @@ def _losses(lost: pd.DataFrame, since: int, until: int) -> Iterator[Event]:
             yield _counter(LINKS, 'lost messages', time, count, 'messages')
 
 
-def _whole(run: Run, since: int, until: int) -> Iterator[Event]:
+def _global_metrics(run: Run, since: int, until: int) -> Iterator[Event]:
     metrics = run.table('metrics', ['time_ns', 'device', 'metric', 'value'])
     inside = (metrics['time_ns'] >= since) & (metrics['time_ns'] <= until)
     metrics = metrics[inside & (metrics['device'] == -1) & np.isfinite(metrics['value'])]
     if not metrics.empty:
-        yield _named(WHOLE, 'run')
+        yield _name_event(WHOLE, 'run')
     for row in _rows(metrics):
         yield _counter(WHOLE, str(row.metric), int(row.time_ns), float(row.value), 'value')

@@ -1,4 +1,4 @@
-"""Device activity: a breakdown of the time, and a Gantt chart of the first rounds."""
+"""Plot device activity as a time breakdown or a Gantt chart."""
 
 from __future__ import annotations
 
@@ -59,15 +59,15 @@ def activity_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
 
 
 def gantt(ax: Axes, run: Run, *, until: float, transfers: bool = True) -> Axes:
-    """Plot each device's activity up to *until* seconds; thin lines are messages.
+    """Plot a Gantt chart of device activity and messages up to *until* seconds.
 
     With more than `LANES` devices, an evenly spaced subset is shown. Activities too short to see
-    are merged. Messages are shown if there are at most `TRANSFERS`.
+    are merged. Messages are drawn as thin lines if there are at most `TRANSFERS`.
     """
     shown = lanes(run)
     spans = spans_until(run, until)
-    for activity, own in spans.groupby('activity'):
-        _bars(ax, str(activity), own, shown, until)
+    for activity, activity_spans in spans.groupby('activity'):
+        _bars(ax, str(activity), activity_spans, shown, until)
     if transfers:
         _transfers(ax, run, shown, until)
     for end in round_ends(run):
@@ -87,12 +87,12 @@ def lanes(run: Run) -> list[int]:
     nodes = hosts(run)
     # skip hosts that have a cluster role but take no part in this run
     nodes = nodes[nodes.index.isin(activity_seconds(run).index)]
-    helpers = list(nodes.index[nodes['role'] == 'server'])[: LANES // 2]
-    others = [node for node in nodes.index if node not in set(helpers)]
-    room = LANES - len(helpers)
+    servers = list(nodes.index[nodes['role'] == 'server'])[: LANES // 2]
+    others = [node for node in nodes.index if node not in set(servers)]
+    room = LANES - len(servers)
     if len(others) > room:
         others = [others[i] for i in np.linspace(0, len(others) - 1, room).round().astype(int)]
-    return [int(node) for node in [*helpers, *others]]
+    return [int(node) for node in [*servers, *others]]
 
 
 def _row_name(g: Group, role: str, roles: int) -> str:
@@ -107,11 +107,11 @@ def _stack(ax: Axes, y: int, row: pd.Series[float], name: str, variant: int) -> 
             [bar] = ax.barh(y, width, 0.62, left, color=ACTIVITY_COLOURS[activity], linewidth=0)
             mark(bar, variant=variant, tip=f'{name}: {share(width)} {ACTIVITIES[activity]}')
         if width > 0.09:
-            mark(_inside(ax, left + width / 2, y, activity, width), variant=variant)
+            mark(_bar_label(ax, left + width / 2, y, activity, width), variant=variant)
         left += width
 
 
-def _inside(ax: Axes, x: float, y: int, activity: str, width: float) -> Text:
+def _bar_label(ax: Axes, x: float, y: int, activity: str, width: float) -> Text:
     # grays follow the page's dark mode, so they get its text color; other colors get fixed ones
     colour = INK if activity in ('wait', 'other') else _ON_COLOUR.get(activity, '#ffffff')
     return ax.text(x, y, share(width), ha='center', va='center', color=colour, fontsize=9)
@@ -133,16 +133,18 @@ def _bars(ax: Axes, activity: str, spans: pd.DataFrame, shown: list[int], until:
 
 
 def _visible(spans: pd.DataFrame, until: float) -> list[tuple[int, float, float]]:
-    """Return (device, start, end) per span, merging spans less than a pixel column apart.
+    """Return the (device, start, end) bars to draw, merging spans less than one pixel apart.
 
-    Columns have screen resolution, or less if there would be too many boxes.
+    The time resolution is that of a screen, or coarser if there would be too many bars.
     """
     for columns in _COLUMNS:
         column = until / columns
         merged = [
             (int(str(device)), start, end)
-            for device, own in spans.groupby('device')
-            for start, end in _merged(own['start'].to_numpy(), own['end'].to_numpy(), column)
+            for device, device_spans in spans.groupby('device')
+            for start, end in _merged(
+                device_spans['start'].to_numpy(), device_spans['end'].to_numpy(), column
+            )
         ]
         if len(merged) <= _BOXES:
             break
@@ -167,7 +169,7 @@ def _box(left: float, right: float, low: float, high: float) -> Outline:
 
 
 def _transfers(ax: Axes, run: Run, shown: list[int], until: float) -> None:
-    """Draw messages as lines from the sender's lane to the receiver's, a dot at the end."""
+    """Draw each message as a line from its sender's row to a dot on its receiver's row."""
     columns = ['source', 'target', 'sent_ns', 'delivered_ns']
     where = (pc.field('sent_ns') < round(until * 1e9)) & (pc.field('delivered_ns') >= 0)
     messages = run.table('messages', columns, where=where)

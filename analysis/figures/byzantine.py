@@ -18,7 +18,7 @@ from analysis.text import number
 
 __all__ = ['cells_size', 'directions', 'lie_picture', 'quorum_picture']
 
-_LONGEST = 1.5  # maximum arrow length, relative to the gradient norm
+_MAX_ARROW_LENGTH = 1.5  # maximum arrow length, relative to the gradient norm
 
 _SIDE = 15.0  # maximum cell size in points
 _LABELS = 24  # maximum number of labels per axis
@@ -27,39 +27,39 @@ SOUND = 1e-3
 
 
 def quorum_picture(ax: Axes, found: Membership) -> Axes:
-    """Plot how often each sender was in each receiver's quorum; darker is more often.
+    """Plot a heat map of how often each sender was in each receiver's quorum.
 
     Parameters
     ----------
     ax : Axes
     found : Membership
-        Receivers are rows, senders columns.
+        Receivers are rows, and senders are columns. Darker cells indicate higher frequencies.
     """
     cells(ax, _levels(found.shares), size=0.9)
     names = [
-        _named(node, byzantine)
+        _node_label(node, byzantine)
         for node, byzantine in zip(found.nodes, found.byzantine, strict=True)
     ]
-    return _framed(ax, names, names, 'sender', 'receiver')
+    return _label_axes(ax, names, names, 'sender', 'receiver')
 
 
 def lie_picture(ax: Axes, found: Spread) -> Axes:
-    """Plot each rank's error in each chunk of the vector; darker is larger.
+    """Plot a heat map of the error that an attack causes at each rank and vector chunk.
 
     Parameters
     ----------
     ax : Axes
     found : Spread
-        Rows are ranks and columns are chunks.
+        Ranks are rows, and chunks are columns. Darker cells indicate larger errors.
     """
-    wrong = (3 + np.log10(np.clip(found.errors, SOUND, 1e3))) / 6
-    cells(ax, _levels(wrong), size=0.9)
+    intensity = (3 + np.log10(np.clip(found.errors, SOUND, 1e3))) / 6
+    cells(ax, _levels(intensity), size=0.9)
     names = [
-        _named(node, byzantine)
+        _node_label(node, byzantine)
         for node, byzantine in zip(found.devices, found.byzantine, strict=True)
     ]
     pieces = [str(piece) for piece in range(found.errors.shape[1])]
-    return _framed(ax, names, pieces, 'chunk', 'rank')
+    return _label_axes(ax, names, pieces, 'chunk', 'rank')
 
 
 def directions(ax: Axes, groups: Sequence[Group]) -> Axes:
@@ -75,14 +75,18 @@ def directions(ax: Axes, groups: Sequence[Group]) -> Axes:
         degrees, length = (
             float(np.mean([resilience(run, key) for run in g.runs])) for key in ('degrees', 'share')
         )
-        shown = min(length, _LONGEST)
+        shown = min(length, _MAX_ARROW_LENGTH)
         ends = [0, shown * np.cos(np.radians(degrees))], [0, shown * np.sin(np.radians(degrees))]
         colour, dash, marker = look(g.index)
         top = max(top, ends[1][1])
         [arrow] = ax.plot(*ends, color=colour, linestyle=dash, marker=marker, markevery=[1])
         tip = f'{g.label}: {number(degrees)} degrees, {number(length)} times the norm'
         mark(arrow, variant=g.index, tip=tip)
-    ax.set(xlim=(-_LONGEST - 0.1, _LONGEST + 0.1), ylim=(-0.25, top + 0.15), aspect='equal')
+    ax.set(
+        xlim=(-_MAX_ARROW_LENGTH - 0.1, _MAX_ARROW_LENGTH + 0.1),
+        ylim=(-0.25, top + 0.15),
+        aspect='equal',
+    )
     ax.set_xlabel('ascent  ←  →  descent')
     ax.set(xticks=[], yticks=[])
     ax.spines['left'].set_visible(False)
@@ -100,12 +104,14 @@ def _levels(shares: NDArray[np.float64]) -> NDArray[np.float64]:
     return np.asarray(np.minimum(np.floor(shares * len(USE_COLOURS)), len(USE_COLOURS) - 1))
 
 
-def _named(node: int, byzantine: bool) -> str:
+def _node_label(node: int, byzantine: bool) -> str:
     return f'{node}*' if byzantine else str(node)
 
 
-def _framed(ax: Axes, rows: Sequence[str], columns: Sequence[str], below: str, beside: str) -> Axes:
-    for axis, names, label in ((ax.xaxis, columns, below), (ax.yaxis, rows, beside)):
+def _label_axes(
+    ax: Axes, rows: Sequence[str], columns: Sequence[str], x_label: str, y_label: str
+) -> Axes:
+    for axis, names, label in ((ax.xaxis, columns, x_label), (ax.yaxis, rows, y_label)):
         every = -(-len(names) // _LABELS)
         shown = [k for k, name in enumerate(names) if k % every == 0 or name.endswith('*')]
         axis.set_ticks(shown, [names[k] for k in shown])

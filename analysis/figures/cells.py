@@ -1,4 +1,7 @@
-"""A grid of cells drawn as one path per color, which is ten times faster than separate patches."""
+"""Draw a grid of colored cells.
+
+All cells of one color form a single path, which is ten times faster than separate patches.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ _CORNERS = np.array([(-0.5, -0.5), (0.5, -0.5), (0.5, 0.5), (-0.5, 0.5), (-0.5, 
 
 
 def cells(ax: Axes, levels: ArrayLike, *, size: float = 1.0) -> None:
-    """Draw a cell for each entry of *levels*, (rows, columns), in the color with that index.
+    """Draw a grid of cells, colored by the color indices in the 2D array *levels*.
 
     NaN entries are left blank. *size* is the fraction of its grid square that a cell fills.
     """

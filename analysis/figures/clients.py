@@ -1,4 +1,4 @@
-"""Figures of federated runs: accuracy, participation and labels per client, and privacy."""
+"""Plot per-client results and the privacy-accuracy trade-off of federated runs."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def accuracy_by_client(ax: Axes, groups: Sequence[Group]) -> Axes:
 
 
 def updates_by_client(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot how many updates of each client were used, from the fewest to the most."""
+    """Plot the number of updates that the server used from each client, in ascending order."""
     for group in groups:
         _quantile_line(ax, group, np.concatenate([updates_per_client(run) for run in group.runs]))
     ax.set_ylim(bottom=0)
@@ -70,11 +70,11 @@ def accuracy_by_epsilon(ax: Axes, groups: Sequence[Group]) -> Axes:
         [dot] = ax.plot(epsilon, accuracy, marker=marker, color=color)
         mark(dot, variant=group.index, tip=f'{group.label}: {accuracy:.1%} at ε = {epsilon:.3g}')
         points.setdefault(group.index, []).append((epsilon, accuracy))
-    for variant, own in points.items():
+    for variant, variant_points in points.items():
         color, dash, _ = look(variant)
-        [line] = ax.plot(*zip(*sorted(own), strict=True), color=color, linestyle=dash)
+        [line] = ax.plot(*zip(*sorted(variant_points), strict=True), color=color, linestyle=dash)
         mark(line, variant=variant)
-    epsilons = [epsilon for own in points.values() for epsilon, _ in own]
+    epsilons = [epsilon for variant_points in points.values() for epsilon, _ in variant_points]
     measure(ax, 'x', 'number', 'epsilon', log=min(epsilons) > 0 and spans_decades(epsilons))
     measure(ax, 'y', 'share', 'final test accuracy')
     return ax

@@ -1,4 +1,4 @@
-"""The step diagram of a collective."""
+"""Plot the messages of a collective operation, step by step."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _STEP_COLOURS = ('#0072b2', '#d55e00', '#009e73', '#cc79a7')
 
 
 def step_diagram(ax: Axes, run: Run) -> Axes:
-    """Draw the transfers of the first call as arrows from rank to rank, over time.
+    """Draw the messages of the first collective call as arrows between ranks over time.
 
     Each step has its own color, so overlapping steps are visible. For a long collective, only the
     first steps are shown.
@@ -48,7 +48,10 @@ def _arrow(ax: Axes, transfer: Any, row: dict[int, int]) -> None:
 
 
 def steps_drawn(run: Run) -> int:
-    """Return how many steps of the first call a step diagram shows: at least one."""
+    """Return the number of steps of the first collective call that fit in a step diagram.
+
+    It is at least 1 if the call has any messages.
+    """
     sizes = first_call(run).groupby('step').size()
     fitting = int((sizes.cumsum() <= _ARROWS).sum())
     return int(sizes.index[max(0, fitting - 1)]) + 1 if len(sizes) else 0

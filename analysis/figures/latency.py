@@ -32,10 +32,10 @@ def latencies(
         Whether to add a legend.
     """
     distributions = {g: latency(g.runs)[part].steps() for g in groups}
-    known = [steps['seconds'] for steps in distributions.values() if len(steps)]
-    every = np.concatenate(known) if known else np.array([1.0])
-    log = spans_decades(every, 0.9)
-    left, right = (every.min() / 1.3, every.max() * 1.3) if log else (0.0, every.max() * 1.1)
+    samples = [steps['seconds'] for steps in distributions.values() if len(steps)]
+    seconds = np.concatenate(samples) if samples else np.array([1.0])
+    log = spans_decades(seconds, 0.9)
+    left, right = (seconds.min() / 1.3, seconds.max() * 1.3) if log else (0.0, seconds.max() * 1.1)
     for g, steps in distributions.items():
         if len(steps):
             _steps(ax, g, steps, left, right)

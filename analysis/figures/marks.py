@@ -1,4 +1,4 @@
-"""Metadata that makes figures interactive: each artist's variant and value, and the axis scales.
+"""Attach metadata to matplotlib artists for tooltips and interactive legends.
 
 It is stored in the artists' group ids (`gid`), so figures stay plain matplotlib in a notebook;
 `analysis.figures.svg.inline` turns it into attributes that a page's script can read.
@@ -50,19 +50,19 @@ def mark(artist: A, *, variant: int | None = None, tip: str = '', kind: str = ''
     >>> told(mark(Line2D([], []), variant=3, tip='ring: 1.2 s'))
     {'v': 3, 'tip': 'ring: 1.2 s'}
     """
-    return _tell(artist, _known(v=variant, tip=tip or None, kind=kind or None))
+    return _attach(artist, _without_none(v=variant, tip=tip or None, kind=kind or None))
 
 
 def trace(artist: A, *, variant: int, name: str, at: Sequence[str] = ()) -> A:
-    """Mark *artist* as the line of a variant, whose points get tooltips.
+    """Tag *artist* as a variant's data line, so that its points get tooltips.
 
     *at* optionally gives a label for each x position.
     """
-    return _tell(artist, _known(v=variant, name=name, at=list(at) or None))
+    return _attach(artist, _without_none(v=variant, name=name, at=list(at) or None))
 
 
 def told(artist: Artist) -> dict[str, Any]:
-    """Return the metadata of *artist*; {} if it has none."""
+    """Return the metadata attached to *artist*, or {} if it has none."""
     gid = artist.get_gid() or ''
     if not gid.startswith(PREFIX):
         return {}
@@ -70,15 +70,16 @@ def told(artist: Artist) -> dict[str, Any]:
 
 
 def read(text: str) -> dict[str, Any]:
-    """Decode the part of a group id that follows `PREFIX`."""
+    """Decode the metadata in an artist's `gid`, given the text that follows `PREFIX`."""
     content: dict[str, Any] = json.loads(unquote(text))
     return content
 
 
 def plotted(figure: Figure) -> str:
-    """Return the points of a figure's traces and its scales, as JSON; '' without traces.
+    """Return the data points and axis scales of a figure's tagged lines as JSON.
 
-    Positions are in points from the upper left corner, as in the SVG; values are in SI base units.
+    The result is '' if no line was tagged with `trace`. Positions are in points from the upper left
+    corner, as in the SVG. Values are in SI base units.
     """
     for ax in figure.axes:
         lines = [_points(line, told(line)) for line in ax.lines if 'name' in told(line)]
@@ -92,7 +93,7 @@ def plotted(figure: Figure) -> str:
     return ''
 
 
-def _tell(artist: A, content: dict[str, Any]) -> A:
+def _attach(artist: A, content: dict[str, Any]) -> A:
     # percent-encoded, because the SVG backend alters quotes and brackets
     artist.set_gid(PREFIX + quote(json.dumps(content)))
     return artist
@@ -122,5 +123,5 @@ def _short(values: Any) -> list[float]:
     return [int(n) if n == int(n) and abs(n) < 1e15 else n for n in numbers]
 
 
-def _known(**content: Any) -> dict[str, Any]:
+def _without_none(**content: Any) -> dict[str, Any]:
     return {key: value for key, value in content.items() if value is not None}

@@ -33,7 +33,7 @@ from analysis.verdict import marked
 __all__ = ['along', 'dots', 'heat_map', 'heat_map_size']
 
 _TICKS = 8  # maximum number of individually labeled values on an axis
-_LETTER = 0.1  # width of a character on an axis, in inches
+_CHARACTER_WIDTH = 0.1  # width of a character on an axis, in inches
 _DARK = 3  # first color that needs light text
 _SHORT = 9  # characters that fit in a cell
 
@@ -53,9 +53,9 @@ def dots(ax: Axes, groups: Sequence[Group], yardstick: Criterion) -> Axes:
             mark(stroke, variant=g.index)
         beside(ax, max(values.values(), default=0.0), row, yardstick.told(g))
     name_rows(ax, [g.label for g in groups])
-    known = [v for g in groups for v in yardstick.values(g).values() if np.isfinite(v)]
-    log = spans_decades(known)
-    low, high = min(known, default=0.0), max(known, default=1.0) or 1.0
+    finite = [v for g in groups for v in yardstick.values(g).values() if np.isfinite(v)]
+    log = spans_decades(finite)
+    low, high = min(finite, default=0.0), max(finite, default=1.0) or 1.0
     # leave room on the right for the value labels
     ax.set_xlim((low / 1.3, high * (high / low) ** 0.3) if log else (min(0.0, low), 1.3 * high))
     measure(ax, 'x', kind, yardstick.axis_label, log=log)
@@ -63,7 +63,10 @@ def dots(ax: Axes, groups: Sequence[Group], yardstick: Criterion) -> Axes:
 
 
 def along(ax: Axes, design: Design, yardstick: Criterion) -> Axes:
-    """Plot the metric against the varied quantity, one line per variant, and mark crossings."""
+    """Plot the metric against the swept parameter, with one line per variant.
+
+    Dotted lines mark the points at which one variant overtakes another.
+    """
     drawn: list[float] = []
     names = {c.value: c.label for c in design.conditions}
     for variant, name in enumerate(design.variants):
@@ -133,9 +136,9 @@ def heat_map(
     --------
     In a notebook, to plot aggregation rules against attacks::
 
-        found = totals(load(Path('runs')).runs)
+        results = totals(load(Path('runs')).runs)
         heat_map(
-            plt.gca(), found.pivot_table('test_accuracy', 'variant', 'adversary.workers.attack')
+            plt.gca(), results.pivot_table('test_accuracy', 'variant', 'adversary.workers.attack')
         )
     """
     if isinstance(values, pd.DataFrame):
@@ -153,8 +156,8 @@ def heat_map(
         fractions = np.nan_to_num((table - limits[0]) / (limits[1] - limits[0]))
         levels = (fractions * len(USE_COLOURS)).clip(0, len(USE_COLOURS) - 1).astype(np.int64)
     for (row, column), value in np.ndenumerate(table):
-        known = (instead or {}).get((row, column))
-        text = known or quantity(value, kind, 2 if kind == 'share' else 3)
+        replacement = (instead or {}).get((row, column))
+        text = replacement or quantity(value, kind, 2 if kind == 'share' else 3)
         _cell(ax, row, column, int(levels[row, column]), text)
     room = max(11, min(24, 58 // len(names)))  # characters, at the smallest figure size
     room = room if limits is None else 11  # heat maps with a shared scale are drawn smaller
@@ -181,19 +184,19 @@ def _axis(ax: Axes, design: Design) -> None:
     places = [c.value for c in design.conditions]
     measure(ax, 'x', design.kind, design.axis, log=spans_decades(places, 1.0))
     if len(places) <= _TICKS or design.kind != 'number':  # in the units of the scenario
-        shown = _apart(ax, design.conditions)
+        shown = _fitting_ticks(ax, design.conditions)
         ax.set_xticks([c.value for c in shown], [literal(c.label) for c in shown])
         ax.set_xticks([], minor=True)
         ax.set_xlabel(literal(design.axis))
 
 
-def _apart(ax: Axes, conditions: Sequence[Condition]) -> list[Condition]:
-    """Return the conditions whose labels fit on the x axis, giving priority to the last."""
+def _fitting_ticks(ax: Axes, conditions: Sequence[Condition]) -> list[Condition]:
+    """Return the conditions whose tick labels fit on the x axis, preferring later ones."""
     inches = ax.transData.transform([(c.value, 0.0) for c in conditions])[:, 0] / ax.figure.dpi
     shown: list[Condition] = []
     end = np.inf
     for condition, middle in reversed([*zip(conditions, inches.tolist(), strict=True)]):
-        half = _LETTER * (len(condition.label) + 1) / 2
+        half = _CHARACTER_WIDTH * (len(condition.label) + 1) / 2
         if middle + half <= end:
             shown.insert(0, condition)
             end = middle - half
@@ -201,7 +204,7 @@ def _apart(ax: Axes, conditions: Sequence[Condition]) -> list[Condition]:
 
 
 def _levels(values: NDArray[np.float64], kind: Kind, best: str) -> NDArray[np.int64]:
-    """Return the color index of each value; the best value is the darkest."""
+    """Map each value to a color index, with the darkest color for the best value."""
     scale: Callable[[Any], Any] = np.log if spans_decades(values, 1.2) else np.asarray
     if kind == 'share':  # by error rate: 0.99 is as far from 0.9 as 0.9 is from 0
         scale = lambda share: -np.log(1.01 - np.clip(share, 0, 1))

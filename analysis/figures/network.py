@@ -1,4 +1,4 @@
-"""The cluster as a graph, with links colored by utilization."""
+"""Plot the cluster topology, with links colored by utilization."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _NODES = {'switch': ('s', 0.7, MUTED), 'server': ('D', 0.9, INK), 'worker': ('o'
 
 
 def topology(ax: Axes, g: Group, *, most: float | None = None) -> Axes:
-    """Draw hosts, switches and links of the first run.
+    """Draw the hosts, switches and links of a group's first run.
 
     Parameters
     ----------
@@ -68,8 +68,8 @@ def _edges(run: Run) -> pd.DataFrame:
 
 def _places(run: Run, edges: pd.DataFrame) -> dict[int, tuple[float, float]]:
     nodes = run.table('nodes', ['node', 'x', 'y'])
-    known = bool(np.isfinite(nodes[['x', 'y']].to_numpy()).all())
-    if known and len(nodes.drop_duplicates(['x', 'y'])) > 1:
+    has_positions = bool(np.isfinite(nodes[['x', 'y']].to_numpy()).all())
+    if has_positions and len(nodes.drop_duplicates(['x', 'y'])) > 1:
         rows = zip(nodes['node'], nodes['x'], nodes['y'], strict=True)
         return {int(node): (float(x), float(y)) for node, x, y in rows}
     import networkx as nx
@@ -85,8 +85,10 @@ def _places(run: Run, edges: pd.DataFrame) -> dict[int, tuple[float, float]]:
 def _draw_edges(ax: Axes, edges: pd.DataFrame, places: dict[int, tuple[float, float]]) -> None:
     thin = 1.0 if len(edges) <= 300 else 0.6
     for number, colour in enumerate(USE_COLOURS):
-        own = edges[edges['level'] == number]
-        segments = [(places[a], places[b]) for a, b in zip(own['a'], own['b'], strict=True)]
+        level_edges = edges[edges['level'] == number]
+        segments = [
+            (places[a], places[b]) for a, b in zip(level_edges['a'], level_edges['b'], strict=True)
+        ]
         width = (0.8 + 0.55 * number) * thin
         lines = LineCollection(segments, colors=colour, linewidths=width, zorder=1 + number)
         ax.add_collection(lines)
@@ -98,12 +100,12 @@ def _draw_nodes(ax: Axes, run: Run, places: dict[int, tuple[float, float]]) -> N
     size = 150.0 if named else max(6.0, 6000.0 / len(nodes))
     kinds = nodes['kind'].where(nodes['kind'] == 'switch', nodes['role'])
     for name in sorted(set(kinds)):
-        own = [int(node) for node in nodes['node'][kinds == name]]
+        members = [int(node) for node in nodes['node'][kinds == name]]
         marker, scale, fill = _NODES.get(name, _NODES['worker'])
-        x, y = np.array([places[node] for node in own]).T
+        x, y = np.array([places[node] for node in members]).T
         ax.scatter(x, y, s=size * scale, c=fill, marker=marker, edgecolors=INK, zorder=10)
         if named and name != 'switch':
-            _number(ax, {node: places[node] for node in own}, PAPER if fill == INK else INK)
+            _number(ax, {node: places[node] for node in members}, PAPER if fill == INK else INK)
 
 
 def _number(ax: Axes, places: dict[int, tuple[float, float]], colour: str) -> None:

@@ -1,4 +1,4 @@
-"""Stacked bars for runs with `parallelism`: the time of a step, and the memory of a GPU."""
+"""Plot breakdowns of step time and GPU memory for runs that use `parallelism`."""
 
 from __future__ import annotations
 
@@ -57,7 +57,10 @@ MEMORY_PARTS: Final[Parts] = {
 
 
 def mean_parts(group: Group, key: str) -> dict[str, float]:
-    """Return the components of `step`, `memory` or `seconds`, averaged over runs that have them."""
+    """Return a group's mean breakdown of step time, memory or total time.
+
+    *key* is `step`, `memory` or `seconds`. Runs without that breakdown are ignored.
+    """
     section = 'checkpoints' if key == 'seconds' else 'parallelism'
     reported = [(run.summary.get(section) or {}).get(key) for run in group.runs]
     runs = [parts for parts in reported if parts]
@@ -79,7 +82,7 @@ def run_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
 
 
 def memory_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot the peak memory of the fullest GPU by component; a tick marks its capacity."""
+    """Plot the peak memory usage of the most loaded GPU by component, and mark its capacity."""
     _stacks(ax, groups, 'memory', MEMORY_PARTS, 'bytes')
     for row, group in enumerate(groups):
         capacity = group.first.summary['parallelism']['capacity']

@@ -1,4 +1,4 @@
-"""The critical path of a round, and device and link utilization over time."""
+"""Plot critical path breakdowns and utilization over time."""
 
 from __future__ import annotations
 

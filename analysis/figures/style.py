@@ -136,7 +136,9 @@ class Look(NamedTuple):
 
 
 def look(index: int) -> Look:
-    """Return the style of variant *index*: 28 color and dash combinations, 196 with markers.
+    """Return the color, dash pattern and marker of the variant with the given *index*.
+
+    There are 28 distinct combinations of color and dash, and 196 including the markers.
 
     Examples
     --------
@@ -176,7 +178,7 @@ def font_families() -> list[str]:
 
 
 def panel(width: float = 380, height: float = 270) -> tuple[Figure, Axes]:
-    """Return a figure of *width* x *height* points and its one pair of axes.
+    """Create a figure of *width* x *height* points with a single Axes.
 
     Create, draw, `fit` and save the figure inside the `styled` context.
     """
@@ -205,7 +207,9 @@ def fit(ax: Axes, margin: float = 4, box: tuple[float, float, float, float] | No
 
 
 def measure(ax: Axes, which: str, kind: Kind, label: str, *, log: bool = False) -> None:
-    """Scale and label one axis of *ax*, after drawing on it.
+    """Set the scale, ticks and label of one axis of *ax*.
+
+    Call this after plotting the data.
 
     Parameters
     ----------
@@ -264,12 +268,12 @@ def beside(ax: Axes, x: float, y: float, text: str) -> None:
 
 
 def spans_decades(values: Any, decades: float = 1.5) -> bool:
-    """Whether positive *values* differ so much that an axis should be logarithmic."""
-    known = np.asarray(values, dtype=float).ravel()
-    known = known[np.isfinite(known)]
-    if not len(known) or known.min() <= 0:
+    """Return whether *values* are positive and span enough decades to need a logarithmic axis."""
+    finite = np.asarray(values, dtype=float).ravel()
+    finite = finite[np.isfinite(finite)]
+    if not len(finite) or finite.min() <= 0:
         return False
-    return bool(np.log10(known.max() / known.min()) >= decades)
+    return bool(np.log10(finite.max() / finite.min()) >= decades)
 
 
 def _log_ticks(ax: Axes, which: str, kind: Kind) -> None:

@@ -81,7 +81,7 @@ def inline(figure: Figure, key: str, alternative: str) -> Markup:
     text = _FONT.sub('var(--sans)', text)
     text = _MARK.sub(_attributes, text)
     text = re.sub(r'\s*\n\s*', '\n', _prefixed(text, key))
-    return Markup(_opened(text, alternative, plotted(figure)))  # noqa: S704 (matplotlib escapes its texts)
+    return Markup(_with_opening_tag(text, alternative, plotted(figure)))  # noqa: S704 (matplotlib escapes its texts)
 
 
 def _prefixed(text: str, key: str) -> str:
@@ -93,7 +93,7 @@ def _prefixed(text: str, key: str) -> str:
 
 
 def alone(picture: Markup) -> str:
-    """Return an `<svg>` element of a page as a standalone file with the light colors."""
+    """Convert an inline `<svg>` element to a standalone SVG file in the light color scheme."""
     colours = {variable: colour for colour, variable in VARIABLES.items()}
     text = re.sub(r'var\((--[a-z0-9-]+)\)', lambda m: colours.get(m[1], 'sans-serif'), picture)
     text = re.sub(r' data-[a-z]+="[^"]*"', '', text)
@@ -101,14 +101,14 @@ def alone(picture: Markup) -> str:
 
 
 def _attributes(match: re.Match[str]) -> str:
-    """Return an artist's metadata as attributes."""
+    """Convert an artist's metadata to SVG `data-` attributes."""
     content = read(match[1])
     tip = escape(content.get('tip', ''))
     variant = f' data-v="{content["v"]}"' if 'v' in content else ''
     return f'{variant} data-tip="{tip}"' if tip else variant
 
 
-def _opened(text: str, alternative: str, points: str) -> str:
+def _with_opening_tag(text: str, alternative: str, points: str) -> str:
     """Replace the opening `<svg>` tag with one that has an ARIA label and no fixed size."""
     box = re.search(r'viewBox="([^"]*)"', text)
     body = text[text.index('>') + 1 :]

@@ -1,4 +1,4 @@
-"""Accuracy versus cost, and the traffic matrix."""
+"""Plot accuracy-cost trade-offs and traffic matrices."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MATRIX = 128
 def front(
     ax: Axes, costs: Mapping[Group, Cost], *, x: Literal['seconds', 'bytes'] = 'seconds'
 ) -> Axes:
-    """Plot accuracy against time or bytes, one marker per group; filled if Pareto-optimal.
+    """Plot each group's accuracy against its time or bytes, filling Pareto-optimal markers.
 
     Parameters
     ----------

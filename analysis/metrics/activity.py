@@ -32,7 +32,10 @@ _WORK: Final = ('compute', 'reduce', 'aggregate', 'down')
 
 @once
 def hosts(run: Run) -> pd.DataFrame:
-    """Return the hosts of a run, by node; `role` is '' for hosts that did not participate."""
+    """Return the hosts of a run as a DataFrame indexed by node id.
+
+    The `role` column is '' for hosts that did not participate.
+    """
     nodes = run.table('nodes').astype({'kind': str, 'role': str})
     return nodes[nodes['kind'] == 'host'].set_index('node').sort_index()
 
@@ -60,10 +63,10 @@ def activity_seconds(run: Run) -> pd.DataFrame:
     parts = [_seconds(batch) for batch in run.batches('spans', columns)]
     table = pd.concat(parts).groupby(level=0).sum().reindex(columns=list(_WORK), fill_value=0.0)
     work, wait = (
-        union(_stretches(batch) for batch in run.batches('spans', columns, where=where))
+        union(_span_intervals(batch) for batch in run.batches('spans', columns, where=where))
         for where in (pc.field('activity').isin(_WORK), ~pc.field('activity').isin(_WORK))
     )
-    table = table.join(_idle(work, wait, _under_way(run), table.index))
+    table = table.join(_idle(work, wait, _in_flight(run), table.index))
     table['other'] = (simulated_seconds(run) - table.sum(axis=1)).clip(lower=0.0)
     table = table[list(ACTIVITIES)]
     table.insert(0, 'role', hosts(run)['role'].reindex(table.index).fillna('').astype(str))
@@ -87,7 +90,7 @@ def activity_shares(group: Group) -> pd.DataFrame:
 
 
 def spans_until(run: Run, seconds: float) -> pd.DataFrame:
-    """Return the spans that began before *seconds*, with their times in seconds."""
+    """Return the activity spans that start before *seconds*, with their times in seconds."""
     columns = ['device', 'activity', 'start_ns', 'end_ns']
     spans = run.table('spans', columns, where=pc.field('start_ns') < round(seconds * 1e9))
     spans['start'] = spans.pop('start_ns') / 1e9
@@ -101,12 +104,15 @@ def _seconds(spans: pd.DataFrame) -> pd.DataFrame:
     return lasting.groupby(keys).sum().unstack(fill_value=0)
 
 
-def _stretches(spans: pd.DataFrame) -> Intervals:
+def _span_intervals(spans: pd.DataFrame) -> Intervals:
     return Intervals.of(spans['device'], spans['start_ns'], spans['end_ns'])
 
 
-def _under_way(run: Run) -> Intervals:
-    """Return when each host had a message in flight; empty unless all were recorded."""
+def _in_flight(run: Run) -> Intervals:
+    """Return the time intervals in which each host had a message in flight.
+
+    The result is empty unless all messages were recorded.
+    """
     columns = ['source', 'target', 'started_ns', 'delivered_ns']
     return union(
         Intervals.of(batch[end], batch['started_ns'], batch['delivered_ns'])
@@ -115,12 +121,22 @@ def _under_way(run: Run) -> Intervals:
     )
 
 
-def _idle(work: Intervals, wait: Intervals, way: Intervals, devices: pd.Index) -> pd.DataFrame:
+def _idle(
+    work: Intervals, wait: Intervals, in_flight: Intervals, devices: pd.Index
+) -> pd.DataFrame:
     """Return each device's communication and waiting time in seconds, excluding busy periods."""
-    most = 1 + int(max([-1, *devices, *(one.owner.max(initial=-1) for one in (work, wait, way))]))
-    busy = work.seconds(most)
-    moving = union([work, way]).seconds(most)
-    known = union([work, way, wait]).seconds(most)
-    places = np.asarray(devices, dtype=int)
-    columns = {'transfer': (moving - busy)[places], 'wait': (known - moving)[places]}
+    count = 1 + int(
+        max(
+            [
+                -1,
+                *devices,
+                *(intervals.owner.max(initial=-1) for intervals in (work, wait, in_flight)),
+            ]
+        )
+    )
+    busy = work.seconds(count)
+    moving = union([work, in_flight]).seconds(count)
+    accounted = union([work, in_flight, wait]).seconds(count)
+    indices = np.asarray(devices, dtype=int)
+    columns = {'transfer': (moving - busy)[indices], 'wait': (accounted - moving)[indices]}
     return pd.DataFrame(columns, index=devices)

@@ -25,13 +25,16 @@ def client_accuracies(run: Run) -> NDArray[np.float64]:
 
 @once
 def updates_per_client(run: Run) -> NDArray[np.float64]:
-    """Return how many updates of each client were used, in ascending order."""
+    """Return the number of updates that the server used from each client, in ascending order."""
     used = _rows(run, 'update_used').groupby('device')['value'].sum().to_numpy(float)
     never_selected = np.zeros(max(0, run.summary['clients'] - len(used)))
     return np.concatenate([never_selected, np.sort(used)])
 
 
 def label_counts(run: Run) -> pd.DataFrame:
-    """Return the training samples per class (column) of up to 100 evenly spaced clients (row)."""
+    """Return the number of training samples per client (row) and class (column).
+
+    At most 100 evenly spaced clients are included.
+    """
     labels = run.summary.get('client_labels') or {}
     return pd.DataFrame(labels.get('counts'), index=labels.get('clients'))

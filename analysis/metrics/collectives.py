@@ -27,7 +27,7 @@ def is_collective(run: Run) -> bool:
 
 def call_seconds(run: Run) -> float:
     """Return the mean simulated time per collective call, in seconds; NaN if none finished."""
-    if 'seconds' in (study := _study(run)):
+    if 'seconds' in (study := _collective_summary(run)):
         return float('nan') if study['seconds'] is None else float(study['seconds'])
     where = (pc.field('device') == -1) & (pc.field('metric') == 'collective_seconds')
     values = run.table('metrics', ['value'], where=where)['value']
@@ -38,19 +38,19 @@ def call_seconds(run: Run) -> float:
 
 
 def ranks(run: Run) -> int:
-    """Return the number of ranks that took part."""
-    own = _study(run).get('ranks')
-    if own is not None:
-        return int(own)
+    """Return the number of ranks that took part in the collective."""
+    recorded = _collective_summary(run).get('ranks')
+    if recorded is not None:
+        return int(recorded)
     roles = run.table('nodes', ['role'])['role'].astype(str)
     return int((roles != '').sum())
 
 
 def vector_bytes(run: Run) -> float:
     """Return the size of each rank's vector in bytes; NaN if it was not recorded."""
-    own = _study(run).get('bytes')
-    if own is not None:
-        return float(own)
+    recorded = _collective_summary(run).get('bytes')
+    if recorded is not None:
+        return float(recorded)
     try:
         return parse_quantity(_options(run).get('bytes'), Bytes)
     except QuantityError:
@@ -58,14 +58,14 @@ def vector_bytes(run: Run) -> float:
 
 
 def bus_bandwidth(run: Run) -> float:
-    """Return the bus bandwidth of a collective, byte/s; NaN if it was not recorded.
+    """Return the bus bandwidth of a collective in bytes per second, or NaN if not recorded.
 
     It is the minimum volume that the busiest rank must send or receive, divided by the time: 2 (m -
     1) / m of the vector for an all-reduce, (m - 1) / m for a reduce-scatter or all-gather, and the
     whole vector for a broadcast or reduce. It is directly comparable with the link bandwidth.
     """
-    own = _study(run).get('bus_bandwidth')
-    return float('nan') if own is None else float(own)
+    recorded = _collective_summary(run).get('bus_bandwidth')
+    return float('nan') if recorded is None else float(recorded)
 
 
 def first_call(run: Run) -> pd.DataFrame:
@@ -88,7 +88,7 @@ def _first_id(run: Run) -> int:
     return int(least) if least < np.inf else -1
 
 
-def _study(run: Run) -> Mapping[str, Any]:
+def _collective_summary(run: Run) -> Mapping[str, Any]:
     study = run.summary.get('collective')
     return study if isinstance(study, Mapping) else {}
 

@@ -42,7 +42,7 @@ class _Ended(NamedTuple):
 
 
 def critical_path(run: Run, start: float, end: float) -> pd.DataFrame:
-    """Return the critical path between two instants, in order of time.
+    """Return the segments of the critical path between two times, in chronological order.
 
     The path is traced backward from the last event. Each step goes to the latest earlier
     computation on the same device, or message to it. A message counts from its first attempt and
@@ -77,7 +77,10 @@ def critical_path(run: Run, start: float, end: float) -> pd.DataFrame:
 
 @once
 def round_windows(run: Run) -> list[tuple[float, float]]:
-    """Return the start and end, in seconds, of evenly spaced rounds other than the first."""
+    """Return the start and end times, in seconds, of an evenly spaced sample of rounds.
+
+    The first round is excluded unless it is the only one.
+    """
     ends = round_ends(run)
     instants = ends.to_numpy()
     windows = list(zip(instants[:-1].tolist(), instants[1:].tolist(), strict=True))
@@ -87,7 +90,7 @@ def round_windows(run: Run) -> list[tuple[float, float]]:
 
 
 def critical_shares(group: Group) -> pd.Series[float]:
-    """Return the fraction of each activity on the critical paths of sampled rounds.
+    """Return the fraction of the critical path spent on each activity, over sampled rounds.
 
     Returns
     -------
@@ -100,13 +103,13 @@ def critical_shares(group: Group) -> pd.Series[float]:
 
 @once
 def _shares(run: Run) -> pd.Series[float]:
-    known = whole(run) and run.rows('spans')
-    windows = round_windows(run) if known else []
+    recorded = whole(run) and run.rows('spans')
+    windows = round_windows(run) if recorded else []
     if not windows or run.rows('messages') > _MESSAGES * _rounds(run):
         return pd.Series(dtype=float)
     paths = pd.concat([critical_path(run, *window) for window in windows])
-    lasting = (paths['end'] - paths['start']).groupby(paths['activity']).sum()
-    shares: pd.Series[float] = (lasting / lasting.sum()).reindex(list(ON_PATH), fill_value=0.0)
+    durations = (paths['end'] - paths['start']).groupby(paths['activity']).sum()
+    shares: pd.Series[float] = (durations / durations.sum()).reindex(list(ON_PATH), fill_value=0.0)
     return shares
 
 
@@ -148,18 +151,18 @@ def _by_device(device: Any, end: Any, rank: Any, *rest: Any) -> dict[int, _Ended
     device, end = device[order].astype(int), end[order].astype(int)
     starts, activities, sources = (column[order] for column in rest)
     by_device = {}
-    for one, begin, stop in _runs_of(device):
+    for device_id, begin, stop in _value_ranges(device):
         rows = zip(
             starts[begin:stop].astype(int).tolist(),
             activities[begin:stop].tolist(),
             sources[begin:stop].astype(int).tolist(),
             strict=True,
         )
-        by_device[one] = _Ended(end[begin:stop].tolist(), list(rows))
+        by_device[device_id] = _Ended(end[begin:stop].tolist(), list(rows))
     return by_device
 
 
-def _runs_of(values: NDArray[np.int64]) -> Iterable[tuple[int, int, int]]:
+def _value_ranges(values: NDArray[np.int64]) -> Iterable[tuple[int, int, int]]:
     """Yield each distinct value of a sorted array with its start and end index."""
     changes = np.flatnonzero(values[1:] != values[:-1]) + 1
     edges = [0, *changes.tolist(), len(values)] if len(values) else []
@@ -170,18 +173,18 @@ def _runs_of(values: NDArray[np.int64]) -> Iterable[tuple[int, int, int]]:
 def _backwards(
     ended: dict[int, _Ended], first: int, last: int
 ) -> Iterable[tuple[str, int, int, int]]:
-    """Yield the segments of the path from its end to its beginning."""
+    """Yield the segments of the critical path in reverse chronological order."""
     if not ended:
         return
-    device = max(ended, key=lambda one: ended[one].ends[-1])
+    device = max(ended, key=lambda node: ended[node].ends[-1])
     now = last
     while now > first:
-        place = _last(ended[device].ends, now) if device in ended else -1
-        if place < 0:
+        index = _last(ended[device].ends, now) if device in ended else -1
+        if index < 0:
             yield 'wait', device, first, now
             return
-        end = ended[device].ends[place]
-        start, activity, source = ended[device].rows[place]
+        end = ended[device].ends[index]
+        start, activity, source = ended[device].rows[index]
         if end < now:
             yield 'wait', device, end, now
         yield activity, device, max(start, first), end
@@ -189,7 +192,7 @@ def _backwards(
 
 
 def _cause(ended: dict[int, _Ended], source: int, target: int, sent: int) -> int:
-    """Return the device that determined a message's start time: its sender or its receiver.
+    """Return whichever of a message's sender and receiver determined its start time.
 
     In a collective, both must be ready. The receiver was last if one of its events ended at that
     time and none of the sender's did.

@@ -24,13 +24,15 @@ AXES: Final[dict[Axis, str]] = {
 }
 """The x axes of a curve, with their labels."""
 
-_OF_ROUNDS = ('round_seconds', 'collective_seconds', 'makespan')  # per-round durations
+_ROUND_DURATIONS = ('round_seconds', 'collective_seconds', 'makespan')  # per-round durations
 _GRID = 200  # points in a mean curve; exceeds the resolution of a figure
 
 
 @once
 def curve(run: Run) -> pd.DataFrame:
-    """Return the global metrics of a run (device -1), one row per point in time.
+    """Return the learning curves of a run, with one row per point in simulated time.
+
+    Only global metrics (those recorded for device -1) are included.
 
     Returns
     -------
@@ -42,33 +44,33 @@ def curve(run: Run) -> pd.DataFrame:
     rows = run.table('metrics', columns, where=pc.field('device') == -1)
     names, code = rows['metric'].cat.categories, rows['metric'].cat.codes.to_numpy()
     value = rows['value'].to_numpy()
-    known = ~np.isnan(value) & ~np.isin(names, _OF_ROUNDS)[code]
+    valid = ~np.isnan(value) & ~np.isin(names, _ROUND_DURATIONS)[code]
     instant = np.column_stack([rows['time_ns'], rows['step']])
-    instants, first, row = np.unique(instant[known], axis=0, return_index=True, return_inverse=True)
+    instants, first, row = np.unique(instant[valid], axis=0, return_index=True, return_inverse=True)
     wide = np.full((len(names), len(instants)), np.nan)
-    wide[code[known], row.ravel()] = value[known]  # keep the last of simultaneous records
+    wide[code[valid], row.ravel()] = value[valid]  # keep the last of simultaneous records
     return pd.DataFrame(
         {
             'seconds': instants[:, 0] / 1e9,
             'rounds': instants[:, 1],
-            'epochs': rows['epoch'].to_numpy()[known][first],
-            **{names[k]: wide[k] for k in sorted(np.unique(code[known]), key=names.__getitem__)},
+            'epochs': rows['epoch'].to_numpy()[valid][first],
+            **{names[k]: wide[k] for k in sorted(np.unique(code[valid]), key=names.__getitem__)},
         }
     )
 
 
 def final(run: Run, metric: str) -> float:
-    """Return the last recorded value of *metric*, preferring the summary."""
+    """Return the final value of *metric* from the run's summary or, failing that, its curve."""
     if run.summary.get(metric) is not None:
         return float(run.summary[metric])
     records = curve(run)
-    known = records[metric].dropna() if metric in records else pd.Series(dtype=float)
-    return float(known.iloc[-1]) if len(known) else float('nan')
+    values = records[metric].dropna() if metric in records else pd.Series(dtype=float)
+    return float(values.iloc[-1]) if len(values) else float('nan')
 
 
 @once
 def simulated_seconds(run: Run) -> float:
-    """Return the simulated time at the end of the run, or of its last record."""
+    """Return the simulated duration of a run in seconds, or the time of its last record."""
     if run.summary.get('simulated_seconds') is not None:
         return float(run.summary['simulated_seconds'])
     ends = [run.table('spans', ['end_ns'])['end_ns'].max()]
@@ -85,8 +87,8 @@ def round_ends(run: Run) -> pd.Series[float]:
     """
     where = pc.field('device') == -1
     rows = run.table('metrics', ['time_ns', 'step', 'metric'], where=where)
-    own = rows[rows['metric'] == 'round_seconds']
-    ends = (own if len(own) else rows).groupby('step')['time_ns'].min() / 1e9
+    round_rows = rows[rows['metric'] == 'round_seconds']
+    ends = (round_rows if len(round_rows) else rows).groupby('step')['time_ns'].min() / 1e9
     return ends[ends > 0]
 
 
@@ -129,7 +131,7 @@ def area(run: Run, metric: str, *, x: Axis = 'seconds', until: float | None = No
 
 
 def band(curves: Sequence[pd.DataFrame], x: str, y: str) -> pd.DataFrame:
-    """Return the mean of *curves* and their spread, on a common axis.
+    """Return the mean, minimum and maximum of several learning curves on a common x axis.
 
     Parameters
     ----------
@@ -145,26 +147,26 @@ def band(curves: Sequence[pd.DataFrame], x: str, y: str) -> pd.DataFrame:
         curves cover; empty if a curve lacks *x* or *y*. With at most 200 points in total, the mean
         is exact at each of them.
     """
-    known = [points for c in curves if x in c and y in c and len(points := _points(c, x, y))]
-    if len(known) < max(1, len(curves)):
+    series = [points for c in curves if x in c and y in c and len(points := _points(c, x, y))]
+    if len(series) < max(1, len(curves)):
         return pd.DataFrame(columns=[x, 'mean', 'low', 'high'], dtype=float)
-    first, last = max(c[0, 0] for c in known), min(c[-1, 0] for c in known)
-    places = np.unique(np.concatenate([c[:, 0] for c in known]))
-    grid = _thin(places[(places >= first) & (places <= last)])
-    values = np.array([np.interp(grid, *c.T) for c in known])
+    first, last = max(c[0, 0] for c in series), min(c[-1, 0] for c in series)
+    positions = np.unique(np.concatenate([c[:, 0] for c in series]))
+    grid = _downsample(positions[(positions >= first) & (positions <= last)])
+    values = np.array([np.interp(grid, *c.T) for c in series])
     low, high = values.min(axis=0), values.max(axis=0)
     return pd.DataFrame({x: grid, 'mean': values.mean(axis=0), 'low': low, 'high': high})
 
 
 def _points(records: pd.DataFrame, x: str, y: str) -> NDArray[np.float64]:
-    """Return the non-NaN points of a curve as an `(n, 2)` array, sorted by *x*."""
+    """Return the non-NaN points of a curve as an array of shape (n, 2), sorted by *x*."""
     both = np.column_stack([records[x].to_numpy(float), records[y].to_numpy(float)])
     both = both[~np.isnan(both).any(axis=1)]
     return np.asarray(both[np.argsort(both[:, 0], kind='stable')])
 
 
-def _thin(points: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return at most *_GRID* of *points*, evenly spaced and including both ends."""
+def _downsample(points: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Downsample *points* to at most `_GRID` evenly spaced entries, keeping the first and last."""
     if len(points) <= _GRID:
         return points
     chosen = np.linspace(0, len(points) - 1, _GRID).round().astype(int)

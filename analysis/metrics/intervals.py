@@ -1,4 +1,4 @@
-"""Time intervals: their union, and amounts accrued over them."""
+"""Operations on sets of time intervals, such as unions and cumulative sums."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from numpy.typing import ArrayLike, NDArray
 
 __all__ = ['Intervals', 'accrued', 'union']
 
-_PATIENCE = 500_000  # intervals to buffer before merging
+_BUFFER_SIZE = 500_000  # intervals to buffer before merging
 
 
 class Intervals(NamedTuple):
-    """Time intervals in ns, each with an owner.
+    """A set of time intervals in nanoseconds, each belonging to an owner such as a device.
 
     Attributes
     ----------
@@ -35,7 +35,7 @@ class Intervals(NamedTuple):
         return cls(*(column[lasting] for column in columns))
 
     def merged(self) -> Intervals:
-        """Return each owner's union as disjoint intervals.
+        """Merge the overlapping intervals of each owner into disjoint intervals.
 
         Examples
         --------
@@ -61,12 +61,12 @@ class Intervals(NamedTuple):
 
 
 def union(pieces: Iterable[Intervals]) -> Intervals:
-    """Return the union of *pieces*, using little more memory than the result needs."""
+    """Return the union of several interval sets, merging incrementally to limit memory use."""
     result, waiting, size = Intervals.of([], [], []), [], 0
     for piece in pieces:
         waiting.append(piece.merged())
         size += len(waiting[-1].owner)
-        if size > _PATIENCE + len(result.owner):
+        if size > _BUFFER_SIZE + len(result.owner):
             result, waiting, size = _joined([result, *waiting]).merged(), [], 0
     return _joined([result, *waiting]).merged()
 
@@ -81,7 +81,7 @@ def accrued(
     amount: NDArray[np.float64],
     instants: NDArray[np.float64],
 ) -> NDArray[np.float64]:
-    """Return the cumulative amount at each of *instants*.
+    """Return the cumulative sum, at each of *instants*, of amounts spread over time intervals.
 
     Parameters
     ----------
@@ -112,7 +112,10 @@ def accrued(
 def _ramps(
     begin: NDArray[np.int64], rate: NDArray[np.float64], instants: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Evaluate at *instants* the sum of ramp functions with slope *rate* that start at *begin*."""
+    """Evaluate a sum of ramp functions at *instants*.
+
+    Each ramp starts at a time in *begin* and has the corresponding slope in *rate*.
+    """
     order = np.argsort(begin, kind='stable')
     begin, rate = begin[order], rate[order]
     rates = np.r_[0.0, np.cumsum(rate)]

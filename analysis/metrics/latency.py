@@ -30,8 +30,8 @@ by other messages, under both `fifo` and `fair` sharing; it includes jitter.
 
 _ROUNDING = 2  # ns; trace times are integers
 
-_FINENESS = 64  # bins per octave: values within 1.1 % are merged
-_BINS = 64 * _FINENESS
+_BINS_PER_OCTAVE = 64  # bins per octave: values within 1.1 % are merged
+_BINS = 64 * _BINS_PER_OCTAVE
 
 
 @dataclass(frozen=True, eq=False)
@@ -64,7 +64,7 @@ class Distribution:
     def of(cls, nanoseconds: NDArray[np.int64]) -> Distribution:
         """Return the distribution of durations given in nanoseconds."""
         positive = nanoseconds[nanoseconds > 0]
-        bins = np.floor(np.log2(positive) * _FINENESS).astype(np.int64)
+        bins = np.floor(np.log2(positive) * _BINS_PER_OCTAVE).astype(np.int64)
         counts = np.bincount(bins, minlength=_BINS)
         sums = np.bincount(bins, weights=positive, minlength=_BINS) / 1e9
         return cls(counts, sums, len(nanoseconds) - len(positive))
@@ -76,16 +76,16 @@ class Distribution:
 
     @property
     def size(self) -> int:
-        """Number of durations."""
+        """The number of durations in the histogram."""
         return self.zeros + int(self.counts.sum())
 
     @property
     def mean(self) -> float:
-        """Mean duration, s."""
+        """The mean duration in seconds."""
         return float(self.sums.sum()) / self.size if self.size else float('nan')
 
     def quantile(self, share: float) -> float:
-        """Return the quantile at the fraction *share*, in seconds."""
+        """Return the *share* quantile in seconds, where *share* is between 0 and 1."""
         rank = share * self.size
         if not self.size:
             return float('nan')
@@ -113,17 +113,18 @@ class Distribution:
 
 
 def latency(runs: Iterable[Run]) -> dict[str, Distribution]:
-    """Return the distributions of the latency of all delivered messages of *runs*, by part.
+    """Return the distributions of message latency and its components over all *runs*.
 
     Returns
     -------
     dict of str to Distribution
-        One distribution per key of `PARTS`. Runs without recorded messages are ignored.
+        One distribution per key of `PARTS`, over all delivered messages. Runs without recorded
+        messages are ignored.
     """
     totals = {part: Distribution.empty() for part in PARTS}
     for run in runs:
-        own = _latency(run)
-        totals = {part: totals[part] + own[part] for part in PARTS}
+        run_latency = _latency(run)
+        totals = {part: totals[part] + run_latency[part] for part in PARTS}
     return totals
 
 
@@ -137,18 +138,20 @@ def _latency(run: Run) -> dict[str, Distribution]:
     return totals
 
 
-def _split(arrived: pd.DataFrame, known: pd.DataFrame) -> dict[str, NDArray[np.int64]]:
+def _split(arrived: pd.DataFrame, route_table: pd.DataFrame) -> dict[str, NDArray[np.int64]]:
     """Return the latency components of each message, in integer nanoseconds."""
     ends = (arrived[name].to_numpy().astype(np.int64) for name in ('source', 'target'))
-    flight, rate = promises(known, *ends)
+    flight, rate = promises(route_table, *ends)
     total = (arrived['delivered_ns'] - arrived['sent_ns']).to_numpy()
     # if the links are unknown, the whole latency counts as queueing
-    least = np.nan_to_num(flight)
-    bytes_ = np.minimum(np.nan_to_num(arrived['bytes'].to_numpy() / rate), total - least)
-    queueing = np.round(total - least - bytes_).astype(np.int64)
+    propagation = np.nan_to_num(flight)
+    serialization = np.minimum(
+        np.nan_to_num(arrived['bytes'].to_numpy() / rate), total - propagation
+    )
+    queueing = np.round(total - propagation - serialization).astype(np.int64)
     return {
         'total': total,
         'queueing': np.where(queueing <= _ROUNDING, 0, queueing),
-        'serialization': np.round(bytes_).clip(min=0).astype(np.int64),
-        'flight': np.round(least).astype(np.int64),
+        'serialization': np.round(serialization).clip(min=0).astype(np.int64),
+        'flight': np.round(propagation).astype(np.int64),
     }

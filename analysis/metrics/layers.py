@@ -19,13 +19,15 @@ Moment = Literal['first', 'last']
 
 
 def layer_norms(run: Run, moment: Moment) -> NDArray[np.float64]:
-    """Return the norm of each layer's gradient, from input to output; empty where unknown.
+    """Return the gradient norm of each layer, from input to output.
+
+    The result is empty if the norms were not recorded.
 
     Parameters
     ----------
     run : Run
     moment : {'first', 'last'}
-        Selects among the evaluations that recorded the norms.
+        Whether to use the first or the last evaluation that recorded the norms.
     """
     if 'gradient_norms' not in ((run.scenario.get('evaluate') or {}).get('also') or ()):
         return np.empty(0)
@@ -33,10 +35,10 @@ def layer_norms(run: Run, moment: Moment) -> NDArray[np.float64]:
     names = [name for name in records if str(name).startswith(_PREFIX)]
     names = [name for name in names if not str(name).endswith(_SMALL)]
     names.sort(key=lambda name: int(str(name).removeprefix(_PREFIX).partition('-')[0]))
-    known = records[names].dropna()
-    if not names or known.empty:
+    norms = records[names].dropna()
+    if not names or norms.empty:
         return np.empty(0)
-    return np.asarray(known.iloc[0 if moment == 'first' else -1], float)
+    return np.asarray(norms.iloc[0 if moment == 'first' else -1], float)
 
 
 def first_to_last(run: Run) -> float:

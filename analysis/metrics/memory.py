@@ -14,7 +14,10 @@ T = TypeVar('T')
 
 
 def once(measure: Callable[[Run], T]) -> Callable[[Run], T]:
-    """Cache the result of *measure* on the run; it is shared, so treat it as read-only."""
+    """Decorate a function of a run so that its result is cached on the run.
+
+    The result is shared between callers, so it must not be modified.
+    """
     name = f'{measure.__module__}.{measure.__qualname__}'
 
     @wraps(measure)

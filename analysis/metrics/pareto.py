@@ -37,12 +37,12 @@ def efficient(costs: ArrayLike) -> NDArray[np.bool_]:
     [True, True, False]
     """
     points = np.asarray(costs, dtype=float)
-    known = ~np.isnan(points).any(axis=1)
+    valid = ~np.isnan(points).any(axis=1)
     with np.errstate(invalid='ignore'):
         no_worse = (points[:, None] <= points[None]).all(axis=-1)
         better = (points[:, None] < points[None]).any(axis=-1)
-    beaten = (no_worse & better & known[:, None]).any(axis=0)
-    return np.asarray(known & ~beaten)
+    dominated = (no_worse & better & valid[:, None]).any(axis=0)
+    return np.asarray(valid & ~dominated)
 
 
 class Cost(NamedTuple):
@@ -55,7 +55,7 @@ class Cost(NamedTuple):
 
 
 def costs(groups: Sequence[Group]) -> dict[Group, Cost]:
-    """Return final accuracy, simulated time and bytes of each group, means over seeds.
+    """Return each group's final accuracy, simulated time and bytes sent, averaged over seeds.
 
     Groups without a final accuracy are omitted. `efficient` marks the Pareto-optimal groups among
     the rest.

@@ -1,4 +1,4 @@
-"""Analytical predictions next to the measured values."""
+"""Compare analytical predictions with the values measured in simulation."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ __all__ = ['predictions']
 
 
 def predictions(group: Group) -> pd.DataFrame:
-    """Return each predicted quantity with its measurement.
+    """Return a table of a group's predicted quantities and their measured values.
 
     The summary's `predicted` holds the predictions by name. The measurement is the summary value of
     the same name, or the one under `measured`.

@@ -1,4 +1,4 @@
-"""Quorum membership, and the spread of a Byzantine rank's attack."""
+"""Quorum membership statistics, and the errors that Byzantine ranks cause in a collective."""
 
 from __future__ import annotations
 
@@ -36,13 +36,16 @@ class Membership(NamedTuple):
 
     @property
     def of_byzantine(self) -> float:
-        """The mean rate at which honest nodes' quorums include a Byzantine sender; NaN if none."""
+        """The fraction of honest nodes' quorums that include a given Byzantine sender, on average.
+
+        It is NaN if there is no Byzantine sender.
+        """
         byzantine = np.array(self.byzantine, bool)
         return _mean(self.shares[np.ix_(~byzantine, byzantine)])
 
     @property
     def of_honest(self) -> float:
-        """The mean rate at which honest nodes' quorums include another honest sender."""
+        """The fraction of honest nodes' quorums that include a given honest peer, on average."""
         byzantine = np.array(self.byzantine, bool)
         shares = self.shares.copy()
         np.fill_diagonal(shares, np.nan)
@@ -67,29 +70,29 @@ class Spread(NamedTuple):
 
 @once
 def membership(run: Run) -> Membership | None:
-    """Return the quorum membership over a whole run; None if no quorums were recorded."""
+    """Return how often each sender was in each receiver's quorum, or None if not recorded."""
     if not run.rows('quorums'):
         return None
     rows = run.table('quorums', ['step', 'node', 'kind', 'source', 'byzantine'])
     rows['kind'] = rows['kind'].astype(str)
-    met = rows.groupby(['node', 'kind'])['step'].nunique()
+    quorum_counts = rows.groupby(['node', 'kind'])['step'].nunique()
     nodes = sorted({*rows['node'].tolist(), *rows['source'].tolist()})
-    place = {node: k for k, node in enumerate(nodes)}
+    index = {node: k for k, node in enumerate(nodes)}
     shares = np.full((len(nodes), len(nodes)), np.nan)
     senders = rows.groupby('kind')['source'].unique()
-    for node, kind in met.index:
+    for node, kind in quorum_counts.index:
         for source in senders[kind]:
-            shares[place[node], place[int(source)]] = 0.0
+            shares[index[node], index[int(source)]] = 0.0
     counts = rows.groupby(['node', 'kind', 'source']).size().reset_index(name='count')
     for node, kind, source, count in counts.itertuples(index=False):
-        shares[place[node], place[source]] = count / met[node, kind]
+        shares[index[node], index[source]] = count / quorum_counts[node, kind]
     byzantine = set(rows.loc[rows['byzantine'] == 1, 'source'].tolist())
     return Membership(nodes, shares, [node in byzantine for node in nodes])
 
 
 @once
 def lie_spread(run: Run) -> Spread | None:
-    """Return the per-rank, per-chunk error caused by Byzantine ranks; None if there are none."""
+    """Return the error that Byzantine ranks caused per rank and chunk, or None if not recorded."""
     rows = run.table('metrics', ['step', 'device', 'metric', 'value'])
     names = rows['metric'].astype(str)
     rows = rows.assign(metric=names)[names.str.startswith(_PIECE)]
@@ -109,5 +112,5 @@ def _byzantine(run: Run) -> set[int]:
 
 
 def _mean(values: NDArray[np.float64]) -> float:
-    known = values[~np.isnan(values)]
-    return float(known.mean()) if known.size else float('nan')
+    valid = values[~np.isnan(values)]
+    return float(valid.mean()) if valid.size else float('nan')

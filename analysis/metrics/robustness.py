@@ -1,4 +1,4 @@
-"""A run's aggregation rule, Byzantine nodes and attacks, and whether the rule's guarantee held."""
+"""Read a run's aggregation rule, attacks and robustness guarantees from its results."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ __all__ = [
 ]
 
 RATIO = 'variance_to_norm'
-"""The metric that the published guarantees bound."""
+"""The name of the metric that the published guarantees of aggregation rules bound."""
 
 
 def is_resilience(run: Run) -> bool:
@@ -64,9 +64,9 @@ def byzantine(run: Run) -> int:
     study = _training(run).get('resilience')
     if isinstance(study, Mapping):
         return int(study.get('byzantine') or study.get('liars') or 0)  # former key
-    known = run.manifest.get('byzantine')
-    if isinstance(known, Mapping):
-        return sum(len(role['nodes']) for role in known.values())
+    by_role = run.manifest.get('byzantine')
+    if isinstance(by_role, Mapping):
+        return sum(len(role['nodes']) for role in by_role.values())
     return sum(_count(section) for section in _roles(run).values())
 
 
@@ -77,33 +77,36 @@ def voting_byzantine(run: Run) -> int:
     """
     if promises(run).get('liars') is not None:
         return int(promises(run)['liars'])
-    known = run.manifest.get('byzantine')
-    servers = known.get('servers', {}).get('nodes', []) if isinstance(known, Mapping) else []
+    by_role = run.manifest.get('byzantine')
+    servers = by_role.get('servers', {}).get('nodes', []) if isinstance(by_role, Mapping) else []
     return byzantine(run) - len(servers)
 
 
 def told(run: Run) -> int | None:
-    """Return the rule's configured f; None if it has no such option."""
+    """Return the aggregation rule's `f`, the number of Byzantine inputs it is set to tolerate.
+
+    Returns None if the rule has no such option.
+    """
     f = promises(run).get('f')
     return None if f is None else int(f)
 
 
 def promises(run: Run) -> Mapping[str, Any]:
-    """Return the rule's guarantees as recorded in the manifest; empty if there are none."""
-    known = run.manifest.get('promises')
-    return known if isinstance(known, Mapping) else {}
+    """Return the aggregation rule's guarantees from the run's manifest, or {} if it has none."""
+    guarantees = run.manifest.get('promises')
+    return guarantees if isinstance(guarantees, Mapping) else {}
 
 
 def voters(run: Run) -> int | None:
-    """Return the number of vectors per aggregation; None if it is unknown."""
+    """Return the number of input vectors per aggregation, or None if it is unknown."""
     count = promises(run).get('n')
     return None if count is None else int(count)
 
 
 def bound(run: Run) -> float:
-    """Return the variance-to-norm ratio below which the published guarantee holds, or NaN.
+    """Return the variance-to-norm ratio below which the rule's published guarantee holds.
 
-    It is 1 / c^2, with the rule's published constant c.
+    It is 1 / c^2, where c is the rule's published constant, or NaN if there is no such constant.
     """
     constant = (run.summary.get('predicted') or {}).get('constant')
     if constant is None:
@@ -117,7 +120,7 @@ _SHARES: Final = {'relative': 'distance', 'promised': 'bound', 'share': 'length'
 
 
 def resilience(run: Run, key: str) -> float:
-    """Return a value from a resilience study; NaN if it is missing.
+    """Return the result *key* of a `resilience` run, or NaN if it is missing.
 
     In addition to the summary's keys, `relative`, `promised` and `share` give the distance, the
     published bound and the aggregate's norm relative to |g|, and `degrees` gives the angle.
@@ -160,13 +163,13 @@ def condition(run: Run) -> Condition:
 
 
 def _ratios(run: Run) -> NDArray[np.float64]:
-    """Return the variance-to-norm ratio of the honest gradients, round by round."""
+    """Return the variance-to-norm ratio of the honest gradients in each round."""
     if is_resilience(run):
         ratio = (resilience(run, 'deviation') / resilience(run, 'norm')) ** 2
         return np.array([] if np.isnan(ratio) else [ratio])
     records = curve(run)
-    known = records[RATIO].dropna() if RATIO in records else ()
-    return np.asarray(known, float)
+    ratios = records[RATIO].dropna() if RATIO in records else ()
+    return np.asarray(ratios, float)
 
 
 def _training(run: Run) -> Mapping[str, Any]:
@@ -180,7 +183,10 @@ def _roles(run: Run) -> Mapping[str, Mapping[str, Any]]:
 
 
 def _count(section: Any) -> int:
-    """Return the node count in a role's `adversary` section; a fraction counts as 1."""
+    """Return the number of Byzantine nodes that one role's `adversary` section specifies.
+
+    A nonzero `fraction` counts as one node.
+    """
     if not isinstance(section, Mapping):
         return 0
     nodes = section.get('nodes')

@@ -36,7 +36,9 @@ def routes(run: Run) -> pd.DataFrame:
 def promises(
     known: pd.DataFrame, source: NDArray[np.int64], target: NDArray[np.int64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return the latency (ns) and bandwidth (byte/ns) of each pair's route; NaN if unknown.
+    """Look up the route latency (ns) and bandwidth (byte/ns) for pairs of nodes.
+
+    Both are NaN for a pair whose route is unknown.
 
     Parameters
     ----------

@@ -24,8 +24,8 @@ _SERVING: Final = ('', 'server')
 def workers(run: Run) -> int:
     """Return the number of participating hosts that are not servers."""
     roles = hosts(run)['role']
-    known = int((~roles.isin(_SERVING)).sum())
-    return known or int((activity_seconds(run)['compute'] > 0).sum())
+    count = int((~roles.isin(_SERVING)).sum())
+    return count or int((activity_seconds(run)['compute'] > 0).sum())
 
 
 def samples_per_second(run: Run) -> float:
@@ -82,10 +82,10 @@ def scaling(groups: Sequence[Group], seconds: Callable[[Run], float]) -> pd.Data
        Transactions on Computers 38, 1989.
     """
     ordered = sorted(groups, key=lambda g: workers(g.first))
-    base, least = ordered[0].by_seed(seconds), workers(ordered[0].first)
+    base, fewest = ordered[0].by_seed(seconds), workers(ordered[0].first)
     rows = []
     for g in ordered:
-        own, count = g.by_seed(seconds), workers(g.first)
-        gain = contrast(base, own, relative=True).value if len(own) else np.nan
-        rows.append((count, estimate(list(own.values())).mean, gain, gain * least / count))
+        times, count = g.by_seed(seconds), workers(g.first)
+        speedup = contrast(base, times, relative=True).value if len(times) else np.nan
+        rows.append((count, estimate(list(times.values())).mean, speedup, speedup * fewest / count))
     return pd.DataFrame(rows, columns=['workers', 'seconds', 'speed_up', 'efficiency'])

@@ -15,7 +15,7 @@ FIGURES = ['best_seconds', 'trial_seconds']
 
 @once
 def search(run: Run) -> pd.DataFrame:
-    """Return the progress that a search-based placement recorded.
+    """Return the best and mean makespan over the course of a placement search.
 
     Returns
     -------

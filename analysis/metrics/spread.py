@@ -1,4 +1,4 @@
-"""Per-device metrics: staleness, and each node's accuracy and distance from the mean model."""
+"""Per-device metrics, such as gradient staleness and the accuracy of each node's model."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def _staleness(run: Run) -> pd.Series[int]:
 
 
 def staleness(runs: Iterable[Run]) -> pd.Series[int]:
-    """Return the number of gradients at each staleness.
+    """Return a histogram of gradient staleness over all *runs*.
 
     Synchronous runs record no staleness.
     """
@@ -35,7 +35,10 @@ def staleness(runs: Iterable[Run]) -> pd.Series[int]:
 
 
 def by_device(run: Run, metric: str) -> pd.DataFrame:
-    """Return a metric measured at each device: index `seconds`, one column per device."""
+    """Return a per-device metric as a DataFrame with one row per time and one column per device.
+
+    The index, `seconds`, is the simulated time.
+    """
     where = (pc.field('metric') == metric) & (pc.field('device') >= 0)
     rows = run.table('metrics', ['time_ns', 'device', 'value'], where=where)
     wide = rows.pivot_table(index='time_ns', columns='device', values='value', aggfunc='last')
@@ -44,7 +47,10 @@ def by_device(run: Run, metric: str) -> pd.DataFrame:
 
 
 def nodes_range(run: Run, metric: str = 'test_accuracy') -> tuple[float, float]:
-    """Return the minimum and maximum final value of a metric among devices; NaN without any."""
+    """Return the minimum and maximum of a metric's final value over the devices.
+
+    Both are NaN if no device recorded the metric.
+    """
     table = by_device(run, metric)
     if table.empty:
         return np.nan, np.nan

@@ -32,7 +32,7 @@ def by_pair(run: Run) -> pd.DataFrame:
 
 
 def matrix(run: Run) -> NDArray[np.float64]:
-    """Return the traffic matrix: bytes from node i (row) to node j (column), `(n, n)`."""
+    """Return the traffic matrix, whose entry (i, j) is the bytes sent from node i to node j."""
     pairs = by_pair(run)
     n = 1 + max([-1, *hosts(run).index, *pairs.index.to_frame().max().dropna().astype(int)])
     traffic = np.zeros((n, n))

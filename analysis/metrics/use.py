@@ -20,7 +20,7 @@ _BINS = 60  # time bins of equal length
 
 @once
 def device_use(run: Run) -> pd.DataFrame:
-    """Return the compute utilization over time of the devices that compute at all.
+    """Return the mean compute utilization over time, ignoring devices that never compute.
 
     Returns
     -------
@@ -62,15 +62,15 @@ def link_use(run: Run) -> pd.DataFrame:
 
 
 def use_over_time(run: Run, of: str) -> pd.DataFrame:
-    """Return `device_use` or `link_use` of a run, selected by name."""
+    """Return the utilization over time of a run's devices or links, as selected by *of*."""
     return {'devices': device_use, 'links': link_use}[of](run)
 
 
 def _capacity(run: Run, senders: set[int]) -> float:
-    """Return the total outgoing bandwidth of these hosts, in bytes per ns."""
+    """Return the total outgoing bandwidth of the hosts in *senders*, in bytes per nanosecond."""
     links = run.table('links', ['source', 'bandwidth_bps'])
-    own = links['source'].isin(senders & {*hosts(run).index.tolist()})
-    return float(links['bandwidth_bps'][own].sum()) / 8e9
+    outgoing = links['source'].isin(senders & {*hosts(run).index.tolist()})
+    return float(links['bandwidth_bps'][outgoing].sum()) / 8e9
 
 
 def _edges(run: Run) -> NDArray[np.float64]:

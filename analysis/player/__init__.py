@@ -1,4 +1,4 @@
-"""The player: an HTML page that animates the first rounds of a run.
+"""Generate an HTML page that animates the first rounds of a run.
 
 Like a report, the page is self-contained. It shows the recorded nodes and links, the messages in
 flight, and the activity of each device.
@@ -27,7 +27,7 @@ _ROWS: Final = 6000  # maximum number of messages, and of activities, on one pag
 
 
 def write(groups: Sequence[Group], out: Path) -> Path:
-    """Write a page that plays the first run of each group side by side, on a shared clock.
+    """Write an HTML page that animates the first run of each group, side by side and in sync.
 
     Parameters
     ----------
@@ -61,11 +61,11 @@ def write(groups: Sequence[Group], out: Path) -> Path:
 
 
 def _notes(scenes: Sequence[dict[str, Any]]) -> list[str]:
-    partly = [shown['name'] for shown in scenes if not shown['all_messages']]
-    return [f'Only some messages were recorded for {", ".join(partly)}.'] if partly else []
+    incomplete = [shown['name'] for shown in scenes if not shown['all_messages']]
+    return [f'Only some messages were recorded for {", ".join(incomplete)}.'] if incomplete else []
 
 
 def _embedded(content: Any) -> Markup:
-    """Return *content* as JSON that cannot close the enclosing script element."""
+    """Serialize *content* as JSON that is safe to embed in a `<script>` element."""
     text = json.dumps(content, ensure_ascii=False, separators=(',', ':'))
     return Markup(text.replace('<', '\\u003c'))  # noqa: S704 (JSON without a tag in it)

@@ -1,4 +1,4 @@
-"""Render the player's scenes as an animated GIF, without a browser."""
+"""Render the first rounds of runs as an animated GIF, without a browser."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ _WIDTHS: Final = {1: 600, 2: 420}  # stage width in pixels, by stages per row
 _ENTRIES: Final = {1: 5, 2: 8}  # legend entries per line
 _LINE: Final = 18  # line height
 _EDGE: Final = 30  # margin around the nodes
-_READABLE: Final = 8  # minimum radius of a labeled node
+_MIN_LABELED_RADIUS: Final = 8  # minimum radius of a labeled node
 _FRAMES: Final = 50  # per round
 _MAX_FRAMES: Final = 250
-_LASTING: Final = 100  # ms per frame
+_FRAME_DURATION: Final = 100  # ms per frame
 _COLOURS: Final = 255
-_PAPER: Final = 240  # lighter colors count as white
+_WHITE_THRESHOLD: Final = 240  # lighter colors count as white
 _STRIDE: Final = 7  # the palette is built from every seventh frame
 _ROWS: Final = 20_000  # maximum number of messages, and of activities
 _BYZANTINE: Final = VARIANT_COLOURS[1]
@@ -62,7 +62,7 @@ _BYZANTINE: Final = VARIANT_COLOURS[1]
 def write_animation(
     groups: Sequence[Group], out: Path, *, since: float = 0, until: float = math.inf
 ) -> Path:
-    """Write a GIF that plays the first run of each group side by side, on a shared clock.
+    """Write a GIF that animates the first run of each group, side by side and in sync.
 
     Parameters
     ----------
@@ -88,7 +88,8 @@ def write_animation(
     if 1e9 * since >= end:
         last = quantity(end / 1e9, 'seconds')
         raise RunFolderError(
-            f'{runs[0].folder}: the animation ends at {last}. Choose an earlier start'
+            f'{runs[0].folder}: The animation ends at {last}, so it cannot start at '
+            f'{quantity(since, "seconds")}. Choose an earlier start time.'
         )
     scenes = [scene(run, end, g.label) for run, g in zip(runs, groups, strict=True)]
     instants, shares = tempo(scenes)
@@ -129,21 +130,21 @@ def _canvas(scenes: Sequence[Mapping[str, Any]]) -> tuple[Figure, list[_Stage]]:
 
 
 def _legend(scenes: Sequence[Mapping[str, Any]], kinds: Sequence[str]) -> list[Line2D]:
-    happening = {name for shown in scenes for name in shown['spans']['names']['activity']}
-    known = [(ACTIVITY_COLOURS[a], name, 9) for a, name in _ACTIVITIES.items() if a in happening]
+    activities = {name for shown in scenes for name in shown['spans']['names']['activity']}
+    entries = [(ACTIVITY_COLOURS[a], name, 9) for a, name in _ACTIVITIES.items() if a in activities]
     for kind in kinds:
         name = kind.replace('_', ' ')
         in_chunks = any(
             shown['chunks'] and kind in shown['messages']['names']['kind'] for shown in scenes
         )
-        known.append(
+        entries.append(
             (_kind_colour(kinds, kind), f'{name}, one color per chunk' if in_chunks else name, 6)
         )
     if any(any(shown['nodes']['attack']) for shown in scenes):
-        known.append((_BYZANTINE, 'Byzantine', 9))
+        entries.append((_BYZANTINE, 'Byzantine', 9))
     style: Any = {'marker': 'o', 'linestyle': ''}
     return [
-        Line2D([], [], color=c, label=name, markersize=size, **style) for c, name, size in known
+        Line2D([], [], color=c, label=name, markersize=size, **style) for c, name, size in entries
     ]
 
 
@@ -152,7 +153,7 @@ def _kind_colour(kinds: Sequence[str], kind: str) -> str:
 
 
 class _Stage:
-    """Draws one cluster at any point in time."""
+    """A panel of the animation that draws the state of one cluster at a given time."""
 
     def __init__(self, ax: Axes, shown: Mapping[str, Any], kinds: Sequence[str], largest: float):
         self.ax, self.shown = ax, shown
@@ -168,8 +169,8 @@ class _Stage:
         self.sent, self.started, self.arrived = on_their_way(self.shown)
         self.bytes = np.cumsum(messages['bytes'])
         self.sizes = (6 + 6 * np.sqrt(np.array(messages['bytes']) / largest)) ** 2
-        own = [_kind_colour(kinds, kind) for kind in messages['names']['kind']]
-        self.colours = to_rgba_array([own[kind] for kind in messages['kind']])
+        kind_colors = [_kind_colour(kinds, kind) for kind in messages['names']['kind']]
+        self.colours = to_rgba_array([kind_colors[kind] for kind in messages['kind']])
         if chunks := self.shown['chunks']:
             # a chunk keeps its hue around the ring, and gets darker as it is reduced
             for i, (chunk, step) in enumerate(zip(chunks['chunk'], messages['step'], strict=True)):
@@ -186,9 +187,9 @@ class _Stage:
         self.spans = pd.DataFrame({'device': spans['device'], 'start': start})
         self.spans['end'] = start + np.array(spans['lasting'])
         self.spans['activity'] = [names[activity] for activity in spans['activity']]
-        order = {name: place for place, name in enumerate(_ACTIVITIES)}
+        order = {name: index for index, name in enumerate(_ACTIVITIES)}
         self.spans = self.spans.sort_values(
-            'activity', key=lambda own: own.map(order), kind='stable'
+            'activity', key=lambda column: column.map(order), kind='stable'
         )
 
     def _draw_cluster(self) -> None:
@@ -213,61 +214,65 @@ class _Stage:
             self.discs[node] = disc, ring
         self.state = ax.text(0.03, 0, '', transform=ax.transAxes, va='top', fontsize=11)
         self.lively = [self.moving, *chain(*self.discs.values()), self.lost, self.state]
-        if self.radius > _READABLE:
+        if self.radius > _MIN_LABELED_RADIUS:
             self.lively.append(ax.add_patch(_numbers(self.places, self.discs, self.radius)))
         for artist in self.lively:
             artist.set_animated(True)
 
     def draw(self, now: float) -> None:
-        """Draw the state at time *now*, in ns."""
-        under = np.flatnonzero((self.sent <= now) & (now < self.arrived))
-        lasting = np.maximum(self.arrived - self.started, 1)[under]
-        gone = np.clip((now - self.started[under]) / lasting, 0, 1)
-        lost = np.array(self.shown['messages']['lost'], bool)[under] & (gone > 0.5)
-        gone[lost] = 0.5
+        """Draw the messages and node activities at the time *now*, in nanoseconds."""
+        active = np.flatnonzero((self.sent <= now) & (now < self.arrived))
+        duration = np.maximum(self.arrived - self.started, 1)[active]
+        progress = np.clip((now - self.started[active]) / duration, 0, 1)
+        lost = np.array(self.shown['messages']['lost'], bool)[active] & (progress > 0.5)
+        progress[lost] = 0.5
         places = np.array(
-            [self._place(i, share) for i, share in zip(under.tolist(), gone, strict=True)]
+            [self._place(i, share) for i, share in zip(active.tolist(), progress, strict=True)]
         )
         places = places.reshape(-1, 2)
-        colours = self.colours[under]
-        colours[self.started[under] > now, 3] = 0.35  # queued messages
+        colours = self.colours[active]
+        colours[self.started[active] > now, 3] = 0.35  # queued messages
         self.lost.set_offsets(places[lost])
         self.moving.set_offsets(places[~lost])
-        self.moving.set_sizes(self.sizes[under][~lost])
+        self.moving.set_sizes(self.sizes[active][~lost])
         self.moving.set_facecolor(colours[~lost])
         self.moving.set_edgecolor(
-            [_BYZANTINE if is_false else 'white' for is_false in self.false[under][~lost]]
+            [_BYZANTINE if is_false else 'white' for is_false in self.false[active][~lost]]
         )
-        going_on = self.spans[(self.spans['start'] <= now) & (now < self.spans['end'])]
-        activities = {span.device: span for span in going_on[::-1].itertuples()}
+        current = self.spans[(self.spans['start'] <= now) & (now < self.spans['end'])]
+        activities = {span.device: span for span in current[::-1].itertuples()}
         for node, (disc, ring) in self.discs.items():
-            _dress(disc, ring, activities.get(node), now)
+            _style_node(disc, ring, activities.get(node), now)
         self.state.set_text(self._told(now))
         for artist in self.lively:
             self.ax.draw_artist(artist)
 
-    def _place(self, message: int, gone: float) -> Any:
-        """Return a message's position, offset to the right so that opposite messages can pass."""
+    def _place(self, message: int, progress: float) -> Any:
+        """Return the position of a message that has covered the fraction *progress* of its route.
+
+        The position is offset to the right so that messages in opposite directions do not overlap.
+        """
         messages = self.shown['messages']
         ends = [messages['source'][message], messages['target'][message]]
-        way = self.places[self.shown['routes'].get('{}>{}'.format(*ends), ends)]
-        far = np.r_[0, np.cumsum(np.hypot(*np.diff(way, axis=0).T))]
-        at = self.radius + gone * (far[-1] - 2 * self.radius)
+        route = self.places[self.shown['routes'].get('{}>{}'.format(*ends), ends)]
+        distances = np.r_[0, np.cumsum(np.hypot(*np.diff(route, axis=0).T))]
+        at = self.radius + progress * (distances[-1] - 2 * self.radius)
         before, here, after = (
-            np.array([np.interp(at + step, far, axis) for axis in way.T]) for step in (-1, 0, 1)
+            np.array([np.interp(at + step, distances, axis) for axis in route.T])
+            for step in (-1, 0, 1)
         )
         across, up = (after - before) / max(np.hypot(*(after - before)), 1e-9)
         return here + 5 * np.array([up, -across])
 
     def _told(self, now: float) -> str:
-        """Return the status line: time, round, loss, accuracy and bytes sent."""
+        """Return the status line with the time, round, loss, accuracy and bytes sent."""
         parts = [quantity(now / 1e9, 'seconds')]
         if rounds := self.shown['rounds']:
             parts.append(f'round {min(np.searchsorted(rounds, now, "right") + 1, len(rounds))}')
         for metric, name in _FIGURES.items():
             times, values = self.shown['figures'].get(metric, ([], []))
-            if known := np.searchsorted(times, now, 'right'):
-                parts.append(f'{name} {quantity(values[known - 1], kind_of(metric))}')
+            if recorded := np.searchsorted(times, now, 'right'):
+                parts.append(f'{name} {quantity(values[recorded - 1], kind_of(metric))}')
         sent = (
             self.bytes[np.searchsorted(self.sent, now, 'right') - 1] if now >= self.sent[0] else 0
         )
@@ -281,7 +286,7 @@ def _disc(place: np.ndarray, radius: float, role: str) -> Patch:
 
 
 def _numbers(places: np.ndarray, nodes: Iterable[int], radius: float) -> Patch:
-    """Return the numbers of *nodes* as one path, which draws faster than separate texts."""
+    """Return the node id labels as a single path, which draws faster than separate text objects."""
     shapes = []
     for node in nodes:
         text = TextPath((0, 0), str(node), size=0.9 * radius)
@@ -290,7 +295,7 @@ def _numbers(places: np.ndarray, nodes: Iterable[int], radius: float) -> Patch:
     return PathPatch(Shape.make_compound_path(*shapes), color=INK, linewidth=0)
 
 
-def _dress(disc: Patch, ring: Wedge, span: Any, now: float) -> None:
+def _style_node(disc: Patch, ring: Wedge, span: Any, now: float) -> None:
     """Color a node by its activity, and show the progress on its ring."""
     colour = ACTIVITY_COLOURS[span.activity] if span else 'white'
     works = bool(span) and span.activity not in ('wait', 'down')
@@ -314,12 +319,16 @@ def _frames(figure: Figure, stages: Sequence[_Stage], show: Iterable[float]) -> 
 
 
 def _save(frames: Sequence[Image.Image], out: Path) -> None:
-    """Write frames as a GIF with one palette that weights all colors equally."""
+    """Save *frames* as a GIF with one shared palette that weights all colors equally."""
     sampled = np.concatenate([np.asarray(frame.convert('RGBA')) for frame in frames[::_STRIDE]])
     colours = np.unique(sampled.view(np.uint32)).view(np.uint8).reshape(-1, 4)[:, :3]
-    colours = colours[colours.min(axis=1) < _PAPER]  # pure white, added below, replaces near-whites
+    colours = colours[
+        colours.min(axis=1) < _WHITE_THRESHOLD
+    ]  # pure white, added below, replaces near-whites
     palette = Image.fromarray(colours[None]).quantize(_COLOURS)
     palette.putpalette([*(palette.getpalette() or [])[: 3 * _COLOURS], 255, 255, 255])
     first, *more = (frame.quantize(palette=palette, dither=Image.Dither.NONE) for frame in frames)
     with replacing(out) as temporary:
-        first.save(temporary, 'GIF', save_all=True, append_images=more, duration=_LASTING, loop=0)
+        first.save(
+            temporary, 'GIF', save_all=True, append_images=more, duration=_FRAME_DURATION, loop=0
+        )

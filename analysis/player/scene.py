@@ -1,4 +1,4 @@
-"""The data that the player animates: node positions, messages and activities.
+"""Extract the data for animating a run: node positions, messages and device activities.
 
 A scene is plain data, with times in nanoseconds. To keep it small, messages are sorted by send time
 and stored as three durations: since the previous message, in the queue, and in flight.
@@ -40,34 +40,35 @@ SIZE: Final = (600, 400)
 """Width and height of the drawing."""
 
 _MARGIN: Final = 40
-_APART: Final = 26  # minimum distance between nodes, if there is room
+_MIN_DISTANCE: Final = 26  # minimum distance between nodes, if there is room
 _BUSY: Final = 0.65  # minimum fraction of the playback with messages in flight
 
 _SHOWN: Final = ('train_loss', 'test_accuracy', 'consensus')
 
 
 def can_be_watched(run: Run) -> bool:
-    """Return whether *run* has recorded messages, in a cluster that can be drawn."""
+    """Return whether *run* recorded its messages and has few enough nodes to be animated."""
     return 0 < run.rows('nodes') <= NODES and run.rows('messages') > 0
 
 
 def end_of(run: Run, rows: int) -> int:
-    """Return the time in ns at which the playback of *run* ends, after at most `ROUNDS` rounds.
+    """Return the simulated time, in nanoseconds, at which the animation of *run* ends.
 
-    Fewer rounds are shown if they have more than *rows* messages or activities. If a single round
-    has more, only its beginning is shown.
+    At most `ROUNDS` rounds are shown, and fewer if they have more than *rows* messages or
+    activities. If a single round has more, only its beginning is shown.
     """
     ends = np.sort(np.rint(round_ends(run).to_numpy() * 1e9).astype(np.int64))[:ROUNDS]
     last = int(ends[-1]) if len(ends) else round(simulated_seconds(run) * 1e9)
     enough = min(
-        _nth(run, 'messages', 'sent_ns', last, rows), _nth(run, 'spans', 'start_ns', last, rows)
+        _time_of_nth_event(run, 'messages', 'sent_ns', last, rows),
+        _time_of_nth_event(run, 'spans', 'start_ns', last, rows),
     )
     whole_rounds = ends[ends <= enough]
     return int(whole_rounds[-1]) if len(whole_rounds) else min(last, enough)
 
 
 def scene(run: Run, until: int, name: str) -> dict[str, Any]:
-    """Return the scene of *run* up to the time *until*, in ns.
+    """Return the animation data of *run* up to the time *until*, in nanoseconds.
 
     Raises
     ------
@@ -78,7 +79,7 @@ def scene(run: Run, until: int, name: str) -> dict[str, Any]:
     _check(run, nodes)
     messages, spans = _messages(run, until), _spans(run, until)
     ends = np.rint(round_ends(run).to_numpy() * 1e9).astype(np.int64)
-    places = _apart(_places(nodes[['x', 'y']].to_numpy(float)))
+    places = _separate_positions(_fit_positions(nodes[['x', 'y']].to_numpy(float)))
     return {
         'name': name,
         'until': until,
@@ -126,9 +127,11 @@ def on_their_way(shown: Mapping[str, Any]) -> tuple[np.ndarray, np.ndarray, np.n
 
 
 def tempo(scenes: Sequence[Mapping[str, Any]]) -> tuple[np.ndarray, np.ndarray]:
-    """Return simulated times in ns, and the fraction of the playback that has elapsed at each.
+    """Return the playback schedule, which maps simulated time to playback progress.
 
-    The playback slows down while messages are in flight, if those periods are short.
+    The result is an array of simulated times in nanoseconds, and the fraction of the playback that
+    has elapsed at each. The playback slows down while messages are in flight, if those periods are
+    short.
     """
     until = max(shown['until'] for shown in scenes)
     sent, _, arrived = np.concatenate([on_their_way(shown) for shown in scenes], axis=1)
@@ -145,8 +148,8 @@ def tempo(scenes: Sequence[Mapping[str, Any]]) -> tuple[np.ndarray, np.ndarray]:
     return instants, shares / (shares[-1] or 1.0)
 
 
-def _nth(run: Run, table: str, column: str, last: int, rows: int) -> int:
-    """Return the start time of event number *rows* in time order, or *last* if that is earlier."""
+def _time_of_nth_event(run: Run, table: str, column: str, last: int, rows: int) -> int:
+    """Return the start time of the first event beyond the limit of *rows*, capped at *last*."""
     begins = run.table(table, [column], where=pc.field(column) < last)[column].to_numpy()
     return int(np.partition(begins, rows)[rows]) if len(begins) > rows else last
 
@@ -154,42 +157,46 @@ def _nth(run: Run, table: str, column: str, last: int, rows: int) -> int:
 def _check(run: Run, nodes: pd.DataFrame) -> None:
     if len(nodes) > NODES:
         raise RunFolderError(
-            f'{run.folder}: a cluster of {len(nodes)} nodes is too large to animate; '
-            f'the limit is {NODES}. Run the scenario with fewer nodes'
+            f'{run.folder}: The cluster has {len(nodes)} nodes, but at most {NODES} can be '
+            'animated. Run the scenario with fewer nodes.'
         )
     missing = [table for table in ('nodes', 'messages') if not run.rows(table)]
     if missing:
         raise RunFolderError(
-            f'{run.folder}: cannot animate the run because it recorded no {listed(missing, "or")}'
+            f'{run.folder}: Cannot animate the run because it recorded no {listed(missing, "or")}.'
         )
 
 
-def _places(given: np.ndarray) -> np.ndarray:
-    """Return node positions that fill the drawing, stretched by at most a factor of 1.6."""
-    low, high = given.min(axis=0), given.max(axis=0)
+def _fit_positions(coordinates: np.ndarray) -> np.ndarray:
+    """Scale node coordinates to fill the drawing, stretching one axis by at most 1.6 times."""
+    low, high = coordinates.min(axis=0), coordinates.max(axis=0)
     wide = high - low > 1e-9
     scales = (np.array(SIZE) - 2 * _MARGIN) / np.where(wide, high - low, 1)
     scales = np.minimum(scales, 1.6 * scales[wide].min(initial=np.inf))
-    placed: np.ndarray = np.array(SIZE) / 2 + (given - (low + high) / 2) * scales
+    placed: np.ndarray = np.array(SIZE) / 2 + (coordinates - (low + high) / 2) * scales
     return placed
 
 
-def _apart(places: np.ndarray) -> np.ndarray:
+def _separate_positions(places: np.ndarray) -> np.ndarray:
     """Move overlapping positions apart, such as those of hosts in the same city."""
     count = np.arange(len(places))
-    least = min(_APART, 0.5 * np.sqrt(np.prod(SIZE) / len(places)))
+    min_distance = min(_MIN_DISTANCE, 0.5 * np.sqrt(np.prod(SIZE) / len(places)))
     angles = np.add.outer(count, count)
-    anywhere = np.stack([np.cos(angles), np.sin(angles)], axis=-1)
-    anywhere *= np.sign(np.subtract.outer(count, count))[:, :, None]
+    fallback_directions = np.stack([np.cos(angles), np.sin(angles)], axis=-1)
+    fallback_directions *= np.sign(np.subtract.outer(count, count))[:, :, None]
     for _ in range(80):
         gaps = places[:, None] - places
-        far = np.hypot(*gaps.T).T
-        push = np.maximum(0, least - far) / 2
+        distances = np.hypot(*gaps.T).T
+        push = np.maximum(0, min_distance - distances) / 2
         np.fill_diagonal(push, 0)
         if not push.any():
             break
-        ways = np.where(far[:, :, None] > 1e-3, gaps / np.maximum(far, 1e-3)[:, :, None], anywhere)
-        places = places + (push[:, :, None] * ways).sum(axis=1)
+        directions = np.where(
+            distances[:, :, None] > 1e-3,
+            gaps / np.maximum(distances, 1e-3)[:, :, None],
+            fallback_directions,
+        )
+        places = places + (push[:, :, None] * directions).sum(axis=1)
         places = places.clip(_MARGIN, np.array(SIZE) - _MARGIN)
     return places
 
@@ -211,7 +218,7 @@ def _messages(run: Run, until: int) -> pd.DataFrame:
 
 
 def _chunks(messages: pd.DataFrame) -> dict[str, Any]:
-    """Return the chunk index of each ring all-reduce message; {} if there is no ring all-reduce.
+    """Return the chunk that each ring all-reduce message carries, or {} if there are none.
 
     A rank first sends the chunk with its own index, then the chunk it received in the previous
     step. A ring is recognized by all ranks starting together with one receiver each, and an
@@ -242,7 +249,7 @@ def _spans(run: Run, until: int) -> pd.DataFrame:
 
 
 def _columns(**columns: Iterable[Any]) -> dict[str, Any]:
-    """Return columns as lists; strings are stored as indices into `names`."""
+    """Convert columns to lists for JSON, encoding strings as indices into `names`."""
     result: dict[str, Any] = {'names': {}}
     for name, column in columns.items():
         values = pd.Series(column)
@@ -256,7 +263,7 @@ def _columns(**columns: Iterable[Any]) -> dict[str, Any]:
 
 
 def _plain(values: Iterable[Any]) -> list[Any]:
-    """Convert whole numbers to int and the rest to float, to keep the JSON short."""
+    """Convert integral values to int and the rest to float, to keep the JSON short."""
     return [int(v) if float(v).is_integer() else float(v) for v in values]
 
 
@@ -265,10 +272,10 @@ def _short(values: Iterable[float]) -> list[float]:
 
 
 def _attacks(run: Run, nodes: int) -> list[str]:
-    """Return each node's attack; '' for honest ones."""
+    """Return the name of each node's attack, or '' for an honest node."""
     by_node = [''] * nodes
-    known = run.manifest.get('byzantine') or {}
-    for role in known.values() if isinstance(known, Mapping) else ():
+    by_role = run.manifest.get('byzantine') or {}
+    for role in by_role.values() if isinstance(by_role, Mapping) else ():
         named = role.get('attack') or []
         words = [
             str(attack if isinstance(attack, str) else next(iter(attack))).replace('_', ' ')
@@ -287,31 +294,31 @@ def _links(run: Run) -> list[list[int]]:
 
 
 def _paths(run: Run, messages: pd.DataFrame) -> dict[str, list[int]]:
-    """Return the route of each communicating pair that is not directly linked."""
+    """Return the nodes along the route of each communicating pair that has no direct link."""
     hops = run.table('routes').merge(run.table('links', ['link', 'target']), on='link')
     hops = hops.sort_values(['source', 'target_x', 'hop'], kind='stable')
     sending = set(zip(messages['source'].tolist(), messages['target'].tolist(), strict=True))
     return {
-        f'{source}>{target}': [int(str(source)), *own['target_y'].tolist()]
-        for (source, target), own in hops.groupby(['source', 'target_x'])
-        if len(own) > 1 and (source, target) in sending
+        f'{source}>{target}': [int(str(source)), *route['target_y'].tolist()]
+        for (source, target), route in hops.groupby(['source', 'target_x'])
+        if len(route) > 1 and (source, target) in sending
     }
 
 
 def _figures(run: Run, until: int) -> dict[str, list[list[float]]]:
     """Return the times and values of each global metric."""
-    known = curve(run)
-    known = known[known['seconds'] * 1e9 <= until + 1]
+    records = curve(run)
+    records = records[records['seconds'] * 1e9 <= until + 1]
     series = {}
     for metric in _SHOWN:
-        if metric in known and len(own := known[['seconds', metric]].dropna()):
-            times = np.rint(own['seconds'] * 1e9).astype(np.int64)
-            series[metric] = [times.tolist(), [float(f'{v:.4g}') for v in own[metric]]]
+        if metric in records and len(points := records[['seconds', metric]].dropna()):
+            times = np.rint(points['seconds'] * 1e9).astype(np.int64)
+            series[metric] = [times.tolist(), [float(f'{v:.4g}') for v in points[metric]]]
     return series
 
 
 def _by_node(run: Run, until: int, metric: str) -> dict[str, Any]:
-    """Return a per-node metric, if nodes were evaluated individually."""
+    """Return the recorded per-node values of *metric* up to the time *until*, as columns."""
     where = (pc.field('metric') == metric) & (pc.field('device') >= 0)
     rows = run.table('metrics', ['time_ns', 'device', 'value'], where=where)
     rows = rows[rows['time_ns'] <= until]

@@ -1,4 +1,4 @@
-"""The report: a page that answers the question of a scenario, with its figures and tables.
+"""Generate reports that summarize a scenario's results in text, figures and tables.
 
 The HTML page is self-contained: it works offline, in print, on a phone and without JavaScript. The
 same runs produce byte-identical output. The page and each of its figures are redrawn only if their
@@ -14,7 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
 
-from simulator.errors import RunFolderError
+from simulator.errors import RunFolderError, as_sentence
 
 if TYPE_CHECKING:
     from analysis.load import Loaded
@@ -31,12 +31,15 @@ def format_of(out: Path | None) -> Format:
 
 
 def answer_file(report: Path) -> Path:
-    """Return the JSON file with a report's title, questions, headline and notice (as HTML)."""
+    """Return the path of the JSON file that stores a report's title and summary.
+
+    The file contains the title, the questions, and the headline and notice as HTML.
+    """
     return report.with_name(f'{report.stem}-data') / 'answer.json'
 
 
 def write(runs: Sequence[Path], out: Path, *, form: Format = 'html') -> Path:
-    """Write the report of *runs*.
+    """Write a report on *runs* to the file *out*.
 
     Parameters
     ----------
@@ -62,8 +65,8 @@ def write(runs: Sequence[Path], out: Path, *, form: Format = 'html') -> Path:
     """
     if form == 'tex' and set(out.stem) & set('%#{}\\'):
         raise RunFolderError(
-            f'{out}: LaTeX cannot include figures from a path that contains any of % # {{ }} \\. '
-            'Choose another file name'
+            f'{out}: LaTeX cannot include figures from a path that contains any of % # {{ }} '
+            '\\. Choose another file name.'
         )
     folders = [Path(folder) for folder in runs]
     state = _state(folders, out)
@@ -75,7 +78,7 @@ def write(runs: Sequence[Path], out: Path, *, form: Format = 'html') -> Path:
     try:
         _save(load(folders), out, form, state, before)
     except OSError as error:
-        raise RunFolderError(f'{out}: the report cannot be written: {error}') from error
+        raise RunFolderError(f'{out}: Cannot write the report: {error}') from error
     return out
 
 
@@ -89,20 +92,22 @@ def _save(loaded: Loaded, out: Path, form: Format, state: str, before: str) -> N
         study = Study.of(loaded)
         if not study.groups:
             raise RunFolderError(
-                'no run to report on: every run failed before its first evaluation'
+                'There are no runs to report on, because every run failed before its first '
+                'evaluation.'
             )
         try:
             return save(content(study), out, form, state=state, before=before)
         except DamagedRunError as damage:
             # a damaged table is only noticed when it is read; continue without that run
             loaded = loaded.without(damage)
-    reasons = '; '.join(f'{skipped.folder}: {skipped.reason}' for skipped in loaded.skipped)
-    raise RunFolderError(f'no run to report on: {reasons or "no folder given"}')
+    reasons = [as_sentence(f'{skipped.folder}: {skipped.reason}') for skipped in loaded.skipped]
+    explanation = ' '.join(reasons) or 'Pass at least one run folder.'
+    raise RunFolderError(f'There are no runs to report on. {explanation}')
 
 
 @cache
 def code_digest() -> str:
-    """Return a hash of the analysis code, so that a new version redraws existing reports."""
+    """Return a hash of the analysis code, used to regenerate reports after an upgrade."""
     digest = hashlib.sha256()
     for path in sorted(Path(__file__).parents[1].rglob('*')):
         if path.suffix in ('.py', '.j2', '.css', '.js'):

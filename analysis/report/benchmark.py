@@ -1,4 +1,4 @@
-"""The worst-case table of a Byzantine benchmark, and its heat maps."""
+"""Tables and heat maps of worst-case accuracy for Byzantine robustness benchmarks."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def _headings(design: Design) -> list[str]:
 
 
 def accuracy_by_attack(study: WorstCase) -> list[Table]:
-    """Return the accuracy of each rule under each attack and condition."""
+    """Return a table of each aggregation rule's accuracy under each attack and condition."""
     design = study.design
     by_row: dict[tuple[int, str], list[Cell]] = {}
     for (variant, condition), cell in sorted(design.cells.items()):
@@ -103,13 +103,13 @@ def accuracy_by_attack(study: WorstCase) -> list[Table]:
 
 
 def tuned_settings(study: WorstCase) -> list[Table]:
-    """Return the values that the search chose for each rule and condition."""
+    """Return a table of the tuned hyperparameters for each aggregation rule and condition."""
     design = study.design
     by_row: dict[tuple[int, str], list[Cell]] = {}
     for (variant, condition), group in sorted(design.cells.items()):
         chosen = [(run.manifest.get('tuned') or {}).get('values', {}) for run in group.runs]
         for key in chosen[0]:
-            values = dict.fromkeys(_setting(own.get(key)) for own in chosen)
+            values = dict.fromkeys(_setting(settings.get(key)) for settings in chosen)
             cells = by_row.setdefault((variant, key), [Cell('–')] * len(design.conditions))
             cells[condition] = Cell(' / '.join(values))
     rows = [
@@ -124,7 +124,7 @@ def _setting(value: object) -> str:
 
 
 def heat_maps(study: WorstCase) -> Figure:
-    """Return one heat map per rule, all with the same color scale.
+    """Return one accuracy heat map per aggregation rule, all with the same color scale.
 
     The first varied key gives the columns, and the others give the rows. If only one key is varied,
     the rows are the attacks.
@@ -146,7 +146,7 @@ def heat_maps(study: WorstCase) -> Figure:
 
 
 def _accuracies(study: WorstCase, variant: int) -> dict[Place, float]:
-    """Return a rule's mean accuracies by the row and column of its heat map."""
+    """Return an aggregation rule's mean accuracies, keyed by heat map row and column."""
     design, mean = study.design, study.yardstick.mean
     accuracy = {}
     for index, condition in enumerate(design.conditions):
@@ -156,7 +156,7 @@ def _accuracies(study: WorstCase, variant: int) -> dict[Place, float]:
         if others:
             accuracy[', '.join(filter(None, others)), column] = mean(group)
             continue
-        for attack, own in study.pooled.by_attack(group).items():
-            accuracy[attack or 'no attack', column] = mean(own)
+        for attack, attack_group in study.pooled.by_attack(group).items():
+            accuracy[attack or 'no attack', column] = mean(attack_group)
         accuracy['worst case', column] = mean(group)
     return accuracy

@@ -1,4 +1,4 @@
-"""The settings in which the variants of a study differ, defaults included."""
+"""Find the settings, including defaults, that differ between the variants of a study."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def effective_differences(groups: Sequence[Group]) -> dict[str, list[str]]:
             settings[path] = [plain(value) for value in values]
             continue
         settings[path] = [_algorithm(group)[0] for group in groups]
-        for option, own in _training_options(groups).items():
-            settings[f'training.{option}'] = [plain(value) for value in own]
+        for option, option_values in _training_options(groups).items():
+            settings[f'training.{option}'] = [plain(value) for value in option_values]
     return settings
 
 
 def choices(groups: Sequence[Group]) -> dict[str, list[str]]:
-    """Return short names for the settings in which *groups* differ.
+    """Return the settings that differ between *groups*, with a short label for each value.
 
     A component is named with the options that distinguish it from others of the same name, and an
     adversary by its attacks.
@@ -52,7 +52,7 @@ def choices(groups: Sequence[Group]) -> dict[str, list[str]]:
 
 
 def differing_defaults(groups: Sequence[Group]) -> dict[str, list[str]]:
-    """Return the compression settings that differ between different training algorithms.
+    """Return the compression settings that differ between the groups' training algorithms.
 
     Some algorithms compress by default, which can explain most of a difference in time although the
     scenario never mentions it.
@@ -79,14 +79,16 @@ def _training_options(groups: Sequence[Group]) -> dict[str, list[Any]]:
     """Return the options that differ between training algorithms, matched by name."""
     options = [_algorithm(group)[1] for group in groups]
     columns = {
-        name: [own.get(name, NOT_APPLICABLE) for own in options]
-        for name in dict.fromkeys(name for own in options for name in own)
+        name: [group_options.get(name, NOT_APPLICABLE) for group_options in options]
+        for name in dict.fromkeys(name for group_options in options for name in group_options)
     }
     return {name: values for name, values in columns.items() if len(set(map(plain, values))) > 1}
 
 
 def _component(path: str, scenario: Mapping[str, Any]) -> str:
-    """Return the path of the outermost component below `training` that an option belongs to.
+    """Return the dotted key of the outermost component that contains the option at *path*.
+
+    The training algorithm itself does not count as a component.
 
     Examples
     --------
@@ -104,7 +106,7 @@ def _component(path: str, scenario: Mapping[str, Any]) -> str:
 
 
 def _adversary_keys(path: str, groups: Sequence[Group]) -> Iterator[str]:
-    """Yield the attack, count and fraction keys to show when entire adversary sections differ."""
+    """Yield the `attack`, `count` and `fraction` keys that summarize how adversaries differ."""
     first, *below = path.split('.')
     if first != ADVERSARY or len(below) > 1:
         return

@@ -1,4 +1,4 @@
-"""The report's section on the clients of federated runs."""
+"""Report tables and figures with per-client results of federated runs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from analysis.text import Kind
 __all__ = ['client_figures', 'client_tables']
 
 Columns: TypeAlias = dict[str, tuple[str, Kind]]
-"""The heading and the kind of some summary values."""
+"""The column heading and the kind of unit for each summary key."""
 
 ACCURACY_COLUMNS: Final[Columns] = {
     'client_accuracy': ('mean accuracy', 'share'),
@@ -42,8 +42,9 @@ WORK_COLUMNS: Final[Columns] = {
 SOURCES: Final = {
     'client_tests': "Accuracy is measured on each client's own test split.",
     'label_mix': (
-        "Accuracy is the test accuracy per class, weighted by each client's label frequencies; set "
-        'learning.client_test_fraction to measure it on their own data.'
+        "Accuracy is the test accuracy per class, weighted by each client's label "
+        "frequencies. Set learning.client_test_fraction to measure it on each client's own "
+        'data.'
     ),
     'global_test': 'Personal models are tested on the global test set.',
 }
@@ -54,7 +55,7 @@ DEFINITIONS: Final = (
 
 
 def client_tables(study: Study) -> list[Table]:
-    """Return the per-client accuracy, and the work and traffic, of each federated group."""
+    """Return tables of per-client accuracy, participation and traffic for federated runs."""
     groups = _having(study.design.groups, 'clients')
     sources = {group.first.summary.get('client_accuracy_source') for group in groups}
     measured_on = ' '.join(text for source, text in SOURCES.items() if source in sources)
@@ -79,7 +80,7 @@ def _table(title: str, groups: Sequence[Group], wanted: Columns, note: str) -> T
 
 
 def client_figures(study: Study) -> Iterator[Figure]:
-    """Yield the figures for which federated runs have data."""
+    """Yield the per-client figures for which the federated runs recorded data."""
     federated = _having(study.examples, 'clients')
     pooled = f'All seeds are pooled. {study.under_which}'.strip()
     private = _having(_having(study.design.groups, 'epsilon'), 'test_accuracy')

@@ -1,4 +1,4 @@
-"""The headline of a study that has a baseline variant or a baseline condition."""
+"""Summary sentences for reports that compare results with a baseline variant or condition."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Tests = Mapping[tuple[int, int], Evidence]
 
 
 def caveat(tests: Sequence[Evidence]) -> str:
-    """Return the qualifier, in parentheses, for differences that are not all significant."""
+    """Return a note such as ' (not significant)', or '' if all *tests* are significant."""
     significant = sum(test.significant for test in tests)
     if significant == len(tests):
         return ''
@@ -40,7 +40,7 @@ def caveat(tests: Sequence[Evidence]) -> str:
 
 
 def against_baseline(study: Study) -> list[Markup]:
-    """Report how each variant differs from the baseline variant, over all conditions."""
+    """Describe how each variant differs from the baseline variant across all conditions."""
     design, yardstick = study.design, study.yardstick
     if (baseline := design.baseline) is None:
         return []
@@ -97,7 +97,11 @@ def _failure(study: Study) -> str:
 
 
 def _across_conditions(study: Study, tests: Sequence[Evidence]) -> str:
-    """Describe the differences at the two ends of the axis, or else their overall range."""
+    """Describe a variant's differences from the baseline across several conditions.
+
+    The text gives the differences under the first and last conditions if they are the extremes or
+    contradict each other, and otherwise the range of all differences.
+    """
     design = study.design
     values = [test.contrast.value for test in tests]
     ends = tests[0], tests[-1]
@@ -142,9 +146,17 @@ def _censored_range(study: Study, tests: Sequence[Evidence]) -> str:
         if not test.contrast.finite:
             by_outcome.setdefault(_outcome(study, test), []).append(test)
     parts = []
-    for outcome, alike in by_outcome.items():
-        cases = f' in {len(alike)} of {len(tests)} cases' if len(alike) < len(tests) else ''
-        parts.append(outcome + cases + ('' if np.isnan(alike[0].contrast.value) else caveat(alike)))
+    for outcome, outcome_tests in by_outcome.items():
+        cases = (
+            f' in {len(outcome_tests)} of {len(tests)} cases'
+            if len(outcome_tests) < len(tests)
+            else ''
+        )
+        parts.append(
+            outcome
+            + cases
+            + ('' if np.isnan(outcome_tests[0].contrast.value) else caveat(outcome_tests))
+        )
     if finite := [test for test in tests if test.contrast.finite]:
         parts.append(f'otherwise {_range(study, finite)}')
     return ', '.join(parts)
@@ -162,7 +174,7 @@ def _outcome(study: Study, test: Evidence) -> str:
 
 
 def against_reference(study: Study) -> list[Markup]:
-    """Report how each variant changes from the baseline condition to the ends of the axis."""
+    """Describe how each variant's result changes from the baseline to the extreme conditions."""
     design, yardstick = study.design, study.yardstick
     if (reference := design.reference) is None:
         return []
@@ -183,16 +195,18 @@ def against_reference(study: Study) -> list[Markup]:
 
 
 def _values_like(study: Study, tests: Tests, end: int, reference: int) -> str:
-    """Return a label for the axis values, starting at *end*, that all give the same result."""
+    """Return a label for the consecutive swept values that give the same result as *end*."""
     changes = _changes(study, tests, end, reference)
     places = range(end, reference, -1 if end else 1)
-    alike = [*takewhile(lambda place: _changes(study, tests, place, reference) == changes, places)]
-    labels = [study.design.label(place) for place in sorted({alike[0], alike[-1]})]
-    return (' to ' if alike[2:] else ' and ').join(labels)
+    matching = [
+        *takewhile(lambda place: _changes(study, tests, place, reference) == changes, places)
+    ]
+    labels = [study.design.label(place) for place in sorted({matching[0], matching[-1]})]
+    return (' to ' if matching[2:] else ' and ').join(labels)
 
 
 def _changes(study: Study, tests: Tests, place: int, reference: int) -> list[Markup]:
-    """Describe how each variant changes from *reference* to *place*, best first."""
+    """Describe each variant's change between the conditions *reference* and *place*, best first."""
     names = study.design.variants
     variants = [variant for variant in range(len(names)) if (variant, place) in tests]
     variants.sort(key=lambda variant: study.yardstick.key(tests[variant, place].contrast.value))
@@ -227,7 +241,7 @@ def _change(study: Study, test: Evidence, variant: int, places: tuple[int, int])
 
 
 def _robustness(study: Study, reference: int, end: int) -> Markup:
-    """Report the most extreme axis value at which each variant retains its baseline accuracy."""
+    """Describe how far the swept parameter can change before each variant loses accuracy."""
     design = study.design
     direction = -1 if reference else 1
     places = range(reference + direction, end + direction, direction)
@@ -250,10 +264,11 @@ def _robustness(study: Study, reference: int, end: int) -> Markup:
 def _limit(
     study: Study, variant: int, reference: int, places: range, alpha: float
 ) -> tuple[int, str]:
-    """Return the number of consecutive *places* that retain accuracy, and the last one's label.
+    """Count the consecutive conditions in *places* under which a variant retains its accuracy.
 
-    This is a fixed-sequence test: *places* are tested in order until the first failure, so no
-    correction for multiple comparisons is needed.
+    Returns the count and the label of the last such condition. This is a fixed-sequence test:
+    conditions are tested in order until the first failure, so no correction for multiple
+    comparisons is needed.
     """
     design, yardstick = study.design, study.yardstick
     start = design.cells[variant, reference]

@@ -1,4 +1,4 @@
-"""Report content on defenses besides accuracy: costs, backdoors and detection."""
+"""Report sections on the cost of defenses, backdoor success rates and attacker detection."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def _mean_cell(values: Sequence[float], kind: Kind) -> Cell:
 
 
 def backdoor_sentence(study: Study) -> list[Markup]:
-    """Report each variant's attack success rate and clean accuracy, without ranking them."""
+    """Describe each variant's attack success rate and clean accuracy, without ranking them."""
     groups = _with_backdoor(study)
     if not groups:
         return []
@@ -68,7 +68,7 @@ def backdoor_sentence(study: Study) -> list[Markup]:
 
 
 def backdoor_table(study: Study) -> list[Table]:
-    """Return the attack success rate and the clean accuracy of every group that has a backdoor."""
+    """Return a table of attack success rate and clean accuracy for the groups with a backdoor."""
     metrics = {'attack success rate': SUCCESS, 'clean accuracy': 'final_accuracy'}
     note = (
         'The attack success rate is the fraction of triggered test samples that the final model '
@@ -78,7 +78,10 @@ def backdoor_table(study: Study) -> list[Table]:
 
 
 def _with_backdoor(study: Study) -> list[Group]:
-    """Return the groups that have a success rate, except `label_flip`, which has no trigger."""
+    """Return the groups that ran a backdoor attack.
+
+    `label_flip` also records a success rate, but it is excluded because it has no trigger.
+    """
     return [
         group
         for group in study.design.groups
@@ -88,7 +91,7 @@ def _with_backdoor(study: Study) -> list[Group]:
 
 
 def detection_table(study: Study) -> list[Table]:
-    """Return the detection precision and recall of the rules that select updates."""
+    """Return a table of how precisely and completely each rule rejected Byzantine updates."""
     metrics = {'precision': 'detection_precision', 'recall': 'detection_recall'}
     note = (
         'Precision is the fraction of rejected updates that were Byzantine. Recall is the fraction '

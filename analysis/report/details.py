@@ -1,4 +1,4 @@
-"""The figures of a report: the one under the headline, and those in the collapsed sections.
+"""Select and configure the main figure and the detail figures of a report.
 
 To add a figure, add an entry with a one-line caption to `DETAILS`.
 """
@@ -83,7 +83,7 @@ FIRST: Final = ('Time', 'Traffic')
 
 
 class Detail(NamedTuple):
-    """A figure below the answer.
+    """The specification of a figure in one of the report's detail sections.
 
     Attributes
     ----------
@@ -91,7 +91,7 @@ class Detail(NamedTuple):
     has : callable
         Returns whether a group has data for the figure.
     draw : callable
-        Draws all groups, or one.
+        Draws all groups, or a single group if `each` is set.
     each : callable, optional
         Returns the size of a group's own panel. By default, all groups share one panel.
     legend : mapping, optional
@@ -112,8 +112,8 @@ def _measured(metric: str) -> Callable[[Group], bool]:
     return lambda g: metric in curve(g.first) and int(curve(g.first)[metric].count()) > 1
 
 
-def _spent(x: Axis, g: Group) -> bool:
-    """Return whether the group's first run recorded a positive value on the axis *x*."""
+def _has_axis(x: Axis, g: Group) -> bool:
+    """Return whether the group's first run has a positive value on the x axis named *x*."""
     return _measured(x)(g) and bool(curve(g.first)[x].max() > 0)
 
 
@@ -121,7 +121,7 @@ def _recorded(*tables: str) -> Callable[[Group], bool]:
     return lambda g: all(g.first.rows(table) for table in tables)
 
 
-def _noted(key: str) -> Callable[[Group], bool]:
+def _in_summary(key: str) -> Callable[[Group], bool]:
     return lambda g: bool(g.first.summary.get(key))
 
 
@@ -142,11 +142,11 @@ def _spread(ax: Axes, g: Group) -> Axes:
 
 
 def _gantt(ax: Axes, g: Group) -> Axes:
-    return gantt(ax, g.first, until=_early(g))
+    return gantt(ax, g.first, until=_timeline_end(g))
 
 
-def _early(g: Group) -> float:
-    """Return the time in seconds at which the first rounds end."""
+def _timeline_end(g: Group) -> float:
+    """Return the time in seconds at which the third round ends, or the end of a shorter run."""
     ends = round_ends(g.first)
     return (float(ends.iloc[2]) if len(ends) > 3 else simulated_seconds(g.first)) or 1.0
 
@@ -174,7 +174,7 @@ DETAILS: Final = (
     _curve('aggregate_distance', 'Aggregation error', 'Distance from the honest mean.'),
     _curve(
         'byzantine_share', 'Byzantine updates', 'Fraction of selected updates that are Byzantine.'
-    )._replace(has=lambda g: _noted('byzantine')(g) and _measured('byzantine_share')(g)),
+    )._replace(has=lambda g: _in_summary('byzantine')(g) and _measured('byzantine_share')(g)),
     Detail(
         'Learning', 'directions', 'Direction of the aggregate',
         'Angle and norm of the expected aggregate E[F], relative to the full gradient.',
@@ -186,7 +186,7 @@ DETAILS: Final = (
     ),
     Detail(
         'Learning', 'staleness', 'Staleness', 'Cumulative distribution of gradient staleness.',
-        _noted('mean_staleness'), staleness_shares,
+        _in_summary('mean_staleness'), staleness_shares,
     ),
     Detail(
         'Learning', 'quorums', 'Quorums',
@@ -198,7 +198,7 @@ DETAILS: Final = (
     Detail(
         'Learning', 'attack_spread', 'Spread of the attack',
         'Relative error of each chunk (column) at each rank (row); * marks Byzantine ranks.',
-        _noted('lie_spread'),
+        _in_summary('lie_spread'),
         _spread,
         lambda g: cells_size(lie_spread(g.first).errors),  # type: ignore[union-attr]
     ),
@@ -231,7 +231,7 @@ DETAILS: Final = (
     Detail(
         'Traffic', 'hosts', 'Traffic by host',
         'Bytes sent plus received. More than 64 hosts are averaged into 64 bins.',
-        lambda g: _recorded('links')(g) and _noted('bytes')(g), host_traffic,
+        lambda g: _recorded('links')(g) and _in_summary('bytes')(g), host_traffic,
     ),
     Detail(
         'Traffic', 'latency', 'Message latency', 'Cumulative distribution over all messages.',
@@ -252,47 +252,51 @@ def answer(study: Study) -> Figure | None:
     title = yardstick.heading
     groups = study.compared
     if design.worst or not (groups or design.axis):
-        return _map(study)
+        return _heat_map_figure(study)
     if not groups:
         draw = partial(along, design=design, yardstick=yardstick)
         varying = [g for g in study.groups if yardstick.drawn(g)]
-        caption = _of_seeds('Bars: minimum to maximum over seeds.', varying)
+        caption = _seed_caption('Bars: minimum to maximum over seeds.', varying)
         if marked(yardstick, design):
             caption += ' Dotted lines mark crossings.'
         legend = _variants(study, [g for g in design.groups if np.isfinite(yardstick.mean(g))])
         return Figure('answer', title, caption.strip(), [Panel('answer', draw, FULL)], legend)
-    metric, target = _shown(yardstick), yardstick.target
+    metric, target = _main_curve(yardstick), yardstick.target
     panels = []
     drawn = [g for g in groups if metric in curve(g.first)][:LINES] if metric else []
     level = target.value if target is not None and metric == target.figure else None
     for x in _axes(yardstick.by) if drawn else ():
-        if any(_spent(x, g) for g in drawn):
+        if any(_has_axis(x, g) for g in drawn):
             draw = partial(learning, groups=drawn, x=x, y=metric, target=level, legend=False)
             panels.append(Panel(f'answer-{x}', draw, FULL, f'by {AXES[x]}', x))
     if panels:
-        caption = _of_seeds(SEEDS, drawn) + (' Dotted line: target.' if level is not None else '')
+        caption = _seed_caption(SEEDS, drawn) + (
+            ' Dotted line: target.' if level is not None else ''
+        )
         title = metric.replace('_', ' ').capitalize()
         return Figure('answer', title, caption.strip(), panels, _variants(study, drawn))
     draw = partial(dots, groups=groups, yardstick=yardstick)
     size = (FULL[0], 70.0 + 30 * len(groups))
-    caption = _of_seeds('One marker per seed; the vertical line is the mean.', groups)
+    caption = _seed_caption('One marker per seed; the vertical line is the mean.', groups)
     return Figure('answer', title, caption, [Panel('answer', draw, size)])
 
 
 def details(study: Study) -> dict[str, list[Figure]]:
-    """Return the figures of each section, omitting those without data."""
+    """Return the detail figures, keyed by section title, omitting those without data."""
     groups, sections = study.examples, dict[str, list[Figure]]()
     if figures := list(plan_figures(study)):
         sections['Parallelism'] = figures
     if figures := list(client_figures(study)):
         sections['Clients'] = figures
     # a single device computes all the time and sends nothing
-    once = [replace(g, runs=g.runs[:1]) for g in groups if len(hosts(g.first)) > 1]
-    shown = _shown(study.yardstick) if study.compared else ''
+    first_seeds = [replace(g, runs=g.runs[:1]) for g in groups if len(hosts(g.first)) > 1]
+    shown = _main_curve(study.yardstick) if study.compared else ''
     for detail in DETAILS:
-        having = [g for g in (once if detail.section in FIRST else groups) if detail.has(g)]
-        if having and detail.key != shown.replace('_', '-'):
-            sections.setdefault(detail.section, []).append(_figure(study, detail, having))
+        with_data = [
+            g for g in (first_seeds if detail.section in FIRST else groups) if detail.has(g)
+        ]
+        if with_data and detail.key != shown.replace('_', '-'):
+            sections.setdefault(detail.section, []).append(_figure(study, detail, with_data))
     points = costs(groups)
     if len(points) > 2 and any(cost.seconds > 0 for cost in points.values()):
         panels = [
@@ -323,14 +327,14 @@ def _figure(study: Study, detail: Detail, groups: Sequence[Group]) -> Figure:
             for g in groups
         ]  # fmt: skip
         legend = legend if names else []
-    caption = _of_seeds(SEEDS, groups) if detail.caption == SEEDS else detail.caption
+    caption = _seed_caption(SEEDS, groups) if detail.caption == SEEDS else detail.caption
     if detail.section in FIRST or detail.each is not None:
         caption = f'{caption} {study.which_seed}'.strip()
     caption = f'{caption} {study.under_which}'.strip()
     return Figure(detail.key, detail.title, caption, panels, legend)
 
 
-def _of_seeds(caption: str, groups: Sequence[Group]) -> str:
+def _seed_caption(caption: str, groups: Sequence[Group]) -> str:
     """Return *caption* if any group has several seeds, otherwise ''."""
     return caption if any(len(g.runs) > 1 for g in groups) else ''
 
@@ -340,16 +344,22 @@ def _activities(detail: Detail, groups: Sequence[Group]) -> list[Mark]:
     names = detail.legend or {}
     if detail.key == 'gantt':
         shown = {
-            activity for g in groups for activity in spans_until(g.first, _early(g))['activity']
+            activity
+            for g in groups
+            for activity in spans_until(g.first, _timeline_end(g))['activity']
         }
     else:
         shares = critical_shares if names is ON_PATH else lambda g: activity_shares(g).max()
         fractions = [shares(g) for g in groups]
-        shown = {activity for activity in names if any(own[activity] > 0.002 for own in fractions)}
+        shown = {
+            activity
+            for activity in names
+            if any(group_shares[activity] > 0.002 for group_shares in fractions)
+        }
     return [Mark(swatch(activity), name) for activity, name in names.items() if activity in shown]
 
 
-def _map(study: Study) -> Figure:
+def _heat_map_figure(study: Study) -> Figure:
     design, yardstick = study.design, study.yardstick
     values = np.full((len(design.variants), len(design.conditions)), np.nan)
     instead: dict[tuple[int, int], str] = {}
@@ -368,20 +378,20 @@ def _map(study: Study) -> Figure:
     return Figure('answer', yardstick.heading, caption, [Panel('answer', draw, size)])
 
 
-def _shown(yardstick: Criterion) -> str:
-    """Return the name of the curve to plot for the primary metric; '' if there is none."""
+def _main_curve(yardstick: Criterion) -> str:
+    """Return the learning curve that illustrates the primary metric, or '' if there is none."""
     if yardstick.target is not None and yardstick.by.endswith('_to_target'):
         return yardstick.target.figure
     return CURVES.get(yardstick.by, '')
 
 
 def _axes(by: str) -> list[Axis]:
-    """Return the x axes of the curves, starting with the one that the metric is measured on."""
+    """Return the x axes for learning curves, the most relevant to the metric *by* first."""
     first = {'bytes_to_target': 'bytes', 'rounds_to_target': 'rounds'}.get(by, 'seconds')
     return sorted(AXES, key=lambda x: x != first)
 
 
 def _variants(study: Study, drawn: Iterable[Group]) -> list[Mark]:
-    """Return the legend of the variants that are drawn; empty if the study has only one."""
+    """Return the legend entries of the plotted variants, or [] if there is only one variant."""
     names, shown = study.design.variants, {g.index for g in drawn}
     return [Mark(sample(v), names[v], v) for v in sorted(shown) if len(names) > 1]

@@ -1,4 +1,4 @@
-"""The PDF report. fpdf2 does the layout; figures are embedded as vector graphics."""
+"""Render a report as a PDF with fpdf2, embedding the figures as vector graphics."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ _FONT: Final = 'DejaVu Sans'
 
 
 def write_pdf(told: Content, path: Path) -> None:
-    """Write the report of a study as a PDF. The same runs give the same bytes."""
+    """Write a report as a PDF file.
+
+    The output is reproducible: the same runs give the same bytes.
+    """
     pdf = _document(told)
     _paragraph(pdf, told.title, 16, bold=True)
     for question in told.questions:
@@ -70,7 +73,7 @@ def _document(report: Content) -> FPDF:
 
 
 def _fallback_fonts(pdf: FPDF, report: Content) -> Iterator[str]:
-    """Add the installed fonts that have characters which the main font lacks; yield their names."""
+    """Register fallback fonts for characters that the main font lacks, and yield their names."""
     tables = [report.table, *(table for section in report.sections for table in section.tables)]
     texts = [report.title, *report.questions, *report.headline, *report.notes]
     texts += [text for table in tables for row in _rows(table) for text in row]
@@ -108,7 +111,10 @@ def _rows(table: Table) -> list[list[str]]:
 
 
 def _table(pdf: FPDF, table: Table) -> None:
-    """Write a table. Columns that do not fit continue in further tables that repeat the first."""
+    """Write a table to the PDF, splitting it if it is wider than the page.
+
+    Each part repeats the first column.
+    """
     rows = _rows(table)
     pdf.set_font(_FONT, 'B', TABLE_FONT_SIZE)
     widths = [_column_width(pdf, column) for column in zip(*rows, strict=True)]
@@ -138,7 +144,10 @@ def _table(pdf: FPDF, table: Table) -> None:
 
 
 def _column_width(pdf: FPDF, column: Sequence[str]) -> float:
-    """Return the width that fits each cell on one line; the heading may wrap between words."""
+    """Return the column width at which each cell fits on one line.
+
+    The heading may wrap between words.
+    """
     heading, *cells = column
     widest = max(map(pdf.get_string_width, ['–', *heading.split(), *cells]))
     return min(MAX_COLUMN_WIDTH, widest) + 2 * CELL_PADDING + 1
@@ -160,12 +169,12 @@ def _figure(pdf: FPDF, figure: Figure) -> None:
     _legend(pdf, figure)
     for panels in _panel_rows(figure):
         scale = _scale(pdf, panels)
-        height = max(one.size[1] for one in panels) * scale
+        height = max(subplot.size[1] for subplot in panels) * scale
         _keep_together(pdf, height)
         left = pdf.l_margin
-        for one in panels:
-            width = one.size[0] * scale
-            pdf.image(_svg(one), left, pdf.y, width, one.size[1] * scale)
+        for subplot in panels:
+            width = subplot.size[0] * scale
+            pdf.image(_svg(subplot), left, pdf.y, width, subplot.size[1] * scale)
             left += width
         pdf.ln(height + 4)
     _paragraph(pdf, figure.caption, 8, MUTED)
@@ -184,31 +193,34 @@ def _legend(pdf: FPDF, figure: Figure) -> None:
 
 
 def _panel_rows(figure: Figure) -> list[Sequence[Panel]]:
-    """Arrange panels two per row, keeping the first of those that differ only in their x axis."""
+    """Arrange a figure's panels in rows of two.
+
+    If the panels differ only in their x axis, only the first is kept.
+    """
     panels = figure.panels[:1] if figure.panels[0].axis else figure.panels
     return [panels[start : start + 2] for start in range(0, len(panels), 2)]
 
 
 def _scale(pdf: FPDF, panels: Sequence[Panel]) -> float:
-    width = sum(one.size[0] for one in panels)
-    height = max(one.size[1] for one in panels)
+    width = sum(subplot.size[0] for subplot in panels)
+    height = max(subplot.size[1] for subplot in panels)
     return min(0.85, pdf.epw / width, (pdf.eph - 120) / height)
 
 
 def _height(pdf: FPDF, figure: Figure) -> float:
     """Return the height of a figure's first row of panels, with its title, legend and caption."""
     panels = _panel_rows(figure)[0]
-    return max(one.size[1] for one in panels) * _scale(pdf, panels) + 70
+    return max(subplot.size[1] for subplot in panels) * _scale(pdf, panels) + 70
 
 
-def _svg(one: Panel) -> io.BytesIO:
+def _svg(subplot: Panel) -> io.BytesIO:
     """Draw a panel as SVG, with its text converted to outlines."""
     buffer = io.BytesIO()
     with styled(), mpl.rc_context({'svg.fonttype': 'path', 'svg.hashsalt': 'bosphorus'}):
-        canvas, ax = panel(*one.size)
-        one.draw(ax)
-        if one.title and not one.axis:
-            ax.set_title(one.title)
+        canvas, ax = panel(*subplot.size)
+        subplot.draw(ax)
+        if subplot.title and not subplot.axis:
+            ax.set_title(subplot.title)
         fit(ax)
         metadata = dict.fromkeys(('Date', 'Creator', 'Format', 'Type'))
         canvas.savefig(buffer, format='svg', metadata=metadata)

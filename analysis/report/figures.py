@@ -1,4 +1,4 @@
-"""Report figures, whose panels are drawn only when an output format needs them."""
+"""Data structures for report figures, which are drawn lazily."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _MARKS: Final = {
 
 
 class Mark(NamedTuple):
-    """A legend entry: its sample, its name, and its variant if it has one."""
+    """A legend entry with its symbol, its label and, optionally, the index of its variant."""
 
     sample: Markup
     name: str
@@ -75,7 +75,7 @@ class Panel(NamedTuple):
 
 
 class Figure(NamedTuple):
-    """A figure: its anchor, a title, a caption of one line, its panels and legend."""
+    """A report figure with its HTML anchor, title, one-line caption, panels and legend."""
 
     key: str
     title: str
@@ -85,12 +85,12 @@ class Figure(NamedTuple):
 
 
 class Pictures:
-    """Draws panels as `<svg>` elements, reusing unchanged ones from the previous report.
+    """A renderer that draws panels as `<svg>` elements and reuses unchanged ones.
 
     Parameters
     ----------
     before : str
-        The page that the report will replace; '' if there is none.
+        The HTML of the previous report, from which panels are reused, or '' if there is none.
     """
 
     def __init__(self, before: str = ''):
@@ -113,7 +113,7 @@ class Pictures:
 
 
 def sample(index: int) -> Markup:
-    """Return a legend sample in the line style of the variant with this *index*."""
+    """Return the SVG legend symbol for the variant with the given *index*."""
     colour, dash, marker = look(index)
     pattern = ' '.join(str(2 * part) for part in dash[1]) if isinstance(dash, tuple) else ''
     text = (
@@ -125,7 +125,7 @@ def sample(index: int) -> Markup:
 
 
 def swatch(activity: str) -> Markup:
-    """Return a patch in the color of an activity."""
+    """Return an SVG legend patch in the color of a device activity."""
     return patch(ACTIVITY_COLOURS[activity])
 
 
@@ -143,7 +143,7 @@ def _digest(content: Any) -> str:
 
 
 def _fingerprint(value: Any) -> str:
-    """Return a figure's inputs as a string, identifying runs by id rather than by content."""
+    """Serialize a figure's inputs as a cache key, identifying runs by id rather than by content."""
     if isinstance(value, Run):
         return f'{value.id} {value.manifest.get("ended")} {value.status}'
     if isinstance(value, Group):

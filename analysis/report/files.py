@@ -1,4 +1,4 @@
-"""Write a report's files: the document, its data, and figures that it cannot embed."""
+"""Write a report to disk, together with its data and figure files."""
 
 from __future__ import annotations
 
@@ -45,24 +45,24 @@ def save(told: Content, out: Path, form: str, *, state: str = '', before: str = 
     if told.study.worst_case or told.study.design.worst:
         text = template('table.tex.j2').module.grid(told.table, told.title)
         table.write_text(text, encoding='utf-8', newline='\n')
-    first = {
+    answer = {
         'title': told.title,
         'questions': told.questions,
         'headline': ' '.join(told.headline),
         'notice': told.notice,
     }
-    answer_file(out).write_text(json.dumps(first, indent=2, ensure_ascii=False), encoding='utf-8')
+    answer_file(out).write_text(json.dumps(answer, indent=2, ensure_ascii=False), encoding='utf-8')
     if form == 'md':
-        for figure, one in _panels(told):
-            picture = alone(pictures(figure, one))
-            (folder / f'{one.key}.svg').write_text(picture, encoding='utf-8', newline='\n')
+        for figure, subplot in _panels(told):
+            picture = alone(pictures(figure, subplot))
+            (folder / f'{subplot.key}.svg').write_text(picture, encoding='utf-8', newline='\n')
     if form in ('tex', 'pdf'):
-        for _, one in _panels(told):
-            _as_pdf(one)(folder / f'{one.key}.pdf')
+        for _, subplot in _panels(told):
+            _as_pdf(subplot)(folder / f'{subplot.key}.pdf')
 
 
 def _save_player(groups: Sequence[Group], path: Path) -> bool:
-    """Write the player page, and return whether any run can be played."""
+    """Write the animation page if any run can be animated, and return whether it was written."""
     if shown := [group for group in groups if can_be_watched(group.first)][:STAGES]:
         write_player(shown, path)
     else:
@@ -75,16 +75,16 @@ def _panels(report: Content) -> Iterable[tuple[Figure, Panel]]:
         *([report.figure] if report.figure else []),
         *(f for s in report.sections for f in s.figures),
     ]
-    return [(figure, one) for figure in figures for one in figure.panels]
+    return [(figure, subplot) for figure in figures for subplot in figure.panels]
 
 
-def _as_pdf(one: Panel) -> Callable[[Path], None]:
+def _as_pdf(subplot: Panel) -> Callable[[Path], None]:
     from analysis.figures.style import fit
 
     def write(path: Path) -> None:
         with styled():
-            canvas, ax = panel(*one.size)
-            one.draw(ax)
+            canvas, ax = panel(*subplot.size)
+            subplot.draw(ax)
             fit(ax)
             save_pdf(canvas, path)
 
@@ -97,7 +97,7 @@ def save_pdf(canvas: Canvas, path: Path) -> None:
 
 
 def _save_data(folder: Path, content: Mapping[str, pd.DataFrame]) -> None:
-    """Write *content* as CSV files into *folder*; remove the files of an older report."""
+    """Write *content* to *folder* as CSV files, after removing the files of the previous report."""
     folder.mkdir(parents=True, exist_ok=True)
     for old in [*folder.glob('*.csv'), *folder.glob('*.svg'), *folder.glob('*.pdf')]:
         old.unlink()

@@ -1,4 +1,4 @@
-"""Formulas with their values substituted."""
+"""Format analytical formulas with numeric values substituted for their symbols."""
 
 from __future__ import annotations
 

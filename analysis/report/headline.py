@@ -1,4 +1,4 @@
-"""The headline of a report: the answer to its question, with every claim tested."""
+"""Generate a report's headline, the opening sentences that summarize the results."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ELSEWHERE = '; elsewhere, no variant was significantly ahead of all others'
 
 
 def headline(study: Study) -> list[Markup]:
-    """Return the sentences that answer the study's question."""
+    """Return the sentences that summarize the results of a study."""
     if all(np.isnan(study.yardstick.mean(group)) for group in study.groups):
         return [say('The runs are compared by {}, but no run recorded it.', study.yardstick.title)]
     if study.unlike and study.yardstick.unlike(study.groups):
@@ -45,7 +45,7 @@ def headline(study: Study) -> list[Markup]:
 
 
 def _worst_nodes(study: Study) -> list[Markup]:
-    """Report the worst node's accuracy if the headline gives a mean over nodes."""
+    """Describe the worst honest node's accuracy if the primary metric is a mean over nodes."""
     design, yardstick = study.design, study.yardstick
     one_condition = len(design.conditions) == 1 or len(design.ends) == 1
     if yardstick.by != 'final_accuracy' or not yardstick.averaged or not one_condition:
@@ -66,7 +66,7 @@ def _worst_nodes(study: Study) -> list[Markup]:
 
 
 def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
-    """Report the best variant under one condition, and the variants with censored runs."""
+    """Describe the best variant under a single condition, and any that failed in some seeds."""
     yardstick = study.yardstick
     verdict = evaluate(yardstick, groups)
     if not any(map(yardstick.arrived, verdict.order)):
@@ -81,7 +81,7 @@ def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
 
 
 def _single_variant(yardstick: Criterion, group: Group, groups: Sequence[Group]) -> Markup:
-    """Report the only variant that has a value."""
+    """Describe the result of a study in which only one variant has a value."""
     value = yardstick.told(group)
     before = quantity(yardstick.before(group), yardstick.measure.kind)
     sentence = say('{}: {}', yardstick.title, value)
@@ -144,7 +144,7 @@ def _untested(seeds: int) -> str:
 
 
 def _more_seeds(undecided: Sequence[Verdict]) -> str:
-    """Report how many seeds are needed to determine a winner; '' if more seeds would not help."""
+    """Return a sentence on how many seeds would determine a winner, or '' if no number would."""
     candidates = [
         verdict
         for verdict in undecided
@@ -160,14 +160,14 @@ def _more_seeds(undecided: Sequence[Verdict]) -> str:
 
 
 def _with_value(yardstick: Criterion, group: Group) -> Markup:
-    """Return a variant's name, with its mean unless runs are censored."""
+    """Format a variant's name, followed by its mean if that is finite."""
     if not np.isfinite(yardstick.mean(group)):
         return bold(group)
     return say('{} ({})', bold(group), yardstick.told(group))
 
 
 def _success_counts(yardstick: Criterion, censored: Sequence[Group]) -> list[Markup]:
-    """Report the number of seeds in which each variant reached the target or converged."""
+    """Describe in how many seeds each variant reached the target or converged."""
     verb = 'reached the target' if yardstick.by.endswith('_to_target') else 'converged'
     by_count: dict[str, list[Markup]] = {}
     for group in censored:
@@ -181,7 +181,7 @@ def _success_counts(yardstick: Criterion, censored: Sequence[Group]) -> list[Mar
 
 
 def _along_axis(study: Study) -> list[Markup]:
-    """Report which variant wins in which range of the axis."""
+    """Describe which variant is best in each range of the swept parameter."""
     design, yardstick = study.design, study.yardstick
     if len(design.variants) == 1 or _all_equal(study):
         return [_trend(study)]
@@ -203,7 +203,7 @@ def _along_axis(study: Study) -> list[Markup]:
 
 
 def _trend(study: Study) -> Markup:
-    """Report how the metric changes along the axis if the variants do not differ."""
+    """Describe how the metric changes with the swept parameter when the variants do not differ."""
     design, yardstick = study.design, study.yardstick
     groups = [group for _, group in design.along(0)]
     values = [yardstick.told(group) for group in groups]
@@ -227,7 +227,7 @@ def _contests(study: Study) -> list[Verdict]:
 
 
 def _best_value(study: Study) -> list[Markup]:
-    """Report the optimal value of the swept parameter if all variants have the same optimum."""
+    """Describe the optimal value of the swept parameter if it is the same for all variants."""
     design, yardstick = study.design, study.yardstick
     optima = set[float]()
     for variant in range(len(design.variants)):
@@ -244,7 +244,7 @@ def _best_value(study: Study) -> list[Markup]:
 
 
 def _range(design: Design, lead: Lead, phrase: Callable[[str], str] = str) -> str:
-    """Return the range in which a variant wins, in the units of the scenario."""
+    """Format the range of swept values in which a variant wins, in the scenario's units."""
     labels = {condition.value: condition.label for condition in design.conditions}
     start, end = labels[lead.start], labels[lead.end]
     if start == end:
@@ -281,7 +281,7 @@ def _all_equal(study: Study) -> bool:
 
 
 def _by_condition(study: Study) -> list[Markup]:
-    """Report the winner under each condition, or the best condition of a single variant."""
+    """Describe the best variant under each condition, or the best condition of a single variant."""
     design, yardstick = study.design, study.yardstick
     if len(design.variants) == 1:
         if reason := yardstick.unlike(study.groups):

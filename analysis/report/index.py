@@ -1,4 +1,4 @@
-"""An index page that lists the question and the answer of several reports."""
+"""Generate an index page that lists several reports with their questions and headlines."""
 
 from __future__ import annotations
 

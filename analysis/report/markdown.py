@@ -36,7 +36,11 @@ _LIGATURE: Final = re.compile(r"([-,'])(?=\1)")
 
 
 def _convert(sentence: Any, literal: Callable[[str], str], bold: tuple[str, str]) -> str:
-    """Convert a sentence whose only markup is `<b>`; a plain string has no markup at all."""
+    """Convert a sentence from HTML to another format, escaping its text with *literal*.
+
+    The only supported tag is `<b>`, which is replaced by the delimiters in *bold*. A plain string
+    is treated as text without markup.
+    """
     tags = dict(zip(('<b>', '</b>'), bold, strict=True))
     parts = _BOLD.split(_CONTROL.sub(' ', escape(sentence)))
     return ''.join(tags.get(part) or literal(unescape(part)) for part in parts)

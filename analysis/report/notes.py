@@ -1,4 +1,4 @@
-"""One-sentence caveats shown below a report's results."""
+"""Generate the caveats and warnings that are shown below a report's results."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def notes(study: Study) -> list[Markup]:
 
 
 def proxy_notice(study: Study) -> Markup:
-    """Return the notice that runs only simulate the costs of a large model; '' if none does."""
+    """Return a notice for runs that simulate only the costs of a large model, or '' if none do."""
     groups = [group for group in study.groups if simulated_model(group.first)]
     if not groups:
         return Markup('')
@@ -73,7 +73,7 @@ def _simulated_model(group: Group) -> str:
 
 
 def _parameters(size: Any) -> str:
-    """Format a parameter count; a scenario may already have written it as a string."""
+    """Format a parameter count, which may be a number or a string from the scenario."""
     if isinstance(size, str):
         return f'{size} parameters'
     for unit, name in ((1e12, 'trillion'), (1e9, 'billion'), (1e6, 'million')):
@@ -90,7 +90,7 @@ def _unfinished(study: Study) -> Markup | None:
     return say('{} {} excluded.', count, subject) if count else None
 
 
-def _intolerant(study: Study) -> Markup | None:
+def _tolerance_exceeded(study: Study) -> Markup | None:
     """Warn about rules that face more Byzantine nodes than they tolerate."""
     worst: dict[str, tuple[int, int]] = {}
     for group in study.groups:
@@ -112,8 +112,8 @@ def _intolerant(study: Study) -> Markup | None:
     return say('{}.', shortlist(parts, MAX_ITEMS)) if parts else None
 
 
-def _understated(study: Study) -> Markup | None:
-    """Warn about rules whose f is below the number of Byzantine nodes."""
+def _f_too_small(study: Study) -> Markup | None:
+    """Warn about aggregation rules whose `f` is less than the number of Byzantine nodes."""
     counts: dict[tuple[str, int], int] = {}
     for group in study.groups:
         f, count = told(group.first), voting_byzantine(group.first)
@@ -152,7 +152,7 @@ def _diverged(study: Study) -> Markup | None:
 
 
 def _learned_nothing(study: Study) -> Markup | None:
-    """Warn about models that do not beat a constant prediction."""
+    """Warn about models that are no more accurate than predicting the majority class."""
     by_baseline: dict[float, list[Group]] = {}
     for group in study.groups:
         majority = group.first.manifest.get('commonest')
@@ -163,7 +163,7 @@ def _learned_nothing(study: Study) -> Markup | None:
     return say('{}.', shortlist(parts, MAX_ITEMS)) if parts else None
 
 
-def _uneven(study: Study) -> Markup | None:
+def _unequal_samples(study: Study) -> Markup | None:
     """Warn if the compared variants processed different numbers of samples."""
     by, cases = study.yardstick.by, _cases(study)
     if by == 'time_per_round' and not all(map(even, cases)):
@@ -213,7 +213,7 @@ def _tuned(study: Study) -> Markup | None:
 
 
 def _tuned_per_attack(study: Study) -> Markup | None:
-    """State whether the hyperparameter search tuned the defense with knowledge of the attack."""
+    """Return a note on whether the defense was tuned separately for each attack."""
     tuned = [group for group in study.groups if group.first.manifest.get('tuned')]
     if len({plain(attacks(group.first)) for group in tuned if attacks(group.first)}) < 2:
         return None
@@ -246,10 +246,10 @@ def _tuned_to_boundary(study: Study) -> Markup | None:
         for key in (group.first.manifest.get('tuned') or {}).get('at_an_end', ()):
             by_key[key].append(group)
     parts = [
-        say('{} in {} of {} cells', key, len(own), len(groups))
+        say('{} in {} of {} cells', key, len(key_groups), len(groups))
         if study.worst_case
-        else say('{} for {}', key, _names(own))
-        for key, own in by_key.items()
+        else say('{} for {}', key, _names(key_groups))
+        for key, key_groups in by_key.items()
     ]
     template = 'The best {} is at the edge of the search range; a better value may lie outside it.'
     return say(template, series(parts)) if parts else None
@@ -272,9 +272,9 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _overflowed,
     _diverged,
     _learned_nothing,
-    _intolerant,
-    _understated,
-    _uneven,
+    _tolerance_exceeded,
+    _f_too_small,
+    _unequal_samples,
     _incomparable,
     _default_f,
     _tuned,

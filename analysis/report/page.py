@@ -48,7 +48,7 @@ LISTED = 200  # runs that a report lists individually
 
 
 class Section(NamedTuple):
-    """A section of the report below the answer."""
+    """A detail section of a report, shown below the main results."""
 
     title: str
     figures: list[Figure]
@@ -71,8 +71,8 @@ class Content(NamedTuple):
 
 
 def content(study: Study) -> Content:
-    """Return the content of the report on a study."""
-    asked = [q for q in dict.fromkeys(run.question for run in study.runs) if q]
+    """Build the text, figures and tables of the report on *study*."""
+    questions = [q for q in dict.fromkeys(run.question for run in study.runs) if q]
     names = ', '.join(dict.fromkeys(run.name for run in study.runs))
     figures = details(study)
     tables = {
@@ -87,16 +87,20 @@ def content(study: Study) -> Content:
         'Crossings': crossings(study),
         'Attacks': _attack_tables(study),
     }
-    sections = [Section(title, [], own) for title, own in leading.items() if own]
+    sections = [
+        Section(title, [], section_tables)
+        for title, section_tables in leading.items()
+        if section_tables
+    ]
     sections += [
         Section(title, figures.get(title, []), tables.get(title, []))
         for title in dict.fromkeys([*figures, *tables])
         if figures.get(title) or tables.get(title)
     ]
     return Content(
-        title=_first_question(asked[0]) if len(asked) == 1 else names,
+        title=_first_question(questions[0]) if len(questions) == 1 else names,
         name=names,
-        questions=[_rest(asked[0])] if len(asked) == 1 else asked,
+        questions=[_rest(questions[0])] if len(questions) == 1 else questions,
         headline=[*headline(study.worst_case or study), *backdoor_sentence(study)],
         figure=heat_maps(study.worst_case) if study.worst_case else answer(study),
         table=_first_table(study),
@@ -108,7 +112,10 @@ def content(study: Study) -> Content:
 
 
 def _first_table(study: Study) -> Table:
-    """Return the table under the headline. A comparison of defenses includes their costs."""
+    """Return the report's main results table.
+
+    When defenses are compared, it also lists their costs.
+    """
     if worst_case := study.worst_case:
         return with_costs(worst_case_table(worst_case), worst_case.design)
     table = answers(study)
@@ -123,7 +130,7 @@ def _attack_tables(study: Study) -> list[Table]:
 
 
 def frames(told: Content) -> dict[str, pd.DataFrame]:
-    """Return the data behind a report, by the name of the CSV file to write it to."""
+    """Return a report's underlying data as DataFrames, keyed by CSV file name."""
     study = told.study
     data = {'runs': totals([*study.runs, *study.aside]), 'variants': frame(told.table)}
     cells = dict(zip(study.runs, varied(study.runs), strict=True))
@@ -137,7 +144,7 @@ def frames(told: Content) -> dict[str, pd.DataFrame]:
 
 
 def render(told: Content, form: str, out: Path, **more: Any) -> str:
-    """Return the text of a report; links are relative to *out*."""
+    """Render a report in the format *form*, with links relative to *out*."""
     here, study = out.resolve().parent, told.study
 
     def folder(run: Run) -> str:
@@ -165,7 +172,7 @@ def render(told: Content, form: str, out: Path, **more: Any) -> str:
 
 
 def _command(runs: Sequence[Run], scenario: str, here: Path) -> str:
-    """Return the command that repeats a run, with every plug-in that *runs* used."""
+    """Return the command that reproduces a run, including every plug-in that *runs* used."""
     used = {source: names for run in runs for source, names in run.plugins.items()}
     files = [Path(os.path.relpath(file, here)).as_posix() for file in used if file.endswith('.py')]
     if IN_MEMORY in used:

@@ -1,4 +1,4 @@
-"""The report's figures for runs with `parallelism`."""
+"""Report figures for runs that use the `parallelism` section."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _FIGURES = (
 
 
 def plan_figures(study: Study) -> Iterator[Figure]:
-    """Yield the breakdowns of step time and memory, if any run has them."""
+    """Yield figures that break down step time, GPU memory and goodput, where they were recorded."""
     for key, title, caption, draw, parts in _FIGURES:
         groups = [group for group in study.examples if mean_parts(group, key)]
         if not groups:

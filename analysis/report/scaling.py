@@ -17,7 +17,7 @@ __all__ = ['Point', 'scaling_curves', 'scaling_sentence']
 
 
 class Point(NamedTuple):
-    """One worker count, with its speedup and efficiency relative to the smallest count."""
+    """A point on a scaling curve, with speedup and efficiency relative to the fewest workers."""
 
     group: Group
     workers: int
@@ -26,7 +26,7 @@ class Point(NamedTuple):
 
 
 def scaling_curves(study: Study) -> dict[str, list[Point]]:
-    """Return one curve for each set of groups that differ only in their number of workers."""
+    """Return a scaling curve for each set of groups that differ only in their number of workers."""
     yardstick = study.yardstick
     if yardstick.by != 'throughput':
         return {}
@@ -62,7 +62,10 @@ def _curve_name(study: Study, group: Group) -> str:
 
 
 def scaling_sentence(study: Study) -> Markup:
-    """Report each curve's speedup at its largest worker count; '' if the count does not vary."""
+    """Describe each variant's speedup at its largest worker count.
+
+    Returns '' if the worker count does not vary.
+    """
     by_range: dict[tuple[int, int], list[Markup]] = {}
     for name, (first, *_, last) in scaling_curves(study).items():
         if np.isfinite(last.speedup):

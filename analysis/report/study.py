@@ -1,4 +1,4 @@
-"""The subject of a report: its runs, their experimental design and the deciding metric."""
+"""The inputs of a report: its runs, their experimental design and the primary metric."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class Study:
 
     @property
     def runs(self) -> list[Run]:
-        """All runs, group by group."""
+        """All runs, ordered by group."""
         return [run for g in self.groups for run in g.runs]
 
     @property
@@ -72,7 +72,7 @@ class Study:
 
     @cached_property
     def unlike(self) -> str:
-        """Why the requested metric is not comparable between variants; '' if it is."""
+        """The reason why the requested metric is not comparable across variants, or '' if it is."""
         named, design = self._instead_of_target or self._named_measure, self.design
         cases = [design.under(place) for place in range(len(design.conditions))]
         if design.reference is not None:
@@ -82,7 +82,7 @@ class Study:
 
     @property
     def missed(self) -> str:
-        """Why final values are compared instead of the time to target; '' if they are not."""
+        """The reason why final values are compared instead of time to target, or '' if none."""
         if self._instead_of_target is None:
             return ''
         if self._equal_targets:
@@ -111,13 +111,16 @@ class Study:
 
     @cached_property
     def design(self) -> Design:
-        """Groups as variants and conditions."""
+        """The arrangement of the groups into variants and conditions."""
         worst = self._named_measure.worst and self.worst_case is None
         return arrange(self.groups, worst=worst, baseline=self._baseline)
 
     @cached_property
     def worst_case(self) -> WorstCase | None:
-        """The study pooled over attacks, if it compares worst-case accuracy across conditions."""
+        """The study with its runs pooled over attacks, for worst-case benchmarks.
+
+        It is None unless the study compares worst-case accuracy across several conditions.
+        """
         if self._named_measure.by != 'worst_accuracy':
             return None
         pooled = pool_attacks(self.groups, self._baseline)
@@ -143,30 +146,30 @@ class Study:
 
     @cached_property
     def examples(self) -> list[Group]:
-        """The groups shown in the detail figures: at most `SHOWN` of the `representatives`."""
+        """The groups shown in the detail figures, limited to `SHOWN` variants."""
         return [g for g in self.representatives if g not in self.left_out]
 
     @cached_property
     def left_out(self) -> list[Group]:
-        """The `representatives` that are not among the `examples`."""
+        """The groups omitted from the detail figures because there are too many variants."""
         groups = self.representatives
         places = {round(place) for place in np.linspace(0, len(groups) - 1, SHOWN).tolist()}
         return [g for place, g in enumerate(groups) if place not in places]
 
     @cached_property
     def representatives(self) -> list[Group]:
-        """One group per variant, under the middle condition."""
+        """One group per variant, taken from the middle condition of the sweep."""
         return self._named(self.design.under(self._middle))
 
     @property
     def under_which(self) -> str:
-        """A caption naming the condition shown in the detail figures; '' if there is only one."""
+        """A caption that names the condition in the detail figures, or '' if there is only one."""
         where = self.design.where(self._middle)
         return where and f'{where[0].upper()}{where[1:]}.'
 
     @property
     def which_seed(self) -> str:
-        """The caption for figures that show one seed; '' if there is only one."""
+        """A caption for figures that show only the first seed, or '' if there is only one seed."""
         return 'First seed only.' if any(len(g.runs) > 1 for g in self.groups) else ''
 
     @property
@@ -180,13 +183,13 @@ class Study:
 
 @dataclass(frozen=True, eq=False)
 class WorstCase(Study):
-    """A study that pools each group's runs over all attacks and scores the worst attack."""
+    """A study that scores each variant by its accuracy under the worst attack."""
 
     pooled: Pooled
 
     @cached_property
     def design(self) -> Design:
-        """Groups as variants and conditions other than the attack."""
+        """The arrangement of the groups into variants and conditions, pooled over attacks."""
         return self.pooled.design
 
     @cached_property
@@ -196,6 +199,6 @@ class WorstCase(Study):
 
 
 def _finished(g: Group) -> tuple[Run, ...]:
-    """Return the finished runs of a group or, failing that, those that recorded metrics."""
+    """Return a group's finished runs or, if there are none, its runs that recorded metrics."""
     finished = tuple(run for run in g.runs if run.finished)
     return finished or tuple(run for run in g.runs if run.rows('metrics'))

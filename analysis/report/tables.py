@@ -1,4 +1,4 @@
-"""The tables of a report, as data that each output format renders in its own way."""
+"""Build the tables of a report, independently of the output format."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ CONTEXT: Final = (
     'final_perplexity', 'final_loss', 'time_per_round', 'bytes_sent', 'bus_bandwidth',
     'peak_memory',
 )  # fmt: skip
-"""Metrics shown next to the deciding one; the first `MAX_EXTRA` that apply are used."""
+"""Metrics shown next to the primary metric. The first `MAX_EXTRA` that apply are used."""
 
 TOTALS: Final = {
     'simulated time': 'simulated_seconds', 'rounds': 'rounds', 'messages': 'messages',
@@ -78,7 +78,7 @@ _CSV_NAMES: Final = {
 
 
 class Cell(NamedTuple):
-    """A table cell: its text, the underlying estimate if any, and whether it is the winner.
+    """A table cell with its text, its statistics (if any) and whether it holds the best result.
 
     A `detail` is shown below the text in HTML, and in parentheses in the other formats.
     """
@@ -95,7 +95,7 @@ class Cell(NamedTuple):
 
 
 class Row(NamedTuple):
-    """A table row: the variant that determines its color (or None), its name and its cells."""
+    """A table row with a name, cells, and the index of the variant whose color it uses, if any."""
 
     variant: int | None
     name: str
@@ -103,7 +103,10 @@ class Row(NamedTuple):
 
 
 class Table(NamedTuple):
-    """A table: its title, the first column's heading, the other headings, its rows and a note."""
+    """A report table.
+
+    `first` is the heading of the first column, and `head` holds the other headings.
+    """
 
     title: str
     first: str
@@ -144,7 +147,7 @@ def answers(study: Study) -> Table:
 
 
 def everything(study: Study) -> Table:
-    """Return every metric of every group."""
+    """Return a table of all metrics for all groups."""
     groups = study.design.groups
     redundant = {'worst_accuracy', *(['time_per_epoch'] if even(groups) else [])}
     columns = {
@@ -166,12 +169,12 @@ def everything(study: Study) -> Table:
 
 
 def summary_cells(groups: Sequence[Group], key: str, kind: Kind) -> list[Cell]:
-    """Return each group's mean and standard deviation of a value in the runs' summaries."""
+    """Return one cell per group with the mean and standard deviation of the summary value *key*."""
     return _cells([[_total(run, key) for run in group.runs] for group in groups], kind)
 
 
 def scaling(study: Study) -> list[Table]:
-    """Return throughput, speedup and scaling efficiency for each worker count."""
+    """Return a table of throughput, speedup and scaling efficiency per worker count."""
     rows = []
     for name, points in scaling_curves(study).items():
         throughputs = metric_cells(study.yardstick, [point.group for point in points])
@@ -192,19 +195,19 @@ def scaling(study: Study) -> list[Table]:
 
 
 def crossings(study: Study) -> list[Table]:
-    """Return a table of the points along the axis at which one variant overtakes another."""
+    """Return a table of the swept values at which one variant overtakes another."""
     design, yardstick = study.design, study.yardstick
     if not design.axis or len(design.variants) < 2:
         return []
     names, write = design.variants, design.written
     tests, by_pair = pair_tests(yardstick, design), pairs(yardstick, design)
     rows = []
-    for (a, b), own in by_pair.items():
+    for (a, b), pair_crossings in by_pair.items():
         title = f'{names[a]} vs. {names[b]}'
-        if tests[a, b] and not own:
+        if tests[a, b] and not pair_crossings:
             text = _without_crossing(yardstick, (names[a], names[b]), [*tests[a, b].values()])
             rows.append(Row(None, title, [Cell(text), Cell('–'), Cell('–')]))
-        for c in own:
+        for c in pair_crossings:
             ends = '–' if np.isnan(c.low) else f'{write(c.low)} to {write(c.high)}'
             text = f'{names[c.before]} below, {names[c.after]} above'
             rows.append(Row(None, title, [Cell(text), Cell(write(c.at)), Cell(ends)]))
@@ -232,7 +235,7 @@ def _without_crossing(
 
 
 def settings(study: Study) -> list[Table]:
-    """Return every setting whose effective value differs between the variants."""
+    """Return a table of the settings whose effective values differ between the variants."""
     groups = study.representatives
     rows = [
         Row(None, path, [*map(Cell, values)])
@@ -244,7 +247,7 @@ def settings(study: Study) -> list[Table]:
 
 
 def formulas(study: Study) -> list[Table]:
-    """Return each analytical prediction, with its formula, next to the measured value.
+    """Return a table that compares analytical predictions with the measured values.
 
     Only the first seed is shown, because the values in a formula can depend on the seed.
     """
@@ -287,7 +290,7 @@ def _deviation(ratio: float) -> str:
 
 
 def rules(study: Study) -> list[Table]:
-    """Return what each aggregation rule tolerates, and whether its published condition held."""
+    """Return a table of each aggregation rule's tolerance and whether its guarantee applied."""
     rows: dict[str, Row] = {}
     labels: dict[str, list[str]] = {}
     for g in study.design.groups:
@@ -295,10 +298,10 @@ def rules(study: Study) -> list[Table]:
         if not declared or not (voting_byzantine(run) or told(run)):
             continue
         held, rule = condition(run), called('', [aggregation(run)])[0]
-        silent = 'tolerance' in declared and declared['tolerance'] is None  # a custom rule
+        undeclared = 'tolerance' in declared and declared['tolerance'] is None  # a custom rule
         cells = [
-            Cell('not declared' if silent else str(declared.get('needs') or '–')),
-            Cell('not declared' if silent else _text(declared.get('tolerance'))),
+            Cell('not declared' if undeclared else str(declared.get('needs') or '–')),
+            Cell('not declared' if undeclared else _text(declared.get('tolerance'))),
             Cell(_text(told(run))),
             Cell(f'{voting_byzantine(run)} of {_text(voters(run))}'),
             Cell(number(held.typical) if np.isfinite(held.typical) else '–'),
@@ -361,7 +364,7 @@ def metric_cells(yardstick: Criterion, groups: Sequence[Group]) -> list[Cell]:
 
 
 def _cells(samples: Sequence[Sequence[float]], kind: Kind) -> list[Cell]:
-    """Return the mean and standard deviation of each sample, with durations in a common unit."""
+    """Format each sample as a cell with its mean and standard deviation, in a common unit."""
     estimates = [estimate(sample) for sample in samples]
     unit = column_unit([value.mean for value in estimates], kind)
     return [

@@ -1,4 +1,4 @@
-"""Page templates and their inline scripts."""
+"""Load the Jinja templates and inline scripts of reports."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def template(name: str) -> Any:
 
 
 class Script(NamedTuple):
-    """An inline script, and the hash by which the Content Security Policy allows it."""
+    """An inline script and its hash for the page's Content Security Policy."""
 
     text: Markup
     hash: str

@@ -1,4 +1,4 @@
-"""Building blocks for report sentences. All user-supplied text is escaped."""
+"""Helpers for composing report sentences, which escape all user-supplied text."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def bold(g: Group | str) -> Markup:
 
 
 def series(parts: Sequence[Markup | str], word: str = 'and') -> Markup:
-    """Join *parts* with commas and a final *word*.
+    """Join *parts* with commas, using the conjunction *word* before the last part.
 
     Examples
     --------
@@ -63,7 +63,7 @@ def series(parts: Sequence[Markup | str], word: str = 'and') -> Markup:
 
 
 def shortlist(parts: Sequence[Markup | str], limit: int = MAX_NAMES) -> Markup:
-    """Join the first *limit* of *parts*, and count the rest.
+    """Join the first *limit* items of *parts*, and summarize the rest as in "3 others".
 
     Examples
     --------
@@ -108,7 +108,7 @@ def by_how_much(contrast: Contrast) -> str:
 
 
 def support(test: Evidence, *, interval: bool = True) -> str:
-    """Return the statistics behind a comparison in parentheses; '' if it is deterministic.
+    """Format a test's statistics in parentheses, or return '' if the results are deterministic.
 
     Pass ``interval=False`` if the test was corrected for multiple comparisons, because its
     uncorrected interval could then contradict the sentence.
@@ -122,9 +122,10 @@ def support(test: Evidence, *, interval: bool = True) -> str:
 
 
 def evidence(contrast: Contrast) -> str:
-    """Return a difference with its confidence interval in parentheses; '' if it is deterministic.
+    """Format a difference and its confidence interval in parentheses.
 
     The larger value is compared with the smaller, so differences are positive and ratios exceed 1.
+    Returns '' if the results are deterministic or there are too few seeds.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""Public names of release 5acbe13 that the project itself no longer uses.
+"""Functions and classes kept only for backward compatibility with release 5acbe13.
 
 They are imported from their old locations, through `simulator.compatibility.moved_names`.
 """

@@ -1,4 +1,4 @@
-"""The metrics of `compare()` under the names that release 5acbe13 gave them."""
+"""Backward-compatible metric names and result types for `compare()` from release 5acbe13."""
 
 from __future__ import annotations
 

@@ -81,7 +81,10 @@ def target_dots(ax: Axes, groups: Sequence[Group], target: Target, *, x: Axis = 
 
 
 def node_traffic(ax: Axes, g: Group, *, most: float | None = None) -> Axes:
-    """Plot the bytes each host sent (up) and received (down); *most* limits the y axis."""
+    """Plot the bytes that each host sent (upward bars) and received (downward bars).
+
+    *most* sets the limit of the y axis.
+    """
     hosts = by_node(g.first)
     color = look(g.index)[0]
     ax.bar(hosts.index, hosts['sent'], color=color)

@@ -24,7 +24,10 @@ _UNITS: tuple[tuple[Any, Kind], ...] = (
 
 @dataclass(frozen=True, eq=False)
 class Series:
-    """Groups that differ in a single numeric parameter, sorted by its `values` (SI units)."""
+    """A sequence of groups that differ in one numeric parameter.
+
+    The groups are sorted by `values`, which holds that parameter in SI units.
+    """
 
     label: str
     index: int
@@ -35,7 +38,10 @@ class Series:
 
 
 def arrange(groups: Sequence[Group]) -> tuple[Series, ...]:
-    """Return series along the numeric parameter with the most distinct values; () if none."""
+    """Arrange *groups* into series along the numeric parameter with the most distinct values.
+
+    The result is empty if no numeric parameter varies.
+    """
     keys = dict.fromkeys(key for group in groups for key in group.vary)
     numbers = {key: [_number(group.vary.get(key)) for group in groups] for key in keys}
     axes = [key for key, values in numbers.items() if None not in values and len(set(values)) > 1]
@@ -57,7 +63,7 @@ def arrange(groups: Sequence[Group]) -> tuple[Series, ...]:
 
 
 def _number(value: Any) -> tuple[float, Kind] | None:
-    """Return a number or quantity in SI units with its kind; None for any other value."""
+    """Parse a number or quantity into its SI value and kind, or return None if it is neither."""
     if isinstance(value, int | float) and not isinstance(value, bool):
         return float(value), 'number'
     for unit, kind in _UNITS:

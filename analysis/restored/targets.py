@@ -1,4 +1,4 @@
-"""When a run first reached an accuracy or loss, read from its recorded curve."""
+"""Find when a run first reached a target accuracy or loss, from its learning curve."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _MARGIN = 0.02  # where a curve is nearly flat, noise decides when it crosses a 
 
 @dataclass(frozen=True)
 class Target:
-    """An accuracy to reach from below, or a loss or perplexity to reach from above.
+    """A target value: a minimum accuracy, or a maximum loss or perplexity.
 
     Attributes
     ----------
@@ -44,12 +44,12 @@ class Target:
         return self.metric == 'test_accuracy'
 
     def met(self, values: pd.Series[float]) -> pd.Series[bool]:
-        """Return which *values* reach the target."""
+        """Return a mask of the *values* that reach the target."""
         return values >= self.value if self.rising else values <= self.value
 
 
 class Reach(NamedTuple):
-    """The point at which a run first met its target; NaN if it never did."""
+    """The time, rounds and bytes at which a run first met its target, or NaN if it never did."""
 
     seconds: float
     rounds: float
@@ -80,7 +80,7 @@ def levels(groups: Sequence[Group], most: int = 5) -> list[float]:
 
 
 def choose_target(groups: Sequence[Group]) -> Target | None:
-    """Return the scenario's target, or else one that all runs of the leading variants reached.
+    """Return the scenario's target, or choose a target that the best variants always reached.
 
     The chosen accuracy is the largest multiple of 0.05 that every run exceeded by 0.02, ignoring
     variants more than 0.1 behind the best. The chosen perplexity or loss is the lowest that every

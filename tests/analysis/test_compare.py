@@ -45,7 +45,7 @@ def test_differences_are_paired_and_improvement_counts_pairs(compared):
 
 def test_what_is_no_part_of_it_is_named(compared):
     reasons = {skipped.folder.name: skipped.reason for skipped in compared.skipped}
-    assert reasons['unfinished'] == 'the run is interrupted'
+    assert reasons['unfinished'] == 'The run did not finish (status: interrupted).'
     assert 'holiday pictures' in reasons
 
 

@@ -118,7 +118,7 @@ def test_damage_is_named(make, tmp_path, name, content, told):
 def test_damage_found_late_names_run_and_table(study):
     run = read_run(study / 'ring all-reduce' / 'damaged')
 
-    with pytest.raises(DamagedRunError, match=r'damaged: metrics: ') as caught:
+    with pytest.raises(DamagedRunError, match='damaged: Cannot read the `metrics` table') as caught:
         run.table('metrics')
 
     found = load(study)
@@ -145,7 +145,9 @@ def test_a_table_of_another_make_is_damage(make, tmp_path):
     (folder / 'links').mkdir()
     pd.DataFrame({'link': [1]}).to_parquet(folder / 'links' / 'part-00000.parquet')
 
-    with pytest.raises(DamagedRunError, match='links table is missing columns: bandwidth_bps'):
+    with pytest.raises(
+        DamagedRunError, match='`links` table is missing required columns: bandwidth_bps'
+    ):
         read_run(folder).table('links')
 
 
@@ -178,7 +180,7 @@ def test_a_manifest_of_something_else_is_skipped_by_name(make, tmp_path, key, va
     assert [run.folder.name for run in found.runs] == ['good']
     [skipped] = found.skipped
     assert skipped.folder.name == 'odd'
-    assert f'is damaged: `{key}` has the wrong type (found {value!r})' in skipped.reason
+    assert f'is damaged. `{key}` has the wrong type, found {value!r}.' in skipped.reason
 
 
 def test_frames_carry_units_and_categories(healthy):

@@ -119,7 +119,7 @@ def test_byzantine_nodes_say_what_they_do(small, tmp_path):
 
 
 def test_what_cannot_be_drawn_is_refused(make, small, tmp_path):
-    with pytest.raises(RunFolderError, match='a cluster of 65 nodes is too large'):
+    with pytest.raises(RunFolderError, match='The cluster has 65 nodes, but at most 64'):
         scene(small(tmp_path / 'large', hosts=NODES + 1), 1000, 'a')
     with pytest.raises(RunFolderError, match='it recorded no nodes or messages'):
         scene(read_run(make(tmp_path / 'empty', summary={})), 1000, 'a')
