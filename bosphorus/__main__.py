@@ -1,4 +1,4 @@
-"""`python -m bosphorus`: the same as the `bosphorus` command."""
+"""The entry point of `python -m bosphorus`, which is equivalent to the `bosphorus` command."""
 
 import sys
 from pathlib import Path

@@ -8,7 +8,10 @@ __all__ = ['main']
 
 
 def main() -> None:
-    """Run the command line, handling Ctrl-C even while modules are still being imported."""
+    """Run the command-line interface.
+
+    Ctrl-C exits cleanly even while modules are still being imported.
+    """
     atexit.register(gc.freeze)  # collecting every module at exit takes a tenth of a second
     try:
         from simulator.memory import rare_collections
@@ -27,7 +30,10 @@ def main() -> None:
 
 
 def _is_interrupted(error: BaseException | None) -> bool:
-    """Return whether Ctrl-C caused *error*. An interrupted import may wrap it in another error."""
+    """Return whether *error* was caused by Ctrl-C.
+
+    An interrupted import may wrap the `KeyboardInterrupt` in another exception.
+    """
     while error is not None and not isinstance(error, KeyboardInterrupt):
         error = error.__cause__ or error.__context__
     return error is not None

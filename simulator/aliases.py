@@ -35,7 +35,7 @@ Function = TypeVar('Function', bound=Callable[..., Any])
 
 
 class Alias:
-    """Other names of an option or a component.
+    """Alternative names for an option or a component.
 
     Parameters
     ----------
@@ -69,7 +69,7 @@ class Alias:
 
 
 class ValueAliases:
-    """Other spellings of the values of a `Literal` option.
+    """Alternative spellings for the values of a `Literal` option.
 
     Parameters
     ----------
@@ -99,7 +99,10 @@ class ValueAliases:
 
 
 def alias_of(annotation: Any) -> Alias:
-    """Return the aliases that an annotation declares; the outermost declaration wins."""
+    """Return the `Alias` in a type annotation, or an empty one.
+
+    If there are several, the outermost takes precedence.
+    """
     return next((item for item in _metadata(annotation) if isinstance(item, Alias)), Alias())
 
 
@@ -119,9 +122,9 @@ def _metadata(annotation: Any) -> Iterator[Any]:
 
 
 class Spellings:
-    """The keys of one mapping, such as a component's options, and their aliases.
+    """A lookup table from aliases to standard keys, such as the option names of a component.
 
-    A real key always wins over an alias of the same name.
+    A standard key takes precedence over an alias of the same name.
 
     Parameters
     ----------
@@ -174,7 +177,10 @@ class Spellings:
         return renamed
 
     def standardize(self, data: Mapping[str, Any]) -> dict[str, Any]:
-        """Rename keys like `rename`, and merge keys that set one list element into that list."""
+        """Replace aliases with standard keys, and merge per-element keys into their lists.
+
+        For example, `beta1` and `beta2` set the two elements of one list-valued option.
+        """
         renamed = self.rename(data)
         for part, (key, index) in self.parts.items():
             if part in renamed and key not in data:
@@ -182,7 +188,10 @@ class Spellings:
         return renamed
 
     def duplicated(self, key: str) -> str | None:
-        """Return the standard key that a leftover *key* duplicates, or None if it is unknown."""
+        """Return the standard key for which *key* is an alias, or None if it is not an alias.
+
+        An alias that remains after `standardize` duplicates its standard key.
+        """
         standard = self.parts[key][0] if key in self.parts else self.standard(key)
         return standard if standard != key else None
 
@@ -219,7 +228,7 @@ _Translator = Callable[[tuple[Any, ...], dict[str, Any]], tuple[tuple[Any, ...],
 
 
 def _translator(function: Callable[..., Any]) -> _Translator:
-    """Return a function that turns the arguments of a call into their standard spelling."""
+    """Return a function that replaces aliases in the arguments of a call to *function*."""
 
     def translate(
         args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -229,7 +238,10 @@ def _translator(function: Callable[..., Any]) -> _Translator:
             kwargs = spellings.standardize(kwargs)
             for key in kwargs:
                 if standard := spellings.duplicated(key):
-                    raise TypeError(f'{function.__name__}() got both {key!r} and {standard!r}')
+                    raise TypeError(
+                        f'{function.__name__}() got both {key!r} and {standard!r}, which are '
+                        'names for the same option. Pass only one of them.'
+                    )
         for position, key, aliases in values:
             if key in kwargs:
                 kwargs[key] = aliases.standard(kwargs[key])
@@ -244,7 +256,11 @@ def _translator(function: Callable[..., Any]) -> _Translator:
 def _declarations(
     function: Callable[..., Any],
 ) -> tuple[Spellings, list[tuple[int, str, ValueAliases]]]:
-    """Return the key aliases of a function, and its value aliases with their positions."""
+    """Collect the aliases that the annotations of *function* declare.
+
+    Return the aliases of its parameter names, and a (position, name, value aliases) tuple per
+    parameter whose values have aliases.
+    """
     parameters = inspect.signature(function).parameters
     source = inspect.unwrap(function)
     namespace = getattr(source, '__globals__', None) or vars(sys.modules[source.__module__])
@@ -287,7 +303,7 @@ def _aliased_class(cls: Any) -> Any:
 
 
 def _aliased_object(instance: Any, translate: _Translator) -> Any:
-    """Translate the calls of a callable object, keeping its attributes and its base class."""
+    """Make a callable object accept aliases, preserving its attributes and its base class."""
     base = type(instance)
 
     def call(self: Any, *args: Any, **kwargs: Any) -> Any:

@@ -77,7 +77,7 @@ class Results:
         return self._joined([(run, curve(run)) for run in self.runs])
 
     def table(self, name: str, columns: Sequence[str] | None = None) -> pd.DataFrame:
-        """Return a trace table of all runs.
+        """Return one trace table, concatenated over all runs.
 
         Parameters
         ----------
@@ -173,44 +173,50 @@ class Results:
         for key in (rows, columns):
             if not any(key in values for _, values in settings):
                 valid = ', '.join(dict.fromkeys(name for _, values in settings for name in values))
-                raise BosphorusError(f'heat_map: {key!r} is not varied. Valid keys: {valid}')
+                raise BosphorusError(f'heat_map: {key!r} is not a varied key. Valid keys: {valid}.')
         # an option of one algorithm does not exist in variants that use another
-        kept = [(run, values) for run, values in settings if {rows, columns} <= values.keys()]
-        if not kept:
-            raise BosphorusError(f'heat_map: no run has both {rows!r} and {columns!r}')
-        plotted, varied = zip(*kept, strict=True)
+        matching = [(run, values) for run, values in settings if {rows, columns} <= values.keys()]
+        if not matching:
+            raise BosphorusError(
+                f'heat_map: No run has a value for both {rows!r} and {columns!r}. Choose keys '
+                'that are varied in the same variant.'
+            )
+        plotted, varied = zip(*matching, strict=True)
         sides = {key: called(key, [values[key] for values in varied]) for key in (rows, columns)}
-        yardstick = Criterion(group(plotted), by)
+        criterion = Criterion(group(plotted), by)
         frame = pd.DataFrame(
-            {**sides, by: [yardstick.figure(run) for run in plotted], 'run': plotted}
+            {**sides, by: [criterion.figure(run) for run in plotted], 'run': plotted}
         )
         if frame[by].isna().all():
-            raise BosphorusError(f'heat_map: no run has a {yardstick.title}')
-        table, measure = frame.pivot_table(by, rows, columns, sort=False), yardstick.measure
+            raise BosphorusError(
+                f'heat_map: No run has a value for the {criterion.title}. Set `by` to another '
+                'metric.'
+            )
+        table, measure = frame.pivot_table(by, rows, columns, sort=False), criterion.measure
         names = [*table.index], [*table.columns]
         labels = {
             (names[0].index(row), names[1].index(column)): text
             for (row, column), runs in frame.dropna().groupby([rows, columns])['run']
-            if (text := yardstick.lacking([*runs]))
+            if (text := criterion.lacking([*runs]))
         }
         axes = plt.figure().gca() if ax is None else ax
-        axes.set_title(yardstick.heading)
+        axes.set_title(criterion.heading)
         return heat_map(axes, table, kind=measure.kind, best=measure.best, instead=labels)
 
     def _joined(self, frames: list[tuple[Run, pd.DataFrame]]) -> pd.DataFrame:
-        """Concatenate one frame per run, with leading columns that identify the run."""
+        """Concatenate per-run data frames, adding leading columns that identify each run."""
         import pandas as pd
 
         from analysis.totals import varied
 
         settings = varied([run for run, _ in frames])
-        named = [
-            frame.assign(**{'variant': run.variant, **own, 'seed': run.seed})
-            for (run, frame), own in zip(frames, settings, strict=True)
+        labeled = [
+            frame.assign(**{'variant': run.variant, **values, 'seed': run.seed})
+            for (run, frame), values in zip(frames, settings, strict=True)
         ]
-        combined = pd.concat(named, ignore_index=True) if named else pd.DataFrame()
-        first = [c for own in settings for c in ('variant', *own, 'seed')]
-        order = [*dict.fromkeys(first), *combined.columns]
+        combined = pd.concat(labeled, ignore_index=True) if labeled else pd.DataFrame()
+        leading = [c for values in settings for c in ('variant', *values, 'seed')]
+        order = [*dict.fromkeys(leading), *combined.columns]
         return combined[list(dict.fromkeys(order))]
 
     def _repr_html_(self) -> str:
@@ -222,7 +228,7 @@ Function = TypeVar('Function', bound=Callable[..., Any])
 
 
 def without_our_frames(function: Function) -> Function:
-    """Remove the simulator's frames from the traceback of errors that users can cause."""
+    """Decorate *function* so that a `BosphorusError` is raised without internal stack frames."""
 
     @wraps(function)
     def wrapper(*args: Any, **options: Any) -> Any:
@@ -347,32 +353,39 @@ def run(
 def _check_arguments(overrides: object, sets: object, plugins: object, jobs: object) -> None:
     if overrides is not None and not isinstance(overrides, Mapping):
         raise BosphorusError(
-            f"overrides must be a dict such as {{'stop.rounds': 10}}, found {overrides!r:.60}"
+            f"`overrides` must be a dict such as {{'stop.rounds': 10}}, found {overrides!r:.60}."
         )
     if isinstance(sets, str | Mapping):
         raise BosphorusError(
-            "sets must be a list such as ['stop.rounds=10']. To pass a dict, use overrides."
+            "`sets` must be a list such as ['stop.rounds=10']. To pass a dict, use `overrides`."
         )
     if isinstance(plugins, str | Path) or callable(plugins):
-        raise BosphorusError("plugins must be a list, such as ['my_rule.py']")
+        raise BosphorusError(
+            f"`plugins` must be a list such as ['my_rule.py'], found {plugins!r:.60}."
+        )
     if jobs != 'auto' and not (isinstance(jobs, Integral) and int(jobs) >= 1):
-        raise BosphorusError(f"`jobs` must be a positive integer or 'auto', found {jobs!r}")
+        raise BosphorusError(f"`jobs` must be a positive integer or 'auto', found {jobs!r}.")
 
 
 def _processes(
     jobs: int | Literal['auto'], address: str | None, functions: Sequence[Any]
 ) -> int | None:
-    """Return the process count (None for automatic), or 1 if *functions* are not importable."""
+    """Return the number of processes to use, or None to choose it automatically.
+
+    If other processes cannot import *functions*, warn and return 1.
+    """
     from simulator.registry.interactive import known_elsewhere
 
     if functions and address:
         raise PluginError(
-            'functions cannot be sent to a Dask cluster; write them to a file for `plugins`'
+            'Python functions cannot be sent to a Dask cluster. Move them to a file and pass '
+            'its path in `plugins`.'
         )
     if functions and jobs != 1 and not known_elsewhere(functions):
         warn(
-            'other processes cannot import lambdas, nested functions or functions defined in a '
-            'notebook, so all runs use this process; write them to a file to run in parallel',
+            'All runs will execute in this process, because other processes cannot import '
+            'lambdas, nested functions or functions defined in a notebook. Move the '
+            'functions to a file to run in parallel.',
             stacklevel=4,
         )
         return 1
@@ -387,7 +400,7 @@ def _results(outcomes: Sequence[Outcome], *, with_traceback: bool) -> Results:
     }
     if len(failed) == len(folders):
         reason, _, traceback = failed[folders[0]].partition('\n')
-        subject = 'the run failed' if len(folders) == 1 else 'all runs failed; the first'
+        subject = 'The run failed' if len(folders) == 1 else 'All runs failed. The first error was'
         details = f'\n{traceback}' if traceback and with_traceback else ''
         raise RunFolderError(f'{subject}: {reason}{details}')
     return Results(folders, failed)
@@ -410,7 +423,10 @@ def load(folder: str | Path, **options: Any) -> Results:
     if path.is_file() or (path.suffix in ('.yaml', '.yml') and not path.is_dir()):
         return read_scenario(path, **options)  # type: ignore[return-value]
     if options:
-        raise TypeError(f'load() takes {", ".join(options)} only with a scenario file')
+        raise TypeError(
+            f'load() accepts additional arguments ({", ".join(options)}) only for a scenario '
+            'file, not for a results folder.'
+        )
     require_own('analysis')
     from analysis.groups import superseded
     from analysis.load import load as read
@@ -419,7 +435,8 @@ def load(folder: str | Path, **options: Any) -> Results:
     runs, _ = superseded(loaded.runs)
     if not runs:
         reasons = [skipped.reason for skipped in loaded.skipped if NEWER_VERSION in skipped.reason]
-        raise RunFolderError(f'{folder}: {reasons[0] if reasons else "there is no run"}')
+        reason = reasons[0] if reasons else 'No runs were found in this folder.'
+        raise RunFolderError(f'{folder}: {reason}')
     return Results(tuple(run.folder for run in runs), {})
 
 
@@ -434,7 +451,7 @@ def _load_specs(
     if isinstance(scenario, str | Path):
         return read_scenario(scenario, sets=sets, seed=seed, checks=checks, runs=runs)
     if not isinstance(scenario, Scenario | Mapping):
-        found = type(scenario).__name__  # type: ignore[unreachable]
-        raise BosphorusError(f'scenario must be a path, a name or a dict, found {found}')
+        type_name = type(scenario).__name__  # type: ignore[unreachable]
+        raise BosphorusError(f'`scenario` must be a path, a name or a dict, found {type_name}.')
     data = scenario.resolved() if isinstance(scenario, Scenario) else scenario
     return load_text(to_yaml(data), 'scenario', sets=sets, seed=seed, checks=checks, runs=runs)

@@ -14,7 +14,7 @@ __all__ = ['Sums', 'checksum', 'checksums', 'damages']
 Sums: TypeAlias = Mapping[str, Mapping[str, Any]]
 """`bytes` and `sha256` of each file, by its path in the run's folder."""
 
-_SINGLE = ('scenario.yaml', 'summary.json', 'model.npz')
+_TOP_LEVEL_FILES = ('scenario.yaml', 'summary.json', 'model.npz')
 
 
 def checksums(folder: Path) -> dict[str, dict[str, Any]]:
@@ -30,13 +30,13 @@ def checksums(folder: Path) -> dict[str, dict[str, Any]]:
     2
     >>> _ = (folder / 'summary.json').write_text('{')
     >>> list(damages(folder, sums))
-    ['summary.json has 1 bytes, expected 2']
+    ['summary.json has 1 bytes, expected 2.']
     """
     return {name: checksum(path) for name, path in _files(folder).items()}
 
 
 def checksum(file: Path) -> dict[str, Any]:
-    """Return the size and sha256 of a file."""
+    """Return the size and SHA-256 hash of a file."""
     return {'bytes': file.stat().st_size, 'sha256': _sha256(file)}
 
 
@@ -55,26 +55,30 @@ def damages(
     contents : bool
         Whether to hash the contents. By default only the sizes are compared, which is fast.
     """
-    here = _files(folder, table)
-    inside = '' if table is None else f'{table}/'
-    for name in sorted({*here, *sums}):
-        if name.startswith(inside) and (wrong := _wrong(here.get(name), sums.get(name), contents)):
-            yield f'{name} {wrong}'
+    paths = _files(folder, table)
+    prefix = '' if table is None else f'{table}/'
+    for name in sorted({*paths, *sums}):
+        if name.startswith(prefix) and (
+            mismatch := _mismatch(paths.get(name), sums.get(name), contents)
+        ):
+            yield f'{name} {mismatch}.'
 
 
-def _wrong(path: Path | None, expected: Mapping[str, Any] | None, contents: bool) -> str:
+def _mismatch(path: Path | None, expected: Mapping[str, Any] | None, contents: bool) -> str:
     if path is None:
         return 'is missing'
     if expected is None:
-        return 'does not belong to this run'
+        return 'is not listed in the manifest'
     size = path.stat().st_size
     if size != expected['bytes']:
         return f'has {size} bytes, expected {expected["bytes"]}'
-    return 'has changed' if contents and _sha256(path) != expected['sha256'] else ''
+    return 'does not match its checksum' if contents and _sha256(path) != expected['sha256'] else ''
 
 
 def _files(folder: Path, table: str | None = None) -> dict[str, Path]:
-    paths = [path for name in _SINGLE if table is None and (path := folder / name).is_file()]
+    paths = [
+        path for name in _TOP_LEVEL_FILES if table is None and (path := folder / name).is_file()
+    ]
     paths += [
         part for name in (TABLES if table is None else [table]) for part in part_paths(folder, name)
     ]

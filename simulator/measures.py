@@ -67,8 +67,8 @@ class Measure(NamedTuple):
     title : str
         Its name in reports; ``{target}`` is replaced by the target loss or accuracy.
     wins : str
-        The predicate that follows the winner's name. It is in the past tense, so that it also fits
-        plural names.
+        The phrase that follows the winner's name in a report. It is in the past tense, so that it
+        also fits plural names.
     kind : str
         How values are formatted: seconds, bytes, bytes_per_second, share or number.
     best : {'lowest', 'highest'}
@@ -207,16 +207,18 @@ COLUMNS: Final[Mapping[str, Measure]] = {
 
 
 def is_measure(by: str) -> bool:
-    """Return whether `compare.by` accepts a name.
+    """Return whether *by* is a valid value for the scenario key `compare.by`.
 
-    It accepts the metrics and columns above, and `mean_<name>`, which is the column for the values
-    that an algorithm records with `node.metric`.
+    Valid values are the built-in metrics and columns, and `mean_<name>`, which is the column for
+    the values that an algorithm records with `node.metric`.
     """
     return by in MEASURES or by in SYNONYMS or by in COLUMNS or by.startswith('mean_')
 
 
 def is_attack_key(key: str) -> bool:
-    """Return whether a dotted key in standard spelling is an attack or one of its options.
+    """Return whether a dotted scenario key selects an attack or sets one of its options.
+
+    The key must use standard names, not aliases.
 
     Examples
     --------
@@ -228,22 +230,23 @@ def is_attack_key(key: str) -> bool:
 
 
 def measure_of(by: str) -> Measure:
-    """Return the metric with this name, or a generic one for any other column of `totals()`.
+    """Return the `Measure` that describes the metric *by*.
 
-    In a generic metric, lower is better unless the name ends in `accuracy` or `per_second`.
+    A column of `totals()` that is not built in gets a generic description, in which lower is better
+    unless the name ends in `accuracy` or `per_second`.
 
     Examples
     --------
     >>> measure_of('test_accuracy').title, measure_of('mean_staleness').wins
     ('final test accuracy', 'had the lowest mean staleness')
     """
-    if known := MEASURES.get(SYNONYMS.get(by, by)) or COLUMNS.get(by):
-        return known
+    if measure := MEASURES.get(SYNONYMS.get(by, by)) or COLUMNS.get(by):
+        return measure
     higher = by.endswith(('accuracy', 'per_second'))
     return _measure(by.replace('_', ' '), best='highest' if higher else 'lowest')
 
 
-_BY_KIND: Final = {
+_DEFAULT_BY_ALGORITHM: Final = {
     'collective': 'time_per_call',
     'placement': 'makespan',
     'execution_trace': 'time_per_round',
@@ -263,7 +266,7 @@ MEASURED_IN: Final[Mapping[str, tuple[str, ...]]] = {
 }
 """Metrics that only certain training algorithms record."""
 
-_ALL_OF: Final[Mapping[str, tuple[str, ...]]] = {
+_WORKLOAD_METRICS: Final[Mapping[str, tuple[str, ...]]] = {
     'collective': ('time_per_call', 'bus_bandwidth', 'bytes_sent', 'busiest_link'),
     'placement': ('makespan', 'peak_memory', 'bytes_sent', 'busiest_link'),
     'execution_trace': ('time_per_round', 'bytes_sent', 'busiest_link'),
@@ -293,7 +296,7 @@ def is_measured(by: str, kind: str) -> bool:
     by = SYNONYMS.get(by, by)
     if by not in MEASURES:  # other columns are known only after the run
         return True
-    return kind in MEASURED_IN.get(by, (kind,)) and by in _ALL_OF.get(kind, (by,))
+    return kind in MEASURED_IN.get(by, (kind,)) and by in _WORKLOAD_METRICS.get(kind, (by,))
 
 
 class Default(NamedTuple):
@@ -310,7 +313,7 @@ def default_measure(
     *,
     even: bool = True,
 ) -> Default:
-    """Return the metric for runs whose scenario does not set `compare.by`.
+    """Choose the default comparison metric, for scenarios that do not set `compare.by`.
 
     Parameters
     ----------
@@ -326,13 +329,13 @@ def default_measure(
     Examples
     --------
     >>> default_measure([{'training': {'placement': {}}}])
-    Default(by='makespan', why='placement is studied')
+    Default(by='makespan', why='the default for placement')
     >>> default_measure([{'training': {'gossip': {}}, 'evaluate': {'target': 0.9}}])
     Default(by='time_to_target', why='a target is given')
     >>> default_measure([{'training': {'pipeline': {}}, 'evaluate': {'target': 0.9}}]).by
     'time_to_target'
     >>> default_measure([{'training': {'pipeline': {}}}], even=False)
-    Default(by='time_per_epoch', why='rounds differ in samples')
+    Default(by='time_per_epoch', why='the samples per round differ')
     >>> default_measure([{'training': 'gossip'}], 'loss')
     Default(by='final_loss', why='no target is given')
     """
@@ -345,10 +348,10 @@ def default_measure(
     for run in runs:
         training = run.get('training') or {}
         kind = training if isinstance(training, str) else next(iter(training), '')
-        if not even and _BY_KIND.get(kind) == 'time_per_round':
-            return Default('time_per_epoch', 'rounds differ in samples')
-        if kind in _BY_KIND:
-            return Default(_BY_KIND[kind], f'{kind} is studied')
+        if not even and _DEFAULT_BY_ALGORITHM.get(kind) == 'time_per_round':
+            return Default('time_per_epoch', 'the samples per round differ')
+        if kind in _DEFAULT_BY_ALGORITHM:
+            return Default(_DEFAULT_BY_ALGORITHM[kind], f'the default for {kind}')
     if attacked:
         return Default('worst_accuracy', 'attacks are varied')
     return Default(f'final_{scored}', 'no target is given')
@@ -375,14 +378,14 @@ class Target(NamedTuple):
 
 
 def target_of(run: Mapping[str, Any]) -> Target | None:
-    """Return the target of a resolved scenario, or None if it has none."""
+    """Return the target loss or accuracy of a resolved scenario, or None if it has none."""
     for section, loss, accuracy in (
         ('evaluate', 'target_loss', 'target'),
         ('stop', 'loss', 'accuracy'),
     ):
-        given = run.get(section) or {}
-        if given.get(loss) is not None:
-            return Target('test_loss', float(given[loss]))
-        if given.get(accuracy) is not None:
-            return Target('test_accuracy', float(given[accuracy]))
+        settings = run.get(section) or {}
+        if settings.get(loss) is not None:
+            return Target('test_loss', float(settings[loss]))
+        if settings.get(accuracy) is not None:
+            return Target('test_accuracy', float(settings[accuracy]))
     return None

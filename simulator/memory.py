@@ -1,4 +1,4 @@
-"""Total and available memory, given the limits of the machine, the container and the process."""
+"""Query total and available memory, respecting machine, container and process limits."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from simulator.errors import as_sentence
 from simulator.units import format_bytes
 
 __all__ = [
     'MORE_MEMORY',
     'free_memory',
+    'out_of_memory_message',
     'peak_memory',
     'rare_collections',
     'refuse_above',
@@ -21,10 +23,10 @@ __all__ = [
 ]
 
 MORE_MEMORY = (
-    'use fewer workers, a smaller model or fewer --jobs, or do not record messages '
-    '(--set record.messages=false)'
+    'Use fewer workers or a smaller model, reduce `--jobs`, or disable message recording '
+    'with `--set record.messages=false`.'
 )
-"""Advice for a run that is out of memory."""
+"""The remedy that is appended to out-of-memory errors."""
 
 _PROC = Path('/proc')
 _GROUPS = Path('/sys/fs/cgroup')
@@ -75,21 +77,41 @@ def _machine() -> tuple[float, float]:
 
 
 def refuse_above(needed: float, what: str) -> None:
-    """Reject an allocation of *needed* bytes that would get the process killed.
+    """Raise `MemoryError` if fewer than *needed* bytes of memory are free.
+
+    Call this before a large allocation, so that the operating system does not kill the process.
 
     Raises
     ------
     MemoryError
-        If less memory is available. The message names *what* and gives both sizes.
+        If less memory is available. The message includes *what*, a noun phrase for the allocated
+        object, and both sizes.
 
     Examples
     --------
     >>> refuse_above(1e18, 'a model')
     Traceback (most recent call last):
-    MemoryError: a model takes 1 EB, ... is free
+    MemoryError: Cannot allocate 1 EB for a model because only ... of memory is free.
     """
     if needed > 1e8 and needed > (free := free_memory()):  # small allocations are not checked
-        raise MemoryError(f'{what} takes {format_bytes(needed)}, {format_bytes(free)} is free')
+        raise MemoryError(
+            f'Cannot allocate {format_bytes(needed)} for {what} because only '
+            f'{format_bytes(free)} of memory is free.'
+        )
+
+
+def out_of_memory_message(error: MemoryError) -> str:
+    """Return the message for a `MemoryError`, with advice on how to use less memory.
+
+    Examples
+    --------
+    >>> out_of_memory_message(MemoryError('Unable to allocate 8 TiB'))
+    'Out of memory. Unable to allocate 8 TiB. Use fewer workers ...'
+    >>> out_of_memory_message(MemoryError())
+    'Out of memory. Use fewer workers ...'
+    """
+    detail = f' {as_sentence(str(error))}' if str(error) else ''
+    return f'Out of memory.{detail} {MORE_MEMORY}'
 
 
 def _process() -> Iterator[tuple[float, float]]:
@@ -111,23 +133,23 @@ def _groups() -> Iterator[tuple[float, float]]:
     """Yield the limit and the usage of each memory cgroup of this process."""
     with suppress(OSError):
         lines = (_PROC / 'self/cgroup').read_text().splitlines()
-        for _, kinds, path in (line.split(':', 2) for line in lines):
-            if kinds in ('', 'memory'):
-                own = _GROUPS / kinds / path.lstrip('/')
+        for _, controllers, path in (line.split(':', 2) for line in lines):
+            if controllers in ('', 'memory'):
+                cgroup = _GROUPS / controllers / path.lstrip('/')
                 # inside a container, the process's own cgroup is mounted as the root
-                for folder in dict.fromkeys((own, _GROUPS / kinds)):
+                for folder in dict.fromkeys((cgroup, _GROUPS / controllers)):
                     yield from _limits(folder)
 
 
 def _limits(folder: Path) -> Iterator[tuple[float, float]]:
     for limit, used, cached in _FILES:
         with suppress(OSError, ValueError):  # 'max' means unlimited
-            most, now = (float((folder / name).read_text()) for name in (limit, used))
-            yield most, now - _fields(folder / 'memory.stat').get(cached, 0)
+            limit_bytes, used_bytes = (float((folder / name).read_text()) for name in (limit, used))
+            yield limit_bytes, used_bytes - _fields(folder / 'memory.stat').get(cached, 0)
 
 
 def _fields(file: Path) -> dict[str, int]:
-    """Parse a file of `name number` lines. A missing file gives an empty dict."""
+    """Parse a file of `name number` lines into a dict, which is empty if the file is missing."""
     try:
         lines = file.read_text().splitlines()
     except OSError:

@@ -22,11 +22,11 @@ _COLLECTORS: ContextVar[tuple[list[str], ...]] = ContextVar('warning_collectors'
 
 
 def warn(message: str) -> None:
-    """Report something that does not stop the run, but that the user should know.
+    """Report a warning to the user without stopping the run.
 
-    Write one line without a final period that says what happened and how to change it. Name a file
-    without its folder, because the message is stored with the run. Repeated messages are reported
-    once. Outside `collect_warnings`, the call has no effect.
+    Write complete sentences on one line that say what happened and how to change it. Refer to a
+    file by its name without the folder, because the message is stored with the run. Repeated
+    messages are reported once. Outside `collect_warnings`, the call has no effect.
     """
     for messages in _COLLECTORS.get():
         if message not in messages:
@@ -35,7 +35,7 @@ def warn(message: str) -> None:
 
 @contextmanager
 def collect_warnings(*, propagate: bool = True) -> Iterator[list[str]]:
-    """Yield the list that receives the warnings raised inside the block.
+    """Collect the warnings issued inside a `with` block into a list.
 
     Parameters
     ----------
@@ -45,10 +45,10 @@ def collect_warnings(*, propagate: bool = True) -> Iterator[list[str]]:
     Examples
     --------
     >>> with collect_warnings() as messages:
-    ...     warn('data.csv: dropped 3 of 100 rows')
-    ...     warn('data.csv: dropped 3 of 100 rows')
+    ...     warn('data.csv: Dropped 3 of 100 rows.')
+    ...     warn('data.csv: Dropped 3 of 100 rows.')
     >>> messages
-    ['data.csv: dropped 3 of 100 rows']
+    ['data.csv: Dropped 3 of 100 rows.']
     """
     messages: list[str] = []
     enclosing = _COLLECTORS.get() if propagate else ()

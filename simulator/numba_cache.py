@@ -23,7 +23,7 @@ def ensure_cache_folder() -> None:
 
 
 def _usual_folders() -> Iterator[Path]:
-    """Yield the folders that numba tries, in its order."""
+    """Yield numba's candidate cache folders, in the order in which it tries them."""
     if configured := os.environ.get('NUMBA_CACHE_DIR'):
         yield Path(configured)
     yield Path(__file__).parent / 'cluster' / 'kernel' / '__pycache__'
@@ -44,7 +44,10 @@ def _is_writable(folder: Path) -> bool:
 
 
 def _temporary_folder() -> Path:
-    """Return a folder that only this user can write; numba executes what it finds there."""
+    """Return a temporary cache folder that only the current user can write to.
+
+    The folder must be private because numba executes the code that it finds there.
+    """
     import tempfile
 
     user = os.getuid() if hasattr(os, 'getuid') else None

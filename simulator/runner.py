@@ -1,4 +1,4 @@
-"""Assemble and execute one run: from a resolved scenario to a run folder."""
+"""Build and execute a single run from a resolved scenario."""
 
 from __future__ import annotations
 
@@ -57,7 +57,8 @@ if TYPE_CHECKING:
 __all__ = ['execute']
 
 JITTER_SAMPLE = 65536  # samples that represent the jitter distribution in the fabric
-VALUES = ('compression', 'initial', 'rule')  # random streams that affect values but not timing
+# Random streams that affect the computed values but not the timing.
+_VALUE_ONLY_STREAMS = ('compression', 'initial', 'rule')
 
 
 @rare_collections()
@@ -97,8 +98,11 @@ def _attempt(
     progress: Callable[[Progress], None] | None,
     findings: Findings,
 ) -> dict[str, Any]:
-    """Run a scenario once, using what earlier attempts detected about its algorithm."""
-    seeds = WatchedSeeds(scenario.seed, besides=VALUES)
+    """Execute a scenario once and return its summary.
+
+    *findings* holds what earlier attempts detected about the training algorithm.
+    """
+    seeds = WatchedSeeds(scenario.seed, besides=_VALUE_ONLY_STREAMS)
     with (
         Recorder(folder, scenario.record) as recorder,
         counted_overflows() as overflows,
@@ -128,22 +132,21 @@ def _attempt(
             collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}') as doubts,
             reusing_large_blocks(stack_bytes),
         ):
-            more = scenario.training(experiment)
+            algorithm_metrics = scenario.training(experiment)
         # Message losses are sampled inside the kernel, and some faults cause them.
-        drawn = seeds.drawn or bool(cluster.network.loss.any() or scenario.cluster.faults)
-        note(
-            folder,
-            drawn=drawn or learns,
-            times_drawn=drawn or (learning is not None and times_follow(scenario, learning)),
+        is_random = seeds.drawn or bool(cluster.network.loss.any() or scenario.cluster.faults)
+        is_timing_random = is_random or (
+            learning is not None and timing_depends_on_values(scenario, learning)
         )
+        note(folder, drawn=is_random or learns, times_drawn=is_timing_random)
         experiment.finish()
         summary = experiment.scoreboard.summary()
     if experiment.scoreboard.parameters is not None and not scenario.timing_only:
         save_model(folder, **experiment.scoreboard.model())
     rounds = experiment.scoreboard.rounds
-    summary |= _byzantine(experiment) | (more or {})
+    summary |= _byzantine_summary(experiment) | (algorithm_metrics or {})
     if world.deployment is not None:
-        summary = _with_plan(scenario, experiment, summary)
+        summary = _with_parallelism_metrics(scenario, experiment, summary)
     # These belong in the manifest. The run may have revised the guarantees recorded at its start.
     if notes := {
         key: summary.pop(key) for key in ('promises', 'default_aggregation') if key in summary
@@ -155,19 +158,23 @@ def _attempt(
     trains = learns and not scenario.training.properties.timeless
     if trains and rounds and not experiment.scoreboard.samples:
         notices.append(
-            "no worker's update was used; a timeout may be shorter than their transfer time"
+            "No worker's update was used. A timeout may be shorter than the time needed to "
+            'transfer an update.'
         )
     if learning is not None:
-        notices += [*_uncounted(experiment.scoreboard), *unknown(learning.data)]
+        notices += [*_ngram_warnings(experiment.scoreboard), *unknown(learning.data)]
     if notices:
         summary['doubts'] = notices
     return {**summary, **predict(scenario, experiment, rounds)}
 
 
-def _with_plan(
+def _with_parallelism_metrics(
     scenario: Scenario, experiment: Experiment, summary: dict[str, Any]
 ) -> dict[str, Any]:
-    """Add the `parallelism` metrics to a summary; drop gradient metrics in a timing-only run."""
+    """Add the `parallelism` metrics to a run's summary.
+
+    In a timing-only run, also remove the metrics that depend on gradients.
+    """
     from simulator.training.plans.summary import OF_GRADIENTS, plan_summary
 
     if scenario.timing_only:
@@ -175,8 +182,8 @@ def _with_plan(
     return plan_summary(experiment, held_by(scenario, experiment.facts)[0]) | summary
 
 
-def _uncounted(scoreboard: Scoreboard) -> Iterator[str]:
-    """Yield a warning if an n-gram model holds far fewer counts than the tokens it saw."""
+def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
+    """Yield a warning if an n-gram model's counts total less than half of its training tokens."""
     learning, parameters = scoreboard.learning, scoreboard.parameters
     kept_earlier = scoreboard.best is not None
     if learning is None or parameters is None or kept_earlier or not scoreboard.samples:
@@ -187,16 +194,20 @@ def _uncounted(scoreboard: Scoreboard) -> Iterator[str]:
     share = parameters[learning.model.layers[0].place].sum() / (scoreboard.samples * tokens)
     if 2 * share < 1:
         yield (
-            'the n-gram counts were scaled by less than one half, which strengthens the '
-            'smoothing; for whole counts, use sgd with the number of workers as its learning rate'
+            'The n-gram counts were scaled by less than one half, which strengthens the '
+            'smoothing. To get unscaled counts, use `sgd` with the learning rate set to the '
+            'number of workers.'
         )
 
 
-def times_follow(scenario: Scenario, learning: Learning) -> bool:
-    """Return whether timing and traffic can depend on training values, and thus on the seed."""
+def timing_depends_on_values(scenario: Scenario, learning: Learning) -> bool:
+    """Return whether a run's timing and traffic can depend on the values computed in training.
+
+    If so, they also depend on the seed.
+    """
     section, stop, options = scenario.learning, scenario.stop, scenario.training.options
-    patient = section is not None and section.validation is not None
-    ends = stop.accuracy is not None or stop.loss is not None or patient
+    has_validation = section is not None and section.validation is not None
+    stops_early = stop.accuracy is not None or stop.loss is not None or has_validation
     # Byzantine nodes are chosen at random, which matters if they attack timing or share a device. A
     # custom algorithm may also exclude them.
     attacked = any(
@@ -206,24 +217,32 @@ def times_follow(scenario: Scenario, learning: Learning) -> bool:
         for _, nodes in scenario.adversary or ()
         if nodes
     )
-    return learning.common_batch is None or ends or attacked or sizes_follow(**options)
+    return (
+        learning.common_batch is None
+        or stops_early
+        or attacked
+        or sizes_depend_on_values(**options)
+    )
 
 
-def sizes_follow(
+def sizes_depend_on_values(
     *,
     compression: Sequence[Choice] = (),
     compression_down: Sequence[Choice] = (),
     exchange: str = 'gather',
     **_: Any,
 ) -> bool:
-    """Return whether the sizes of compressed vectors, or of their sums, are data-dependent."""
+    """Return whether the size of compressed messages depends on the values being compressed.
+
+    This includes sums of sparse vectors, which grow when they are merged.
+    """
     up, down = (composed(stages, shapes=[(1, 1)]) for stages in (compression, compression_down))
     grow = exchange == 'merge' and isinstance(up.form, Sparse)
     return grow or up.size(4096) is None or down.size(4096) is None
 
 
 def build_world(scenario: Scenario, seeds: Seeds) -> World:
-    """Return the topology, links and devices of a run."""
+    """Build the topology, links and devices of a scenario's cluster."""
     section = scenario.cluster
     graph = graph_of(section, seeds)
     network, devices = network_of(section, graph, seeds), devices_of(section, graph, seeds)
@@ -233,7 +252,7 @@ def build_world(scenario: Scenario, seeds: Seeds) -> World:
 def build_cluster(
     scenario: Scenario, seeds: Seeds, recorder: Recorder, world: World | None = None
 ) -> Cluster:
-    """Return the cluster of a scenario, at time 0."""
+    """Build the simulated cluster of a scenario in its initial state."""
     section = scenario.cluster
     graph, network, devices, *_ = world or build_world(scenario, seeds)
     distribution = section.link.jitter
@@ -259,7 +278,7 @@ def build_cluster(
 def build_learning(
     scenario: Scenario, workers: int, borrowers: Sequence[int] = ()
 ) -> Learning | None:
-    """Return the model with its partitioned data, or None if the run trains no model.
+    """Build the model and partition the dataset, or return None if the run trains no model.
 
     Raises
     ------
@@ -273,12 +292,12 @@ def build_learning(
     if section.start is not None:
         start_from(section, scenario.seed, learning)
     if section.model.is_own:
-        try_out(section.model, learning)
+        check_initial_loss(section.model, learning)
     return learning
 
 
-def try_out(choice: Choice, learning: Learning) -> None:
-    """Reject a plug-in model whose loss or gradient is not finite at initialization."""
+def check_initial_loss(choice: Choice, learning: Learning) -> None:
+    """Raise `PluginError` if a plug-in model's initial loss or gradient is not finite."""
     model, start, train = learning.model, learning.initial[None], learning.data.train
     noise = np.full((1, 4, model.noise), 0.5, np.float32) if model.noise else None
     batch, where = (train.inputs[None, :4], train.targets[None, :4]), defined_at(choice.function)
@@ -290,7 +309,8 @@ def try_out(choice: Choice, learning: Learning) -> None:
     for what, numbers in (('loss', result.losses), ('gradient', result.gradients)):
         if problem := not_finite(numbers, start):
             raise PluginError(
-                f'{where}{choice.name} (model): its first {what} is not finite: {problem}'
+                f'{where}{choice.name} (model): The initial {what} has non-finite '
+                f'values ({problem}).'
             )
 
 
@@ -333,7 +353,7 @@ def build_experiment(
 
 
 def observe_success(experiment: Experiment, learning: Learning) -> None:
-    """Record the success rate of each targeted attack at every evaluation."""
+    """Register observers that record each targeted attack's success rate at every evaluation."""
     attacks = [
         attack for nodes in experiment.adversary.by_role.values() for attack in nodes.on('data')
     ]
@@ -349,7 +369,7 @@ def observe_success(experiment: Experiment, learning: Learning) -> None:
 
 
 def observe(scoreboard: Scoreboard, probe: Probe) -> None:
-    """Record the metrics of *probe* at every evaluation."""
+    """Register an observer that records the metrics of *probe* at every evaluation."""
 
     def record() -> None:
         if scoreboard.parameters is not None:
@@ -377,8 +397,8 @@ def note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> 
         note(folder, promises=promises(facts, **scenario.training.options))
 
 
-def _byzantine(experiment: Experiment) -> dict[str, Any]:
-    """Return the summary entry with the Byzantine nodes by role, if there are any."""
+def _byzantine_summary(experiment: Experiment) -> dict[str, Any]:
+    """Return the `byzantine` entry of the run summary, or an empty dict if all nodes are honest."""
     nodes = {role: list(party.devices) for role, party in experiment.adversary.by_role.items()}
     return {'byzantine': nodes} if nodes else {}
 
@@ -393,7 +413,7 @@ def note_start(folder: Path, scenario: Scenario, learning: Learning) -> None:
 
 
 def note_profile(folder: Path, scenario: Scenario, large: Profile | None) -> None:
-    """Record the simulated model in the manifest."""
+    """Record the model selected by `learning.simulate_as` in the manifest."""
     section = scenario.learning
     if large is None or not large.layers or section is None or section.simulate_as is None:
         return
@@ -423,7 +443,7 @@ def _schedule(section: LearningSection | None) -> Schedule | None:
 
 
 def predict(scenario: Scenario, experiment: Experiment, rounds: int) -> dict[str, Any]:
-    """Return the closed-form predictions for a run of *rounds* rounds, with their formulas."""
+    """Return the closed-form predictions and their formulas for a run of *rounds* rounds."""
     facts = replace(experiment.facts, rounds=rounds)
     predictions = predicted(scenario, facts)
     if not predictions and scenario.training.properties.predict is None:

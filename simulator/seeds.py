@@ -32,9 +32,9 @@ _WORDS = struct.Struct('>QQ').unpack
 class Seeds:
     """The source of all randomness in a run.
 
-    The streams are Philox generators (counter-based: Salmon et al., 2011, "Parallel random
-    numbers: as easy as 1, 2, 3", SC'11) whose 128-bit key is a hash of the seed, the purpose and
-    the sorted places, so that two names share a stream with probability 2**-128.
+    The streams are Philox generators (counter-based: Salmon et al., 2011, "Parallel random numbers:
+    as easy as 1, 2, 3", SC'11) whose 128-bit key is a hash of the seed, the purpose and the sorted
+    keyword arguments, so that two names share a stream with probability 2**-128.
 
     Parameters
     ----------
@@ -56,7 +56,7 @@ class Seeds:
         self.seed = operator.index(seed)
 
     def stream(self, purpose: str, **places: SupportsIndex | str) -> np.random.Generator:
-        """Return a new generator at the start of the stream for *purpose* and *places*.
+        """Return a new random generator for the stream identified by *purpose* and *places*.
 
         Parameters
         ----------
@@ -92,7 +92,7 @@ class Seeds:
 
 
 class WatchedSeeds(Seeds):
-    """Seeds that track whether any of their streams has been used.
+    """A `Seeds` subclass that tracks whether any of its streams has been used.
 
     Parameters
     ----------
@@ -146,7 +146,10 @@ def _is_fresh(rng: np.random.Generator) -> bool:
 
 
 def _as_text(seed: int, purpose: str, places: dict[str, SupportsIndex | str]) -> str:
-    """Encode a stream name as JSON, which is unambiguous: device=3 differs from device='3'."""
+    """Encode a stream's identifiers as JSON for hashing.
+
+    The encoding is unambiguous: ``device=3`` differs from ``device='3'``.
+    """
     named = []
     for place in sorted(places):
         where = places[place]

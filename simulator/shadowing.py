@@ -18,7 +18,7 @@ _ROOT = Path(__file__).resolve().parents[1]
 
 
 def import_own(package: str) -> None:
-    """Import one of our packages from the installation folder, whatever `sys.path` lists first."""
+    """Import a Bosphorus package from the installation folder, ignoring `sys.path`."""
     spec = PathFinder.find_spec(package, [str(_ROOT)])
     if package not in sys.modules and spec is not None and spec.loader is not None:
         sys.modules[package] = module = module_from_spec(spec)
@@ -26,7 +26,7 @@ def import_own(package: str) -> None:
 
 
 def unshadow_script() -> None:
-    """If the running script has the name of one of our packages, import the package instead."""
+    """Import the Bosphorus package that the running script would shadow, if there is one."""
     for main in ('__main__', '__mp_main__'):  # the latter in processes started by multiprocessing
         script = getattr(sys.modules.get(main), '__file__', None)
         if script and Path(script).stem in PACKAGES:
@@ -34,7 +34,7 @@ def unshadow_script() -> None:
 
 
 def require_own(package: str) -> None:
-    """Check, without importing it, that the name *package* refers to our package.
+    """Check that no user file shadows the Bosphorus package *package*, without importing it.
 
     Raises
     ------
@@ -55,7 +55,7 @@ def require_own(package: str) -> None:
 
 
 def child_path() -> list[str]:
-    """Return `sys.path` for a helper process, with our packages ahead of any that shadow them."""
+    """Return a `sys.path` for child processes in which no user file shadows Bosphorus."""
     folders = [str(Path(entry).absolute()) for entry in sys.path]
     clean = [folder for folder in folders if not _shadows(folder)]
     return list(dict.fromkeys([*clean, str(_ROOT), *folders]))

@@ -19,14 +19,14 @@ RENAMED = {
 
 
 def home() -> Path:
-    """Return the folder of the shipped scenarios."""
+    """Return the folder that contains the built-in scenarios."""
     package = Path(__file__).parent
     installed = package / FOLDER  # in a source tree, it is next to the package
     return installed if installed.is_dir() else package.parent / FOLDER
 
 
 def shipped() -> dict[str, Path]:
-    """Return the file of each shipped scenario by name, such as ``'gossip/graphs'``."""
+    """Return the paths of the built-in scenarios by name, such as ``'gossip/graphs'``."""
     folder = home()
     files = {file.relative_to(folder): file for file in folder.rglob('*.yaml')}
     order = sorted(files, key=lambda file: (len(file.parts), file))
@@ -34,7 +34,7 @@ def shipped() -> dict[str, Path]:
 
 
 def full_name(name: str) -> str:
-    """Return the full name of a shipped scenario, given a name with or without its folder.
+    """Resolve the name of a built-in scenario to its full name, including the folder.
 
     Raises
     ------
@@ -55,14 +55,16 @@ def full_name(name: str) -> str:
     matches = [full for full in known if full.rpartition('/')[2] == name]
     if len(matches) == 1:
         return matches[0]
-    several = f'is ambiguous; specify {" or ".join(matches)}'
-    candidates = {*known, *(full.rpartition('/')[2] for full in known)}
-    none = f'is neither a file nor a built-in scenario{did_you_mean(name, candidates)}'
-    raise ScenarioError([Problem(several if matches else none, file=name)])
+    if matches:
+        message = f'This scenario name is ambiguous. Specify {" or ".join(matches)}.'
+    else:
+        candidates = {*known, *(full.rpartition('/')[2] for full in known)}
+        message = f'No file or built-in scenario has this name{did_you_mean(name, candidates)}'
+    raise ScenarioError([Problem(message, file=name)])
 
 
 def located(path: Path) -> Path:
-    """Return the file for *path*, which is a scenario file or the name of a shipped scenario.
+    """Resolve a file path or the name of a built-in scenario to a scenario file.
 
     Raises
     ------
@@ -79,7 +81,10 @@ def located(path: Path) -> Path:
 
 
 def question_of(text: str) -> str:
-    """Return the leading comment of a scenario, without editor directives."""
+    """Return the first comment paragraph of a scenario file, which states its question.
+
+    Editor directives are skipped.
+    """
     lines = list[str]()
     for line in text.lstrip('\ufeff').splitlines():
         if line.strip() and not line.startswith('#'):

@@ -1,4 +1,4 @@
-"""CSV output in which text stays text when it is opened in a spreadsheet.
+"""Write CSV files that spreadsheets cannot misinterpret as formulas.
 
 Spreadsheets evaluate a cell that starts with `=`, `+`, `-` or `@` as a formula. Such text gets a
 leading apostrophe. Numbers, including negative ones, are written unchanged.
@@ -20,7 +20,7 @@ _NUMBER: Final = re.compile(r'[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?', re.ASCII)
 
 
 def escape_cell(value: Any) -> Any:
-    """Return a cell's value, with an apostrophe in front if it would be read as a formula.
+    """Prefix a value with an apostrophe if a spreadsheet would evaluate it as a formula.
 
     Examples
     --------
@@ -44,7 +44,10 @@ def unescape_cell(value: Any) -> Any:
 
 
 def csv_text(columns: Sequence[str], rows: Iterable[Mapping[str, Any]]) -> str:
-    """Return a table as CSV with escaped headings and cells; missing cells are empty."""
+    """Format rows as CSV text, escaping values that look like formulas.
+
+    Missing values become empty cells.
+    """
     lines = [_line(columns), *(_line(map(row.get, columns)) for row in rows)]
     return ''.join(f'{line}\n' for line in lines)
 

@@ -1,4 +1,4 @@
-"""The format of a run folder: the single definition of every column, key and file name.
+"""The on-disk format of a run: its file names, table columns and JSON keys.
 
 The writer (`simulator.recording`) and the reader (`analysis`) both rely on this module. A table is
 a folder of Parquet parts inside the run's folder. pyarrow is imported only when a schema is first
@@ -46,7 +46,7 @@ FORMAT: Final = 2
 """The run format that this version writes. Format 1 is migrated in memory when it is read."""
 
 NEWER_VERSION: Final = 'by a newer version of Bosphorus'
-"""Part of the error for a run in a newer format, which tells it apart from a damaged run."""
+"""A substring that distinguishes the error for a newer run format from that for a damaged run."""
 
 IN_MEMORY: Final = 'functions of this session'
 """The plug-in name under which a manifest lists functions that were passed from Python."""
@@ -73,7 +73,7 @@ class Column:
 
 @dataclass(frozen=True)
 class Table:
-    """One table of a run.
+    """The definition of a trace table: its name, description and columns.
 
     Attributes
     ----------
@@ -109,7 +109,8 @@ class Table:
             if column.name == name:
                 return column
         raise KeyError(
-            f'{self.name} has no column {name!r}; valid columns: {", ".join(self.names)}'
+            f'The table {self.name!r} has no column {name!r}. Valid columns: '
+            f'{", ".join(self.names)}.'
         )
 
 
@@ -398,9 +399,10 @@ _PART = re.compile(r'part-\d{5,}\.parquet')
 
 
 def part_paths(folder: Path, table: str) -> list[Path]:
-    """Return the Parquet parts of *table* in the run folder, in order, including the tail.
+    """Return the paths of the Parquet files of *table* in a run folder, in order.
 
-    Temporary files are omitted. A table that was not recorded has no parts.
+    The last part may be incomplete. Temporary files are omitted. A table that was not recorded has
+    no parts.
     """
     parts = [p for p in (folder / table).glob('part-*.parquet') if _PART.fullmatch(p.name)]
     return sorted(parts, key=lambda p: int(p.stem[5:]))  # part-100000 comes after part-99999
@@ -414,13 +416,13 @@ def read_manifest(folder: Path) -> dict[str, Any]:
     RunFolderError
         If it is missing, damaged, or in a newer format.
     """
-    manifest = _read_object(folder / 'manifest.json', 'not a run folder')
+    manifest = _read_object(folder / 'manifest.json', 'This is not a run folder.')
     check_manifest(manifest, folder)
     return manifest
 
 
 def stored_format(file: Path) -> int | None:
-    """Return the format of the run whose resolved scenario is *file*; None for any other file.
+    """Return the run format version if *file* is the `scenario.yaml` of a stored run, else None.
 
     Raises
     ------
@@ -438,14 +440,16 @@ def stored_format(file: Path) -> int | None:
 
 
 def read_summary(folder: Path) -> dict[str, Any]:
-    """Return `summary.json` of the run in *folder*, every key of SUMMARY present.
+    """Read the `summary.json` of the run in *folder*.
+
+    Missing keys of `SUMMARY` are set to None.
 
     Raises
     ------
     RunFolderError
         If it is missing, because the run has not ended, or damaged.
     """
-    summary = _read_object(folder / 'summary.json', 'the run has not ended')
+    summary = _read_object(folder / 'summary.json', 'The run has not ended.')
     return {**dict.fromkeys(SUMMARY), **summary}
 
 
@@ -456,33 +460,41 @@ def check_manifest(manifest: Mapping[str, Any], folder: Path) -> None:
     --------
     >>> check_manifest({'format': 99}, Path('runs/x'))
     Traceback (most recent call last):
-    simulator.errors.RunFolderError: runs/x: written in format 99 by a newer version of \
-Bosphorus; this version reads formats 1 to 2. Upgrade Bosphorus to open this run
+    simulator.errors.RunFolderError: runs/x: This run was written in format 99 by a newer \
+version of Bosphorus. This version reads formats 1 to 2. Upgrade Bosphorus to open the run.
     """
     if 'format' not in manifest:
-        raise RunFolderError(f'{folder}: manifest.json has no format; not a run folder')
+        raise RunFolderError(
+            f'{folder}: manifest.json has no `format` key. This is not a run folder.'
+        )
     version = manifest['format']
     if type(version) is not int or version < 1:
         raise RunFolderError(
-            f'{folder}: manifest.json is damaged: expected a format number, found {version!r}'
+            f'{folder}: manifest.json is damaged. Expected a positive integer for `format`, '
+            f'found {version!r}.'
         )
     if version > FORMAT:
         raise RunFolderError(
-            f'{folder}: written in format {version} {NEWER_VERSION}; this version reads formats '
-            f'1 to {FORMAT}. Upgrade Bosphorus to open this run'
+            f'{folder}: This run was written in format {version} {NEWER_VERSION}. This '
+            f'version reads formats 1 to {FORMAT}. Upgrade Bosphorus to open the run.'
         )
     if missing := [key for key in MANIFEST if key not in manifest]:
-        raise RunFolderError(f'{folder}: manifest.json lacks {", ".join(missing)}; it is damaged')
+        raise RunFolderError(
+            f'{folder}: manifest.json is damaged. Required keys are missing: {", ".join(missing)}.'
+        )
 
 
 def _read_object(path: Path, absent: str) -> dict[str, Any]:
-    """Return the JSON object in *path*."""
+    """Read a JSON object from *path*. *absent* explains in the error why it may be missing."""
     try:
         content = json.loads(path.read_text(encoding='utf-8'))
     except FileNotFoundError as error:
-        raise RunFolderError(f'{path.parent}: no {path.name}; {absent}') from error
+        raise RunFolderError(f'{path.parent}: {path.name} is missing. {absent}') from error
     except (OSError, ValueError) as error:
         raise RunFolderError(f'{path.parent}: {path.name} cannot be read: {error}') from error
     if not isinstance(content, dict):
-        raise RunFolderError(f'{path.parent}: {path.name} is not a JSON object; it is damaged')
+        raise RunFolderError(
+            f'{path.parent}: {path.name} is damaged. Expected a JSON object, found '
+            f'{type(content).__name__}.'
+        )
     return content

@@ -18,9 +18,10 @@ RELIABLY = WATCH | RELIABLE
 
 @dataclass(eq=False, repr=False, slots=True)
 class Envelope:
-    """A message in transit. The network uses only its *size* and never inspects *payload*.
+    """A message in transit between two devices.
 
-    The clock treats it as the SimPy event of its own arrival.
+    The network uses only its *size* and never inspects *payload*. The clock treats the envelope as
+    the SimPy event for the message's arrival.
 
     Attributes
     ----------
@@ -71,7 +72,7 @@ class Transport:
         reliable: bool = True,
         box: Any = None,
     ) -> Envelope:
-        """Send a message from one device to another; return the event of its arrival.
+        """Send a message and return an event that fires when it arrives.
 
         A message from a device to itself is put into *box* immediately.
 
@@ -109,7 +110,7 @@ class Transport:
         return envelope
 
     def hand_over(self, device: int, payload: Any, *, box: Any, size: float = 0.0) -> Envelope:
-        """Deliver a message from a device to itself into *box* immediately."""
+        """Deliver a message that *device* sends to itself, without using the network."""
         envelope = Envelope(device, device, size, payload, self.clock.now, box)
         box.put(envelope)
         return envelope

@@ -1,4 +1,7 @@
-"""The command line. Each command has its own module, which is imported on demand."""
+"""The command-line interface.
+
+Each command has its own module, which is imported on demand.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,10 @@ COMMANDS: dict[str, str] = {
 
 
 class Commands(click.Group):
-    """The command group. It turns a `BosphorusError` into a message and exit code 2."""
+    """A click group that loads commands lazily and reports user errors without a traceback.
+
+    A `BosphorusError` is printed as a message and results in exit code 2.
+    """
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the command names in workflow order."""
@@ -61,9 +67,9 @@ class Commands(click.Group):
             click.echo(interruption(error), err=True)
             sys.exit(130)
         except MemoryError as error:
-            from simulator.memory import MORE_MEMORY
+            from simulator.memory import out_of_memory_message
 
-            click.echo(f'error: out of memory ({error}); {MORE_MEMORY}', err=True)
+            click.echo(f'error: {out_of_memory_message(error)}', err=True)
             sys.exit(1)
 
 

@@ -32,7 +32,7 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
     from simulator.cluster.device_presets import GPUS, preset_name
 
     if text is not None and preset_name(text) not in GPUS:
-        raise click.BadParameter(f'expected one of {", ".join(GPUS)}, found {text!r}')
+        raise click.BadParameter(f'Expected one of {", ".join(GPUS)}, found {text!r}.')
     return text and preset_name(text)
 
 
@@ -49,7 +49,10 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
 @click.option(
     '--gpus-per-node',
     type=click.IntRange(1, 1024),
-    help='GPUs per node, if the file does not say. Defaults to 8 for tables of training runs.',
+    help=(
+        'Number of GPUs per node, if the file does not specify it. Defaults to 8 for tables '
+        'of training runs.'
+    ),
 )
 @click.option(
     '--device', metavar='GPU', callback=_gpu, help='GPU preset to use. Overrides the file.'
@@ -110,9 +113,9 @@ def _check_out(out: Path | None, inputs: Sequence[str]) -> None:
     if out is None:
         return
     if not out.parent.is_dir():
-        raise DataError(f'--out: the folder {out.parent} does not exist; create it first')
+        raise DataError(f'--out: The folder {out.parent} does not exist. Create it first.')
     if out.exists() and any(out.samefile(path) for path in inputs):
-        raise DataError(f'--out: {out} is an input file; choose another name')
+        raise DataError(f'--out: {out} is one of the input files. Choose another file name.')
 
 
 def _predictions(rows: Sequence[Row], result: Calibration) -> list[dict[str, Any]]:
@@ -125,14 +128,14 @@ def _predictions(rows: Sequence[Row], result: Calibration) -> list[dict[str, Any
         if isinstance(row, TrainingRow):
             if row.profile(profile).peak_flops != profile.peak_flops:
                 warn(
-                    f'the profile was fitted on {profile.name}, so predictions may be 20 % '
-                    f'off on {row.device}'
+                    f'The profile was fitted on {profile.name}, so predictions for '
+                    f'{row.device} may be off by 20%.'
                 )
             predictions.append(predict_training(row, profile)._asdict())
         elif result.bandwidths is None:
             raise DataError(
-                '--predict: predicting collectives requires collective measurements; add '
-                'them to the input files'
+                '--predict: Predicting collective times requires measurements of '
+                'collectives. Add them to the input files.'
             )
         else:
             seconds = predict_collective(row, profile, result.bandwidths)

@@ -58,7 +58,10 @@ def check(
     scenarios = [file for file in files if file not in plugin_files]
     if plugin_files:
         if scenarios:
-            raise click.UsageError('check scenarios and plug-ins in separate commands.')
+            raise click.UsageError(
+                'Scenarios and plug-ins cannot be checked together. Run `bosphorus check` '
+                'separately for each.'
+            )
         with plugged([*plugins, *plugin_files]) as installed, without_downloads():
             report = check_plugins(installed[-len(plugin_files) :], sets, show=not as_json)
         if as_json:
@@ -68,7 +71,7 @@ def check(
             sys.exit(2)
         return
     with plugged(plugins), without_downloads(), reusing_worlds(), rare_collections():
-        loaded = _checked(scenarios, sets, seed)
+        loaded = _load_all(scenarios, sets, seed)
         if as_json:
             summaries = [_as_data(path, specs) for path, specs in loaded]
             click.echo(json.dumps({'scenarios': summaries}, ensure_ascii=False))
@@ -77,10 +80,13 @@ def check(
                 _show(path, specs)
 
 
-def _checked(
+def _load_all(
     paths: Iterable[Path], sets: Sequence[str], seed: int | None
 ) -> list[tuple[Path, list[RunSpec]]]:
-    """Load each scenario file or folder, or raise one error with all their problems."""
+    """Load the scenarios in the given files and folders.
+
+    If any are invalid, raise a single `ScenarioError` that lists all problems.
+    """
     from simulator.errors import Problem, ScenarioError
     from simulator.scenario import load
     from simulator.scenario.folders import sections
@@ -99,21 +105,21 @@ def _checked(
 
 
 def _as_data(path: Path, specs: list[RunSpec]) -> dict[str, Any]:
-    """Return the summary of one file as plain data."""
+    """Return a JSON-serializable summary of one scenario file."""
     from simulator.cli.readings import differing
     from simulator.scenario.starts import to_run_before
 
-    runs = [_described(spec) for spec in specs]
+    runs = [_describe_run(spec) for spec in specs]
     return {
         'file': str(path),
-        'compare': _compared(specs, runs)._asdict(),
+        'compare': _comparison_metric(specs, runs)._asdict(),
         'runs': runs,
         'differences': differing(specs),
         'to_run_before': to_run_before(path, specs),
     }
 
 
-def _described(spec: RunSpec) -> dict[str, Any]:
+def _describe_run(spec: RunSpec) -> dict[str, Any]:
     from simulator.learning.data.downloads import NotDownloadedError
     from simulator.learning.models import account
     from simulator.scenario.known import gathered, known_of, predicted, samples_a_round
@@ -125,9 +131,9 @@ def _described(spec: RunSpec) -> dict[str, Any]:
     try:
         world, setup = known_of(scenario)
     except NotDownloadedError:
-        return _described_without_data(spec)
+        return _describe_run_without_data(spec)
     facts = gathered(scenario, world, setup)
-    figures = predicted(scenario, facts)
+    predictions = predicted(scenario, facts)
     timeless = scenario.training.properties.timeless
     shown = None if scenario.timing_only else setup
     if world.deployment is not None:  # show links and devices as they are, GPU by GPU
@@ -136,10 +142,10 @@ def _described(spec: RunSpec) -> dict[str, Any]:
         'variant': spec.variant,
         'vary': dict(spec.vary),
         'seed': spec.seed,
-        'predicted': figures,
-        'approximate': approximate_names(figures),
+        'predicted': predictions,
+        'approximate': approximate_names(predictions),
         'samples_a_round': samples_a_round(scenario, setup),
-        'message_memory': message_memory(scenario, facts, figures),
+        'message_memory': message_memory(scenario, facts, predictions),
         'cluster': None if timeless else cluster_reading(scenario.cluster, world),
         'data': data_reading(shown) if shown else None,
         'model': account(shown.model) if shown else None,
@@ -147,7 +153,7 @@ def _described(spec: RunSpec) -> dict[str, Any]:
     }
 
 
-def _described_without_data(spec: RunSpec) -> dict[str, Any]:
+def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
     """Return a partial summary of a run whose dataset has not been downloaded."""
     from simulator.scenario.known import world_of
     from simulator.scenario.readings import cluster_reading
@@ -173,28 +179,29 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
     from simulator.cli.tables import show_memory, show_table
     from simulator.scenario.starts import to_run_before
 
-    runs = [_described(spec) for spec in specs[:MAX_SHOWN]]
+    runs = [_describe_run(spec) for spec in specs[:MAX_SHOWN]]
     varied = list(dict.fromkeys(key for run in runs for key in run['vary'] if key != 'seed'))
-    figures = list(dict.fromkeys(key for run in runs for key in run['predicted']))
+    predicted_keys = list(dict.fromkeys(key for run in runs for key in run['predicted']))
     rows = [
         [
             run['variant'],
             str(run['seed']),
             *(_text(run['vary'].get(key, '')) for key in varied),
-            *(_prediction(run, key) for key in figures),
+            *(_prediction(run, key) for key in predicted_keys),
         ]
         for run in runs
     ]
-    heads = ['variant', 'seed', *varied, *(f'predicted {_heading(key)}' for key in figures)]
+    heads = ['variant', 'seed', *varied, *(f'predicted {_heading(key)}' for key in predicted_keys)]
     title = f'{path}: {len(specs)} run{"s" if len(specs) > 1 else ""} of {specs[0].scenario.name}'
     show_table(heads, rows, title=title)
     if len(specs) > MAX_SHOWN:
         click.echo(f'... and {len(specs) - MAX_SHOWN} more')
     if any(run['approximate'] for run in runs):
-        click.echo('~ approximate: the run may differ')
-    if 'least_memory' in figures:
+        click.echo('  marks an approximate prediction, from which the run may differ')
+    if 'least_memory' in predicted_keys:
         click.echo(
-            'least memory is a lower bound for the fullest device; the placement may need more'
+            'least memory is a lower bound on the peak memory per device; the placement may '
+            'need more'
         )
     if len(specs) > 1:
         click.echo(_comparison(specs, runs))
@@ -213,7 +220,7 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
 
 
 def _show_exchanges(specs: Sequence[RunSpec]) -> None:
-    """Print the exchange method that each compressed all-reduce uses."""
+    """Print a table of the `exchange` method of each variant with a compressed all-reduce."""
     from simulator.cli.tables import show_table
 
     rows: dict[tuple[str, ...], None] = {}
@@ -228,7 +235,7 @@ def _show_exchanges(specs: Sequence[RunSpec]) -> None:
 
 
 def _show_warnings(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> None:
-    """Print each warning once, unless it already appeared as a note below a table."""
+    """Print each distinct warning, except those already shown as notes below a table."""
     readings = [run[key] for run in runs for key in ('cluster', 'data') if run[key]]
     notes = {note for reading in readings for note in reading['notes']}
     for message in dict.fromkeys(message for spec in specs for message in spec.warnings):
@@ -236,7 +243,7 @@ def _show_warnings(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) 
             click.echo(f'warning: {message}')
 
 
-def _compared(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> Default:
+def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> Default:
     """Return the metric that the report uses to compare runs, and why it was selected."""
     from simulator.measures import Default, default_measure
     from simulator.scenario.known import scored_by
@@ -250,16 +257,16 @@ def _compared(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> De
 
 
 def _comparison(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> str:
-    """Describe how the report will compare the runs."""
+    """Return one line that states the metric by which the report will compare the runs."""
     from simulator.measures import SEEDS, measure_of, target_of
 
-    by, why = _compared(specs, runs)
+    by, why = _comparison_metric(specs, runs)
     target = next(filter(None, (target_of(spec.resolved) for spec in specs)), None)
     title = measure_of(by).title.replace('{target}', str(target))
     summary = f'compared by {by}: {title}, {measure_of(by).best} is best ({why})'
     seeds = len({spec.seed for spec in specs})
-    few = f'; naming a winner takes {SEEDS} seeds unless the results are deterministic'
-    return summary + few * (seeds < SEEDS)
+    caveat = f'; a significance test requires {SEEDS} seeds unless the results are deterministic'
+    return summary + caveat * (seeds < SEEDS)
 
 
 def _models(runs: Sequence[dict[str, Any]]) -> list[list[str]]:

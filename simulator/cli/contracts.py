@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 __all__ = ['check_plugins', 'choices']
 
-USUAL = {'workers': 15, 'servers': 1, 'f': 2}
-"""Values to test with, for options that have these names."""
+_TEST_OPTIONS = {'workers': 15, 'servers': 1, 'f': 2}
+"""The values that contract tests use for options with these names."""
 
 
 def check_plugins(plugins: Sequence[Plugin], sets: Sequence[str], *, show: bool) -> dict[str, Any]:
@@ -31,16 +31,16 @@ def check_plugins(plugins: Sequence[Plugin], sets: Sequence[str], *, show: bool)
     Returns
     -------
     dict
-        For each `category.name`, the options it was `tried` with and the `findings`.
+        The tested options (`tried`) and the check results (`findings`), by `category.name`.
     """
     from simulator.cli.readings import flow
     from simulator.contracts import findings
 
     report = {}
-    for kind, choice, given in choices(plugins, _options(sets)):
+    for kind, choice, test_options in choices(plugins, _options(sets)):
         results: list[Finding] = []
         if show:
-            shown = flow({choice.name: given} if given else choice.name)
+            shown = flow({choice.name: test_options} if test_options else choice.name)
             click.echo(f'{choice.name} ({choice.kind}), tested as {shown}')
         for result in findings(kind, choice):
             results.append(result)
@@ -55,12 +55,16 @@ def check_plugins(plugins: Sequence[Plugin], sets: Sequence[str], *, show: bool)
 def choices(
     plugins: Sequence[Plugin], options: Mapping[str, Mapping[str, Any]]
 ) -> Iterator[tuple[str, Choice, Mapping[str, Any]]]:
-    """Yield (category, choice, test options) per component, generating any missing options."""
+    """Yield each component of *plugins*, configured for the contract tests.
+
+    Each item is a tuple (category, choice, options). Required options that *options* does not set
+    get generated values.
+    """
     from pydantic import ValidationError
 
     from simulator.catalogue import Shape, dotted, example, violations
     from simulator.cluster.laws import TIME_LAWS
-    from simulator.errors import BosphorusError, did_you_mean
+    from simulator.errors import BosphorusError, as_sentence, did_you_mean
     from simulator.registry import CATALOGUES
     from simulator.registry.categories import standard_category
 
@@ -73,22 +77,27 @@ def choices(
     names = [name for _, name in entries]
     for name in options:
         if name not in names:
-            raise BosphorusError(f'--set {name}: unknown component{did_you_mean(name, names)}')
+            raise BosphorusError(
+                f'--set {name}: Unknown component {name!r}{did_you_mean(name, names)}'
+            )
     for kind, name in entries:
         catalogue = TIME_LAWS if standard_category(kind) == 'distributions' else CATALOGUES[kind]
         generated = example(catalogue, name)
         generated = generated[name] if isinstance(generated, dict) else {}
-        known = catalogue.entry(name).parameters
-        usual = {option: value for option, value in USUAL.items() if option in known}
-        given = {**generated, **usual, **options.get(name, {})}
+        parameters = catalogue.entry(name).parameters
+        defaults = {
+            option: value for option, value in _TEST_OPTIONS.items() if option in parameters
+        }
+        test_options = {**generated, **defaults, **options.get(name, {})}
         try:
-            yield kind, catalogue.read({name: given}), given
+            yield kind, catalogue.read({name: test_options}), test_options
         except ValidationError as error:
-            problems = '; '.join(
-                f'{dotted(f.place)}: {f.message}' for f in violations(error, Shape(dict))
+            problems = ' '.join(
+                as_sentence(f'{dotted(f.place)}: {f.message}')
+                for f in violations(error, Shape(dict))
             )
-            hint = f'; choose other values with --set {name}.OPTION=VALUE'
-            raise BosphorusError(f'{problems}{hint}') from error
+            hint = f'Use `--set {name}.OPTION=VALUE` to test with other values.'
+            raise BosphorusError(f'{problems} {hint}') from error
 
 
 def _options(sets: Sequence[str]) -> dict[str, dict[str, Any]]:
@@ -101,6 +110,6 @@ def _options(sets: Sequence[str]) -> dict[str, dict[str, Any]]:
         key, equals, value = text.partition('=')
         name, dot, option = key.strip().partition('.')
         if not equals or not dot:
-            raise BosphorusError(f'--set {text}: expected NAME.OPTION=VALUE, such as my_rule.f=2')
+            raise BosphorusError(f'--set {text}: Expected NAME.OPTION=VALUE, such as my_rule.f=2.')
         options.setdefault(name, {})[option] = parse(value, f'--set {text}', placed=False).plain()
     return options

@@ -22,7 +22,10 @@ MAX_SHOWN = 40
 
 
 def trials_of(loaded: Sequence[Sequence[RunSpec]]) -> list[tuple[int, float]]:
-    """Return (trial count, fraction of a full run per trial) for each search rung."""
+    """Return the size of each successive-halving rung in the scenarios' hyperparameter searches.
+
+    Each item is a tuple (number of trials, trial length as a fraction of a full run).
+    """
     from simulator.sweep.search import rungs_of
 
     return [rung for specs in loaded for rung in rungs_of(specs)]
@@ -35,11 +38,11 @@ def show_plan(
     as_json: bool,
     trials: Sequence[tuple[int, float]] = (),
 ) -> None:
-    """Print the runs of a sweep with estimates of time and disk space, without storing anything.
+    """Print the runs of a sweep with their estimated time and disk space.
 
-    Finished runs are excluded from the estimates. For the others, one run per configuration is
-    started and stopped after a second or two. A search trial is assumed to take its fraction of the
-    mean run time.
+    Nothing is stored. Finished runs are excluded from the estimates. For the others, one run per
+    configuration is started and stopped after a second or two. The time of a search trial is the
+    mean run time scaled by the trial's relative length.
 
     Parameters
     ----------
@@ -56,18 +59,18 @@ def show_plan(
     from simulator.sweep.launch import is_finished
 
     todo = [job for job in jobs if not is_finished(job)]
-    known = dict(zip([job.folder for job in todo], estimate(todo, execute), strict=True))
-    processes = processes or _automatic_processes(todo, list(known.values()))
-    seconds = total_seconds(list(known.values()), processes)
-    disk = _sum([run.bytes for run in known.values()])
+    estimates = dict(zip([job.folder for job in todo], estimate(todo, execute), strict=True))
+    processes = processes or _automatic_processes(todo, list(estimates.values()))
+    seconds = total_seconds(list(estimates.values()), processes)
+    disk = _sum([run.bytes for run in estimates.values()])
     if as_json:
-        runs = [_described(job, known.get(job.folder)) for job in jobs]
+        runs = [_described(job, estimates.get(job.folder)) for job in jobs]
         plan = {'runs': runs, 'seconds': seconds, 'bytes': disk, 'trials': _count(trials)}
         click.echo(json.dumps(plan))
         return
-    _show(jobs, known)
-    kinds = {(job.identity.scenario, job.identity.variant): job.spec.scenario for job in todo}
-    show_memory([_message_memory(scenario) for scenario in kinds.values()])
+    _show(jobs, estimates)
+    scenarios = {(job.identity.scenario, job.identity.variant): job.spec.scenario for job in todo}
+    show_memory([_message_memory(scenario) for scenario in scenarios.values()])
     done = len(jobs) - len(todo)
     click.echo(
         f'{len(jobs)} runs, {done} already finished; about {_time(seconds)} in '
@@ -75,12 +78,13 @@ def show_plan(
     )
 
     if trials:
-        whole = sum(count * share for count, share in trials)
+        full_runs = sum(count * share for count, share in trials)
         mean = seconds / len(todo) if seconds and todo else None
-        left = _count(trials) * disk / len(todo) if disk and todo else None
+        trial_bytes = _count(trials) * disk / len(todo) if disk and todo else None
+        trial_seconds = full_runs * mean if mean else None
         click.echo(
             f'plus {_count(trials)} search trials, equivalent to about '
-            f'{whole:.3g} runs ({_time(whole * mean if mean else None)}), {_size(left)} on disk'
+            f'{full_runs:.3g} runs ({_time(trial_seconds)}), {_size(trial_bytes)} on disk'
         )
 
 
@@ -88,10 +92,10 @@ def _automatic_processes(jobs: Sequence[Job], estimates: Sequence[Estimate]) -> 
     from simulator.sweep.launch import run_memory
     from simulator.sweep.parallelism import Duration, process_limit, useful_processes
 
-    known = [run.seconds for run in estimates if run.seconds is not None]
-    if not known:
+    durations = [run.seconds for run in estimates if run.seconds is not None]
+    if not durations:
         return 1
-    mean = sum(known) / len(known)
+    mean = sum(durations) / len(durations)
     return useful_processes(len(jobs), Duration(mean, mean), process_limit(run_memory(jobs)))
 
 
@@ -107,13 +111,13 @@ def _count(trials: Sequence[tuple[int, float]]) -> int:
     return sum(count for count, _ in trials)
 
 
-def _show(jobs: Sequence[Job], known: dict[Path, Estimate]) -> None:
+def _show(jobs: Sequence[Job], estimates: dict[Path, Estimate]) -> None:
     from simulator.cli.tables import show_table
     from simulator.sweep.progress import label
 
     rows = []
     for job in jobs[:MAX_SHOWN]:
-        cost = known.get(job.folder)
+        cost = estimates.get(job.folder)
         cells = ['already finished', '', ''] if cost is None else ['pending', *_cells(cost)]
         rows.append([job.identity.scenario, label(job), job.identity.id, *cells])
     show_table(['scenario', 'run', 'id', 'state', 'time', 'disk'], rows)

@@ -75,7 +75,8 @@ def export(
     reads_runs = timeline or tables or weights
     if not (reads_runs or animation):
         raise click.UsageError(
-            'choose an output: --timeline FILE, --csv DIR, --weights FILE or --gif FILE'
+            'No output was specified. Pass --timeline FILE, --csv DIR, --weights FILE or '
+            '--gif FILE.'
         )
     window = (
         _seconds('--since', since),
@@ -114,12 +115,13 @@ def _seconds(option: str, text: str) -> float:
 
 
 def _only(runs: Sequence[Run], folders: Sequence[Path]) -> Run:
-    """Return the only run, or raise an error that lists the candidates."""
+    """Return the single run in *runs*, or raise an error that lists them if there are several."""
     from simulator.errors import RunFolderError
 
     if len(runs) > 1:
         raise RunFolderError(
-            f'{folders[0]}: expected one run, found {len(runs)}. Choose one of:\n{listed(runs)}'
+            f'{folders[0]}: Expected one run, found {len(runs)}. Pass one of these '
+            f'folders:\n{listed(runs)}'
         )
     return runs[0]
 

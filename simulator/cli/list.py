@@ -1,4 +1,4 @@
-"""`bosphorus list`: components and scenario keys, with their documentation."""
+"""`bosphorus list`: show the available components and scenario keys with their documentation."""
 
 from __future__ import annotations
 
@@ -49,20 +49,23 @@ def list_entries(
     from simulator.registry.plugins import plugged
 
     if out is not None and form != 'md':
-        raise click.UsageError('--out writes Markdown. Add --format md.')
+        raise click.UsageError('--out requires --format md.')
     with plugged(plugins):
         if form == 'md':
             _show_pages(_pages(kind, name), out)
             return
-        data, show = _answer(kind, name)
+        data, show = _listing(kind, name)
         if as_json:
             click.echo(json.dumps(data, indent=1, ensure_ascii=False))
         else:
             show()
 
 
-def _answer(word: str | None, name: str | None) -> tuple[Any, Callable[[], None]]:
-    """Return the listing as JSON data, and a function that prints it as text."""
+def _listing(word: str | None, name: str | None) -> tuple[Any, Callable[[], None]]:
+    """Look up the listing that the command's arguments select.
+
+    Return its JSON data and a function that prints it as text.
+    """
     from simulator.cli import lookup
     from simulator.errors import BosphorusError
     from simulator.registry import CATALOGUES
@@ -98,16 +101,17 @@ def _section_or_search(word: str) -> tuple[Any, Callable[[], None]]:
         return {'section': word, 'keys': keys}, partial(_show_options, keys, 'key', word)
     if matches := lookup.search(word):
         return {'matches': matches}, partial(_show_matches, matches)
-    known = lookup.categories()
-    names = [*known, *(name for category in known.values() for name in category)]
+    categories = lookup.categories()
+    names = [*categories, *(name for category in categories.values() for name in category)]
     suggestion = question(closest(word, {name: name for name in names}))
     raise BosphorusError(
-        f'nothing matches {word!r}.{suggestion} Run `bosphorus list` to see all components.'
+        f'No component or key matches {word!r}.{suggestion} Run `bosphorus list` to see all '
+        'components.'
     )
 
 
 def _pages(word: str | None, name: str | None) -> dict[str, str]:
-    """Return Markdown pages by the stem of their file name."""
+    """Return the requested Markdown reference pages, keyed by file name without the extension."""
     from simulator.cli import lookup
     from simulator.cli.pages import index_page, kind_page
     from simulator.registry.kinds import kind_called

@@ -44,7 +44,7 @@ def component(category: str, name: str) -> Record:
 
 
 def section_keys(path: str) -> list[Record] | None:
-    """Return the keys of the scenario section at a dotted path, or None if it is not a section."""
+    """Return the keys of the scenario section at a dotted path, or None if there is none."""
     from simulator.scenario.spelling import scenario_shape, split_key
 
     shape = scenario_shape()
@@ -56,8 +56,8 @@ def section_keys(path: str) -> list[Record] | None:
 def search(word: str) -> list[Record]:
     """Return the components, options and keys that mention *word*, best match first.
 
-    A match of a whole name or alias ranks first, then part of one, then a description. An option
-    that several components of a category share is listed once.
+    Exact matches of a name or alias rank first, then partial matches, then matches in a
+    description. An option that several components of a category share is listed once.
     """
     ranked = [(_rank(word, record), record) for record in _index()]
     matches = [(rank, record) for rank, record in ranked if rank is not None]

@@ -24,7 +24,10 @@ def join(blocks: Iterable[str]) -> str:
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Return a table of cells that are already Markdown, or '' if there are no rows."""
+    """Format a Markdown table, or return '' if there are no rows.
+
+    The cells must already be Markdown.
+    """
     lines = [_row(row) for row in rows]
     return '\n'.join([_row(header), '|' + '---|' * len(header), *lines]) if lines else ''
 
@@ -61,7 +64,7 @@ def prose(text: str) -> str:
 
 
 def _blocks(block: str) -> Iterator[str]:
-    """Convert a paragraph and any indented block that follows it."""
+    """Convert a paragraph, and any indented block that follows it, to Markdown."""
     if block.startswith('\b\n'):  # click's marker for preformatted help
         yield f'```text\n{block[2:]}\n```'
         return
@@ -79,7 +82,10 @@ def _blocks(block: str) -> Iterator[str]:
 
 
 def sections(text: str | None) -> dict[str, str]:
-    """Split a docstring by section title. The text before the first section has the title ''."""
+    """Split a NumPy-style docstring into a dict of sections by title.
+
+    The text before the first section has the title ''.
+    """
     introduction, *rest = _HEADING.split(inspect.cleandoc(text or ''))
     result = {'': introduction}
     for title, body in zip(rest[::2], rest[1::2], strict=True):
@@ -90,7 +96,7 @@ def sections(text: str | None) -> dict[str, str]:
 def docstring(
     text: str | None, *, skip: Collection[str] = (), options: Collection[str] = ()
 ) -> str:
-    """Convert a whole docstring.
+    """Convert a NumPy-style docstring to Markdown.
 
     Parameters
     ----------
@@ -115,7 +121,7 @@ def docstring(
 
 
 def _definitions(body: str, omitted: Collection[str]) -> str:
-    """Convert the `name : type` entries of a section such as Parameters to a list."""
+    """Convert the `name : type` entries of a docstring section to a Markdown list."""
     lines = []
     for entry in re.split(r'\n(?=\S)', body.strip('\n')):
         head, _, description = entry.partition('\n')

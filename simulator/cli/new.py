@@ -29,7 +29,7 @@ TEMPLATES = {
 """The template of each category, in the folder `own` of the built-in scenarios."""
 
 MODULE = 'module'
-"""The kind that selects the PyTorch model template, in the folder `torch`."""
+"""The KIND argument that selects the PyTorch model template, in the folder `torch`."""
 
 _YAML_KEYWORDS = {'true', 'false', 'null'}
 """Words that YAML does not read as strings."""
@@ -71,7 +71,7 @@ def new(kind: str, name: str, folder: Path) -> None:
 
 
 def _template(kind: str, name: str) -> str:
-    """Return the template's path among the built-in scenarios, after validating *name*.
+    """Validate *name* and return the template's path relative to the built-in scenarios.
 
     Raises
     ------
@@ -89,18 +89,19 @@ def _template(kind: str, name: str) -> str:
             category = kind_called(kind, {key: CATALOGUES[key] for key in TEMPLATES})
         except BosphorusError:
             words = [*(stem.removeprefix('my_') for stem in TEMPLATES.values()), MODULE]
-            hint = resembling(kind, words) or f'. Valid kinds: {", ".join(words)}'
-            raise BosphorusError(f'unknown kind {kind!r}{hint}') from None
+            hint = resembling(kind, words) or f'. Valid kinds: {", ".join(words)}.'
+            raise BosphorusError(f'Unknown component kind {kind!r}{hint}') from None
         template = f'own/{TEMPLATES[category]}'
     catalogue = CATALOGUES[category]
     if not re.fullmatch('[a-z][a-z0-9_]*', name) or iskeyword(name) or name in _YAML_KEYWORDS:
-        better = re.sub(r'\W+', '_', name.lower()).strip('_0123456789')
-        better = f'my_{better}' if better == name else better or 'mine'
+        suggestion = re.sub(r'\W+', '_', name.lower()).strip('_0123456789')
+        suggestion = f'my_{suggestion}' if suggestion == name else suggestion or 'mine'
         raise BosphorusError(
-            f'{name!r} is not a valid name. Use a lowercase Python identifier, such as {better}'
+            f'{name!r} is not a valid name. Use a lowercase Python identifier, such as '
+            f'{suggestion}.'
         )
     if catalogue.is_taken(name):
-        raise BosphorusError(f'{catalogue.kind} {name!r} already exists. Choose another name.')
+        raise BosphorusError(f'The {catalogue.kind} {name!r} already exists. Choose another name.')
     return template
 
 

@@ -1,4 +1,4 @@
-"""The component reference as Markdown, with one page per category."""
+"""Generate the component reference as Markdown, with one page per category."""
 
 from __future__ import annotations
 
@@ -40,7 +40,9 @@ def index_page(kinds: Mapping[str, list[str]]) -> str:
 
 
 def kind_page(kind: str, entries: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return the page for one category: an overview, each component, and their shared options.
+    """Return the Markdown reference page for one category of components.
+
+    The page has an overview, a section per component, and a table of shared options.
 
     Parameters
     ----------
@@ -86,7 +88,10 @@ def _component(
 
 
 def _shared(components: Iterable[list[Row]]) -> list[Row]:
-    """Return the rows of non-required options that several components share, one per name."""
+    """Return the table rows of the options that several components have in common.
+
+    Required options are excluded. If an option has several descriptions, the most common is used.
+    """
     counts = Counter(row for rows in components for row in rows)
     commonest: dict[str, Row] = {}
     for row, count in counts.most_common():
@@ -145,7 +150,7 @@ def _parts(annotation: Any) -> Iterator[Any]:
 
 
 def _with_links(description: str, annotation: Any, folder: str) -> str:
-    """Add links to the categories of components to the description of a type."""
+    """Turn component categories in a type description into links to their reference pages."""
     registries = [
         registry
         for part in _parts(annotation)
@@ -163,7 +168,7 @@ def _with_links(description: str, annotation: Any, folder: str) -> str:
 
 
 def with_aliases(item: Mapping[str, Any]) -> str:
-    """Return the description of a component, option or key, followed by its other spellings."""
+    """Return the description of a component, option or key, followed by its aliases."""
     description = item.get('summary') or item.get('description', '')
     return f'{description} {_aliases(item, "")}'.strip()
 

@@ -1,4 +1,4 @@
-"""`bosphorus plan`: rank the parallel plans of a scenario."""
+"""`bosphorus plan`: rank the parallelism configurations of a scenario by throughput."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ def plan(
 ) -> None:
     """Find the fastest parallel plans that fit in memory.
 
-    The keys that the scenario gives under `parallelism` stay fixed, and the others are searched.
-    Plans are ranked by the tokens per second of an undisturbed step: stragglers, faults and the
-    traffic between workers are not included. `variants` and `vary` are not applied.
+    The keys that the scenario sets under `parallelism` stay fixed, and the others are searched.
+    Plans are ranked by tokens per second, ignoring stragglers, faults and the traffic between
+    workers. `variants` and `vary` are not applied.
     """
     import json
 

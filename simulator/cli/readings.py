@@ -31,7 +31,7 @@ def distinct(runs: Runs, key: str) -> list[tuple[str, dict[str, Any]]]:
 
 
 def _cases(runs: Runs, key: str) -> Iterable[Runs]:
-    """Group the runs that have a value for *key*; the runs of a group differ only in seed."""
+    """Group runs that differ only in their seed, skipping those without a value for *key*."""
     cases = dict[str, list[Mapping[str, Any]]]()
     for run in runs:
         varied = {name: value for name, value in run['vary'].items() if name != 'seed'}
@@ -41,7 +41,10 @@ def _cases(runs: Runs, key: str) -> Iterable[Runs]:
 
 
 def differing(specs: Sequence[RunSpec]) -> dict[str, dict[str, Any]]:
-    """Return the settings in which variants differ. A varied key has the value `varied`."""
+    """Return the settings that differ between variants, by variant name.
+
+    A key listed under `vary` is given the value ``'varied'``.
+    """
     from simulator.scenario.differences import differences
     from simulator.scenario.expand import split_key
 
@@ -110,9 +113,9 @@ def show_differences(specs: Sequence[RunSpec]) -> None:
     rows = list[list[str]]()
     first_with = dict[str, str]()
     for variant, values in variants.items():
-        twin = first_with.setdefault(str(values), variant)
-        if twin != variant:
-            rows.append([variant, '', f'same as {twin}'])
+        original = first_with.setdefault(str(values), variant)
+        if original != variant:
+            rows.append([variant, '', f'same as {original}'])
             continue
         cells = [[key, flow(value)] for key, value in values.items()]
         rows += [[variant if k == 0 else '', *cell] for k, cell in enumerate(cells)]
@@ -139,7 +142,10 @@ def flow(value: Any) -> str:
 def _show(
     runs: Runs, key: str, cells: Callable[[Mapping[str, Any]], dict[str, str]], title: str
 ) -> None:
-    """Print a table of the distinct values of *key* in *runs*, followed by their notes."""
+    """Print a table of the distinct clusters or datasets in *runs*, followed by their notes.
+
+    *key* is ``'cluster'`` or ``'data'``, and *cells* formats one row.
+    """
     readings = distinct(runs, key)
     if not readings:
         return

@@ -25,11 +25,11 @@ FILE = click.Path(path_type=Path)
 
 
 def _parse_jobs(context: click.Context, option: click.Parameter, value: str) -> int | None:
-    """Return the number of processes, or None for `auto`."""
+    """Parse `--jobs` into a number of processes, or None for `auto`."""
     if value == 'auto':
         return None
     if not value.isdecimal() or int(value) < 1:
-        raise click.BadParameter(f"expected a positive integer or 'auto', found {value!r}.")
+        raise click.BadParameter(f"Expected a positive integer or 'auto', found {value!r}.")
     return int(value)
 
 
@@ -121,10 +121,10 @@ def run(
             tuned = [tune(specs, out, installed, execute, planner=planner) for specs in group]
             outcomes += execute(_plan_all(planner, tuned, out, installed))
     by_scenario = _by_scenario(outcomes)
-    for home, own in by_scenario.items():
-        _write_table(home, own)
+    for home, members in by_scenario.items():
+        _write_table(home, members)
     homes = {file: out / specs[0].scenario.name for file, specs in zip(files, loaded, strict=True)}
-    listed = [(title, [homes[file] for file in own]) for title, own in contents if title]
+    listed = [(title, [homes[file] for file in members]) for title, members in contents if title]
     measured = any(outcome.status != 'failed' for outcome in outcomes)
     report = None if no_report or not measured else _write_reports(by_scenario, out, listed)
     if as_json:
@@ -149,9 +149,10 @@ def _load_if_finished(
     out: Path,
     installed: Sequence[Plugin],
 ) -> tuple[list[list[RunSpec]], list[Job]]:
-    """Return all runs and their jobs if every run is finished, else two empty lists.
+    """Load the scenarios and plan their jobs, provided that all runs are already finished.
 
-    Finished runs were checked before they started, so this skips the slow checks.
+    Otherwise, return two empty lists. Finished runs were validated before they started, so this
+    skips the slow checks.
     """
     from simulator.errors import ScenarioError
     from simulator.scenario import load
@@ -173,7 +174,10 @@ def _load_if_finished(
 def _load_and_check(
     scenarios: Sequence[Path], sets: Sequence[str], seed: int | None, out: Path, memory: float
 ) -> list[list[RunSpec]]:
-    """Return the runs of each scenario, or raise one error with the problems of all of them."""
+    """Load and validate the scenarios, and return the runs of each.
+
+    If any are invalid, raise a single `ScenarioError` that lists all problems.
+    """
     from functools import partial
 
     from simulator.errors import ScenarioError
@@ -197,7 +201,7 @@ def _load_and_check(
 def _missing_models(
     scenarios: Sequence[Path], loaded: Sequence[list[RunSpec]], out: Path
 ) -> Iterator[Problem]:
-    """Yield a problem for each required checkpoint that neither exists nor will be trained."""
+    """Yield a problem for each required checkpoint that is missing and that no scenario trains."""
     from simulator.errors import Problem
     from simulator.scenario.starts import to_run_before
 
@@ -216,7 +220,7 @@ def _plan_all(
 
 
 def _home(job: Job) -> Path:
-    """Return the folder of the job's scenario."""
+    """Return the results folder of the scenario that *job* belongs to."""
     return job.folder.parent.parent
 
 
@@ -236,22 +240,28 @@ def _write_table(home: Path, outcomes: Sequence[Outcome]) -> None:
 def _write_reports(
     by_scenario: dict[Path, list[Outcome]], out: Path, listed: list[tuple[str, list[Path]]]
 ) -> Path:
-    """Write one report per scenario, plus an index (if *listed*) or a combined report."""
+    """Write one report per scenario, and return the path of the page to open first.
+
+    That page is an index if *listed* is not empty, or a combined report if there are several
+    scenarios.
+    """
     from analysis.report import write
     from analysis.report.index import write_index
 
-    folders = {home: [o.job.folder for o in own] for home, own in by_scenario.items()}
-    written = {home: write(own, home / 'report.html') for home, own in folders.items()}
+    folders = {home: [o.job.folder for o in members] for home, members in by_scenario.items()}
+    written = {home: write(members, home / 'report.html') for home, members in folders.items()}
     if listed:
         reports = [(title, [written[home] for home in homes]) for title, homes in listed]
         return write_index(reports, out / 'index.html')
     if len(written) == 1:
         return next(iter(written.values()))
-    return write([folder for own in folders.values() for folder in own], out / 'report.html')
+    return write(
+        [folder for members in folders.values() for folder in members], out / 'report.html'
+    )
 
 
 def _described(report: Path | None, outcomes: Sequence[Outcome]) -> dict[str, Any]:
-    """Return the object that `--json` prints."""
+    """Return the JSON-serializable results that `--json` prints."""
     return {
         'report': None if report is None else str(report),
         'runs': [{**outcome.job.described, 'summary': outcome.summary} for outcome in outcomes],

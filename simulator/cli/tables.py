@@ -1,4 +1,4 @@
-"""Print tables: with rich on a terminal, and as aligned plain text elsewhere."""
+"""Print tables, using rich on a terminal and aligned plain text otherwise."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def _show_rich(heads: Sequence[str], rows: Sequence[Sequence[str]], title: str) 
 
 
 def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Return one line per row, with aligned columns two spaces apart.
+    """Format rows as lines of text, with aligned columns two spaces apart.
 
     Examples
     --------
@@ -52,7 +52,10 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def show_memory(needed: Sequence[float]) -> None:
-    """Print the largest message memory estimate if it is at least `MIN_REPORTED_MEMORY`."""
+    """Print the estimated peak memory for simulated messages, unless it is negligible.
+
+    *needed* has one estimate per run, in bytes. The threshold is `MIN_REPORTED_MEMORY`.
+    """
     from simulator.memory import total_memory
     from simulator.units import format_bytes
 

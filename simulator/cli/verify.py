@@ -40,19 +40,21 @@ def verify(folders: tuple[Path, ...]) -> None:
     finished = [run for run in loaded.runs if run.finished]
     intact = [run for run in finished if run.folder not in damaged]
     unfinished = len(loaded.runs) - len(finished)
-    counts = f'{len(intact)} whole, {len(damaged)} damaged, {unfinished} unfinished'
+    counts = f'{len(intact)} intact, {len(damaged)} damaged, {unfinished} unfinished'
     click.echo(f'runs: {counts}' + (f', {len(newer)} in a newer format' if newer else ''))
     if unhashed := sum(not run.manifest.get('sums') for run in intact):
         click.echo(f'{unhashed} stored without checksums: all of their files are readable')
     if damaged:
-        click.echo('Restore the damaged runs from a backup, or run their scenarios again', err=True)
+        click.echo(
+            'Restore the damaged runs from a backup, or run their scenarios again.', err=True
+        )
         sys.exit(1)
     if newer:
         sys.exit(2)
 
 
 def _problems(loaded: Loaded) -> Iterator[tuple[Path, str]]:
-    """Yield each run folder that has a problem, once per affected file."""
+    """Yield a (run folder, message) pair for each damaged or unreadable file."""
     from simulator.checksums import damages
     from simulator.traces import TABLES
 
@@ -84,6 +86,6 @@ def _unreadable(run: Run) -> Iterator[str]:
         try:
             with ZipFile(model) as archive:
                 if member := archive.testzip():
-                    yield f'model.npz: {member} is corrupt'
+                    yield f'model.npz is damaged. Its member {member} fails the CRC check.'
         except (OSError, BadZipFile) as error:
             yield f'model.npz cannot be read: {error}'

@@ -39,7 +39,10 @@ def watch(folders: tuple[Path, ...], out: Path | None) -> None:
 
 
 def watched(folders: Sequence[Path]) -> Sequence[Group]:
-    """Return the variants in *folders*, or raise an error if there are too many to show."""
+    """Load the runs in *folders* and group them by variant for the replay.
+
+    Raise `RunFolderError` if there are too many variants to show side by side.
+    """
     from analysis.groups import group, superseded
     from analysis.player import STAGES
     from simulator.errors import RunFolderError
@@ -47,14 +50,18 @@ def watched(folders: Sequence[Path]) -> Sequence[Group]:
     groups = group(superseded(runs_below(folders, 'watch'))[0])
     if len(groups) > STAGES:
         raise RunFolderError(
-            f'{folders[0]}: found {len(groups)} variants, but at most {STAGES} can be shown at '
-            f'once. Choose from:\n{listed([variant.first for variant in groups])}'
+            f'{folders[0]}: Found {len(groups)} variants, but at most {STAGES} can be shown '
+            'at once. Choose from these '
+            f'folders:\n{listed([variant.first for variant in groups])}'
         )
     return groups
 
 
 def runs_below(folders: Sequence[Path], purpose: str) -> Sequence[Run]:
-    """Return the runs in *folders* and report skipped ones. Raise an error if there are none."""
+    """Load the runs in *folders*, and print the reason for each folder that is skipped.
+
+    Raise `RunFolderError` if there are no runs. Its message includes the verb *purpose*.
+    """
     from analysis.load import load
     from simulator.errors import RunFolderError
 
@@ -62,10 +69,10 @@ def runs_below(folders: Sequence[Path], purpose: str) -> Sequence[Run]:
     for folder, reason in loaded.skipped:
         click.echo(f'{folder}: skipped: {reason}', err=True)
     if not loaded.runs:
-        raise RunFolderError(f'{folders[0]}: found no run to {purpose}')
+        raise RunFolderError(f'{folders[0]}: There are no runs to {purpose} in this folder.')
     return loaded.runs
 
 
 def listed(runs: Sequence[Run]) -> str:
-    """List the folders of up to ten runs, one per line, quoted for a shell."""
+    """Format the folders of up to ten runs as shell-quoted paths, one per line."""
     return '\n'.join(f'  {shlex.quote(str(run.folder))}' for run in runs[:10])

@@ -38,7 +38,9 @@ def words(run: Path, word: tuple[str, ...], count: int, plugins: tuple[Path, ...
     from simulator.learning.vectors import WordVectors
 
     if len(word) not in (1, 3):
-        raise click.UsageError('expected one word, or three for an analogy.')
+        raise click.UsageError(
+            f'Expected one word, or three words for an analogy, found {len(word)}.'
+        )
     trained = _trained(run, plugins)
     vectors = WordVectors.of(trained.model, trained.parameters, trained.data.vocabulary)
     if len(word) == 1:
@@ -73,12 +75,14 @@ def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> No
     trained = _trained(run, plugins)
     options, vocabulary = trained.options, trained.data.vocabulary
     if not vocabulary:
-        raise DataError(f'{run} was not trained on text. Use a run whose learning.data is text.')
-    given = tokens_of(text, options.get('unit', 'characters'), options.get('lower', True))
-    start = np.array(numbers_of([given], vocabulary)[0], int)
-    marks = [number for number, token in enumerate(vocabulary) if token in MARKS]
+        raise DataError(
+            f'{run} was not trained on text. Use a run whose `learning.data` is a text dataset.'
+        )
+    prompt = tokens_of(text, options.get('unit', 'characters'), options.get('lower', True))
+    start = np.array(numbers_of([prompt], vocabulary)[0], int)
+    special_tokens = [number for number, token in enumerate(vocabulary) if token in MARKS]
     generated = continued(
-        trained.model, trained.parameters, trained.data.task, start, tokens, marks
+        trained.model, trained.parameters, trained.data.task, start, tokens, special_tokens
     )
     separator = ' ' if options.get('unit') == 'words' else ''
     click.echo(separator.join(vocabulary[token] for token in generated))

@@ -63,7 +63,10 @@ RUNS = 'A short run completes, and a second run produces identical files.'
 
 
 def findings(kind: str, choice: Choice) -> Iterator[Finding]:
-    """Run the contract tests of a component's category, then use it in short runs."""
+    """Run the contract tests for a component, and yield one `Finding` per check.
+
+    The checks of the component's category come first, followed by short trial runs.
+    """
     if kind in CONTRACTS:
         contract = CONTRACTS[kind]
         try:
@@ -85,16 +88,20 @@ def findings(kind: str, choice: Choice) -> Iterator[Finding]:
 
 
 def _features(kind: str, choice: Choice) -> Iterator[Finding]:
-    """Report which features an algorithm supports and which it rejects."""
+    """Yield findings on which optional features a training algorithm supports."""
     outcomes = dict(effects(kind, choice))
     acting = [name for name, outcome in outcomes.items() if outcome == ACTS]
     yield Finding('ok', f'It works with {", ".join(acting)}.')
     for name, outcome in outcomes.items():
         if outcome == IDLE:
-            yield Finding('failed', f'Enabling {name} changes the result.', 'nothing changed')
+            yield Finding(
+                'failed', f'Enabling {name} changes the result.', 'The result did not change.'
+            )
         elif outcome != ACTS:
             absent = outcome.startswith(UNKNOWN_KEY)
-            yield Finding('note', f'{name}: {"it has no such option" if absent else outcome}')
+            yield Finding(
+                'note', f'{name}: {"The option is not supported." if absent else outcome}'
+            )
 
 
 def _finding(what: str, problem: str) -> Finding:
@@ -102,4 +109,6 @@ def _finding(what: str, problem: str) -> Finding:
 
 
 def _title(check: Check) -> str:
-    return (check.__doc__ or '').partition('\n')[0]
+    """Turn the docstring "Check that x holds." into the title "X holds."."""
+    statement = (check.__doc__ or '').partition('\n')[0].removeprefix('Check that ')
+    return statement[:1].upper() + statement[1:]

@@ -1,4 +1,4 @@
-"""Building blocks of contracts: checks that report the inputs on which they fail."""
+"""Types and assertion helpers for contract tests."""
 
 from __future__ import annotations
 
@@ -20,15 +20,18 @@ DRAWS = 10
 
 
 class ContractError(BosphorusError):
-    """A component violates the contract of its category. The message includes the inputs."""
+    """Raised when a component fails a contract test. The message includes the inputs."""
 
 
 Check: TypeAlias = Callable[[Any, np.random.Generator], None]
-"""``(subject, rng)``: raises `ContractError`. The first line of its docstring is its title."""
+"""A function ``(subject, rng)`` that raises `ContractError` if the subject fails the check.
+
+The first line of its docstring, without "Check that", is the title that users see.
+"""
 
 
 class Contract(NamedTuple):
-    """The requirements on the components of one category.
+    """The contract tests that all components of one category must pass.
 
     Attributes
     ----------
@@ -46,7 +49,7 @@ class Contract(NamedTuple):
 
 
 def problem_of(check: Check, subject: object) -> str:
-    """Run a check on several random inputs; return the shortest error, or '' if it passes."""
+    """Run a check on several random inputs, and return its shortest error message or ''."""
     problems = list[str]()
     for seed in range(DRAWS):
         try:
@@ -63,7 +66,9 @@ def due(right: object, message: str) -> None:
 
 
 def same(found: Any, wanted: Any, handed: str, *, within: float = 1e-5) -> None:
-    """Compare two arrays.
+    """Check that two arrays are equal within a tolerance.
+
+    *handed* describes the input that produced them, for the error message.
 
     Raises
     ------
@@ -72,11 +77,11 @@ def same(found: Any, wanted: Any, handed: str, *, within: float = 1e-5) -> None:
     """
     if np.allclose(found, wanted, rtol=within, atol=within, equal_nan=True):
         return
-    raise ContractError(f'got {shown(found)}, expected {shown(wanted)}; input: {handed}')
+    raise ContractError(f'Expected {shown(wanted)}, found {shown(found)}. Input: {handed}.')
 
 
 def shown(array: Any) -> str:
-    """Format a small array in full, or summarize a large one.
+    """Format an array for an error message, abbreviating it if it is large.
 
     Examples
     --------

@@ -20,89 +20,132 @@ def _graph(choice: Choice) -> Any:
     return lambda: choice(*([np.random.default_rng(3)] if is_random else []))
 
 
-def hosts(build: Any, _: np.random.Generator) -> None:
-    """Nodes are numbered from 0, hosts before switches, with the requested roles."""
+def check_node_order(build: Any, _: np.random.Generator) -> None:
+    """Check that nodes are numbered from 0, with hosts before switches."""
     graph = build()
-    due(sorted(graph) == list(range(len(graph))), f'nodes are {sorted(graph)[:9]}')
+    due(
+        sorted(graph) == list(range(len(graph))),
+        f'Nodes must be numbered consecutively from 0, found {sorted(graph)[:9]}.',
+    )
     kinds = [graph.nodes[node].get('kind') for node in range(len(graph))]
-    due(kinds == sorted(kinds, key=str), 'a switch has a lower number than a host')
-    due(set(kinds) <= {'host', 'switch'}, f'node kinds must be host or switch, found {set(kinds)}')
+    due(
+        kinds == sorted(kinds, key=str),
+        'Hosts must be numbered before switches, but a switch has a lower number than a host.',
+    )
+    due(
+        set(kinds) <= {'host', 'switch'},
+        f'The `kind` of a node must be host or switch, found {set(kinds)}.',
+    )
 
 
-def connected(build: Any, _: np.random.Generator) -> None:
-    """The graph is connected and has no self-loops."""
+def check_connected(build: Any, _: np.random.Generator) -> None:
+    """Check that the graph is connected and has no self-loops."""
     graph = build()
-    due(not graph.is_directed() and not graph.is_multigraph(), 'it must be a plain networkx.Graph')
+    due(
+        not graph.is_directed() and not graph.is_multigraph(),
+        'The graph must be an undirected networkx.Graph without parallel edges.',
+    )
     due(
         nx.is_connected(graph),
-        f'the graph has several components: {[*nx.connected_components(graph)][:4]}',
+        'The graph must be connected, found the components '
+        f'{[*nx.connected_components(graph)][:4]}.',
     )
-    due(not nx.number_of_selfloops(graph), f'self-loops: {[*nx.selfloop_edges(graph)][:4]}')
+    due(
+        not nx.number_of_selfloops(graph),
+        f'The graph must not have self-loops, found {[*nx.selfloop_edges(graph)][:4]}.',
+    )
 
 
-def edges(build: Any, _: np.random.Generator) -> None:
-    """Edges have only valid link attributes."""
-    known = {'bandwidth', 'latency', 'scale', 'back', 'intra_node', 'wide_area'}
-    for one, other, edge in build().edges(data=True):
+def check_link_attributes(build: Any, _: np.random.Generator) -> None:
+    """Check that edges have only valid link attributes."""
+    valid = {'bandwidth', 'latency', 'scale', 'back', 'intra_node', 'wide_area'}
+    for source, target, edge in build().edges(data=True):
         due(
-            set(edge) <= known,
-            f'link {one}-{other} has unknown attributes {set(edge) - known}; valid '
-            f'attributes: {known}',
+            set(edge) <= valid,
+            f'Link {source}-{target} has unknown attributes {set(edge) - valid}. Valid '
+            f'attributes: {valid}.',
         )
-        for way in (edge, edge.get('back', {})):
-            right = way.get('bandwidth', 1) > 0 and way.get('scale', 1) > 0
-            due(right and way.get('latency', 0) >= 0, f'link {one}-{other}: {way}')
+        for direction in (edge, edge.get('back', {})):
+            due(
+                direction.get('bandwidth', 1) > 0
+                and direction.get('scale', 1) > 0
+                and direction.get('latency', 0) >= 0,
+                f'Link {source}-{target} must have a positive `bandwidth` and `scale` and a '
+                f'non-negative `latency`, found {direction}.',
+            )
 
 
-def places(build: Any, _: np.random.Generator) -> None:
-    """Every node has a distinct position for drawing."""
+def check_positions(build: Any, _: np.random.Generator) -> None:
+    """Check that every node has a distinct position for drawing."""
     graph = build()
     unplaced = [
         node for node, attributes in graph.nodes.items() if not {'x', 'y'} <= attributes.keys()
     ]
-    due(not unplaced, f'nodes {unplaced[:9]} have no x and y; use on_circle or on_line to set them')
-    taken = {(round(n['x'], 6), round(n['y'], 6)) for n in graph.nodes.values()}
-    due(len(taken) == len(graph), f'{len(graph)} nodes have only {len(taken)} distinct positions')
+    due(
+        not unplaced,
+        f'Nodes {unplaced[:9]} have no `x` and `y` attributes. Use `on_circle` or `on_line` '
+        'to set them.',
+    )
+    positions = {(round(n['x'], 6), round(n['y'], 6)) for n in graph.nodes.values()}
+    due(
+        len(positions) == len(graph),
+        f'Every node must have a distinct position, found {len(positions)} positions for '
+        f'{len(graph)} nodes.',
+    )
 
 
-def again(build: Any, _: np.random.Generator) -> None:
-    """The same call builds the same graph."""
+def check_deterministic_graph(build: Any, _: np.random.Generator) -> None:
+    """Check that the same arguments produce the same graph."""
     one, other = build(), build()
     due(
         list(one.nodes(data=True)) == list(other.nodes(data=True))
         and list(one.edges(data=True)) == list(other.edges(data=True)),
-        'two calls gave different graphs; take all randomness from `rng`, the first parameter',
+        'Two calls returned different graphs. Use `rng`, the first parameter, as the only '
+        'source of randomness.',
     )
 
 
-TOPOLOGY = Contract(_graph, lambda _: [hosts, connected, edges, places, again])
+TOPOLOGY = Contract(
+    _graph,
+    lambda _: [
+        check_node_order,
+        check_connected,
+        check_link_attributes,
+        check_positions,
+        check_deterministic_graph,
+    ],
+)
 
 
-def stretches(choice: Choice, _: np.random.Generator) -> None:
-    """Step times are finite and reproducible with the same seeds."""
+def check_step_times(choice: Choice, _: np.random.Generator) -> None:
+    """Check that step times are finite and reproducible with the same seeds."""
     models = [choice(Seeds(3), 4) for _ in range(2)]
     steps = [(device, start, 0.5) for device in range(4) for start in (0.0, 0.7, 1e4)]
     times, repeated = ([model(*step) for step in steps] for model in models)
     for step, time in zip(steps, times, strict=True):
-        right = isinstance(time, int | float) and 0 <= time < np.inf
-        due(right, f'device, start, seconds = {step} gave {time!r}')
+        is_valid = isinstance(time, int | float) and 0 <= time < np.inf
+        due(
+            is_valid,
+            'Expected a finite, non-negative step time for (device, start, seconds) = '
+            f'{step}, found {time!r}.',
+        )
     same(
         repeated,
         times,
-        'the same seeds twice; take all randomness from seeds.stream(...)',
+        'the same seeds twice. Use `seeds.stream(...)` as the only source of randomness',
         within=0,
     )
 
 
-STRAGGLER = Contract(lambda choice: choice, lambda _: [stretches])
+STRAGGLER = Contract(lambda choice: choice, lambda _: [check_step_times])
 
 
-def values(choice: Choice, rng: np.random.Generator) -> None:
-    """Samples are finite and reproducible with the same random stream."""
+def check_samples(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that samples are finite and reproducible with the same random stream."""
     seed = int(rng.integers(99))
     one, other = (choice(np.random.default_rng(seed), 20) for _ in range(2))
-    due(np.isfinite(one).all(), f'got {one}')
+    due(np.isfinite(one).all(), f'Expected finite samples, found {one}.')
     same(other, one, 'the same rng twice', within=0)
 
 
-LAW = Contract(lambda choice: choice, lambda _: [values])
+LAW = Contract(lambda choice: choice, lambda _: [check_samples])

@@ -24,22 +24,22 @@ RANKS = [*range(1, 34), 48, 64, 100]
 
 
 def made(choices: Sequence[Choice]) -> Compressor:
-    """Build the compressor for a scenario's list of compressors."""
+    """Build a single compressor that applies the compression stages *choices* in order."""
     return composed(choices, shapes=SHAPES, workers=4)
 
 
 def walk(
     compressor: Compressor, vectors: Sequence[Vector], seed: int = 0
 ) -> Iterator[tuple[Packet, State]]:
-    """Compress the vectors in sequence; yield each packet and the resulting state."""
+    """Compress the vectors in sequence, yielding each packet with the compressor's new state."""
     state, rng = compressor.init(len(vectors[0])), np.random.default_rng(seed)
     for vector in vectors:
         packet, state = compressor.apply(vector, state, rng)
         yield packet, state
 
 
-def decodes(compressor: Compressor, rng: np.random.Generator) -> None:
-    """The encoded bytes decode to the reported vector and have the reported size."""
+def check_round_trip(compressor: Compressor, rng: np.random.Generator) -> None:
+    """Check that the encoded bytes decode to the reported vector and have the reported size."""
     form: Any = compressor.form
     for scale in (1.0, 0.0, 1e-30, 1e30):
         vectors = (scale * rng.standard_normal((3, D))).astype(np.float32)
@@ -47,27 +47,30 @@ def decodes(compressor: Compressor, rng: np.random.Generator) -> None:
             data, inputs = encode(packet), f'a vector of {D} entries of magnitude {scale:g}'
             due(
                 len(data) == packet.bytes == (compressor.size(D, step) or packet.bytes),
-                f'wrote {len(data)} bytes, expected {packet.bytes}; input: {inputs}',
+                f'Expected {packet.bytes} encoded bytes, found {len(data)}. Input: {inputs}.',
             )
             decoded = decode(data, form, D)
-            due(decoded.shape == (D,), f'decoded to {shown(decoded)}, not {D} entries')
+            due(
+                decoded.shape == (D,),
+                f'Expected a decoded vector of {D} entries, found {shown(decoded)}.',
+            )
             same(decoded, packet.vector, inputs, within=0)
 
 
-def pure(compressor: Compressor, rng: np.random.Generator) -> None:
-    """The same vector, state and rng give the same bytes, and the inputs are not modified."""
+def check_pure(compressor: Compressor, rng: np.random.Generator) -> None:
+    """Check that compression is reproducible with the same rng and does not modify its inputs."""
     vector = rng.standard_normal(D).astype(np.float32)
     vector.setflags(write=False)
     (_, state), *_ = walk(compressor, [vector])
     packets = [compressor.apply(vector, state, np.random.default_rng(1))[0] for _ in range(2)]
     due(
         encode(packets[0]) == encode(packets[1]),
-        f'two calls gave different bytes; input: {shown(vector)}',
+        f'Two calls with the same state and rng returned different bytes. Input: {shown(vector)}.',
     )
 
 
-def bounded(compressor: Compressor, rng: np.random.Generator) -> None:
-    """The compression error is within the declared bound."""
+def check_error_bound(compressor: Compressor, rng: np.random.Generator) -> None:
+    """Check that the compression error is within the declared bound."""
     bound, draws = compressor.promises.error or (lambda _: np.inf), 200
     vectors = np.stack([rng.standard_normal(D), rng.standard_cauchy(D)]).astype(np.float32)
     for vector in vectors:
@@ -80,19 +83,21 @@ def bounded(compressor: Compressor, rng: np.random.Generator) -> None:
         lost = f'{np.mean(errors) / squared_norm:.3g} of the squared norm'
         due(
             np.mean(errors) <= limit,
-            f'the error is {lost}, above the bound of {bound(D):.3g}; input: {shown(vector)}',
+            f'The error is {lost}, which exceeds the declared bound of {bound(D):.3g}. Input: '
+            f'{shown(vector)}.',
         )
 
 
-def unbiased(compressor: Compressor, rng: np.random.Generator) -> None:
-    """The compressor is unbiased, as declared."""
+def check_unbiased(compressor: Compressor, rng: np.random.Generator) -> None:
+    """Check that the compressor is unbiased, as declared."""
     vector = rng.standard_normal(D).astype(np.float32)
     packets = np.array([p.vector for p, _ in walk(compressor, [vector] * 2000)], float)
-    off = np.abs(packets.mean(axis=0) - vector)
-    worst = int((off - deviation(packets)).argmax())
+    bias = np.abs(packets.mean(axis=0) - vector)
+    worst = int((bias - deviation(packets)).argmax())
     due(
-        off[worst] <= deviation(packets)[worst] + 1e-6,
-        f'{vector[worst]:.4g} became {packets[:, worst].mean():.4g} on average over 2000 samples',
+        bias[worst] <= deviation(packets)[worst] + 1e-6,
+        f'The compressor is biased. The entry {vector[worst]:.4g} decoded to a mean of '
+        f'{packets[:, worst].mean():.4g} over 2000 samples.',
     )
 
 
@@ -107,49 +112,57 @@ def deviation(packets: Vector) -> Vector:
     return np.asarray(spread + 7 * span * unlikely / (3 * (draws - 1)))
 
 
-def _alone(choice: Choice) -> Compressor:
-    """Build the compressor for one component. A wrapper is applied to top-k."""
+def _build_compressor(choice: Choice) -> Compressor:
+    """Build a compressor from a single stage.
+
+    A wrapper such as error feedback is applied to top-k.
+    """
     if choice.properties.stage == 'wrapper':
         return made([choice.catalogue.read({'top_k': {'share': 0.1}}), choice])
     return made([choice])
 
 
 def _not_declared(choice: Choice) -> Sequence[str]:
-    declared = _alone(choice).promises
+    declared = _build_compressor(choice).promises
     return [
-        *([] if declared.unbiased else ['unbiased is not declared']),
-        *([] if declared.error else ['no error bound is declared']),
+        *([] if declared.unbiased else ['The compressor is not declared to be unbiased.']),
+        *([] if declared.error else ['The compressor declares no error bound.']),
     ]
 
 
 def promised(compressor: Compressor) -> Sequence[Check]:
-    """Return the checks common to all compressors, plus those for its declared properties."""
+    """Return the checks that apply to a compressor, given the guarantees that it declares."""
     declared = compressor.promises
-    more = [bounded] if declared.error else []
-    return [decodes, pure, *more, *([unbiased] if declared.unbiased else [])]
+    more = [check_error_bound] if declared.error else []
+    return [check_round_trip, check_pure, *more, *([check_unbiased] if declared.unbiased else [])]
 
 
-COMPRESSOR = Contract(_alone, lambda choice: promised(_alone(choice)), _not_declared)
+COMPRESSOR = Contract(
+    _build_compressor, lambda choice: promised(_build_compressor(choice)), _not_declared
+)
 
 
-def keeps_its_promise(choice: Choice, rng: np.random.Generator) -> None:
-    """With 1 to 100 ranks, each rank ends up with every required contribution exactly once."""
+def check_postcondition(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that each of 1 to 100 ranks receives every required contribution exactly once."""
     for m in RANKS:
         try:
             verify(choice(Ranks(m)), choice.properties.postcondition)
         except ScheduleError as error:
-            due(False, f'{m} ranks: {error}')
+            due(False, f'With {m} ranks: {error}')
 
 
-def numbered(choice: Choice, rng: np.random.Generator) -> None:
-    """Steps are numbered from 0, without gaps."""
+def check_step_numbers(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that steps are numbered from 0, without gaps."""
     for m in RANKS[1:]:
         steps = sorted(set(choice(Ranks(m)).step.tolist()))
-        due(steps == list(range(len(steps))), f'{m} ranks: steps {steps[:9]}')
+        due(
+            steps == list(range(len(steps))),
+            f'Steps must be numbered consecutively from 0, found {steps[:9]} with {m} ranks.',
+        )
 
 
-def costs(choice: Choice, rng: np.random.Generator) -> None:
-    """The traffic matches the closed-form prediction."""
+def check_traffic(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the traffic matches the closed-form prediction."""
     for m in RANKS:
         schedule = choice(Ranks(m))
         counted = traffic(schedule, chunk_sizes(1e6, schedule.chunks))
@@ -159,11 +172,17 @@ def costs(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def _collectives(choice: Choice) -> Sequence[Check]:
-    return [keeps_its_promise, numbered, *([costs] if choice.properties.predict else [])]
+    return [
+        check_postcondition,
+        check_step_numbers,
+        *([check_traffic] if choice.properties.predict else []),
+    ]
 
 
 COLLECTIVE = Contract(
     lambda choice: choice,
     _collectives,
-    lambda choice: [] if choice.properties.predict else ['no closed form is declared'],
+    lambda choice: (
+        [] if choice.properties.predict else ['The collective declares no closed-form prediction.']
+    ),
 )

@@ -55,30 +55,30 @@ def draws(model: Model, *shape: int, rng: np.random.Generator) -> NDArray[Any]:
     return rng.random((*shape, model.noise), dtype=np.float32)
 
 
-def _suited(choice: Choice) -> Tried:
-    refusals = list[BosphorusError]()
+def _build_for_first_task(choice: Choice) -> Tried:
+    errors = list[BosphorusError]()
     for task in TASKS:
         try:
             return Tried(choice(task), task)
         except BosphorusError as error:
-            refusals.append(error)
-    raise refusals[0]
+            errors.append(error)
+    raise errors[0]
 
 
-def size(tried: Tried, rng: np.random.Generator) -> None:
-    """Initialization is reproducible and has the declared number of parameters."""
+def check_initialization(tried: Tried, rng: np.random.Generator) -> None:
+    """Check that initialization is reproducible and has the declared number of parameters."""
     model, seed = tried.model, int(rng.integers(99))
-    drawn, repeated = (model.init(np.random.default_rng(seed)) for _ in range(2))
+    initial, repeated = (model.init(np.random.default_rng(seed)) for _ in range(2))
     due(
-        drawn.shape == (model.dimension,) and drawn.dtype == np.float32,
-        f'init returned {shown(drawn)} of type {drawn.dtype}, expected {model.dimension} '
-        'float32 values',
+        initial.shape == (model.dimension,) and initial.dtype == np.float32,
+        f'`init` must return {model.dimension} float32 values, found {shown(initial)} of type '
+        f'{initial.dtype}.',
     )
-    same(repeated, drawn, 'the same rng twice', within=0)
+    same(repeated, initial, 'the same rng twice', within=0)
 
 
-def gradient(tried: Tried, rng: np.random.Generator) -> None:
-    """The gradient matches finite differences of the loss."""
+def check_gradient(tried: Tried, rng: np.random.Generator) -> None:
+    """Check that the gradient matches finite differences of the loss."""
     model, task = tried
     inputs, targets = samples(task, 1, 6, rng=rng)
     noise = draws(model, 1, 6, rng=rng)
@@ -87,47 +87,53 @@ def gradient(tried: Tried, rng: np.random.Generator) -> None:
     exact = gradients.dtype == np.float64  # torch computes in float32
     epsilon, tolerance = (1e-6, 1e-4) if exact else (1e-2, 5e-2)
     norm = np.linalg.norm(gradients)
-    due(np.isfinite(norm), f'got {shown(gradients)}; input: {task}')
+    due(np.isfinite(norm), f'Expected a finite gradient, found {shown(gradients)}. Input: {task}.')
     step = epsilon * gradients / (norm or 1)
     ahead, behind = (
-        model.losses_and_gradients(parameters + way, inputs, targets, noise).losses[0]
-        for way in (step, -step)
+        model.losses_and_gradients(parameters + offset, inputs, targets, noise).losses[0]
+        for offset in (step, -step)
     )
     slope = (ahead - behind) / (2 * epsilon)
     due(
         abs(slope - norm) <= tolerance * (1 + norm),
-        f'the directional derivative along the gradient is {slope:.4g}, expected {norm:.4g}; '
-        f'input: {task}',
+        f"The directional derivative along the gradient is {slope:.4g}, but the gradient's "
+        f'norm is {norm:.4g}. Input: {task}.',
     )
 
 
-def stacked(tried: Tried, rng: np.random.Generator) -> None:
-    """Batched computation for several workers matches computation for each worker alone."""
+def check_batched(tried: Tried, rng: np.random.Generator) -> None:
+    """Check that batching several workers gives the same gradients as computing each alone."""
     model, task = tried
     inputs, targets = samples(task, 3, 6, rng=rng)
     parameters = np.stack([model.init(rng) for _ in range(3)])
     noise = draws(model, 3, 6, rng=rng)
     together = model.losses_and_gradients(parameters, inputs, targets, noise)
     for worker in range(3):
-        mine = slice(worker, worker + 1)
-        given = parameters[mine], inputs[mine], targets[mine], noise[mine]
-        alone = model.losses_and_gradients(*given)
-        same(together.gradients[mine], alone.gradients, f'worker {worker} of 3, {task}')
+        rows = slice(worker, worker + 1)
+        arguments = parameters[rows], inputs[rows], targets[rows], noise[rows]
+        alone = model.losses_and_gradients(*arguments)
+        same(together.gradients[rows], alone.gradients, f'worker {worker} of 3, {task}')
 
 
-def evaluated(tried: Tried, rng: np.random.Generator) -> None:
-    """Evaluation returns one finite loss per model."""
+def check_evaluation(tried: Tried, rng: np.random.Generator) -> None:
+    """Check that evaluation returns one finite loss per model."""
     model, task = tried
     parameters = np.stack([model.init(rng) for _ in range(2)])
     result = model.evaluate(parameters, *samples(task, 20, rng=rng))
-    right = np.shape(result.loss) == (2,) and np.isfinite(result.loss).all()
-    due(right, f'got {result}; input: 2 models, 20 samples, {task}')
+    is_valid = np.shape(result.loss) == (2,) and np.isfinite(result.loss).all()
+    due(
+        is_valid,
+        f'Expected one finite loss per model, found {result}. Input: 2 models, 20 samples, {task}.',
+    )
 
 
-MODEL = Contract(_suited, lambda _: [size, gradient, stacked, evaluated])
+MODEL = Contract(
+    _build_for_first_task,
+    lambda _: [check_initialization, check_gradient, check_batched, check_evaluation],
+)
 
 
-def _path(optimizer: Optimizer, start: Any, gradients: Any) -> tuple[Any, Any]:
+def _take_steps(optimizer: Optimizer, start: Any, gradients: Any) -> tuple[Any, Any]:
     parameters, state = start, optimizer.init(start)
     for step_gradient in gradients:
         parameters, state = optimizer.update(step_gradient, state, parameters, 0.5)
@@ -140,84 +146,102 @@ def _gradients(rng: np.random.Generator) -> Any:
     return gradients
 
 
-def downhill(optimizer: Optimizer, rng: np.random.Generator) -> None:
-    """The first step is a descent step and preserves the dtype."""
+def check_descent(optimizer: Optimizer, rng: np.random.Generator) -> None:
+    """Check that the first step is a descent step and preserves the dtype."""
     start = np.array([3, -2], np.float32)
     start.setflags(write=False)
     updated, _ = optimizer.update(start, optimizer.init(start), start, 1.0)
-    due(updated.dtype == np.float32, f'float32 became {updated.dtype}; keep parameters.dtype')
+    due(
+        updated.dtype == np.float32,
+        f'`update` converted float32 parameters to {updated.dtype}. Cast the result to '
+        '`parameters.dtype`.',
+    )
     due(
         (updated * start < start * start).all(),
-        f'with the gradient equal to the parameters, {shown(start)} became {updated}',
+        'The first step is not a descent step. With the gradient equal to the parameters, '
+        f'{shown(start)} was updated to {updated}.',
     )
 
 
-def elementwise(optimizer: Optimizer, rng: np.random.Generator) -> None:
-    """Updating stacked workers, or one shard of a model, matches updating each alone."""
+def check_elementwise(optimizer: Optimizer, rng: np.random.Generator) -> None:
+    """Check that updates are elementwise, so that workers can be batched and models sharded."""
     gradients, start = _gradients(rng), np.ones((4, 7), np.float32)
-    together, state = _path(optimizer, start, gradients)
+    together, state = _take_steps(optimizer, start, gradients)
     for worker in range(4):
-        alone, own = _path(optimizer, start[worker], gradients[:, worker])
+        alone, worker_state = _take_steps(optimizer, start[worker], gradients[:, worker])
         same(alone, together[worker], f'worker {worker} of 4, 5 steps', within=0)
-        for mine, ours in zip(own, state, strict=True):
-            same(mine, ours[worker], f'the state of worker {worker} of 4', within=0)
-    shard, _ = _path(optimizer, start[0, 2:5], gradients[:, 0, 2:5])
+        for single, batched in zip(worker_state, state, strict=True):
+            same(single, batched[worker], f'the state of worker {worker} of 4', within=0)
+    shard, _ = _take_steps(optimizer, start[0, 2:5], gradients[:, 0, 2:5])
     same(shard, together[0, 2:5], 'entries 2 to 4 of 7', within=0)
 
 
-OPTIMIZER = Contract(lambda choice: choice(), lambda _: [downhill, elementwise])
+OPTIMIZER = Contract(lambda choice: choice(), lambda _: [check_descent, check_elementwise])
 
 
-def arrays(choice: Choice, rng: np.random.Generator) -> None:
-    """The arrays are finite and have the shapes that the task declares."""
+def check_arrays(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the arrays are finite and have the shapes that the task declares."""
     data = choice(rng)
     for inputs, targets in (data.train, data.test):
         task = data.task
-        due(len(inputs) == len(targets) > 0, f'{len(inputs)} inputs, {len(targets)} targets')
-        due(inputs.shape[1:] == task.inputs, f'inputs are {shown(inputs)}, but the task is {task}')
-        due(np.isfinite(inputs).all(), 'some inputs are not finite')
-        due(not inputs.flags.writeable, 'the arrays are writable; create them with `dataset`')
+        due(
+            len(inputs) == len(targets) > 0,
+            f'Expected a non-empty split with one target per input, found {len(inputs)} '
+            f'inputs and {len(targets)} targets.',
+        )
+        due(
+            inputs.shape[1:] == task.inputs,
+            f'Expected samples of shape {task.inputs}, as the task declares, found '
+            f'{inputs.shape[1:]}.',
+        )
+        due(np.isfinite(inputs).all(), 'The inputs contain NaN or infinite values.')
+        due(not inputs.flags.writeable, 'The arrays must be read-only. Create them with `dataset`.')
 
 
-def streamed(choice: Choice, rng: np.random.Generator) -> None:
-    """The same random stream gives the same data."""
+def check_deterministic_data(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the same random stream gives the same data."""
     seed = int(rng.integers(99))
     one, other = (choice(np.random.default_rng(seed)) for _ in range(2))
     due(
         one.sha256 == other.sha256,
-        'the same rng gave different data; take all randomness from `rng`',
+        'Two calls with the same rng returned different data. Use `rng` as the only source '
+        'of randomness.',
     )
 
 
-DATA = Contract(lambda choice: choice, lambda _: [arrays, streamed])
+DATA = Contract(lambda choice: choice, lambda _: [check_arrays, check_deterministic_data])
 
 
-def dealt(choice: Choice, rng: np.random.Generator) -> None:
-    """Each sample is assigned to exactly one worker, and every worker gets a sample."""
+def check_assignment(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that each sample is assigned to exactly one worker, and no worker is left empty."""
     labels, workers = rng.integers(0, 6, int(rng.integers(60, 200))), int(rng.integers(1, 7))
     inputs = f'{len(labels)} labels, {workers} workers'
     parts = choice(rng, labels, workers)
     due(
         all(len(part) for part in parts),
-        f'shard sizes are {[len(p) for p in parts]}; input: {inputs}',
+        'Every worker must get at least one sample, found shard sizes '
+        f'{[len(p) for p in parts]}. Input: {inputs}.',
     )
     assigned = np.concatenate(parts)
     due(
         sorted(assigned) == list(range(len(labels))),
-        f'{len(set(assigned.tolist()))} samples were assigned {len(assigned)} times; input: '
-        f'{inputs}',
+        f'Every sample must be assigned exactly once, found {len(assigned)} assignments of '
+        f'{len(set(assigned.tolist()))} distinct samples. Input: {inputs}.',
     )
 
 
-def shuffled(choice: Choice, rng: np.random.Generator) -> None:
-    """The same random stream gives the same partition."""
+def check_deterministic_partition(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the same random stream gives the same partition."""
     labels, seed = np.arange(300) % 7, int(rng.integers(99))
     one, other = (choice(np.random.default_rng(seed), labels, 5) for _ in range(2))
-    for mine, theirs in zip(one, other, strict=True):
+    for first, second in zip(one, other, strict=True):
         due(
-            np.array_equal(mine, theirs),
-            'the same rng gave a different partition; use only `rng`',
+            np.array_equal(first, second),
+            'Two calls with the same rng returned different partitions. Use `rng` as the '
+            'only source of randomness.',
         )
 
 
-PARTITION = Contract(lambda choice: choice, lambda _: [dealt, shuffled])
+PARTITION = Contract(
+    lambda choice: choice, lambda _: [check_assignment, check_deterministic_partition]
+)

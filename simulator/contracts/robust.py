@@ -32,7 +32,7 @@ MAX_VECTORS = 40
 
 @dataclass(frozen=True)
 class Case:
-    """A test case: a rule, and enough vectors for it to tolerate f Byzantine ones.
+    """A test input for an aggregation rule, with enough vectors to tolerate f Byzantine ones.
 
     Attributes
     ----------
@@ -50,7 +50,11 @@ class Case:
 
     @classmethod
     def drawn(cls, choice: Choice, rng: np.random.Generator) -> Case:
-        """Sample vectors around a common mean, with a count near the minimum that f allows."""
+        """Generate a random test case for an aggregation rule.
+
+        The vectors are sampled around a common mean. Their number is close to the minimum that the
+        rule requires for f Byzantine vectors.
+        """
         f = told(choice)
         if f is None:
             f = int(rng.integers(4)) if choice.properties.tolerance else 0
@@ -58,7 +62,9 @@ class Case:
         if not enough:  # fall back to no Byzantine vectors
             enough, f = [n for n in range(1, MAX_VECTORS) if _fits(choice, n, 0)], 0
         due(
-            enough, f'{choice.plain()} rejects every input size from 1 to {MAX_VECTORS - 1} vectors'
+            enough,
+            f'The rule {choice.plain()} rejects every input size from 1 to '
+            f'{MAX_VECTORS - 1} vectors.',
         )
         n, d = int(rng.choice(enough[:6])), int(rng.choice([1, 3, 60]))
         mean = 3 * rng.standard_normal(d)
@@ -66,7 +72,7 @@ class Case:
 
     @property
     def honest(self) -> NDArray[Any]:
-        """All but the Byzantine vectors."""
+        """The honest vectors, which are all but the last f."""
         return self.vectors[: len(self.vectors) - self.f]
 
     def with_byzantine(self, vectors: NDArray[Any]) -> NDArray[Any]:
@@ -81,7 +87,7 @@ class Case:
 
 
 def sample_inputs(honest_mean: NDArray[Any], n: int) -> dict[str, Any]:
-    """Return every input that a rule can ask for, as in the first round of a run."""
+    """Return first-round values for all context inputs that an aggregation rule can request."""
     d = len(honest_mean)
     return {
         'senders': tuple(range(n)),
@@ -99,95 +105,116 @@ def _fits(choice: Choice, n: int, f: int) -> bool:
     return n > 2 * f if largest is None else largest >= f and not [*problems(choice, n)]
 
 
-def repeats(choice: Choice, rng: np.random.Generator) -> None:
-    """The result is one finite vector, and is reproducible."""
+def check_deterministic(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the result is one finite vector, and is reproducible."""
     case = Case.drawn(choice, rng)
     first, again = case(case.vectors), case(case.vectors)
-    due(np.isfinite(first).all(), f'got {shown(first)}; input: {shown(case.vectors)}')
-    same(again, first, f'twice {shown(case.vectors)}', within=0)
+    due(
+        np.isfinite(first).all(),
+        f'Expected a finite result, found {shown(first)}. Input: {shown(case.vectors)}.',
+    )
+    same(again, first, f'{shown(case.vectors)}, aggregated twice', within=0)
 
 
-def order(choice: Choice, rng: np.random.Generator) -> None:
-    """The order of the vectors does not matter."""
+def check_permutation(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the order of the vectors does not matter."""
     case = Case.drawn(choice, rng)
     mixed = case.vectors[rng.permutation(len(case.vectors))]
-    same(case(mixed), case(case.vectors), f'{shown(case.vectors)}, and in another order')
+    same(
+        case(mixed),
+        case(case.vectors),
+        f'{shown(case.vectors)}, in the original and in shuffled order',
+    )
 
 
-def translation(choice: Choice, rng: np.random.Generator) -> None:
-    """Moving all vectors moves the result (translation-equivariant)."""
+def check_translation(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that shifting all vectors shifts the result (translation-equivariant)."""
     case = Case.drawn(choice, rng)
-    by = 5 * rng.standard_normal(case.vectors.shape[1])
-    inputs = f'{shown(case.vectors)}, all moved by {shown(by)}'
-    same(case(case.vectors + by), case(case.vectors) + by, inputs)
+    shift = 5 * rng.standard_normal(case.vectors.shape[1])
+    inputs = f'{shown(case.vectors)}, all shifted by {shown(shift)}'
+    same(case(case.vectors + shift), case(case.vectors) + shift, inputs)
 
 
-def scale(choice: Choice, rng: np.random.Generator) -> None:
-    """Scaling all vectors scales the result (scale-equivariant)."""
+def check_scale(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that scaling all vectors scales the result (scale-equivariant)."""
     case, factor = Case.drawn(choice, rng), rng.choice([1e-6, 0.3, 1e5])
     inputs = f'{shown(case.vectors)}, all multiplied by {factor:g}'
     same(case(case.vectors * factor) / factor, case(case.vectors), inputs)
 
 
-def unanimous(choice: Choice, rng: np.random.Generator) -> None:
-    """If all honest vectors are equal, the result is that vector."""
+def check_unanimous(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that if all honest vectors are equal, the result is that vector."""
     case = Case.drawn(choice, rng)
     d = case.vectors.shape[1]
     case.vectors[:] = vector = rng.standard_normal(d)
-    others = rng.choice([0.0, 1.0, 1e6, 1e12]) * rng.standard_normal((case.f, d))
-    given = case.with_byzantine(
-        np.broadcast_to(others[:1], (case.f, d)) if rng.integers(2) else others
+    byzantine = rng.choice([0.0, 1.0, 1e6, 1e12]) * rng.standard_normal((case.f, d))
+    vectors = case.with_byzantine(
+        np.broadcast_to(byzantine[:1], (case.f, d)) if rng.integers(2) else byzantine
     )
-    same(case(given), vector, shown(given), within=1e-6)
+    same(case(vectors), vector, shown(vectors), within=1e-6)
 
 
-def resists(choice: Choice, rng: np.random.Generator) -> None:
-    """A tolerated number of distant Byzantine vectors barely moves the result."""
+def check_robustness(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that a tolerated number of distant Byzantine vectors barely moves the result."""
     case = Case.drawn(choice, rng)
     direction = rng.standard_normal((1, case.vectors.shape[1]))
-    given = case.with_byzantine(np.repeat(1e8 * direction, case.f, axis=0))
-    far = case(given)
+    vectors = case.with_byzantine(np.repeat(1e8 * direction, case.f, axis=0))
+    result = case(vectors)
     diameter = np.linalg.norm(case.honest[:, None] - case.honest[None, :], axis=-1).max()
     # slack for sign rules and fixed radii
-    reach = np.linalg.norm(case.honest, axis=1).max() + np.sqrt(far.size) + 10
-    away = np.linalg.norm(far - case.honest.mean(axis=0))
+    reach = np.linalg.norm(case.honest, axis=1).max() + np.sqrt(result.size) + 10
+    distance = np.linalg.norm(result - case.honest.mean(axis=0))
     due(
-        away <= 3 * diameter + reach,
-        f'{case.f} of {len(given)} vectors moved the result {away:.3g} from the honest mean; '
-        f'input: {shown(given)}',
+        distance <= 3 * diameter + reach,
+        f'With {case.f} Byzantine vectors out of {len(vectors)}, the result is at distance '
+        f'{distance:.3g} from the honest mean. Input: {shown(vectors)}.',
     )
 
 
 PROMISES = {
-    'permutation_invariant': order,
-    'translation_equivariant': translation,
-    'scale_equivariant': scale,
-    'returns_unanimous': unanimous,
+    'permutation_invariant': check_permutation,
+    'translation_equivariant': check_translation,
+    'scale_equivariant': check_scale,
+    'returns_unanimous': check_unanimous,
 }
 
 
 def _declared(choice: Choice) -> Sequence[Check]:
     declared = promises(choice)
     kept = [check for name, check in PROMISES.items() if getattr(declared, name)]
-    return [repeats, *kept, *([resists] if choice.properties.tolerance else [])]
+    return [
+        check_deterministic,
+        *kept,
+        *([check_robustness] if choice.properties.tolerance else []),
+    ]
 
 
 def _undeclared(choice: Choice) -> Sequence[str]:
-    """Report the guarantees that held in the trials but that the rule does not declare."""
+    """Return notes on the properties that a rule could declare but does not."""
     declared = promises(choice)
-    open_ = [name for name in PROMISES if not getattr(declared, name)]
-    held = ', '.join(f'{name}=True' for name in open_ if not problem_of(PROMISES[name], choice))
-    notes = [f'not declared, but held here: promises=Promises({held})'] if held else []
+    undeclared = [name for name in PROMISES if not getattr(declared, name)]
+    held = ', '.join(
+        f'{name}=True' for name in undeclared if not problem_of(PROMISES[name], choice)
+    )
+    notes = []
+    if held:
+        notes.append(
+            'Some guarantees held in these tests but are not declared. '
+            f'Add `promises=Promises({held})` to `@RuleProperties(...)`.'
+        )
     if choice.properties.tolerance is None:
-        notes.append('not declared: the number of Byzantine vectors it tolerates, tolerance=...')
-    return [f'{note} in @RuleProperties(...)' for note in notes]
+        notes.append(
+            'The rule does not declare how many Byzantine vectors it tolerates. '
+            'Add `tolerance=...` to `@RuleProperties(...)`.'
+        )
+    return notes
 
 
 RULE = Contract(lambda choice: choice, _declared, _undeclared)
 
 
 def view_of(rng: np.random.Generator, honest: int = 8, byzantine: int = 2, d: int = 12) -> View:
-    """Sample a random view for an attack on values."""
+    """Generate a random `View`, the input of an attack that modifies vectors."""
     n = honest + byzantine
     vectors = (1 + rng.standard_normal((n, d))).astype(np.float32)
     vectors.setflags(write=False)
@@ -202,35 +229,47 @@ def view_of(rng: np.random.Generator, honest: int = 8, byzantine: int = 2, d: in
     )
 
 
-def _again(view: View) -> View:
+def _reset(view: View) -> View:
     return replace(view, rng=np.random.default_rng(7), memory={})
 
 
-def sends(choice: Choice, rng: np.random.Generator) -> None:
-    """Each Byzantine node sends one vector, reproducibly for the same view and rng."""
+def check_vectors(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the attack returns one vector per Byzantine node and is deterministic."""
     view = view_of(rng, int(rng.integers(1, 9)), int(rng.integers(1, 4)), int(rng.integers(1, 20)))
-    first, again = sent(choice, _again(view)), sent(choice, _again(view))
+    first, again = sent(choice, _reset(view)), sent(choice, _reset(view))
     inputs = f'honest = {shown(view.honest)}, own = {shown(view.own)}'
-    same(again, first, f'twice {inputs}; take all randomness from view.draws()', within=0)
-    due(first.shape == view.own.shape, f'got {shown(first)}; input: {inputs}')
+    same(
+        again,
+        first,
+        f'{inputs}, attacked twice. Use `view.draws()` as the only source of randomness',
+        within=0,
+    )
+    due(
+        first.shape == view.own.shape,
+        f'Expected one vector per Byzantine node, found {shown(first)}. Input: {inputs}.',
+    )
 
 
-def knows(choice: Choice, rng: np.random.Generator) -> None:
-    """The attack does not depend on the honest vectors, as declared."""
+def check_knowledge(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the attack does not depend on the honest vectors, as declared."""
     view = view_of(rng)
-    blind = replace(_again(view), honest=np.full_like(view.honest, 1e3))
-    same(sent(choice, blind), sent(choice, _again(view)), 'the same view, other honest vectors')
+    blind = replace(_reset(view), honest=np.full_like(view.honest, 1e3))
+    same(
+        sent(choice, blind),
+        sent(choice, _reset(view)),
+        'the same view with different honest vectors',
+    )
 
 
-def alone(choice: Choice, rng: np.random.Generator) -> None:
-    """The attack also works if no honest vector is known."""
+def check_without_honest(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the attack also works if no honest vector is known."""
     view = view_of(rng)
     sent(choice, replace(view, honest=view.honest[:0]))
     sent(choice, view.restricted())
 
 
-def tries(choice: Choice, rng: np.random.Generator) -> None:
-    """The attack does not query the receiver's rule without declaring it."""
+def check_rule_access(choice: Choice, rng: np.random.Generator) -> None:
+    """Check that the attack does not query the receiver's rule without declaring it."""
     calls = list[int]()
 
     def rule(vectors: NDArray[Any]) -> NDArray[Any]:
@@ -238,11 +277,14 @@ def tries(choice: Choice, rng: np.random.Generator) -> None:
         return np.asarray(vectors.mean(axis=0))
 
     sent(choice, replace(view_of(rng), rule=rule))
-    due(not calls, 'it called view.rule: declare that with AttackProperties(tries_rule=True)')
+    due(
+        not calls,
+        'The attack called `view.rule`. Declare this with `AttackProperties(tries_rule=True)`.',
+    )
 
 
 def poisons(choice: Choice, rng: np.random.Generator) -> None:
-    """Poisoned samples have valid shapes and labels, and are reproducible."""
+    """Check that poisoned samples have valid shapes and labels, and are reproducible."""
     shape, count = ((9,), (3, 4))[rng.integers(2)], int(rng.integers(30))
     labels = rng.integers(0, 10, count)
     samples = Shard(rng.random((count, *shape), dtype=np.float32), labels, classes=10)
@@ -254,20 +296,36 @@ def poisons(choice: Choice, rng: np.random.Generator) -> None:
         old, new = getattr(samples, name), getattr(poisoned, name)
         due(
             (new.shape, new.dtype) == (old.shape, old.dtype),
-            f'{name} became {shown(new)}, {new.dtype}; input: {inputs}',
+            f'Poisoning must preserve the shape and dtype of the {name}, found {shown(new)} '
+            f'of type {new.dtype}. Input: {inputs}.',
         )
-        same(getattr(again, name), new, f'twice {inputs}; take all randomness from `rng`', within=0)
-    right = (poisoned.targets >= 0) & (poisoned.targets < 10)
-    due(right.all(), f'targets became {shown(poisoned.targets)}; input: {inputs}')
+        same(
+            getattr(again, name),
+            new,
+            f'{inputs}, poisoned twice. Use `rng` as the only source of randomness',
+            within=0,
+        )
+    is_valid = (poisoned.targets >= 0) & (poisoned.targets < 10)
+    due(
+        is_valid.all(),
+        f'Poisoned targets must be valid class labels, found {shown(poisoned.targets)}. '
+        f'Input: {inputs}.',
+    )
 
 
 def _attacks(choice: Choice) -> Sequence[Check]:
     declared = choice.properties
     if declared.acts_on != 'values':
         return [poisons] if declared.acts_on == 'data' else []
-    honest = [knows] if declared.knows == 'own' else []
+    honest = [check_knowledge] if declared.knows == 'own' else []
     on_data = [poisons] if declared.poisons else []
-    return [sends, alone, *honest, *on_data, *([] if declared.tries_rule else [tries])]
+    return [
+        check_vectors,
+        check_without_honest,
+        *honest,
+        *on_data,
+        *([] if declared.tries_rule else [check_rule_access]),
+    ]
 
 
 ATTACK = Contract(lambda choice: choice, _attacks)

@@ -1,4 +1,4 @@
-"""Test a component in short runs, and a training algorithm with each optional feature."""
+"""Contract tests that use a component in short simulated runs."""
 
 from __future__ import annotations
 
@@ -72,14 +72,17 @@ FEATURES: Mapping[str, Mapping[str, Any]] = {
     },
     'stragglers': {'cluster': {'stragglers': {'slow_nodes': {'nodes': [1], 'factor': 4}}}},
 }
-"""The features that a training algorithm is tested with: sections, or options of `training`."""
+"""The scenario settings that enable each feature with which training algorithms are tested."""
 
 
 ACTS, IDLE = 'takes effect', 'changes nothing'
 
 
 def scenario_with(kind: str, choice: Any) -> dict[str, Any]:
-    """Return the test scenario with a component, given as plain data, at its key."""
+    """Return the base test scenario, modified to use a component.
+
+    *kind* is the component's category, and *choice* is its name and options as plain data.
+    """
     sections = PLACES[kind](choice)
     scenario = {**SMALL, **sections}
     if kind == 'collectives':
@@ -91,7 +94,7 @@ def scenario_with(kind: str, choice: Any) -> dict[str, Any]:
 
 
 def figures(scenario: Mapping[str, Any], folder: Path) -> dict[str, Any]:
-    """Run a scenario in *folder*; return its summary."""
+    """Run a scenario in *folder* and return its summary."""
     [spec] = load_text(to_yaml(scenario), 'trial')
     return _run(spec, folder)
 
@@ -105,7 +108,7 @@ def _run(spec: RunSpec, folder: Path) -> dict[str, Any]:
 
 
 def twice(kind: str, choice: Choice) -> None:
-    """Run the test scenario twice with a component, and compare all output files.
+    """Check that two runs of the test scenario with a component write identical files.
 
     Raises
     ------
@@ -121,20 +124,20 @@ def twice(kind: str, choice: Choice) -> None:
     differ = [name for name in first if name != 'summary.json' and first[name] != second.get(name)]
     due(
         not differ,
-        f'two runs differ in {", ".join(differ)}; take all randomness from the rng or seeds '
-        'passed in',
+        f'Two runs with the same seed wrote different files ({", ".join(differ)}). Use the '
+        '`rng` or `seeds` argument as the only source of randomness.',
     )
 
 
 def effects(kind: str, choice: Choice) -> Iterator[tuple[str, str]]:
-    """Run an algorithm with each feature; yield the feature's name and the outcome.
+    """Run a training algorithm with each optional feature, and yield (feature, outcome) pairs.
 
     The outcome is `ACTS`, `IDLE`, the reason the feature was rejected, or the warning that the
     algorithm bypasses it.
     """
     plain = scenario_with(kind, choice.plain())
-    [(algorithm, options)] = _long(plain['training']).items()
-    before = _changing(_outcome({**plain, 'training': {algorithm: options}}))
+    [(algorithm, options)] = _with_options(plain['training']).items()
+    before = _compared_metrics(_outcome({**plain, 'training': {algorithm: options}}))
     for name, feature in FEATURES.items():
         sections = {**feature, 'training': {algorithm: {**options, **feature.get('training', {})}}}
         if 'cluster' in sections:
@@ -147,12 +150,15 @@ def effects(kind: str, choice: Choice) -> Iterator[tuple[str, str]]:
             unchanged = next(
                 (warning for warning in summary.get('doubts', ()) if NO_EFFECT in warning), IDLE
             )
-            yield name, unchanged if _changing(summary) == before else ACTS
+            yield name, unchanged if _compared_metrics(summary) == before else ACTS
 
 
 def tried(scenario: Mapping[str, Any]) -> list[Any]:
-    """Run a scenario and return the metrics that an effective feature would change."""
-    return _changing(_outcome(scenario))
+    """Run a scenario and return its simulated time, traffic, training loss and test loss.
+
+    A feature that takes effect changes at least one of these values.
+    """
+    return _compared_metrics(_outcome(scenario))
 
 
 def _outcome(scenario: Mapping[str, Any]) -> dict[str, Any]:
@@ -160,12 +166,12 @@ def _outcome(scenario: Mapping[str, Any]) -> dict[str, Any]:
         summary = figures(scenario, Path(folder, 'run'))
     due(
         summary['rounds'] >= SMALL['stop']['rounds'],
-        f'the run ended after only {summary["rounds"]} rounds',
+        f'The run ended after {summary["rounds"]} rounds, expected {SMALL["stop"]["rounds"]}.',
     )
     return summary
 
 
-def _changing(summary: Mapping[str, Any]) -> list[Any]:
+def _compared_metrics(summary: Mapping[str, Any]) -> list[Any]:
     return [summary[key] for key in ('simulated_seconds', 'bytes', 'train_loss', 'test_loss')]
 
 
@@ -174,5 +180,5 @@ def _reason(error: BosphorusError) -> str:
     return error.messages if isinstance(error, ScenarioError) else str(error)
 
 
-def _long(choice: Any) -> dict[str, Any]:
+def _with_options(choice: Any) -> dict[str, Any]:
     return {choice: {}} if isinstance(choice, str) else dict(choice)

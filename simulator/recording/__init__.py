@@ -1,4 +1,7 @@
-"""Write traces and run folders, so that a killed run loses only its last seconds."""
+"""Write traces and run folders.
+
+Data is flushed regularly, so a run that is killed loses only its last few seconds.
+"""
 
 from simulator.recording.columns import Coded
 from simulator.recording.folder import RunFolder, note, save_model

@@ -19,7 +19,7 @@ HORIZON = 2.0**63 / 1e9
 
 
 class Coded(NamedTuple):
-    """A dictionary-encoded string column, as compiled code produces it.
+    """A dictionary-encoded string column, as produced by compiled code.
 
     Attributes
     ----------
@@ -33,7 +33,7 @@ class Coded(NamedTuple):
 
 
 class Names(dict[str, int]):
-    """The distinct strings of one column, numbered in order of appearance.
+    """A mapping from the strings in a column to integer codes, assigned in order of appearance.
 
     Examples
     --------
@@ -54,7 +54,10 @@ class Names(dict[str, int]):
         return list(map(str, self))
 
     def codes(self, texts: str | Coded | Sequence[str]) -> NDArray[np.int32]:
-        """Return the codes of *texts*, with shape `(n,)`, or `()` for a single string."""
+        """Encode strings as an array of integer codes.
+
+        The result has shape `(n,)` for n strings, or `()` for a single string.
+        """
         if isinstance(texts, str):
             return np.asarray(self[texts], np.int32)
         if isinstance(texts, Coded):
@@ -83,8 +86,8 @@ def nanoseconds(seconds: ArrayLike) -> NDArray[np.int64]:
     rounded = np.where(happens, rounded, LOST)
     if (rounded >= HORIZON * 1e9).any():
         raise HorizonError(
-            f'simulated time reached {rounded.max() / 1e9:g} s, but traces are limited to 292 '
-            'years; set stop.time, or use faster links and devices'
+            f'The simulated time reached {rounded.max() / 1e9:g} s, but traces are limited to '
+            '292 years. Set `stop.time`, or use faster links and devices.'
         )
     return rounded.astype(np.int64)
 
@@ -118,16 +121,16 @@ def columns_of(
     for column in table.columns:
         key = column.name if column.name in given else column.name.removesuffix('_ns')
         if key not in given:
-            raise ValueError(f'{table.name}: column {column.name} is missing')
+            raise ValueError(f'{table.name}: The column {column.name!r} is missing.')
         stored[column.name] = _stored(column, key, given[key], names)
         unused.discard(key)
     if unused:
         raise ValueError(
-            f'{table.name}: unknown columns {sorted(unused)}; valid columns: {table.names}'
+            f'{table.name}: Unknown columns {sorted(unused)}. Valid columns: {table.names}.'
         )
     if len({value.shape for value in stored.values() if value.ndim}) > 1:
         lengths = {name: value.shape for name, value in stored.items()}
-        raise ValueError(f'{table.name}: columns differ in length: {lengths}')
+        raise ValueError(f'{table.name}: All columns must have the same length, found {lengths}.')
     return stored
 
 

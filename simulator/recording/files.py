@@ -99,9 +99,11 @@ def make_folder(path: Path) -> None:
     except OSError as error:
         raise _unwritable(path, error) from error
     if not os.access(path, os.W_OK | os.X_OK):
-        raise _unwritable(path, PermissionError('no permission'))
+        raise _unwritable(path, PermissionError('Permission denied'))
 
 
 def _unwritable(path: Path, error: OSError) -> RunFolderError:
     reason = error.strerror or str(error)
-    return RunFolderError(f'{path}: cannot be written: {reason}; choose another folder (--out)')
+    return RunFolderError(
+        f'{path}: Cannot write to this path ({reason}). Use `--out` to choose another folder.'
+    )

@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 
 from simulator.checksums import checksum, checksums, damages
 from simulator.errors import BosphorusError, RunFolderError, exit_called
-from simulator.memory import MORE_MEMORY
+from simulator.memory import out_of_memory_message
 from simulator.recording.files import (
     make_folder,
     plain,
@@ -80,9 +80,10 @@ class RunFolder:
         return status
 
     def result(self, identity: str) -> dict[str, Any] | None:
-        """Return the summary if the run *identity* is finished and intact here, or else None.
+        """Return the stored summary of the run with the ID *identity*.
 
-        Only file sizes are checked; `bosphorus verify` also checks the contents.
+        Return None if this folder holds another run, or if the run is unfinished or damaged. Only
+        file sizes are checked; `bosphorus verify` also checks the contents.
         """
         try:
             manifest = read_manifest(self.path)
@@ -94,7 +95,10 @@ class RunFolder:
         return None
 
     def renew(self, identity: Identity) -> None:
-        """Update a finished run with scenario changes that do not affect its results."""
+        """Update the stored scenario and manifest of a finished run.
+
+        This applies edits that do not affect the results, such as a reworded `question`.
+        """
         manifest, file = read_manifest(self.path), self.path / 'scenario.yaml'
         fields = plain(_scenario_fields(identity))
         if file.read_text(encoding='utf-8') != identity.resolved:
@@ -105,7 +109,7 @@ class RunFolder:
 
     @contextmanager
     def writing(self, identity: Identity, attempt: int = 1) -> Iterator[RunWriter]:
-        """Lock the folder and start the run in it from scratch.
+        """Lock the folder and yield a `RunWriter` for a new attempt at the run.
 
         The files of an earlier attempt are removed; unrelated files are kept. An exception in the
         block marks the run as failed, and Ctrl-C marks it as interrupted.
@@ -151,7 +155,7 @@ class RunFolder:
 
     def give_up(self, identity: Identity, attempt: int, error: str) -> dict[str, Any]:
         """Mark a run whose process died as failed, and return its summary."""
-        manifest = _blank(identity, attempt)
+        manifest = _initial_manifest(identity, attempt)
         with suppress(RunFolderError):  # it may have died before writing a manifest
             manifest = read_manifest(self.path)
         manifest |= {'status': 'failed', 'error': error, 'attempts': attempt, 'ended': _now()}
@@ -175,7 +179,7 @@ class RunWriter:
         self.path = path
         self._begun = monotonic()
         _clear(path)
-        write_json(path / 'manifest.json', _blank(identity, attempt))
+        write_json(path / 'manifest.json', _initial_manifest(identity, attempt))
         write_text(path / 'scenario.yaml', identity.resolved)
 
     def finish(self, figures: Mapping[str, Any]) -> dict[str, Any]:
@@ -196,26 +200,26 @@ class RunWriter:
         figures: Mapping[str, Any] | None = None,
         traceback: str | None = None,
     ) -> dict[str, Any]:
-        """Finalize the run: write its summary, then its status."""
+        """Write the run's summary, then record its final status in the manifest."""
         wall = monotonic() - self._begun
         summary: dict[str, Any] = {**dict.fromkeys(SUMMARY), **(figures or {}), 'status': status}
         if summary['wall_seconds'] is None:
             summary['wall_seconds'] = wall
         if summary['messages'] is not None and summary['messages_per_wall_second'] is None:
             summary['messages_per_wall_second'] = summary['messages'] / summary['wall_seconds']
-        kept: dict[str, Any] = plain(summary)
-        write_json(self.path / 'summary.json', kept)
+        stored: dict[str, Any] = plain(summary)
+        write_json(self.path / 'summary.json', stored)
         keys: dict[str, Any] = {} if traceback is None else {'traceback': traceback}
         if status == 'finished':
             keys['sums'] = checksums(self.path)
         note(self.path, **keys, status=status, error=error, ended=_now(), wall_seconds=wall)
-        return kept
+        return stored
 
 
 def reason(error: BaseException) -> str:
     """Return a one-line description of why a run failed."""
     if isinstance(error, MemoryError):
-        return f'out of memory ({error}); {MORE_MEMORY}'
+        return out_of_memory_message(error)
     if isinstance(error, SystemExit):
         return exit_called(error)
     if isinstance(error, BosphorusError):
@@ -230,7 +234,7 @@ def _trace(error: BaseException) -> str | None:
 
 
 def note(folder: Path, **keys: Any) -> None:
-    """Set keys of the manifest of the run in *folder*, such as `data` and its sha256."""
+    """Add or update keys in the manifest of the run in *folder*."""
     write_json(folder / 'manifest.json', {**read_manifest(folder), **keys})
 
 
@@ -249,7 +253,7 @@ def save_model(folder: Path, **arrays: NDArray[Any]) -> Path:
     return path
 
 
-def _blank(identity: Identity, attempt: int) -> dict[str, Any]:
+def _initial_manifest(identity: Identity, attempt: int) -> dict[str, Any]:
     """Return the initial manifest of a run."""
     return {
         **dict.fromkeys(MANIFEST),
@@ -270,7 +274,7 @@ def _blank(identity: Identity, attempt: int) -> dict[str, Any]:
 
 
 def _processor() -> str:
-    """Return the LLVM name of the processor, on which the last bits of the results depend."""
+    """Return the LLVM name of the CPU, which can affect floating-point rounding."""
     from llvmlite.binding import get_host_cpu_name
 
     name: str = get_host_cpu_name()
@@ -293,7 +297,10 @@ def _now() -> str:
 
 
 def _clear(path: Path) -> None:
-    """Remove an earlier attempt's files, the manifest first so that it never lists missing ones."""
+    """Remove the files of an earlier attempt at the run.
+
+    The manifest is removed first, so that it never lists files that are missing.
+    """
     try:
         for name in ('manifest.json', *_FILES):
             (path / name).unlink(missing_ok=True)
@@ -304,5 +311,5 @@ def _clear(path: Path) -> None:
             leftover.unlink(missing_ok=True)
     except OSError as error:
         raise RunFolderError(
-            f'{path}: cannot remove the files of an earlier run: {error}'
+            f'{path}: Cannot remove the files of an earlier run: {error}'
         ) from error

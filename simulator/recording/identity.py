@@ -1,7 +1,8 @@
-"""Run IDs: the same inputs and code give the same ID, and therefore the same folder.
+"""Compute run IDs from a run's inputs and code.
 
-An ID covers exactly what a run's result depends on. The exception is the processor, although the
-last bits of a result may differ between processor types.
+The same inputs and code give the same ID, and therefore the same folder. An ID covers exactly what
+a run's result depends on. The exception is the processor, although the last bits of a result may
+differ between processor types.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ _OTHER_PACKAGES = ('bosphorus', 'pydantic', 'pyarrow', 'pandas')
 
 @dataclass(frozen=True)
 class Identity:
-    """The fields that identify a run in its folder.
+    """The ID, labels and resolved scenario that are stored with a run.
 
     Attributes
     ----------
@@ -65,7 +66,7 @@ class Identity:
 
 
 def run_id(scenario: bytes, code: Iterable[bytes], data: Iterable[bytes] = ()) -> str:
-    """Return the ID of a run: 12 hexadecimal digits that change with any input.
+    """Hash a run's scenario, code and input files into a 12-digit hexadecimal ID.
 
     Parameters
     ----------
@@ -94,7 +95,7 @@ def run_id(scenario: bytes, code: Iterable[bytes], data: Iterable[bytes] = ()) -
 
 
 def file_digest(path: Path) -> bytes:
-    """Return the sha256 of a file's content."""
+    """Return the SHA-256 digest of a file's contents."""
     with path.open('rb') as file:
         return hashlib.file_digest(file, 'sha256').digest()
 
@@ -114,17 +115,18 @@ def _version(package: str) -> str:
 
 
 def numerical_versions(*more: str) -> bytes:
-    """Return the versions that affect numerical results, plus those of the packages *more*.
+    """Return the versions of the libraries that affect numerical results, encoded for hashing.
 
-    This includes Python itself, because 3.12 changed how floats are summed.
+    *more* names additional packages to include. Python itself is included, because 3.12 changed how
+    floats are summed.
     """
-    known = {**versions(), **{package: _version(package) for package in more}}
-    return ' '.join(f'{name} {known[name]}' for name in ('python', *_NUMERICAL, *more)).encode()
+    installed = {**versions(), **{package: _version(package) for package in more}}
+    return ' '.join(f'{name} {installed[name]}' for name in ('python', *_NUMERICAL, *more)).encode()
 
 
 @cache
 def source_digest() -> bytes:
-    """Return a SHA-256 hash of the names and contents of all code and data that runs use."""
+    """Return a SHA-256 digest of the simulator's source code and bundled datasets."""
     digest = hashlib.sha256()
     for package in PACKAGES:
         spec = find_spec(package)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ['locked']
 
 _UNSUPPORTED = {errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOTSUP}
-"""How `flock` fails on file systems that lack it, such as some Lustre and NFS mounts."""
+"""The error codes of `flock` on file systems that lack it, such as some Lustre and NFS mounts."""
 
 
 @contextmanager
@@ -38,12 +38,14 @@ def locked(folder: Path) -> Iterator[None]:
         lock = _acquire(path)
     except Timeout as error:
         raise RunFolderError(
-            f'{folder}: another process is writing this run. Wait for it, or choose another '
-            f'folder (--out). If no such process exists, delete {error.lock_file}'
+            f'{folder}: Another process is writing this run. Wait for it to finish, or use '
+            '`--out` to choose another folder. If no such process exists, delete '
+            f'{error.lock_file} and try again.'
         ) from None
     except OSError as error:
         raise RunFolderError(
-            f'{path}: cannot be locked: {error.strerror or error}; choose another folder (--out)'
+            f'{path}: Cannot lock the run folder ({error.strerror or error}). Use `--out` to '
+            'choose another folder.'
         ) from error
     try:
         yield

@@ -1,4 +1,4 @@
-"""The `record` section: which trace tables to write, and how many messages."""
+"""The `record` section of a scenario, which selects the traces to write."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ['EVERYTHING', 'NOTHING', 'RecordOptions', 'Thinning']
 
 
 class Thinning(BaseModel):
-    """Record only a sample of the messages: every k-th one, or a fraction.
+    """Settings for recording only a sample of the messages.
 
     The selection depends only on the message number. Two runs of a scenario therefore keep the same
     messages, and all delivery attempts of a message are kept or dropped together.
@@ -47,11 +47,11 @@ class Thinning(BaseModel):
     @model_validator(mode='after')
     def _one_of_the_two(self) -> Thinning:
         if (self.every is None) == (self.share is None):
-            raise ValueError('give exactly one of every and share')
+            raise ValueError('Specify exactly one of `every` and `share`.')
         return self
 
     def keeps(self, messages: NDArray[np.int64]) -> NDArray[np.bool_]:
-        """Return a boolean mask of the messages to keep, given their numbers, shape `(n,)`."""
+        """Return a boolean mask that selects the messages to record, given their numbers."""
         if self.every is not None:
             return np.asarray(messages % self.every == 0)
         assert self.share is not None  # noqa: S101  # guaranteed by the validator
@@ -67,7 +67,9 @@ def _hashed(numbers: NDArray[np.int64]) -> NDArray[np.uint64]:
 
 
 class RecordOptions(BaseModel):
-    """Which traces a run records. The totals in `summary.json` do not depend on this.
+    """Settings that select which trace tables a run records.
+
+    The totals in `summary.json` do not depend on these settings.
 
     Parameters
     ----------

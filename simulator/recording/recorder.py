@@ -19,7 +19,7 @@ __all__ = ['Recorder']
 
 
 class Recorder:
-    """Write the tables of a run to its folder while it is running.
+    """A writer for the trace tables of a running simulation.
 
     Rows are written to disk every *flush_every* seconds of wall-clock time, at the next `tick` or
     `extend`, and when the recorder is closed. Leaving a `with` block closes it, even after an
@@ -77,13 +77,16 @@ class Recorder:
 
     @property
     def rows(self) -> dict[str, int]:
-        """The number of rows converted to columns so far, by table."""
+        """The number of rows per table, excluding single rows that are still buffered."""
         return {name: writer.rows for name, writer in self._writers.items()}
 
     def metric(
         self, time: float, step: int, epoch: float, device: int, metric: str, value: float
     ) -> None:
-        """Record a metric at simulated *time*, in seconds. Device -1 means the whole run."""
+        """Record a metric value at the simulated *time*, in seconds.
+
+        A *device* of -1 means that the value applies to the whole run.
+        """
         metrics = self._metrics
         if metrics is not None:
             metrics += time, step, epoch, device, metric, value
@@ -123,7 +126,10 @@ class Recorder:
         self.tick()
 
     def tick(self) -> None:
-        """Flush if the flush interval has passed. Call this regularly, such as once per round."""
+        """Write buffered rows to disk if the flush interval has elapsed.
+
+        Call this regularly, such as once per round.
+        """
         if monotonic() >= self._due:
             self.flush()
 

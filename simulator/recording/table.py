@@ -77,14 +77,14 @@ class TableWriter:
             self.waiting.clear()
             self._extend(columns)
 
-    def _extend(self, given: Mapping[str, Any]) -> None:
-        columns = columns_of(self.table, given, self._names)
+    def _extend(self, values: Mapping[str, Any]) -> None:
+        columns = columns_of(self.table, values, self._names)
         total = max((len(value) for value in columns.values() if value.ndim), default=1)
-        taken = 0
-        while taken < total:
-            count = min(total - taken, self._part_rows - self._filled)
-            self._fill(columns, taken, count)
-            taken += count
+        copied = 0
+        while copied < total:
+            count = min(total - copied, self._part_rows - self._filled)
+            self._fill(columns, copied, count)
+            copied += count
             if self._filled == self._part_rows:
                 self._finish_part()
 
@@ -142,17 +142,17 @@ def _numbers(values: NDArray[Any]) -> pa.Array:
 
 
 def _texts(codes: NDArray[np.int32], texts: list[str]) -> pa.DictionaryArray:
-    """Return a string column whose dictionary has only the values used, in order of appearance.
+    """Build a dictionary-encoded Arrow array from string codes.
 
-    The codes cover the whole run, including strings from later rows, which must not affect an
-    earlier part.
+    Its dictionary has only the strings that occur in *codes*, in order of appearance. *texts*
+    covers the whole run, including strings from later rows, which must not affect an earlier part.
     """
     import pyarrow as pa
 
     used = _numbers(codes).dictionary_encode()
     names = [texts[code].encode() for code in used.dictionary.to_pylist()]
     ends = np.cumsum([0, *map(len, names)], dtype=np.int32)
-    known = pa.StringArray.from_buffers(
+    dictionary = pa.StringArray.from_buffers(
         len(names), pa.py_buffer(ends), pa.py_buffer(b''.join(names))
     )
-    return pa.DictionaryArray.from_arrays(used.indices, known)
+    return pa.DictionaryArray.from_arrays(used.indices, dictionary)

@@ -13,12 +13,12 @@ FORMER_NAMES = {'laws': 'distributions', 'mixes': 'gossip_aggregation', 'clocks'
 
 
 def standard_category(name: str) -> str:
-    """Return the standard name of a category, given that or its former name."""
+    """Map a former category name to its current name, leaving other names unchanged."""
     return FORMER_NAMES.get(name, name)
 
 
 class ByCategory(dict[str, Value]):
-    """A dict by standard category name, in which former names can be looked up too.
+    """A dict keyed by component category that also accepts former category names.
 
     Examples
     --------

@@ -8,8 +8,8 @@ from simulator.catalogue import Catalogue, Properties
 __all__ = ['FAULTS', 'LAWS', 'STRAGGLERS', 'TOPOLOGIES']
 
 _SITES = (
-    'For one worker per site, use complete: {workers: 4} with the inter-site link in cluster.link; '
-    'for GPU clusters, multi_site; for real cities, wide_area.'
+    'For one worker per site, use `complete: {workers: 4}` and set the inter-site link in '
+    '`cluster.link`. Use `multi_site` for GPU clusters, or `wide_area` for real cities.'
 )
 
 TOPOLOGIES = Catalogue(

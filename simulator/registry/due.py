@@ -1,7 +1,9 @@
-"""Validators for component results that need more than an isinstance check.
+"""Validators for the return values of plug-in components.
 
-Each function takes ``(result, *context)`` and returns a description of the expected result, or None
-if the result is valid. They run on every call of a plug-in.
+They cover results that need more than an isinstance check, and run on every call of a plug-in. Each
+takes ``(result, *context)`` and returns None if the result is valid. Otherwise, it returns a
+description of the expected result, which follows "must return" in the error message and has no
+final period.
 """
 
 from __future__ import annotations
@@ -26,14 +28,14 @@ _MODEL = (
 
 
 def figures(result: Any, *_: Any) -> str | None:
-    """Check that a training algorithm returns its summary metrics, or None."""
+    """Check that a training algorithm returns a dict of summary metrics, or None."""
     if result is None or isinstance(result, Mapping):
         return None
-    return 'a dict of metrics, or None; is the @algorithm decorator missing?'
+    return 'a dict of metrics, or None. Check that the function has the `@algorithm` decorator'
 
 
 def one_vector(result: Any, vectors: Any, *_: Any) -> str | None:
-    """Check that an aggregation rule returns one vector (d,) for its input (n, d).
+    """Check that an aggregation rule returns one finite vector of the same dimension as its inputs.
 
     Examples
     --------
@@ -42,11 +44,14 @@ def one_vector(result: Any, vectors: Any, *_: Any) -> str | None:
     """
     if hasattr(result, 'selected'):  # an Outcome
         if result.selected is not None and not _are_rows(result.selected, len(vectors)):
-            return f'`selected` to hold row numbers from 0 to {len(vectors) - 1}, or a boolean mask'
+            return (
+                'an `Outcome` whose `selected` holds row indices from 0 to '
+                f'{len(vectors) - 1} or a boolean mask'
+            )
         result = result.vector
     expected = _shaped(result, (np.shape(vectors[0])[0],), 'one vector, an array')
     if expected is None and (problem := not_finite(result, vectors)):
-        return f'finite numbers for finite input; {problem}'
+        return f'finite values for finite input, but {problem}'
     return expected
 
 
@@ -59,14 +64,18 @@ def _are_rows(selected: Any, count: int) -> bool:
 
 
 def attacked(result: Any, shown: Any, *_: Any) -> str | None:
-    """Check an attack's result: Byzantine vectors for value attacks, else the input's type."""
+    """Check that an attack returns a result of the expected shape or type.
+
+    An attack on values must return the vectors that the Byzantine nodes send. Any other attack must
+    return an object of the same type as its input.
+    """
     if not hasattr(shown, 'own'):
         kind = type(shown)
         return None if isinstance(result, kind) else f'a {kind.__name__}'
     shape = shown.own.shape
     expected = (
-        f'the vectors that the Byzantine nodes send: an array of shape {shape}, or '
-        f'{shape[1:]} for all'
+        f'the vectors that the Byzantine nodes send, as an array of shape {shape}, or of '
+        f'shape {shape[1:]} if all send the same vector'
     )
     try:
         if not np.broadcast_to(_numbers(result), shape).size:
@@ -75,12 +84,14 @@ def attacked(result: Any, shown: Any, *_: Any) -> str | None:
         return expected
     problem = not_finite(result, shown.honest)
     # non-finite values may be intentional
-    return Doubt(f'numbers of which {problem}') if problem else None
+    return Doubt(f'values of which {problem}') if problem else None
 
 
 def parts(result: Any, _: Any, labels: Any, workers: int) -> str | None:
     """Check that a partition returns the sample indices of each worker."""
-    expected = f'{workers} arrays with the sample indices (0..{len(labels) - 1}) of each worker'
+    expected = (
+        f'one array of sample indices (0 to {len(labels) - 1}) for each of the {workers} workers'
+    )
     if not isinstance(result, Sequence) or len(result) != workers:
         return expected
     return None if all(np.asarray(part).dtype.kind in 'iu' for part in result) else expected
@@ -92,16 +103,16 @@ def values(result: Any, _: Any, size: int) -> str | None:
 
 
 def a_function(result: Any, *_: Any) -> str | None:
-    """Check that the result is a function, as for a learning rate schedule."""
+    """Check that a component, such as a learning rate schedule, returns a callable."""
     return None if callable(result) else 'a function'
 
 
 def a_straggler(result: Any, *_: Any) -> str | None:
-    """Check that a straggler model returns a function for the duration of a step."""
+    """Check that a straggler model returns a function that computes the duration of a step."""
     try:
         signature(result).bind('device', 'start', 'seconds')
     except (TypeError, ValueError):
-        return 'a function of device, start and seconds'
+        return 'a function with the parameters (device, start, seconds)'
     return None
 
 
@@ -110,7 +121,7 @@ def a_graph(result: Any, *_: Any) -> str | None:
     nodes = getattr(result, 'nodes', None)
     kinds = {nodes[node].get('kind') for node in nodes} if nodes else {None}
     expected = (
-        'a networkx.Graph of hosts and switches; begin with with_hosts(name, workers=workers)'
+        'a networkx.Graph of hosts and switches. Create it with `with_hosts(name, workers=workers)`'
     )
     return None if kinds <= {'host', 'switch'} else expected
 
@@ -118,7 +129,7 @@ def a_graph(result: Any, *_: Any) -> str | None:
 def an_optimizer(result: Any, *_: Any) -> str | None:
     """Check that an optimizer has `init` and `update`, and that `update` returns a pair."""
     expected = (
-        'an Optimizer(init, update) whose update returns the next parameters and the next state'
+        'an `Optimizer(init, update)` whose `update` returns the next parameters and the next state'
     )
     if not hasattr(result, 'init') or not hasattr(result, 'update'):
         return expected
@@ -128,18 +139,27 @@ def an_optimizer(result: Any, *_: Any) -> str | None:
     if not isinstance(updated, tuple) or len(updated) != 2:
         return expected
     problem = not_finite(updated[0])
-    return f'finite parameters; after a step along [0, 1, -1], {problem}' if problem else None
+    return (
+        (
+            'an optimizer that keeps the parameters finite, but after a step with the gradient '
+            f'[0, 1, -1], {problem}'
+        )
+        if problem
+        else None
+    )
 
 
 def nothing(result: Any, *_: Any) -> str | None:
     """Check that a fault returns None, since faults act by scheduling events."""
-    return None if result is None else 'None; schedule later effects with `act`'
+    return None if result is None else 'None. Use `act` to schedule the effects of the fault'
 
 
 def a_model(result: Any, *_: Any) -> str | None:
     """Check that a model has all members of `simulator.learning.Model`."""
     missing = [name for name in _MODEL if not hasattr(result, name)]
-    expected = 'a Model, such as Network(layers, loss) or a torch.nn.Module; this has no'
+    expected = (
+        'a Model, such as `Network(layers, loss)` or a `torch.nn.Module`. Missing attributes:'
+    )
     return f'{expected} {", ".join(missing[:3])}' if missing else None
 
 
@@ -152,7 +172,9 @@ def _shaped(result: Any, shape: tuple[int, ...], what: str) -> str | None:
 
 
 def not_finite(result: Any, *given: Any) -> str:
-    """Report the non-finite values in a result if all inputs are finite; otherwise return ''.
+    """Describe how many values of *result* are NaN or infinite.
+
+    Return '' if all are finite, or if one of the inputs in *given* is itself not finite.
 
     Examples
     --------
@@ -162,10 +184,10 @@ def not_finite(result: Any, *given: Any) -> str:
     with np.errstate(all='ignore'):
         if np.isfinite(np.sum(result)):  # fast path
             return ''
-    wrong = np.size(result) - np.isfinite(result).sum()
-    if not wrong or not all(np.isfinite(array).all() for array in given):
+    count = np.size(result) - np.isfinite(result).sum()
+    if not count or not all(np.isfinite(array).all() for array in given):
         return ''
-    return f'{wrong:,} of {np.size(result):,} are NaN or infinite'
+    return f'{count:,} of {np.size(result):,} are NaN or infinite'
 
 
 def _numbers(result: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Components defined in a notebook or a script and passed as functions, without a plug-in file."""
+"""Register Python functions from a notebook or script as components, without a plug-in file."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ KIND_BY_PARAMETER = {
 
 
 class Component(NamedTuple):
-    """A function with an explicit kind and name."""
+    """A function together with the category and name under which it is registered."""
 
     kind: str
     name: str
@@ -98,17 +98,20 @@ def kind_of(function: Callable[..., Any]) -> str:
     Raises
     ------
     PluginError
-        If it does neither.
+        If the category is not declared and cannot be inferred.
     """
     if not callable(function) or not hasattr(function, '__name__'):
-        raise PluginError(f'plugins: expected a file or a function, found {function!r}')
+        raise PluginError(
+            f'Each item of `plugins` must be a file path or a function, found {function!r}.'
+        )
     parameters = list(inspect.signature(function).parameters)
     kind = getattr(function, MARK, None) or KIND_BY_PARAMETER.get(
         parameters[0] if parameters else ''
     )
     if kind is None:
         raise PluginError(
-            f'{function.__name__}: cannot determine the kind of component. Decorate the function '
-            "with @plugin('optimizer') or another kind (`from bosphorus.plugin import plugin`)"
+            f'{function.__name__}: Cannot infer the component category of this function. '
+            'Import `plugin` from `bosphorus.plugin` and decorate the function with its '
+            "category, such as `@plugin('optimizer')`."
         )
     return str(kind)

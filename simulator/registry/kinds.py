@@ -1,4 +1,4 @@
-"""Resolve the different names of a component category."""
+"""Look up a component category by any of its names."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ _FORMER_WORDS = {'straggler law': 'stragglers', 'mix': 'gossip_aggregation'}
 
 
 def kind_called(word: str, kinds: Mapping[str, Catalogue] = CATALOGUES) -> str:
-    """Resolve *word*, a plug-in key, singular form or description, to its category.
+    """Return the standard name of the component category that *word* refers to.
+
+    *word* may be a plug-in key, its singular form, or a description such as ``'rule'``.
 
     Raises
     ------
@@ -36,4 +38,4 @@ def kind_called(word: str, kinds: Mapping[str, Catalogue] = CATALOGUES) -> str:
     for name, catalogue in kinds.items():  # one word is enough: rule, algorithm, protocol
         if wanted in catalogue.kind.split():
             return name
-    raise BosphorusError(f'unknown component category {word!r}{did_you_mean(word, kinds)}')
+    raise BosphorusError(f'Unknown component category {word!r}{did_you_mean(word, kinds)}')

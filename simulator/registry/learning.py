@@ -28,17 +28,17 @@ class DataProperties(Properties):
 
 _DATASET_HINTS = {
     'femnist': (
-        'Write {huggingface: {name: flwrlabs/femnist, target: character, client: writer_id}}, '
-        'or generate it with LEAF and write {leaf: {path: FILE}}. The same images without '
-        'writers are {emnist: {split: byclass}}.'
+        'Use `{huggingface: {name: flwrlabs/femnist, target: character, client: '
+        'writer_id}}`, or generate the dataset with LEAF and use `{leaf: {path: FILE}}`. For '
+        'the same images without writer IDs, use `{emnist: {split: byclass}}`.'
     ),
     'tiny_shakespeare': (
-        'Write shakespeare for the plays split by speaking role, or download the text and write '
-        '{text: {path: FILE}}.'
+        'Use `shakespeare` for the plays split by speaking role, or download the text and '
+        'use `{text: {path: FILE}}`.'
     ),
     'wikitext': (
-        'Download the text and write {text: {path: FILE}}. Two corpora are available by name: '
-        'shakespeare, and the small bundled text.'
+        'Download the text and use `{text: {path: FILE}}`. Two corpora are available by '
+        'name: `shakespeare` and the small bundled `text`.'
     ),
 }
 

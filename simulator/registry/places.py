@@ -1,4 +1,4 @@
-"""The scenario key that selects a component of each category."""
+"""Map each component category to the scenario key that selects its components."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ PLACES: Mapping[str, Callable[[Any], dict[str, Any]]] = ByCategory(
         },
     }
 )
-"""For each category, a function from a choice (plain data) to the sections that select it."""
+"""For each category, a function that builds the scenario sections that select a component."""
 
 
 def key_of(category: str) -> str:
-    """Return a dotted key at which a scenario chooses a component of a category.
+    """Return the dotted scenario key that selects a component of *category*.
 
     Examples
     --------

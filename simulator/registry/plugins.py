@@ -19,7 +19,9 @@ __all__ = ['plugged']
 def plugged(
     files: Sequence[Path] = (), functions: Sequence[Callable[..., Any] | Component] = ()
 ) -> Iterator[list[Plugin]]:
-    """Install the plug-ins from installed packages, *files* and *functions*, and yield them.
+    """Register plug-ins for the duration of a `with` block, and yield them as a list.
+
+    The plug-ins come from installed packages, *files* and *functions*.
 
     Raises
     ------

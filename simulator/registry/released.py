@@ -1,7 +1,8 @@
-"""The component names of release 871748b. This table never changes.
+"""The built-in component names that plug-ins cannot override.
 
-Plug-ins cannot use these names. Plug-ins take precedence over every name, alias and case variant
-that is not listed here, so that a new built-in component cannot break an existing plug-in.
+These are the names of release 871748b, and the table never changes. Plug-ins take precedence over
+every name, alias and case variant that is not listed here, so that a new built-in component cannot
+break an existing plug-in.
 """
 
 __all__ = ['RELEASED']

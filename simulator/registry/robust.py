@@ -98,8 +98,8 @@ class RuleProperties(Properties):
     def __post_init__(self) -> None:
         if not set(self.uses) <= set(RULE_INPUTS):
             raise ValueError(
-                f'RuleProperties(uses={self.uses!r}): expected a tuple of names from '
-                f'{", ".join(RULE_INPUTS)}'
+                'RuleProperties: `uses` must be a tuple of names from '
+                f'{", ".join(RULE_INPUTS)}, found {self.uses!r}.'
             )
 
 
@@ -191,7 +191,7 @@ class AttackProperties(Properties):
     fits: Callable[..., Iterable[str]] = nothing
 
     def changes(self, what: ActsOn) -> bool:
-        """Return whether the attack changes values, data or time."""
+        """Return whether the attack affects *what*, which is 'values', 'data' or 'time'."""
         return what == self.acts_on or (what == 'data' and self.poisons is not None)
 
 

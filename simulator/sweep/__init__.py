@@ -1,4 +1,4 @@
-"""Execute many runs in this process, in worker processes or on Dask, skipping finished ones."""
+"""Execute a batch of runs in this process, in worker processes or on a Dask cluster."""
 
 from __future__ import annotations
 
@@ -62,7 +62,8 @@ def sweep(
     elsewhere : callable, optional
         Executes the jobs instead of local processes, such as `remote.distribute`.
     memory : callable, optional
-        Estimates the bytes that the largest of some jobs needs. Used if *processes* is None.
+        Estimates the peak memory of the largest job in a list, in bytes. Used if *processes* is
+        None.
 
     Raises
     ------
@@ -110,7 +111,7 @@ def _run_serially(
 
 
 def _compile(watcher: Watcher) -> None:
-    """Compile the kernel once before the first run, instead of in every process."""
+    """Compile the simulation kernel before the first run, so that worker processes can share it."""
     from simulator.cluster.compiling import compile_kernel, is_compiled
 
     if not is_compiled():

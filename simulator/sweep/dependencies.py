@@ -1,4 +1,4 @@
-"""Order scenarios so that each runs after those whose trained models it loads."""
+"""Order scenarios by their dependencies on each other's trained models."""
 
 from __future__ import annotations
 

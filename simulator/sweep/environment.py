@@ -1,4 +1,4 @@
-"""The library versions and plug-in code that a run's id depends on."""
+"""The library versions and plug-in code that a run's ID depends on."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ __all__ = ['Environment', 'plugin_components']
 
 
 class Environment(NamedTuple):
-    """The software that executes runs, on this machine or on a cluster. Holds only plain data.
+    """The library versions and plug-in digests of the machine that executes runs.
+
+    It holds only plain data, so that a Dask worker can send it to the client.
 
     Attributes
     ----------
@@ -37,13 +39,16 @@ class Environment(NamedTuple):
         return cls(numerical_versions().decode(), numerical_versions('torch').decode(), digests)
 
     def renamed(self, files: Mapping[Path, Path]) -> Environment:
-        """Return this environment with plug-in files replaced according to *files*."""
+        """Return a copy in which plug-in paths are replaced according to the mapping *files*."""
         names = {str(old): str(new) for old, new in files.items()}
         digests = {names.get(source, source): code for source, code in self.plugins.items()}
         return self._replace(plugins=digests)
 
     def fingerprint(self, spec: RunSpec) -> tuple[str, ...]:
-        """Return the versions that *spec* depends on, then one item per plug-in component."""
+        """Return the library versions and plug-in digests that the run *spec* depends on.
+
+        The first item lists the versions, and each further item describes one plug-in component.
+        """
         learning = spec.scenario.learning
         uses_torch = learning is not None and learning.backend == 'torch'
         components = sorted(

@@ -1,4 +1,4 @@
-"""Estimate the time and disk space of runs by briefly starting one per configuration."""
+"""Estimate the time and disk space of runs by extrapolating from short trial runs."""
 
 from __future__ import annotations
 
@@ -36,12 +36,15 @@ class Estimate(NamedTuple):
 
 
 class Enough(Exception):  # noqa: N818 - not an error
-    """Stops a trial run that has been observed for long enough."""
+    """Raised to stop a trial run once it has been timed for long enough."""
 
 
 @dataclass
 class Gauge:
-    """Records a run's progress, and stops the run *patience* seconds after its first report."""
+    """A progress callback that times a trial run and stops it after *patience* seconds.
+
+    The time is counted from the run's first progress report.
+    """
 
     patience: float
     started: float = field(default_factory=monotonic)
@@ -64,7 +67,7 @@ class Gauge:
             raise Enough
 
     def whole(self) -> float | None:
-        """Extrapolate the duration of the run in seconds, or return None without enough reports."""
+        """Return the run's extrapolated duration in seconds, or None if it has not progressed."""
         if self.first is None or self.last is None or self.last[1] <= self.first[1]:
             return None
         pace = (self.last[0] - self.first[0]) / (self.last[1] - self.first[1])
@@ -94,7 +97,9 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
 
 
 def estimate(jobs: Sequence[Job], execute: Execute, patience: float = 1.5) -> list[Estimate]:
-    """Estimate the cost of each job. Runs that differ only in their seed share one trial.
+    """Estimate the time and disk space of each job.
+
+    Runs that differ only in their seed share one trial.
 
     Parameters
     ----------
@@ -103,29 +108,31 @@ def estimate(jobs: Sequence[Job], execute: Execute, patience: float = 1.5) -> li
     patience : float
         Maximum duration of a trial, in seconds.
     """
-    kinds = list(dict.fromkeys(job.configuration for job in jobs))
-    step = -(-len(kinds) // MAX_TRIALS) or 1
-    tried: dict[str, Estimate] = {}
-    for number, kind in enumerate(kinds):
+    configurations = list(dict.fromkeys(job.configuration for job in jobs))
+    step = -(-len(configurations) // MAX_TRIALS) or 1
+    estimates: dict[str, Estimate] = {}
+    for number, configuration in enumerate(configurations):
         if number % step:
-            tried[kind] = tried[kinds[number - number % step]]
+            estimates[configuration] = estimates[configurations[number - number % step]]
             continue
-        job = next(job for job in jobs if job.configuration == kind)
-        if not tried:  # a warm-up keeps imports out of the first estimate
+        job = next(job for job in jobs if job.configuration == configuration)
+        if not estimates:  # a warm-up keeps imports out of the first estimate
             trial(job, execute, patience)
-        tried[kind] = trial(job, execute, patience)
-    return [tried[job.configuration] for job in jobs]
+        estimates[configuration] = trial(job, execute, patience)
+    return [estimates[job.configuration] for job in jobs]
 
 
 def total_seconds(estimates: Sequence[Estimate], processes: int) -> float | None:
-    """Return the wall time of all runs in *processes* processes, or None if one is unknown.
+    """Estimate the wall time of a sweep on *processes* processes.
+
+    Return None if the duration of any run is unknown.
 
     Examples
     --------
     >>> total_seconds([Estimate(3.0, 1.0), Estimate(1.0, 1.0), Estimate(1.0, 1.0)], 2)
     3.0
     """
-    known = [run.seconds for run in estimates if run.seconds is not None]
-    if len(known) < len(estimates):
+    durations = [run.seconds for run in estimates if run.seconds is not None]
+    if len(durations) < len(estimates):
         return None
-    return max(sum(known) / processes, max(known, default=0.0))
+    return max(sum(durations) / processes, max(durations, default=0.0))

@@ -15,7 +15,7 @@ __all__ = ['Execute', 'Job', 'Outcome', 'Watcher']
 
 
 class Execute(Protocol):
-    """A function that executes one run, such as `simulator.runner.execute`."""
+    """The signature of a function that executes one run, such as `simulator.runner.execute`."""
 
     def __call__(
         self, spec: Any, folder: Path, *, progress: Callable[[Progress], None] | None

@@ -1,4 +1,4 @@
-"""Plan and execute the runs of scenarios. Shared by the command line and the Python API."""
+"""Plan and execute runs on behalf of the command line and the Python API."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _MODEL_COPIES = 4  # per node: parameters, gradient, and the messages sent and r
 
 
 def is_finished(job: Job) -> bool:
-    """Return whether the job's folder holds its finished run."""
+    """Return whether the job's results are already stored and intact."""
     return RunFolder(job.folder).result(job.identity.id) is not None
 
 
@@ -36,10 +36,11 @@ def print_warnings(specs: Sequence[RunSpec]) -> None:
 
 
 def planner_for(address: str | None, plugins: Sequence[Path]) -> Planner:
-    """Return the function that assigns run ids, for this machine or the Dask cluster at *address*.
+    """Return the function that assigns IDs and folders to runs.
 
-    An id depends on library versions, so runs on a cluster get ids from its workers' versions.
-    The cluster is asked once, and only if some run is not stored under its local id yet.
+    An ID depends on library versions, so runs on the Dask cluster at *address* get IDs from its
+    workers' versions. The cluster is queried once, and only if some run is not yet stored under its
+    local ID.
     """
     if address is None:
         return plan
@@ -110,7 +111,10 @@ def run_jobs(
 
 
 def run_memory(jobs: Sequence[Job]) -> float:
-    """Estimate the bytes that the largest of *jobs* needs for its messages, models and inputs."""
+    """Estimate the peak memory of the largest job, in bytes.
+
+    The estimate covers messages, model copies and input files.
+    """
     from simulator.scenario.inputs import input_files
     from simulator.scenario.known import facts_of, predicted
     from simulator.scenario.limits import message_memory

@@ -13,7 +13,7 @@ from simulator.memory import free_memory, total_memory
 
 __all__ = ['watched_memory']
 
-SHARE = 0.02  # a run is stopped when less than this fraction of the memory is free
+_MIN_FREE_FRACTION = 0.02  # a run is stopped when less of the memory is free
 _INTERVAL = 0.25  # seconds between checks
 
 
@@ -30,7 +30,7 @@ def watched_memory() -> Iterator[None]:
         yield
         return
     stopped = threading.Event()
-    reserve = SHARE * total_memory()
+    reserve = _MIN_FREE_FRACTION * total_memory()
 
     def watch() -> None:
         while not stopped.wait(_INTERVAL):
@@ -50,4 +50,4 @@ def watched_memory() -> Iterator[None]:
 
 
 def _exhausted(_signal: int, _frame: FrameType | None) -> None:
-    raise MemoryError(f'less than {SHARE:.0%} is free')
+    raise MemoryError(f'Less than {_MIN_FREE_FRACTION:.0%} of the memory is free.')

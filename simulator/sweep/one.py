@@ -28,7 +28,9 @@ _REPORT_INTERVAL = 0.2  # seconds of wall time between progress reports
 def perform(
     job: Job, execute: Execute, tell: Callable[[Progress], None], attempt: int = 1
 ) -> Outcome:
-    """Execute *job* in this process. An error in the run becomes a failed outcome.
+    """Execute *job* in this process and return its outcome.
+
+    An exception in the run is caught and returned as a failed outcome.
 
     Parameters
     ----------
@@ -72,15 +74,15 @@ def one_thread() -> Iterator[None]:
                 os.environ[name] = value
 
 
-def _throttled(tell: Callable[[Progress], None]) -> Callable[[Progress], None]:
-    """Wrap *tell* so that it drops reports that follow the previous one too closely."""
-    due = 0.0
+def _throttled(callback: Callable[[Progress], None]) -> Callable[[Progress], None]:
+    """Rate-limit a progress callback by dropping reports that arrive too soon after the last."""
+    next_report = 0.0
 
     def throttled(progress: Progress) -> None:
-        nonlocal due
+        nonlocal next_report
         now = monotonic()
-        if now >= due:
-            due = now + _REPORT_INTERVAL
-            tell(progress)
+        if now >= next_report:
+            next_report = now + _REPORT_INTERVAL
+            callback(progress)
 
     return throttled

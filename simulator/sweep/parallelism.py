@@ -55,15 +55,15 @@ def available_cores() -> int:
 def process_limit(run_bytes: float) -> int:
     """Return how many worker processes the cores and the free memory allow.
 
-    Each is assumed to need *run_bytes* on top of its libraries, or as much as this process has
-    used so far if that is more.
+    Each process is assumed to need *run_bytes* on top of its libraries, or as much as this process
+    has used so far if that is more.
     """
     per_process = max(BASE_MEMORY + run_bytes, peak_memory())
     return max(1, int(min(available_cores(), MEMORY_FRACTION * free_memory() / per_process)))
 
 
 class Duration(NamedTuple):
-    """The cost of one run, in seconds."""
+    """The wall-clock time and CPU time of one run, in seconds."""
 
     wall: float
     cpu: float
@@ -75,7 +75,9 @@ class Duration(NamedTuple):
 
 
 def useful_processes(runs: int, run: Duration, limit: int) -> int:
-    """Return the number of processes for *runs* similar runs: up to *limit*, or 1 if none help.
+    """Return how many processes to use for *runs* runs of similar duration.
+
+    The result is at most *limit*. It is 1 if more processes would not save enough time.
 
     Examples
     --------
@@ -95,7 +97,10 @@ def _parallel_seconds(runs: int, run: Duration, processes: int) -> float:
 
 
 class _RestartInWorkersError(KeyboardInterrupt):
-    """Abandons the current run. Like Ctrl-C, it marks the run as interrupted and not as failed."""
+    """Raised to abort the current run so that it can restart in a worker process.
+
+    Like Ctrl-C, it marks the run as interrupted and not as failed.
+    """
 
 
 class _Forecast:
@@ -110,12 +115,18 @@ class _Forecast:
         self.processes = 1
 
     def begin_run(self) -> None:
-        """Start timing a run. The first is timed from its first report, which omits imports."""
+        """Start timing a run.
+
+        The first run is timed from its first progress report, which excludes the time for imports.
+        """
         self._start = _clocks() if self._finished else None
         self._start_fraction = 0.0
 
     def end_run(self, waiting: int) -> None:
-        """Record the run that just ended, and choose `processes` for the *waiting* runs."""
+        """Record the duration of a finished run, and update the number of processes to use.
+
+        *waiting* is the number of runs that have not started yet.
+        """
         self._finished.append(self._elapsed())
         self.processes = self._processes(waiting, _mean(self._finished))
 
@@ -168,7 +179,7 @@ def run_adaptively(
     watcher: Watcher,
     memory: Callable[[Sequence[Job]], float],
 ) -> Generator[Outcome, None, None]:
-    """Execute *jobs* in this process until worker processes pay off, and yield their outcomes.
+    """Execute *jobs* and yield their outcomes, switching to worker processes if that is faster.
 
     Parameters
     ----------
@@ -178,7 +189,7 @@ def run_adaptively(
         Starts a worker process.
     watcher : Watcher
     memory : callable
-        Estimates the bytes that the largest of some jobs needs.
+        Estimates the peak memory of the largest job in a list, in bytes.
     """
     run_bytes = cache(partial(memory, jobs))
     forecast = _Forecast(lambda: process_limit(run_bytes()))

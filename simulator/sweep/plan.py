@@ -1,4 +1,4 @@
-"""Turn the runs of a scenario into jobs, each with an id and a folder."""
+"""Convert the runs of a scenario into jobs, each with an ID and a folder."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from simulator.sweep.job import Job
 __all__ = ['Planner', 'plan']
 
 Planner = Callable[[Sequence[RunSpec], Path, Sequence[Plugin]], list[Job]]
-"""A function like `plan`."""
+"""A function that converts runs into jobs, with the same signature as `plan`."""
 
 _BASE = 'base'  # variant name in a scenario without variants
 
@@ -81,7 +81,10 @@ def _identity(spec: RunSpec, order: int, variant: str, fingerprint: Sequence[str
 
 
 def _by_source(used: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
-    """Group component names by their plug-in. Files are given by absolute path."""
+    """Group component names by the plug-in that defines them.
+
+    Plug-in files are identified by their absolute path.
+    """
     groups: dict[str, list[str]] = {}
     for source, name in sorted(used):
         place = str(Path(source).resolve()) if source.endswith('.py') else source

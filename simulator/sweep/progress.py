@@ -40,9 +40,10 @@ def label(job: Job) -> str:
 
 @contextmanager
 def watching(console: Console, runs: int, *, as_json: bool = False) -> Iterator[Watcher]:
-    """Yield a watcher that shows bars on a terminal or in a notebook with widgets, else lines.
+    """Yield a `Watcher` that displays the progress of a sweep with *runs* runs.
 
-    With *as_json*, the only lines are the outcomes of the *runs* runs.
+    It shows progress bars on a terminal or in a notebook with widgets, and plain lines otherwise.
+    With *as_json*, the plain output is limited to one line per run.
     """
     if not (console.is_terminal or (console.is_jupyter and find_spec('ipywidgets'))):
         yield Lines(runs_alone=as_json)
@@ -59,19 +60,19 @@ class Lines(Watcher):
         self._runs_alone = runs_alone
 
     def compiling(self) -> AbstractContextManager[object]:
-        """Announce the compilation."""
+        """Print a message that the simulator is being compiled."""
         if not self._runs_alone:
             sys.stderr.write(f'{COMPILING} ...\n')
         return nullcontext()
 
     def parallelized(self, processes: int) -> None:
-        """Announce the number of processes."""
+        """Print the number of processes that the sweep has switched to."""
         if not self._runs_alone:
             sys.stderr.write(f'{_switching(processes)}\n')
 
     def ended(self, outcome: Outcome) -> None:
         """Print the run's outcome."""
-        sys.stderr.write(f'{_ending(outcome)}\n')
+        sys.stderr.write(f'{_outcome_text(outcome)}\n')
 
 
 class Bars(Watcher):
@@ -101,7 +102,7 @@ class Bars(Watcher):
         self.shown.remove_task(row)
 
     def parallelized(self, processes: int) -> None:
-        """Announce the number of processes."""
+        """Print the number of processes that the sweep has switched to."""
         self.shown.console.print(_switching(processes), highlight=False)
 
     def started(self, job: Job, attempt: int) -> None:
@@ -125,13 +126,13 @@ class Bars(Watcher):
         self._refresh()
 
     def ended(self, outcome: Outcome) -> None:
-        """Remove the run's bar and print its outcome above the others."""
+        """Remove the run's progress bar and print its outcome above the remaining bars."""
         self._drop(outcome.job)
         self._tally.ended(outcome)
         self.shown.advance(self._all)
         self._refresh()
         style = 'red' if outcome.status == 'failed' else None
-        self.shown.console.print(_ending(outcome), style=style, markup=False, highlight=False)
+        self.shown.console.print(_outcome_text(outcome), style=style, markup=False, highlight=False)
 
     def _refresh(self) -> None:
         manual = self.shown.console.is_jupyter
@@ -195,7 +196,7 @@ def _clock(seconds: float) -> str:
 
 
 class Rate:
-    """Simulated messages per second of wall time, as a moving average."""
+    """A moving average of the simulated messages per second of wall time."""
 
     def __init__(self) -> None:
         self._time = monotonic()
@@ -203,7 +204,7 @@ class Rate:
         self._rate: float | None = None
 
     def of(self, messages: int) -> float:
-        """Update the rate with the total number of *messages* so far, and return it."""
+        """Update the moving average from the cumulative message count, and return it."""
         now = monotonic()
         latest = (messages - self._messages) / max(now - self._time, 1e-9)
         self._time, self._messages = now, messages
@@ -224,14 +225,14 @@ def _switching(processes: int) -> str:
     return f'continuing in {processes} processes (set the number with --jobs)'
 
 
-def _ending(outcome: Outcome) -> str:
+def _outcome_text(outcome: Outcome) -> str:
     if outcome.status == 'failed':
         return f'{label(outcome.job)}: failed: {outcome.error}'
     how = 'already finished' if outcome.skipped else 'finished'
     metrics = _metrics(outcome.summary)
     line = f'{label(outcome.job)}: {how}' + (f' ({", ".join(metrics)})' if metrics else '')
     if (round_ := outcome.summary.get('diverged')) is not None:
-        line += f'; the model diverged: by round {round_} it was no longer finite'
+        line += f'; the model diverged (NaN or infinite values by round {round_})'
     shown_at_start = getattr(outcome.job.spec, 'warnings', ())
     warnings = [text for text in outcome.summary.get('doubts') or () if text not in shown_at_start]
     return '\n'.join([line, *(f'  {text}' for text in warnings)])

@@ -33,7 +33,7 @@ Do = Callable[[list[RunSpec]], list[Outcome]]
 
 @dataclass(frozen=True)
 class Trial:
-    """One hyperparameter setting, evaluated in one rung.
+    """One hyperparameter setting, evaluated in one rung of successive halving.
 
     Attributes
     ----------
@@ -65,7 +65,7 @@ class Trial:
 
     @property
     def rank(self) -> tuple[float, float, int]:
-        """The sort key: the objective, then the loss. Lower is better."""
+        """The key that sorts trials from best to worst, by objective and then by loss."""
         loss = self.loss
         figure = inf if self.figure is None or not isfinite(self.figure) else self.figure
         if _search(self.spec).by in ('final_accuracy', 'worst_accuracy'):
@@ -80,7 +80,7 @@ class Trial:
 
 
 def tuned(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[Trial]]:
-    """Return *specs*, each with the best setting found for it, and all trials.
+    """Run the hyperparameter searches of *specs*, and return the tuned runs and all trials.
 
     Runs that differ only in their seed are tuned together, and with `worst_accuracy` also those
     that differ in their attack. All runs try the same values for the keys they share, and trials
@@ -96,32 +96,35 @@ def tuned(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[Trial]]
     groups = _groups(specs)
     results = list(specs)
     log: list[Trial] = []
-    running = {kind: _first_rung([specs[k] for k in members]) for kind, members in groups.items()}
+    running = {group: _first_rung([specs[k] for k in members]) for group, members in groups.items()}
     while running:
-        for kind, trials in zip(running, _tried(list(running.values()), do), strict=True):
+        for group, trials in zip(running, _evaluate_rung(list(running.values()), do), strict=True):
             search = _search(trials[0].spec)
-            following = _next_rung(search, trials)
-            kept = {trial.number for trial in following or trials[:1]}
+            promoted = _next_rung(search, trials)
+            kept = {trial.number for trial in promoted or trials[:1]}
             log += [replace(trial, kept=trial.number in kept) for trial in trials]
-            running[kind] = following
-            if not following:
-                for k in groups[kind]:
+            running[group] = promoted
+            if not promoted:
+                for k in groups[group]:
                     results[k] = _with(specs[k], trials[0].values)
-        running = {kind: trials for kind, trials in running.items() if trials}
+        running = {group: trials for group, trials in running.items() if trials}
     return results, log
 
 
 def rungs_of(specs: Sequence[RunSpec]) -> list[tuple[int, float]]:
-    """Return (trial count, fraction of a full run per trial) for each rung of *specs*."""
+    """Return the size of each successive-halving rung in the searches of *specs*.
+
+    Each item is a tuple (number of trials, trial length as a fraction of a full run).
+    """
     rungs = []
     for members in _groups(specs).values():
         attacks = len(_one_per_attack([specs[k] for k in members]))
-        rungs += [(attacks * count, share) for count, share in _shares(specs[members[0]])]
+        rungs += [(attacks * count, share) for count, share in _rungs(specs[members[0]])]
     return rungs
 
 
 def _groups(specs: Sequence[RunSpec]) -> dict[str, list[int]]:
-    """Return the indices of the runs that are tuned together."""
+    """Group the indices of *specs* so that the runs of each group share one search."""
     groups: dict[str, list[int]] = {}
     for index, spec in enumerate(specs):
         if spec.search is not None and spec.search.over:
@@ -131,7 +134,7 @@ def _groups(specs: Sequence[RunSpec]) -> dict[str, list[int]]:
 
 
 def condition_of(spec: RunSpec) -> dict[str, Any]:
-    """Return the varied keys and values that define a separately tuned group of runs."""
+    """Return the varied keys and values that determine which search a run belongs to."""
     if not _is_worst_case(spec):
         return spec.cell
     return {key: value for key, value in spec.cell.items() if not is_attack_key(standard_key(key))}
@@ -156,7 +159,7 @@ def _search(spec: RunSpec) -> Search:
 
 def _first_rung(specs: Sequence[RunSpec]) -> list[Trial]:
     spec = specs[0]
-    share = _shares(spec)[0][1]
+    share = _rungs(spec)[0][1]
     attacks = _one_per_attack(specs) if _is_worst_case(spec) else []
     return [
         Trial(spec, number, 0, share, values, attacks=attacks)
@@ -166,22 +169,25 @@ def _first_rung(specs: Sequence[RunSpec]) -> list[Trial]:
 
 def _next_rung(search: Search, ranked: Sequence[Trial]) -> list[Trial]:
     """Return the trials that advance to the next rung, or none after the last rung."""
-    shares, rung = _shares(ranked[0].spec), ranked[0].rung + 1
+    shares, rung = _rungs(ranked[0].spec), ranked[0].rung + 1
     if rung == len(shares):
         return []
     count, share = shares[rung]
     return [replace(trial, rung=rung, share=share) for trial in ranked[:count]]
 
 
-def _shares(spec: RunSpec) -> list[tuple[int, float]]:
-    """Return a run's rungs as (trial count, run fraction); one rung if it has no fixed length."""
+def _rungs(spec: RunSpec) -> list[tuple[int, float]]:
+    """Return the number of trials and their relative length for each rung of a run's search.
+
+    A run without a fixed length has a single rung of full-length trials.
+    """
     search, stop = _search(spec), spec.scenario.stop
     if not (stop.rounds or stop.steps or stop.epochs or stop.time):
         return [(search.count, 1.0)]
     return search.shares()
 
 
-def _tried(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
+def _evaluate_rung(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
     """Run the trials of all groups in one batch, and yield each group's trials, best first."""
     everything = [case for trials in groups for trial in trials for case in _cases(trial)]
     outcomes = iter(do([_run_of(trial) for trial in everything]))
@@ -192,7 +198,7 @@ def _tried(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
 
 
 def _cases(trial: Trial) -> list[Trial]:
-    """Return one copy of *trial* per evaluated attack, or the trial itself if there are none."""
+    """Return one copy of *trial* per attack, or *trial* alone if it has no list of attacks."""
     return [replace(trial, spec=spec) for spec in trial.attacks] or [trial]
 
 
@@ -202,7 +208,7 @@ def _measured(trial: Trial, outcome: Outcome) -> Trial:
 
 
 def _run_of(trial: Trial) -> RunSpec:
-    """Return the shortened run for a trial, with its setting and the search's seed."""
+    """Build the shortened run that evaluates a trial's hyperparameters with the search's seed."""
     values = {tuple(split_key(key)): value for key, value in trial.values.items()}
     search = _search(trial.spec)
     if trial.attacks and 'validation' not in trial.spec.resolved['learning']:
@@ -213,7 +219,7 @@ def _run_of(trial: Trial) -> RunSpec:
 
 
 def shortened(spec: RunSpec, share: float) -> RunSpec:
-    """Return a run that stops after the fraction *share* of its rounds, epochs or time."""
+    """Return a copy of a run whose round, step, epoch and time limits are scaled by *share*."""
     stop = spec.scenario.stop
     values: dict[tuple[str, ...], Any] = {}
     if stop.rounds is not None:
@@ -261,7 +267,10 @@ def _row(trial: Trial) -> dict[str, Any]:
 
 
 def _minimized(trial: Trial) -> dict[str, float | None]:
-    """Return the column that `search.minimize` named in release 5acbe13, if it was renamed."""
+    """Return the objective under its former column name, for readers of older `search.csv` files.
+
+    In release 5acbe13, the column was named after `search.minimize`.
+    """
     by = _search(trial.spec).by
     if by == 'final_accuracy':
         return {'test_error': None if trial.figure is None else 1.0 - trial.figure}

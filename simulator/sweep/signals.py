@@ -35,7 +35,10 @@ def stoppable() -> Iterator[None]:
 
 
 def obey_parent() -> None:
-    """Make a worker ignore Ctrl-C, which its parent handles, and stop on SIGTERM."""
+    """Install signal handlers that make a worker process ignore Ctrl-C and stop on SIGTERM.
+
+    The parent process handles Ctrl-C.
+    """
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, _stop_once)
 

@@ -109,14 +109,14 @@ def _requeue_crashed(worker: Worker, waiting: deque[Task]) -> Iterator[Outcome]:
     if task.attempt < ATTEMPTS:
         waiting.appendleft(Task(task.job, task.attempt + 1))
         return
-    error = f'its process died {ATTEMPTS} times ({death}); it may have run out of memory'
+    error = f"The run's process died {ATTEMPTS} times ({death}). It may have run out of memory."
     with suppress(RunFolderError):  # the outcome reports the failure even without a folder
         RunFolder(task.job.folder).give_up(task.job.identity, task.attempt, error)
     yield Outcome.failure(task.job, error)
 
 
 def _stop_all(workers: list[Worker]) -> None:
-    """Stop idle workers at once, and busy workers after they have flushed their traces."""
+    """Shut down all worker processes, giving busy ones time to flush their traces."""
     try:
         for worker in workers:
             if worker.task is None:

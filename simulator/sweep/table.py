@@ -1,4 +1,4 @@
-"""`summary.csv`: one row per run."""
+"""Write `summary.csv`, the table of a sweep's results with one row per run."""
 
 from __future__ import annotations
 

@@ -84,12 +84,15 @@ def tune(
 def _rejected(jobs: Iterable[Job]) -> Iterator[Outcome]:
     """Yield a failed outcome for each trial that does not pass the scenario checks."""
     for job in jobs:
-        if message := '; '.join(map(str, _problems(job.spec))):
+        if message := ' '.join(map(str, _problems(job.spec))):
             yield Outcome.failure(job, message)
 
 
 def _problems(spec: RunSpec) -> Iterator[Problem]:
-    """Check a run whose values come from the search and were not checked on loading."""
+    """Validate a run with the hyperparameters chosen by the search, and yield its problems.
+
+    These values were not known when the scenario was loaded and validated.
+    """
     values = _format_values({**spec.vary, **spec.tuned})
     for fault in check(spec.scenario):
         yield Problem(fault.message, dotted(fault.place), f'search: {spec.variant}: {values}')

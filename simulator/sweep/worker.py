@@ -24,7 +24,10 @@ Prepare = Callable[[], AbstractContextManager[object]]
 
 
 class Task(NamedTuple):
-    """A request to a worker, answered by any number of `Progress` reports and one `Outcome`."""
+    """A job and its attempt number, as sent to a worker process.
+
+    The worker replies with any number of `Progress` reports and one `Outcome`.
+    """
 
     job: Job
     attempt: int
@@ -47,7 +50,10 @@ class Worker:
     task: Task | None = None
 
     def give(self, task: Task) -> None:
-        """Send *task* to the worker. If it has died, the supervisor notices that later."""
+        """Send *task* to the worker process.
+
+        If the process has died, the supervisor detects that later.
+        """
         self.task = task
         try:
             self.pipe.send(task)
@@ -55,7 +61,7 @@ class Worker:
             self.process.kill()
 
     def death(self) -> str:
-        """Describe how the process exited."""
+        """Wait for the process to exit, and describe its exit code or the signal that killed it."""
         self.process.join()
         code = self.process.exitcode or 0
         return f'killed by signal {-code}' if code < 0 else f'exit code {code}'

@@ -179,7 +179,7 @@ def test_functions_that_can_not_be_placed_are_refused():
 
     with pytest.raises(PluginError, match=r"unknown: cannot determine .* @plugin\('optimizer"):
         run(SCENARIO, plugins=[unknown])
-    with pytest.raises(PluginError, match='write them to a file'):
+    with pytest.raises(PluginError, match='Move them to a file'):
         run(SCENARIO, plugins=[unknown], on='inproc://unused')
 
 
@@ -197,7 +197,7 @@ def test_runs_that_fail_are_named(tmp_path):
     found = run(crash, out=tmp_path, progress=False)
     assert len(found.failed) == 1 and len(found.totals()) == 1
     assert 'device 2 crashed' in next(iter(found.failed.values()))
-    with pytest.raises(RunFolderError, match='all runs failed'):
+    with pytest.raises(RunFolderError, match='All runs failed'):
         run(crash, out=tmp_path, sets=['variants.lives=null'], progress=False)
 
 
@@ -216,7 +216,7 @@ def test_a_measure_as_a_heat_map(tmp_path):
         progress=False,
     )
     keys = ('training.collective.algorithm', 'training.collective.bytes')
-    with pytest.raises(BosphorusError, match=r"'bytes' is not varied\. Valid keys: variant, "):
+    with pytest.raises(BosphorusError, match=r"'bytes' is not a varied key\. Valid keys: variant,"):
         found.heat_map('variant', 'bytes')
     first, second = (found.heat_map(*keys, by='time_per_call') for _ in range(2))
     assert first.figure is not second.figure
@@ -292,7 +292,7 @@ def test_functions_that_other_processes_do_not_know_are_run_here(tmp_path):
 
     assert known_elsewhere([wrong])
     keys = ['training.parameter_server.aggregation=local']
-    with pytest.warns(UserWarning, match='all runs use this process; write them to a file'):
+    with pytest.warns(UserWarning, match='All runs will execute in this process, because'):
         run(ALONE, plugins=[local], sets=keys, jobs=2, out=tmp_path, progress=False)
 
 
@@ -318,7 +318,7 @@ def unsafe():
         (
             plugin('model')(not_finite),
             ['learning.model=not_finite'],
-            'its first loss is not finite: 1 of 1',
+            'loss has non-finite values (1 of 1).',
         ),
         (
             plugin('compressor')(unsafe),
@@ -339,8 +339,8 @@ def test_runs_that_diverge_say_so(tmp_path, capsys):
     keys = ['adversary.workers={count: 1, attack: unlucky}']
     found = run(ALONE, plugins=[unlucky], sets=keys, out=tmp_path)
     said = capsys.readouterr().err
-    assert 'the model diverged: by round 1 it was no longer finite' in said
-    assert 'unlucky (attack) returned numbers of which 6 of 6 are NaN or infinite, first in' in said
+    assert 'the model diverged (NaN or infinite values by round 1)' in said
+    assert 'unlucky (attack) returned values of which 6 of 6 are NaN or infinite, first in' in said
     report = found.report(tmp_path / 'r.md').read_text()
     assert 'Training diverged' in report
     assert 'unlucky (attack) returned numbers' in report

@@ -50,7 +50,9 @@ def test_every_column_says_what_it_means_in_which_unit(table):
 
 
 def test_a_column_that_is_not_there_is_named():
-    with pytest.raises(KeyError, match="nodes has no column 'z'; valid columns: node, kind"):
+    with pytest.raises(
+        KeyError, match=r"The table 'nodes' has no column 'z'\. Valid columns: node, kind\."
+    ):
         traces.TABLES['nodes']['z']
 
 
@@ -74,9 +76,9 @@ def test_a_manifest_reads_back(tmp_path, manifest):
         (None, 'no manifest.json; not a run folder'),
         ('{"format": 1', 'manifest.json cannot be read'),
         ('\udcff', 'manifest.json cannot be read'),
-        ('[1]', 'is not a JSON object'),
+        ('[1]', 'a JSON object, found'),
         ('{}', 'has no format;'),
-        ('{"format": 0}', 'expected a format number, found 0'),
+        ('{"format": 0}', 'integer for `format`, found 0.'),
         ('{"format": 3}', 'written in format 3 by a newer version of Bosphorus'),
         ('{"format": 1}', 'lacks id, status'),
     ],

@@ -1,8 +1,9 @@
-"""Execute runs on an existing Dask cluster whose workers need only our dependencies.
+"""Execute runs on an existing Dask cluster.
 
-`distribute` packs the simulator's source and the plug-ins (`code_archive`), and each run with its
-input files (`job_archive`). On a worker, `remote_task` unpacks them and starts one process per run
-(`do`). The run folder comes back as a zip file.
+The workers need the dependencies of Bosphorus, but not Bosphorus itself. `distribute` packs the
+simulator's source and the plug-ins (`code_archive`), and each run with its input files
+(`job_archive`). On a worker, `remote_task` unpacks them and starts one process per run (`do`). The
+run folder comes back as a zip file.
 """
 
 from simulator.sweep.remote.distribute import distribute

@@ -1,4 +1,4 @@
-"""The code that remote workers need: the simulator's source and the user's plug-ins."""
+"""Pack the simulator's source and the user's plug-ins for remote workers."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FIXED_DATE = (1980, 1, 1, 0, 0, 0)
 
 
 class CodeArchive(NamedTuple):
-    """An archive that is unpacked once per machine.
+    """A zip file of the simulator and plug-in code, which is unpacked once per machine.
 
     Attributes
     ----------
@@ -38,7 +38,7 @@ class CodeArchive(NamedTuple):
 
     @classmethod
     def of(cls, plugins: Sequence[Path] = ()) -> CodeArchive:
-        """Pack the simulator, the *plugins*, and the modules they import from their folders."""
+        """Create an archive of the simulator, the *plugins* and the local modules they import."""
         files = {'source.txt': source_digest().hex().encode(), **dict(_sources())}
         names = plugin_names(plugins)
         for name, plugin in zip(names, plugins, strict=True):

@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 from uuid import uuid4
 
-from simulator.errors import BosphorusError, RunFolderError
+from simulator.errors import BosphorusError, RunFolderError, as_sentence
 from simulator.recording import Progress, RunFolder
 from simulator.sweep.environment import Environment
 from simulator.sweep.job import Job, Outcome, Watcher
@@ -29,9 +29,9 @@ _TIMEOUT = 20.0  # seconds to wait for the scheduler
 
 
 def cluster_environment(address: str, plugins: Sequence[Path] = ()) -> Environment:
-    """Load the simulator and *plugins* on one worker, and return that worker's environment.
+    """Query a Dask worker for its library versions and plug-in digests.
 
-    Waits until the cluster has a worker.
+    This loads the simulator and *plugins* on one worker, and waits until the cluster has a worker.
 
     Raises
     ------
@@ -50,8 +50,9 @@ def cluster_environment(address: str, plugins: Sequence[Path] = ()) -> Environme
             result = {'setup_error': _describe(error)}
     if 'setup_error' in result:
         raise BosphorusError(
-            f'--on {address}: a worker cannot start runs. Workers need the dependencies of '
-            f'Bosphorus and of your plug-ins. It reported: {result["setup_error"]}'
+            f'--on {address}: A Dask worker could not load the simulator. Install the '
+            'dependencies of Bosphorus and of your plug-ins on all workers. The worker '
+            f'reported: {result["setup_error"]}'
         )
     files = dict(zip(map(Path, plugin_names(plugins)), plugins, strict=True))
     return Environment(**result['environment']).renamed(files)
@@ -104,13 +105,18 @@ def distribute(
 
 
 def _check_address(address: str) -> None:
-    """Fail at once if nothing listens at *address*; Dask would retry until its timeout."""
+    """Raise an error if *address* is malformed or does not accept connections.
+
+    Dask itself would keep retrying until its timeout.
+    """
     url = urlsplit(address if '://' in address else f'tcp://{address}')
     if url.scheme == 'inproc':  # a cluster inside this process
         return
     try:
         if url.scheme not in _SCHEMES or not url.hostname or not url.port:
-            raise ValueError(f'expected a port, and one of the schemes {", ".join(_SCHEMES)}')
+            raise ValueError(
+                f'The address must have a port and one of the schemes {", ".join(_SCHEMES)}.'
+            )
         create_connection((url.hostname, url.port), timeout=5).close()
     except (OSError, ValueError) as error:
         raise _unreachable(address, error) from error
@@ -118,7 +124,7 @@ def _check_address(address: str) -> None:
 
 def _unreachable(address: str, error: Exception) -> BosphorusError:
     return BosphorusError(
-        f'--on {address}: no Dask scheduler answers at this address ({error}). '
+        f'--on {address}: Cannot connect to a Dask scheduler. {as_sentence(str(error))} '
         "Pass the scheduler's address, such as tcp://scheduler:8786."
     )
 
@@ -129,7 +135,7 @@ def _connect(address: str, timeout: float) -> Any:
         from distributed import Client
     except ImportError as error:
         raise BosphorusError(
-            f'--on needs Dask ({error}). Install it with: pip install dask distributed'
+            f'--on requires Dask ({error}). Install it with `pip install dask distributed`.'
         ) from error
     logging.getLogger('distributed').setLevel(logging.CRITICAL)  # we report errors ourselves
     try:
@@ -139,10 +145,10 @@ def _connect(address: str, timeout: float) -> Any:
 
 
 def _portable_task() -> Callable[..., dict[str, Any]]:
-    """Return `run_task` from a copy of its module that cannot be imported by name.
+    """Return a copy of `run_task` that Dask pickles by value.
 
     Dask pickles importable functions by reference, which fails on a scheduler or a worker that
-    lacks Bosphorus. It pickles this copy by value.
+    lacks Bosphorus. The copy comes from a module that cannot be imported by name.
     """
     file = Path(__file__).with_name('remote_task.py')
     spec = spec_from_file_location('bosphorus_remote_task', file)
@@ -191,11 +197,13 @@ def _store(job: Job, future: Any, attempts: int) -> Outcome:
     try:
         result = future.result()
     except Exception as error:  # noqa: BLE001 - a task can raise anything
-        return _failure(job, attempts, f'on the cluster: {_describe(error)}')
+        return _failure(job, attempts, f'The Dask task failed: {_describe(error)}')
     future.release()
     sys.stderr.write(result['output'])
     if 'setup_error' in result:
-        return _failure(job, attempts, f'on {result["worker"]}: {result["setup_error"]}')
+        return _failure(
+            job, attempts, f'The run could not start on {result["worker"]}: {result["setup_error"]}'
+        )
     try:
         RunFolder(job.folder).adopt(unpacked(result['archive']), attempts)
     except RunFolderError as error:

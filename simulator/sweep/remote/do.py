@@ -1,8 +1,8 @@
-"""The process that a Dask worker starts for one run: ``python -m ... [FOLDER]``.
+"""The entry point of the subprocess that a Dask worker starts for each run.
 
-Without a folder it only reports its environment. Messages to the worker are JSON lines on stdout;
-anything that the run prints is redirected to stderr. The process exits when its stdin closes,
-which happens when the worker dies.
+Its only argument is the folder of the unpacked job. Without a folder it only reports its
+environment. Messages to the worker are JSON lines on stdout; anything that the run prints is
+redirected to stderr. The process exits when its stdin closes, which happens when the worker dies.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Send = Callable[[dict[str, Any]], None]
 
 
 def main(place: Path | None) -> None:
-    """Execute the job unpacked in *place*, or report the environment if there is none."""
+    """Execute the job in the folder *place*, or report this worker's environment if it is None."""
     threading.Thread(target=_exit_with_parent, daemon=True).start()
     send = _open_channel()
     home = Path(os.environ['BOSPHORUS_CODE'])
@@ -60,11 +60,14 @@ def _execute(place: Path, environment: Environment, send: Send) -> dict[str, Any
 
 
 def _check_fingerprint(expected: Sequence[str], actual: Sequence[str]) -> None:
-    """Reject a job whose id was computed for other software than this worker's."""
+    """Raise an error if this worker's software differs from that used to compute the run ID."""
     if expected[0] != actual[0]:
-        difference = f'the run ID was computed for {expected[0]}, but the worker has {actual[0]}'
+        difference = f'The run ID was computed for {expected[0]}, but the worker has {actual[0]}'
     elif tuple(expected) != tuple(actual):
-        difference = "a plug-in's code or its libraries differ from those in the run's id"
+        difference = (
+            "A plug-in's code or libraries on the worker differ from those used to compute "
+            'the run ID'
+        )
     else:
         return
     raise BosphorusError(f'{difference}. Install the same versions on all workers.')

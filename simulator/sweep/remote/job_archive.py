@@ -24,7 +24,7 @@ JOB, FILES = 'job.pickle', 'files'
 
 
 def archive_of(job: Job, attempt: int = 1) -> bytes:
-    """Return a zip file with *job* as plain data, and the input files its scenario names."""
+    """Pack *job* and the input files of its scenario into a zip file."""
     spec: RunSpec = job.spec
     places: dict[str, str] = {}
     files: dict[str, bytes] = {}
@@ -54,14 +54,17 @@ def archive_of(job: Job, attempt: int = 1) -> bytes:
 
 
 def _relative_names(path: Path, companions: list[Path]) -> dict[Path, str]:
-    """Return names that keep *path* and its companion files in their relative positions."""
+    """Return archive paths for a file and its companion files that preserve their layout."""
     normalized = {file: Path(os.path.normpath(file)) for file in (path, *companions)}
     root = os.path.commonpath([file.parent for file in normalized.values()])
     return {file: place.relative_to(root).as_posix() for file, place in normalized.items()}
 
 
 def _files_for(path: Path, seed: int) -> list[Path]:
-    """Return the file that *path* refers to, followed by any files needed to interpret it."""
+    """Return the files to send for the input *path*.
+
+    A saved model is followed by the scenario and manifest that are needed to load it.
+    """
     try:
         file = kept_model(path, seed)  # resolve a folder of runs to one saved model
     except DataError:

@@ -84,8 +84,9 @@ def _run_process(command: list[str], home: Path, log: Path, key: str, topic: str
         printed = output.read().decode(errors='replace')
     if result is None:
         lines = printed.strip().splitlines()[-MAX_ERROR_LINES:]
-        summary = f'the process on {_worker().address} exited with code {process.returncode}'
-        raise RuntimeError('\n'.join([f'{summary}: {lines[-1]}', *lines] if lines else [summary]))
+        summary = f'The process on {_worker().address} exited with code {process.returncode}'
+        message = '\n'.join([f'{summary}: {lines[-1]}', *lines]) if lines else f'{summary}.'
+        raise RuntimeError(message)
     return {**result, 'output': printed}
 
 
@@ -108,7 +109,10 @@ def _worker() -> Any:
 
 
 def _unpack_code(digest: str, archive: bytes) -> Path:
-    """Unpack the code once per machine, so runs share a compiled kernel; return the folder."""
+    """Unpack the code archive unless this machine already has it, and return its folder.
+
+    Runs that use the same folder share a compiled kernel.
+    """
     user = os.getuid() if hasattr(os, 'getuid') else None
     home = Path(tempfile.gettempdir()) / f'bosphorus-{user}-{digest}'
     if not home.exists():
@@ -124,7 +128,10 @@ def _unpack_code(digest: str, archive: bytes) -> Path:
 
 
 def _is_installed(home: Path) -> bool:
-    """Return whether the worker has the same source installed, perhaps with a compiled kernel."""
+    """Return whether the worker has an installation with the same source as the archive in *home*.
+
+    Such an installation is preferred because its kernel may already be compiled.
+    """
     interpreter = f'{sys.executable} {os.environ.get("PYTHONPATH")}'
     note = home / f'installed-{hashlib.sha256(interpreter.encode()).hexdigest()[:16]}.txt'
     # A positive answer is not cached, because the installation may be upgraded later.

@@ -123,8 +123,8 @@ def test_what_cannot_be_written_is_named_and_nothing_is_left(run, tmp_path):
 @pytest.mark.parametrize(
     ('words', 'told'),
     [
-        ([], 'choose an output'),
-        (['--timeline', 'x.json'], 'expected one run, found 2'),
+        ([], 'No output was'),
+        (['--timeline', 'x.json'], 'Expected one run, found 2'),
         (['--timeline', 'x.json', '--since', '3'], '--since: 3 has no unit; write a'),
     ],
 )

@@ -111,7 +111,7 @@ def test_the_command_writes_a_profile_and_predicts_rows_in_order(tmp_path):
 
 def test_the_output_never_replaces_an_input():
     result = CliRunner().invoke(main, ['calibrate', str(MEGATRON), '--out', str(MEGATRON)])
-    assert (result.exit_code, 'is an input file' in result.stderr) == (2, True)
+    assert (result.exit_code, 'is one of the input' in result.stderr) == (2, True)
 
 
 def test_a_table_from_a_european_spreadsheet(tmp_path):

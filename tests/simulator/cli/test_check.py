@@ -111,9 +111,9 @@ def test_entries_of_one_s_own(study):
 
 
 def test_it_names_the_measure_that_will_decide_and_why(study):
-    assert 'compared by time_per_call: time per call, lowest is best (collective is studied)' in (
-        run(study).stdout
-    )
+    assert (
+        'compared by time_per_call: time per call, lowest is best (the default for collective)'
+    ) in (run(study).stdout)
     told = run(study, '--set', 'compare.by=bytes_sent').stdout
     assert 'compared by bytes_sent: bytes sent, lowest is best (set in the scenario)' in told
 

@@ -53,7 +53,10 @@ def test_one_entry_in_full():
 @pytest.mark.parametrize(
     ('arguments', 'message'),
     [
-        (['topolgies'], "error: nothing matches 'topolgies'. Did you mean 'topologies'?"),
+        (
+            ['topolgies'],
+            "error: No component or key matches 'topolgies'. Did you mean 'topologies'?",
+        ),
         (['models', 'mpl'], "error: unknown model 'mpl'. Did you mean 'mlp'? Valid names: cnn,"),
         (['--plugin', 'nothing.py'], 'error: nothing.py: No such file or directory\n'),
     ],

@@ -46,8 +46,12 @@ def test_nothing_is_overwritten():
 @pytest.mark.parametrize(
     ('kind', 'name', 'words'),
     [
-        ('rul', 'mine', "unknown kind 'rul'. Did you mean 'rule'?"),
-        ('thing', 'mine', "unknown kind 'thing'. Valid kinds: algorithm, protocol, clock, rule"),
+        ('rul', 'mine', "Unknown component kind 'rul'. Did you mean 'rule'?"),
+        (
+            'thing',
+            'mine',
+            "Unknown component kind 'thing'. Valid kinds: algorithm, protocol, clock, rule",
+        ),
         ('rule', 'krum', "aggregation rule 'krum' already exists. Choose another name"),
         ('rule', 'My-Rule', "'My-Rule' is not a valid name. Use a lowercase"),
         ('rule', 'class', 'such as my_class'),

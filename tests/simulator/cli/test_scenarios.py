@@ -53,8 +53,11 @@ def test_a_file_wins():
 @pytest.mark.parametrize(
     ('name', 'words'),
     [
-        ('quickstrat', "is neither a file nor a built-in scenario. Did you mean 'quickstart'"),
-        ('node_dies', 'is ambiguous; specify gossip/node_dies or stragglers/node_dies'),
+        ('quickstrat', "No file or built-in scenario has this name. Did you mean 'quickstart'"),
+        (
+            'node_dies',
+            'This scenario name is ambiguous. Specify gossip/node_dies or stragglers/node_dies.',
+        ),
         ('missing.yaml', 'No such file'),
     ],
 )

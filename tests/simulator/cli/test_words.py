@@ -74,7 +74,7 @@ def test_numbers_are_no_text(tmp_path):
     assert bosphorus('run', tmp_path / 'bits.yaml', '--out', out, '--no-report').exit_code == 0
     result = bosphorus('complete', out, '01')
     assert result.exit_code == 2
-    assert 'Use a run whose learning.data is text' in result.stderr
+    assert 'text. Use a run whose `learning.data` is' in result.stderr
 
 
 OWN = """
@@ -104,7 +104,7 @@ def test_a_model_of_ones_own_can_be_asked_too(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     ('arguments', 'message'),
-    [(['strangeness'], 'is not in the vocabulary'), (['the', 'a'], 'expected one word, or three')],
+    [(['strangeness'], 'is not in the vocabulary'), (['the', 'a'], 'Expected one word, or three')],
 )
 def test_what_can_not_be_told_is_explained(run, arguments, message):
     result = bosphorus('words', run, *arguments)

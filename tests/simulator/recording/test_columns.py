@@ -45,8 +45,8 @@ def test_texts_read_back_however_they_are_handed_over(texts, names):
     ('change', 'message'),
     [
         ({'kind': None}, 'nodes: column kind is missing'),
-        ({'z': 0.0}, r"nodes: unknown columns \['z'\]"),
-        ({'x': np.zeros(3)}, 'nodes: columns differ in length'),
+        ({'z': 0.0}, r"nodes: Unknown columns \['z'\]"),
+        ({'x': np.zeros(3)}, 'nodes: All columns must have the same length'),
     ],
 )
 def test_columns_that_do_not_fit_the_table_are_refused(change, message):

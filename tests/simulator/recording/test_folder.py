@@ -135,8 +135,8 @@ def test_a_finished_run_says_what_its_scenario_says_now(folder):
 
 
 def test_a_run_whose_process_died_is_given_up(folder):
-    folder.give_up(WHICH, 4, 'its process died')  # before it could write anything
-    assert read_manifest(folder.path)['error'] == 'its process died'
+    folder.give_up(WHICH, 4, 'process died')  # before it could write anything
+    assert read_manifest(folder.path)['error'] == 'process died'
     with folder.writing(WHICH) as run:
         note(run.path, data={'digits': 'x'})
     summary = folder.give_up(WHICH, 4, 'killed')
@@ -161,7 +161,7 @@ def test_two_processes_do_not_write_one_run(folder):
         assert process.stdout is not None
         process.stdout.readline()
         with (
-            pytest.raises(RunFolderError, match='another process is writing this run'),
+            pytest.raises(RunFolderError, match='Another process is writing this run'),
             folder.writing(WHICH),
         ):
             pass

@@ -33,7 +33,7 @@ def disable_flock(monkeypatch, code):
 
 def assert_exclusive_and_clean(folder):
     for _ in range(2):
-        with locked(folder), pytest.raises(RunFolderError, match='another process'), locked(folder):
+        with locked(folder), pytest.raises(RunFolderError, match='Another process'), locked(folder):
             pass
         assert not list(folder.iterdir())
 

@@ -116,7 +116,9 @@ def test_no_scheduler_is_said_so(address):
     with socket.socket() as unused:
         unused.bind(('127.0.0.1', 0))  # reserved, but not listening
         address = address.format(unused.getsockname()[1])
-        with pytest.raises(BosphorusError, match=f'--on {address}: no Dask scheduler answers'):
+        with pytest.raises(
+            BosphorusError, match=f'--on {address}: Cannot connect to a Dask scheduler'
+        ):
             next(distribute([], Watcher(), address=address))
     assert time.monotonic() - began < 15  # where the cluster's library alone waits for 20
 

@@ -85,7 +85,7 @@ def test_a_killed_process_is_replaced_and_its_run_redone(tmp_path, stand_in, job
     assert sorted(starts) == [('started', '0', n) for n in (1, 2, 3)] + [
         ('started', '1', n) for n in (1, 2, 3, 4)
     ] + [('started', '2', 1)]
-    assert 'its process died 4 times (killed by signal 9)' in outcomes[1].error
+    assert 'process died 4 times (killed by signal 9). It' in outcomes[1].error
     assert [read_manifest(job.folder)['attempts'] for job in todo] == [3, 4, 1]
     assert read_manifest(todo[1].folder)['error'] == outcomes[1].error
 
@@ -138,7 +138,7 @@ def test_a_locked_run_fails_and_the_others_go_on(tmp_path, stand_in, jobs):
     with RunFolder(todo[0].folder).writing(todo[0].identity):
         outcomes = sweep(todo, stand_in.execute)
     assert [o.status for o in outcomes] == ['failed', 'finished']
-    assert 'another process is writing this run' in outcomes[0].error
+    assert 'Another process is writing this run' in outcomes[0].error
 
 
 INTERRUPTED = """

@@ -86,7 +86,10 @@ def test_where_nobody_is_ever_in_time_the_run_says_so(tmp_path):
         for name, timeout in (('late', {'timeout': '1 us'}), ('patient', {}))
     )
     assert late['doubts'] == [
-        "no worker's update was used; a timeout may be shorter than their transfer time"
+        (
+            "No worker's update was used. A timeout may be shorter than the time needed to "
+            'transfer an update.'
+        )
     ]
     assert 'doubts' not in patient
 

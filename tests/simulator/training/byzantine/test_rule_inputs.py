@@ -125,12 +125,12 @@ def test_a_custom_rule_reports_its_selection(simulate, install, as_mask):
 
 def test_a_selection_outside_the_rows_is_an_error(simulate, install):
     install(lambda vectors: Outcome(vectors[0], [10]))
-    with pytest.raises(PluginError, match='row numbers from 0 to 9'):
+    with pytest.raises(PluginError, match='row indices from 0 to 9'):
         simulate(server('custom'))
 
 
 def test_an_unknown_input_is_an_error():
-    with pytest.raises(ValueError, match='expected a tuple of names from senders, round'):
+    with pytest.raises(ValueError, match='must be a tuple of names from senders, round,'):
         RuleProperties(uses=('sender',))
 
 
