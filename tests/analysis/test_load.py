@@ -100,7 +100,7 @@ def test_an_unfinished_run_needs_no_summary_but_a_finished_one_does(make, tmp_pa
     ('name', 'content', 'told'),
     [
         ('manifest.json', 'not JSON', 'cannot be read'),
-        ('manifest.json', '[]', 'not a JSON object'),
+        ('manifest.json', '[]', 'Expected a JSON object'),
         ('manifest.json', json.dumps({'format': 99}), 'format 99'),
         ('summary.json', '{', 'cannot be read'),
     ],
@@ -137,7 +137,7 @@ def test_a_table_that_lacks_its_last_part_is_not_read_as_a_shorter_one(make_trai
     with pytest.raises(DamagedRunError, match=r'metrics/part-00001\.parquet is missing'):
         found.runs[0].table('metrics')
     assert found.checked().runs == ()
-    assert found.checked().skipped[0].reason == 'metrics/part-00001.parquet is missing'
+    assert found.checked().skipped[0].reason == 'metrics/part-00001.parquet is missing.'
 
 
 def test_a_table_of_another_make_is_damage(make, tmp_path):

@@ -76,7 +76,7 @@ def test_verify_finds_no_damage(release):
     result = cli('verify', release / 'runs')
     count = len(list((release / 'runs').rglob('manifest.json')))
     assert result.exit_code == 0, result.output
-    assert f'{count} whole, 0 damaged' in result.output
+    assert f'{count} intact, 0 damaged' in result.output
 
 
 @pytest.mark.parametrize('file', ['messages/part-00000.parquet', 'model.npz'])
@@ -85,7 +85,7 @@ def test_verify_finds_damage_without_checksums(releases, tmp_path, file):
     (folder / file).write_bytes((folder / file).read_bytes()[:100])
     result = cli('verify', folder)
     assert result.exit_code == 1
-    assert '0 whole, 1 damaged' in result.output
+    assert '0 intact, 1 damaged' in result.output
 
 
 def test_a_newer_format_is_reported_but_not_called_damaged(release, tmp_path):

@@ -124,7 +124,7 @@ training: {collective: {algorithm: ring, bytes: 1 kB}}
 def test_earlier_runs_are_had_by_their_folder(found, tmp_path):
     earlier = load(found.folders[0].parents[1])
     assert earlier.totals()['messages'].sum() == found.totals()['messages'].sum()
-    with pytest.raises(RunFolderError, match='there is no run'):
+    with pytest.raises(RunFolderError, match='No runs were found'):
         load(tmp_path)
 
 
@@ -220,7 +220,7 @@ def test_a_measure_as_a_heat_map(tmp_path):
         found.heat_map('variant', 'bytes')
     first, second = (found.heat_map(*keys, by='time_per_call') for _ in range(2))
     assert first.figure is not second.figure
-    with pytest.raises(BosphorusError, match='no run has a makespan'):
+    with pytest.raises(BosphorusError, match='No run has a value for the makespan'):
         found.heat_map(*keys, by='makespan')
     ax = found.heat_map(*keys, by='time_per_call', ax=Figure().add_subplot())
     assert [label.get_text() for label in ax.get_yticklabels()] == ['ring', 'tree']

@@ -63,5 +63,5 @@ def test_memory_is_known_without_proc(tmp_path, monkeypatch, psutil_works):
     # a container may show psutil less than the kernel reports
     assert physical <= memory.total_memory() < float('inf')
     assert 0 < memory.free_memory() < float('inf')
-    with pytest.raises(MemoryError, match='a model takes 1 EB'):
+    with pytest.raises(MemoryError, match='Cannot allocate 1 EB for a model'):
         memory.refuse_above(1e18, 'a model')

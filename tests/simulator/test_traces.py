@@ -51,7 +51,7 @@ def test_every_column_says_what_it_means_in_which_unit(table):
 
 def test_a_column_that_is_not_there_is_named():
     with pytest.raises(
-        KeyError, match=r"The table 'nodes' has no column 'z'\. Valid columns: node, kind\."
+        KeyError, match=r"The table 'nodes' has no column 'z'\. Valid columns: node, kind"
     ):
         traces.TABLES['nodes']['z']
 
@@ -73,14 +73,14 @@ def test_a_manifest_reads_back(tmp_path, manifest):
 @pytest.mark.parametrize(
     ('content', 'message'),
     [
-        (None, 'no manifest.json; not a run folder'),
+        (None, 'manifest.json is missing. This is not a run folder'),
         ('{"format": 1', 'manifest.json cannot be read'),
         ('\udcff', 'manifest.json cannot be read'),
         ('[1]', 'a JSON object, found'),
-        ('{}', 'has no format;'),
+        ('{}', 'has no `format` key'),
         ('{"format": 0}', 'integer for `format`, found 0.'),
         ('{"format": 3}', 'written in format 3 by a newer version of Bosphorus'),
-        ('{"format": 1}', 'lacks id, status'),
+        ('{"format": 1}', 'keys are missing: id, status'),
     ],
 )
 def test_a_foreign_or_damaged_folder_is_refused_by_name(tmp_path, content, message):

@@ -44,7 +44,7 @@ def test_texts_read_back_however_they_are_handed_over(texts, names):
 @pytest.mark.parametrize(
     ('change', 'message'),
     [
-        ({'kind': None}, 'nodes: column kind is missing'),
+        ({'kind': None}, "nodes: The column 'kind' is missing"),
         ({'z': 0.0}, r"nodes: Unknown columns \['z'\]"),
         ({'x': np.zeros(3)}, 'nodes: All columns must have the same length'),
     ],

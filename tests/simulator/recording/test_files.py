@@ -74,7 +74,7 @@ def test_arrays_have_the_same_bytes_at_any_time_of_day(tmp_path):
 
 def test_a_folder_below_a_file_is_refused(tmp_path):
     (tmp_path / 'file').touch()
-    with pytest.raises(RunFolderError, match=r'file/x: cannot be written: .*\(--out\)'):
+    with pytest.raises(RunFolderError, match=r'file/x: Cannot write to this path .*`--out`'):
         make_folder(tmp_path / 'file' / 'x')
 
 
@@ -88,7 +88,7 @@ if os.geteuid() == 0:
 try:
     make_folder(Path(sys.argv[1]))
 except RunFolderError as error:
-    sys.exit(0 if 'cannot be written' in str(error) else 2)
+    sys.exit(0 if 'Cannot write to this path' in str(error) else 2)
 sys.exit(1)
 """
 

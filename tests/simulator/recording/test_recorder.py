@@ -183,7 +183,7 @@ def test_a_folder_that_cannot_be_written_is_named(tmp_path):
     (tmp_path / 'file').touch()
     recorder = Recorder(tmp_path / 'file')
     recorder.metric(0.0, 0, 0.0, -1, 'test_loss', 1.0)
-    with pytest.raises(RunFolderError, match='file/metrics: cannot be written: Not a directory'):
+    with pytest.raises(RunFolderError, match=r'file/metrics: Cannot write .*Not a directory'):
         recorder.close()
 
 

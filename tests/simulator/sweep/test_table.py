@@ -41,5 +41,5 @@ def test_a_row_a_run(tmp_path):
 
 def test_a_folder_that_cannot_be_written_is_named(tmp_path):
     (tmp_path / 'file').touch()
-    with pytest.raises(RunFolderError, match=r'summary\.csv: cannot be written'):
+    with pytest.raises(RunFolderError, match=r'summary\.csv: Cannot write to this path'):
         write_summaries(tmp_path / 'file' / 'summary.csv', [outcome(0, '', {})])
