@@ -131,7 +131,7 @@ class Spellings:
     annotations : mapping of str to type
         The annotation of each key.
     defaults : mapping of str to value, optional
-        Defaults of the keys; they supply the parts of a list that are not given.
+        Defaults of the keys; they supply the list elements that are not set.
     fallback : callable, optional
         ``key -> standard key or None``, consulted for keys that match no declaration.
 
@@ -159,15 +159,16 @@ class Spellings:
         }
 
     def standard(self, key: str) -> str:
-        """Return the standard spelling of *key*; an unknown key is returned unchanged."""
+        """Return the standard spelling of *key*, or *key* itself if it is not an alias."""
         if key in self.aliases:
             return key
         return self._standard.get(key) or (self._fallback and self._fallback(key)) or key
 
     def rename(self, data: Mapping[str, Any]) -> dict[str, Any]:
-        """Return *data* with standard keys, in the same order.
+        """Return a copy of *data* in which aliases are replaced by standard keys.
 
-        A second alias of the same key is left unchanged, so that the caller can report it.
+        The order is preserved. A second alias of the same key is left unchanged, so that the
+        caller can report it.
         """
         renamed: dict[str, Any] = {}
         for key, value in data.items():

@@ -94,8 +94,8 @@ class Results:
         Parameters
         ----------
         by : str, optional
-            A measure, as in the scenario key `compare.by`. The comparison's `table` then has only
-            this measure, with the best variant first.
+            A metric, as in the scenario key `compare.by`. The comparison's `table` then has only
+            this metric, with the best variant first.
         """
         require_own('analysis')
         from analysis.compare import compare
@@ -143,7 +143,7 @@ class Results:
     def heat_map(
         self, rows: str, columns: str, *, by: str = 'final_accuracy', ax: Axes | None = None
     ) -> Axes:
-        """Plot a measure as a heat map over two varied keys, and return the axes.
+        """Plot a metric as a heat map over two varied keys, and return the axes.
 
         Each cell is the mean over seeds and any other varied keys. If some runs have no value, for
         example because they never reached the target, the cell shows how many have one. Runs that
@@ -154,7 +154,7 @@ class Results:
         rows, columns : str
             Varied keys such as ``'adversary.workers.attack'``, or ``'variant'`` or ``'seed'``.
         by : str
-            A measure, as in the scenario key `compare.by`.
+            A metric, as in the scenario key `compare.by`.
         ax : matplotlib.axes.Axes, optional
             The axes to draw on; by default those of a new figure.
         """
@@ -408,7 +408,7 @@ def _results(outcomes: Sequence[Outcome], *, with_traceback: bool) -> Results:
 
 @without_our_frames
 def load(folder: str | Path, **options: Any) -> Results:
-    """Open the stored runs below a folder, such as ``'runs/quickstart'``.
+    """Load the stored runs in a folder and its subfolders, such as ``'runs/quickstart'``.
 
     If a scenario and seed were run more than once, for example after an upgrade, the newest run is
     used. For compatibility, a scenario file is passed to `simulator.scenario.load` together with

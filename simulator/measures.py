@@ -1,4 +1,4 @@
-"""The metrics by which variants can be compared, and the default for each kind of scenario.
+"""The metrics for comparing variants, and the choice of a default metric.
 
 Both the planner (`bosphorus check` prints the metric before anything runs) and the analysis use
 this module.

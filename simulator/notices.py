@@ -60,7 +60,7 @@ def collect_warnings(*, propagate: bool = True) -> Iterator[list[str]]:
 
 
 def plural(count: int, noun: str) -> str:
-    """Return a count followed by a regular noun, pluralized if needed.
+    """Format a count and a noun, appending "s" to the noun unless the count is 1.
 
     Examples
     --------

@@ -75,7 +75,7 @@ class Seeds:
         return np.random.Generator(np.random.Philox(key, _START))
 
     def integer(self, purpose: str, **places: SupportsIndex | str) -> int:
-        """Return a deterministic integer in 0 .. 2**63 - 1, to seed hashes in compiled code.
+        """Derive a non-negative 63-bit integer for seeding hash functions in compiled code.
 
         Examples
         --------
@@ -118,7 +118,7 @@ class WatchedSeeds(Seeds):
         self._fresh: list[np.random.Generator] = []
 
     def stream(self, purpose: str, **places: SupportsIndex | str) -> np.random.Generator:
-        """Return the same stream as `Seeds.stream`, and track its use."""
+        """Return a generator like `Seeds.stream`, and track whether it is used."""
         rng = super().stream(purpose, **places)
         if not self._drawn and purpose not in self._besides:
             count = len(self._fresh)
@@ -168,5 +168,5 @@ class _Key(tuple[int, int]):
     __slots__ = ()
 
     def generate_state(self, n_words: int, dtype: Any = np.uint64) -> _Key:
-        """Return the key itself, which is all that Philox requests."""
+        """Return the key unchanged as the initial state of the Philox generator."""
         return self

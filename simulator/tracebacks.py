@@ -95,7 +95,7 @@ def described_error(error: BaseException) -> str:
 
 
 def near(file: str) -> str:
-    """Return a path relative to the working directory, if the file is below it."""
+    """Shorten a path by making it relative to the working directory, if it is inside it."""
     try:
         return str(Path(file).relative_to(Path.cwd()))
     except ValueError:

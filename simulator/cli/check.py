@@ -270,7 +270,7 @@ def _comparison(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> 
 
 
 def _models(runs: Sequence[dict[str, Any]]) -> list[list[str]]:
-    """Return one table row per distinct model."""
+    """Return the rows of the model table, with one row per distinct model."""
     from simulator.cli.readings import distinct
     from simulator.units import FlopCount, format_bytes, format_quantity
 

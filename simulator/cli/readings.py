@@ -20,9 +20,10 @@ MAX_CLASSES = 4
 
 
 def distinct(runs: Runs, key: str) -> list[tuple[str, dict[str, Any]]]:
-    """Return the distinct values of *key* in *runs*, each with the first variant that has it.
+    """Return one (variant name, value) pair per distinct value of *key* in *runs*.
 
-    Runs that differ only in their seed are represented by the first.
+    The variant is the first that has the value. Runs that differ only in their seed are represented
+    by the first of them.
     """
     values: dict[str, tuple[str, dict[str, Any]]] = {}
     for run, *_ in _cases(runs, key):

@@ -60,7 +60,7 @@ def problem_of(check: Check, subject: object) -> str:
 
 
 def due(right: object, message: str) -> None:
-    """Raise `ContractError` with *message* unless *right* is true."""
+    """Raise `ContractError` with *message* if the condition *right* is false."""
     if not right:
         raise ContractError(message)
 

@@ -15,7 +15,7 @@ __all__ = ['LAW', 'STRAGGLER', 'TOPOLOGY']
 
 
 def _graph(choice: Choice) -> Any:
-    """Return a function that builds the graph, with the same random stream on every call."""
+    """Return a function that builds a topology's graph with a fixed random seed."""
     is_random = 'rng' in choice.context
     return lambda: choice(*([np.random.default_rng(3)] if is_random else []))
 

@@ -26,7 +26,7 @@ TASKS = (
 
 
 class Tried(NamedTuple):
-    """A model and the task it was built for."""
+    """A model under test, together with the task that it was built for."""
 
     model: Model
     task: Task

@@ -154,7 +154,7 @@ class RunFolder:
             note(self.path, attempts=attempt)
 
     def give_up(self, identity: Identity, attempt: int, error: str) -> dict[str, Any]:
-        """Mark a run whose process died as failed, and return its summary."""
+        """Mark the run as failed after its process has died, and return its summary."""
         manifest = _initial_manifest(identity, attempt)
         with suppress(RunFolderError):  # it may have died before writing a manifest
             manifest = read_manifest(self.path)

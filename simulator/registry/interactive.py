@@ -64,7 +64,7 @@ def plugin(kind: str) -> Callable[[Function], Function]:
 
 
 def in_memory(functions: Iterable[Callable[..., Any] | Component]) -> Plugin:
-    """Return a plug-in with one component per function, named after the function.
+    """Create a plug-in that registers each function as a component under its own name.
 
     Raises
     ------

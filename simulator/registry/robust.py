@@ -27,12 +27,14 @@ Knowledge = Literal['own', 'all']
 ActsOn = Literal['values', 'data', 'time']
 
 RULE_INPUTS = ('senders', 'round', 'state', 'layers', 'model', 'server_update')
-"""The fields of the context that a rule can ask for."""
+"""The fields of the context that a rule can request."""
 
 
 @dataclass(frozen=True)
 class Promises:
-    """Properties that a rule guarantees for all inputs. The contract tests check them.
+    """Properties that an aggregation rule guarantees for all inputs.
+
+    The contract tests verify the declared properties.
 
     Attributes
     ----------
@@ -62,16 +64,18 @@ class Promises:
 
 @dataclass(frozen=True, kw_only=True)
 class RuleProperties(Properties):
-    """Properties that an aggregation rule can declare. The `rule` decorator sets all of them.
+    """Properties that an aggregation rule can declare.
+
+    The `rule` decorator sets all of them.
 
     Attributes
     ----------
     tolerance : callable, optional
         ``(n, **options) -> int``: the number of Byzantine vectors among n that it tolerates.
     check : callable
-        ``(n, **options)``: yields the reasons why the options do not fit n vectors.
+        ``(n, **options)``: yields the reasons why the options are invalid for n vectors.
     promises : Promises
-        By default, none.
+        The properties that the rule guarantees. By default, it guarantees none.
     flops : callable
         ``(n, d, **options) -> float``: the FLOP count for n vectors of dimension d.
     needs : str
@@ -177,7 +181,7 @@ class AttackProperties(Properties):
         attack's inputs and target labels. The accuracy on these is the attack success rate.
     fits : callable
         For an attack that poisons data: ``(sample shape, classes, **options)`` yields the reasons
-        why it does not fit the dataset. *classes* is None for regression.
+        why it is incompatible with the dataset. *classes* is None for regression.
     """
 
     knows: Knowledge = 'all'

@@ -47,7 +47,8 @@ class TrainingProperties(Properties):
         ``(facts, **options) -> int``: the number of vectors that the rule gets at once. The
         default is one per worker.
     too_few : str
-        The fix to suggest if that number is below the worker count and the rule needs more vectors.
+        The remedy to suggest if the rule requires more vectors than `aggregated` returns, and that
+        number is below the worker count.
     roles : callable
         ``(**options) -> mapping``: the roles that can be Byzantine. The default is none.
     shards : callable
@@ -67,9 +68,9 @@ class TrainingProperties(Properties):
     option_names : mapping of str to str
         Algorithm-specific names for shared options. The usual names remain valid.
     notes_quorums : bool
-        Whether to record whose messages each node collects.
+        Whether to record the senders of the messages that each node collects.
     steps_option : str
-        The name of its own option for the local steps per round, if it has one. That option
+        The algorithm's own option for the number of local steps per round, if it has one. It
         replaces `local_steps`, and is used in estimates.
     vector_names : mapping of str to collection of str
         The names of the vectors that a 'worker' and a 'server' send. They are used to check
@@ -183,7 +184,7 @@ class ProtocolProperties(Properties):
         ``(peers, **options) -> int``: the maximum number of neighbors whose models a peer mixes at
         once. A robust aggregation that needs more is rejected before the run.
     extra_bytes : float, optional
-        If each round has one message per partner: the bytes of that message besides the model.
+        If each round has one message per partner: its size in bytes, excluding the model.
     uses : collection of str, optional
         The `Node` calls that it makes; see `simulator.plugin.algorithm`.
     """

@@ -14,7 +14,7 @@ __all__ = ['in_order']
 
 
 def in_order(loaded: Sequence[list[RunSpec]], out: Path) -> Iterator[list[list[RunSpec]]]:
-    """Yield groups of scenarios, each depending only on the results of earlier groups.
+    """Yield the scenarios in groups, so that each group depends only on earlier groups.
 
     Parameters
     ----------

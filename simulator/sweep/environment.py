@@ -34,7 +34,7 @@ class Environment(NamedTuple):
 
     @classmethod
     def local(cls, plugins: Sequence[Plugin]) -> Environment:
-        """Return the environment of this process, in which *plugins* are installed."""
+        """Return the library versions of this process and the digests of *plugins*."""
         digests = {plugin.source: dict(plugin.code) for plugin in plugins}
         return cls(numerical_versions().decode(), numerical_versions('torch').decode(), digests)
 

@@ -25,19 +25,7 @@ class Execute(Protocol):
 
 @dataclass(frozen=True)
 class Job:
-    """One run to execute.
-
-    Attributes
-    ----------
-    spec : object
-        The first argument of `Execute`. It must be picklable.
-    folder : Path
-        The run's folder.
-    identity : Identity
-        The run's id and labels, as stored in its manifest.
-    fingerprint : tuple of str
-        The library versions and plug-in digests that went into the id.
-    """
+    """A run that is ready to execute, with its ID and its output folder."""
 
     spec: Any
     folder: Path
@@ -52,7 +40,7 @@ class Job:
 
     @property
     def described(self) -> dict[str, Any]:
-        """The run's labels and folder as plain data, for `--json`."""
+        """The run's variant, ID, folder and varied keys as a JSON-serializable dict."""
         return {
             'variant': self.identity.variant,
             'id': self.identity.id,
@@ -91,7 +79,10 @@ class Outcome:
 
 
 class Watcher:
-    """Receives the progress events of a sweep. This base class ignores them."""
+    """The base class for observers of a sweep's progress.
+
+    Its methods do nothing by default.
+    """
 
     def compiling(self) -> AbstractContextManager[object]:
         """Return a context manager that is active while the kernel compiles."""

@@ -70,7 +70,7 @@ class Duration(NamedTuple):
 
     @property
     def in_worker(self) -> float:
-        """Wall time in a worker process, which computes on a single thread."""
+        """The run's expected wall time in a single-threaded worker process."""
         return max(self.wall, self.cpu)
 
 

@@ -30,7 +30,9 @@ def plan(
     plugins: Sequence[Plugin] = (),
     environment: Environment | None = None,
 ) -> list[Job]:
-    """Return one job per run, in order. Identical runs share one job.
+    """Create the jobs for the runs of a scenario, in order.
+
+    Identical runs share one job.
 
     Parameters
     ----------

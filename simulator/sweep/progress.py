@@ -1,4 +1,4 @@
-"""Show the progress of a sweep: bars on a terminal, otherwise one line per run."""
+"""Display the progress of a sweep as progress bars or as one line per run."""
 
 from __future__ import annotations
 

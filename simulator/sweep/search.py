@@ -74,7 +74,10 @@ class Trial:
 
     @property
     def loss(self) -> float | None:
-        """The tie-breaking loss: validation loss for `worst_accuracy`, otherwise test loss."""
+        """The loss that breaks ties between trials.
+
+        It is the validation loss if the objective is `worst_accuracy`, and the test loss otherwise.
+        """
         loss: float | None = (self.summary or {}).get('val_loss' if self.attacks else 'test_loss')
         return loss
 
@@ -145,7 +148,7 @@ def _is_worst_case(spec: RunSpec) -> bool:
 
 
 def _one_per_attack(specs: Sequence[RunSpec]) -> list[RunSpec]:
-    """Return one run for each set of runs that differ only in their seed."""
+    """Keep one run per combination of varied values, dropping those that differ only in seed."""
     runs: dict[str, RunSpec] = {}
     for spec in specs:
         runs.setdefault(json.dumps(spec.cell, default=str), spec)
@@ -188,7 +191,7 @@ def _rungs(spec: RunSpec) -> list[tuple[int, float]]:
 
 
 def _evaluate_rung(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
-    """Run the trials of all groups in one batch, and yield each group's trials, best first."""
+    """Execute one rung of trials for all searches, and yield each search's trials, best first."""
     everything = [case for trials in groups for trial in trials for case in _cases(trial)]
     outcomes = iter(do([_run_of(trial) for trial in everything]))
     for trials in groups:

@@ -56,7 +56,7 @@ def _cell(value: Any) -> Any:
 
 
 def _in_order(names: Sequence[str]) -> list[str]:
-    """Order the columns: those that identify a run come before its metrics."""
+    """Sort column names so that the columns that identify a run precede its metrics."""
     metrics = {'id', *SUMMARY, *PLAN_KEYS} | {
         name for name in names if name.startswith('predicted.')
     }

@@ -27,7 +27,7 @@ def tune(
     planner: Planner = plan,
     progress: bool = True,
 ) -> list[RunSpec]:
-    """Return the runs of a scenario, each with the best hyperparameters found by its search.
+    """Run a scenario's hyperparameter search, and return its runs with the best values set.
 
     Trials are ordinary runs in a hidden folder, so finished trials are not repeated. Invalid
     trials are not started. All trials are listed in `search.csv`.

@@ -1,7 +1,8 @@
-"""The Dask task: unpack the code, execute one run in a subprocess, and return its folder.
+"""The Dask task that executes one run on a worker.
 
-This module is pickled by value for workers that do not have Bosphorus, so it may import only the
-standard library and Dask.
+It unpacks the code, executes the run in a subprocess, and returns the run folder. This module is
+pickled by value for workers that do not have Bosphorus, so it may import only the standard library
+and Dask.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _PRINT_DIGEST = (
 
 
 def run_task(code: tuple[str, bytes], job: bytes | None, key: str, topic: str) -> dict[str, Any]:
-    """Execute a run, and return its outcome, its printed output and its folder as a zip file.
+    """Execute a run on a Dask worker, and return its outcome, output and zipped folder.
 
     Parameters
     ----------
