@@ -1,1 +1,1 @@
-"""Training of one model that is split over several devices."""
+"""Model, pipeline and tensor parallelism: training a model that is split across devices."""

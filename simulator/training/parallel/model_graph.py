@@ -33,11 +33,11 @@ def model(
     batch: Size = 32,
     detail: Detail = 'layer',
 ) -> OperationGraph:
-    """One training step of a built-in model on one mini-batch.
+    """Build the operation graph of one training step of a built-in model on one mini-batch.
 
-    Each layer has a forward, a backward and an update operation, with the model's own costs. A
-    gradient costs three times the forward pass. Activations are kept until their backward operation
-    has run.
+    Each layer has a forward, a backward and an update operation, with costs taken from the model.
+    Computing a gradient costs three times as much as the forward pass. Activations are kept until
+    their backward operation has run.
 
     Parameters
     ----------
@@ -73,7 +73,9 @@ class _Operation(NamedTuple):
 def graph_of(
     profile: Profile, batch: int, *, detail: Detail = 'layer', moments: int = 0
 ) -> OperationGraph:
-    """Return the graph of a `model` whose optimizer keeps *moments* values per parameter.
+    """Build the operation graph of one training step from a model profile.
+
+    *moments* is the number of optimizer state values per parameter.
 
     Examples
     --------
@@ -83,17 +85,22 @@ def graph_of(
     ['dense 1/forward', 'dense 1/backward', 'dense 1/update']
     """
     forward = list(_forward(profile, batch, detail))
-    made = [*forward, *_backward(profile, batch, detail, moments, forward)]
-    number = {each.name: k for k, each in enumerate(made)}
-    edges = [(number[need], k) for k, each in enumerate(made) for need in each.needs]
+    operations = [*forward, *_backward(profile, batch, detail, moments, forward)]
+    number = {operation.name: k for k, operation in enumerate(operations)}
+    edges = [
+        (number[need], k) for k, operation in enumerate(operations) for need in operation.needs
+    ]
     before, after = np.array(edges, np.int64).reshape(-1, 2).T
-    names, types, work, outputs, _, parameters, groups = zip(*made, strict=True)
+    names, types, work, outputs, _, parameters, groups = zip(*operations, strict=True)
     amounts = np.array(work), np.array(parameters), np.array(outputs)
     return OperationGraph(names, *amounts, before, after, groups=groups, types=types)
 
 
 def _forward(profile: Profile, batch: int, detail: Detail) -> Iterator[_Operation]:
-    """Yield the forward operations and the loss, which needs no transfer from the last layer."""
+    """Yield the operations of the forward pass, ending with the loss.
+
+    The last layer transfers no data to the loss.
+    """
     entering, element = 'inputs', profile.element * batch
     yield _Operation(entering, 'input', 0.0, float(element * profile.inputs))
     for layer in profile.layers:
@@ -116,8 +123,8 @@ def _forward(profile: Profile, batch: int, detail: Detail) -> Iterator[_Operatio
 def _backward(
     profile: Profile, batch: int, detail: Detail, moments: int, forward: Sequence[_Operation]
 ) -> Iterator[_Operation]:
-    """Yield the operations from the loss back to the first layer, and the updates."""
-    inputs, upstream = [each for each in forward if each.type in ('input', 'forward')], 'loss'
+    """Yield the operations of the backward pass and the parameter updates, last layer first."""
+    inputs, upstream = [op for op in forward if op.type in ('input', 'forward')], 'loss'
     for layer, entering in zip(profile.layers[::-1], inputs[-2::-1], strict=True):
         name, flops, back = layer.name, layer.flops * batch, f'{layer.name}/backward'
         # the weight gradient and the optimizer state are held as long as the weights

@@ -22,30 +22,38 @@ __all__ = ['model_parallel']
 def check(
     facts: RunInfo, *, placement: Choice, detail: Detail = 'layer', **_: Any
 ) -> Iterator[str]:
-    """Report why the workers cannot train one shared model or hold it in memory."""
-    yield from check_grid(facts, [], 1, 'devices', 'placed models')
+    """Yield an error if the model cannot be placed on the workers or does not fit in memory."""
+    yield from check_grid(facts, [], 1, 'devices', 'model-parallel groups')
     if facts.profile.layers and facts.batch and facts.devices:
         held = list(memory(facts, placement))
         if held[0].least and any(overfull(facts, held)):
             return  # no placement can fit, and the general memory check explains why
         graph = graph_of(facts.profile, facts.batch, detail=detail, moments=facts.moments)
         for error in placement_errors(graph, placement, facts):
-            yield f'{error}. Even with a perfect split, {held[0]}' if held[0].least else error
+            yield f'{error} Even with a perfect split, {held[0]}.' if held[0].least else error
 
 
 def memory(facts: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
-    """Yield the largest device's memory need: the total with `single`, otherwise a lower bound."""
+    """Yield the memory requirement of the device with the most memory.
+
+    With the `single` placement, this device holds the whole model. For other placements, the result
+    is a lower bound.
+    """
     profile = facts.layered_profile
     if profile.layers and facts.batch and facts.devices:
-        room = facts.devices.memory[facts.hosts]
+        capacity = facts.devices.memory[facts.hosts]
         whole = of_part(profile, profile.parameters or 0, facts.moments, profile.kept * facts.batch)
         name, share = 'the only device used', 1.0
         if placement.name != 'single':
             name = "the largest device's share"
-            share = room.max() / room.sum() if room.sum() < float('inf') else 1 / len(room)
-        held = {what: float(each * share) for what, each in whole.items()}
-        remedy = 'use more devices, smaller mini-batches, or devices with more memory'
-        yield Holding(name, [facts.hosts[room.argmax()]], held, remedy, least=share < 1)
+            share = (
+                capacity.max() / capacity.sum()
+                if capacity.sum() < float('inf')
+                else 1 / len(capacity)
+            )
+        held = {purpose: float(size * share) for purpose, size in whole.items()}
+        remedy = 'Use more devices, smaller mini-batches, or devices with more memory.'
+        yield Holding(name, [facts.hosts[capacity.argmax()]], held, remedy, least=share < 1)
 
 
 @TrainingProperties(check=check, memory=memory, shards=lambda workers, **_: 1)
@@ -63,8 +71,9 @@ def model_parallel(
     device and only the time differs. If a small model is a proxy for a large one, the large model's
     layers are placed.
 
-    If a device with an operation crashes, the steps since the last checkpoint are lost, or all
-    steps without a `checkpoint` section. Training resumes when all devices are back.
+    If a device that runs an operation crashes, the steps since the last checkpoint are lost.
+    Without a `checkpoint` section, all steps are lost. Training resumes when all devices have
+    recovered.
 
     Parameters
     ----------

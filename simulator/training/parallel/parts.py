@@ -1,4 +1,4 @@
-"""Shared code for models that are split over devices and replicated: layout and training steps."""
+"""Device layout and training loop shared by pipeline, tensor and model parallelism."""
 
 from __future__ import annotations
 
@@ -32,19 +32,20 @@ Devices = list[Annotated[int, Ge(0)]]
 
 
 class DataParallel(Options):
-    """How the replicas of a model part sum their gradients."""
+    """Options for the gradient all-reduce between data-parallel replicas."""
 
     algorithm: Annotated[Choice, ALL_REDUCES] = ALL_REDUCES.choice('ring')
-    """The all-reduce among the devices that hold the same part."""
+    """All-reduce algorithm among the devices that hold the same part of the model."""
 
 
 def grid_of(
     facts: RunInfo, devices: Sequence[int], width: int, *, parts_together: bool
 ) -> Integers:
-    """Return the device of each replica and part, shape (replicas, width).
+    """Arrange the workers in a grid with a row per replica and a column per model part.
 
-    *devices* lists all workers in rank order; by default, nearby workers are adjacent. With
-    *parts_together*, the parts of a replica get consecutive ranks; otherwise its replicas do.
+    The result has shape (replicas, width). *devices* lists all workers in rank order. By default,
+    workers that are close in the topology are adjacent. With *parts_together*, the parts of a
+    replica get consecutive ranks. Otherwise, the replicas of a part do.
     """
     assert facts.graph is not None  # noqa: S101  # callers always have a cluster
     order = np.array(devices or [facts.hosts[k] for k in ring_order(facts.graph, facts.hosts)])
@@ -57,30 +58,38 @@ def grid_of(
 def check_grid(
     facts: RunInfo, devices: list[int], width: int, name: str, kind: str
 ) -> Iterator[str]:
-    """Report why the workers cannot form replicas of a model split into *width* parts.
+    """Yield an error if the workers cannot form replicas of a model split into *width* parts.
 
     *name* is the option that sets the width. *kind* is the plural noun for a replica's devices.
     """
     if facts.workers % width:
-        yield f'{facts.workers} workers are not whole {kind} of {name}(={width}); change either'
+        yield (
+            f'{facts.workers} workers cannot be divided into {kind} of {width} devices. Set '
+            f'`{name}` to a divisor of the number of workers.'
+        )
     if devices and sorted(devices) != facts.hosts:
-        yield f'devices: {devices} must name each of the {facts.workers} workers once'
+        yield (
+            f'devices: Expected each of the {facts.workers} workers exactly once, found {devices}.'
+        )
     if facts.model is not None and facts.batch is None:
         yield (
-            f'{kind} need the same mini-batch size on all workers; set learning.batch to a number'
+            'A split model requires the same mini-batch size on all workers. Set '
+            '`learning.batch_size` to an integer.'
         )
     if facts.model is not None and not facts.profile.layers:
         warn(
-            'learning.simulate_as gives only a size, so the split uses the layers of the trained '
-            'model scaled to that size. Activations are not scaled, so traffic and memory are '
-            'underestimated. Name a model such as llama_7b, or give its shape: {transformer: {...}}'
+            '`learning.simulate_as` specifies only a model size, so the split uses the '
+            'layers of the trained model, scaled to that size. Activations are not scaled, '
+            'so traffic and memory are underestimated. Specify a model such as `llama_7b`, '
+            'or an architecture with `{transformer: {...}}`.'
         )
 
 
 class Plan:
-    """The assignment of model parts to a grid of devices, shape (replicas, parts).
+    """Base class for assigning the parts of a model to a grid of devices.
 
-    Each way to split a model is a subclass. It takes a `RunInfo` and options, and has `predict`.
+    The grid has shape (replicas, parts). Each kind of parallelism is a subclass, which takes a
+    `RunInfo` and options and defines `predict`.
     """
 
     width: str  # the option that sets the number of parts; by default one per worker
@@ -99,10 +108,10 @@ class Plan:
     @classmethod
     def algorithm(cls) -> Callable[..., dict[str, Any]]:
         """Return a training algorithm with this plan's options and docstring."""
-        made: Callable[..., Any] = cls
+        make_plan: Callable[..., Any] = cls
 
         def run(experiment: Experiment, **options: Any) -> dict[str, Any]:
-            plan = made(experiment.facts, **options)
+            plan = make_plan(experiment.facts, **options)
             training = cls.training(experiment, plan)
             replicas = len(plan.grid)
             checkpoints = Checkpoints(experiment, training.nodes, only_replica=replicas == 1)
@@ -111,19 +120,19 @@ class Plan:
 
         properties = TrainingProperties(
             check=cls.check,
-            predict=lambda facts, **options: made(facts, **options).predict(),
-            memory=lambda facts, **options: made(facts, **options).memory(),
+            predict=lambda facts, **options: make_plan(facts, **options).predict(),
+            memory=lambda facts, **options: make_plan(facts, **options).memory(),
             shards=lambda workers, **options: max(1, workers // (options[cls.width] or workers)),
         )
         return properties(update_wrapper(run, cls, updated=()))
 
     @classmethod
     def check(cls, facts: RunInfo, **options: Any) -> Iterator[str]:
-        """Report options that do not fit the workers, the model or the mini-batches."""
+        """Yield an error for each option that conflicts with the workers, model or batch size."""
         width = options[cls.width] or facts.workers
-        found = list(check_grid(facts, options['devices'], width, cls.width, cls.team))
-        yield from found
-        if not found:
+        errors = list(check_grid(facts, options['devices'], width, cls.width, cls.team))
+        yield from errors
+        if not errors:
             try:
                 cls(facts, **options)
             except PlacementError as error:
@@ -143,18 +152,18 @@ class Plan:
 
     @cached_property
     def replicas(self) -> dict[int, tuple[Collective, Floats]]:
-        """For each replicated part, its gradient all-reduce and the chunk sizes in bytes."""
-        element, found = self.facts.layered_profile.element, {}
+        """The gradient all-reduce of each replicated model part, with its chunk sizes in bytes."""
+        element, all_reduces = self.facts.layered_profile.element, {}
         for part, parameters in enumerate(self.parameters):
             if len(self.grid) > 1 and parameters:
                 devices, size = self.grid[:, part].tolist(), element * parameters
                 group = Collective(self.facts, self.all_reduce, devices, size)
-                found[part] = group, group.sizes([parameters], element)
-        return found
+                all_reduces[part] = group, group.sizes([parameters], element)
+        return all_reduces
 
 
 class SplitTraining(Executions):
-    """The training steps of a model that is split by a plan."""
+    """Base class for executing the training steps of a model that is split across devices."""
 
     metric = 'step_seconds'
     adding = 'all_reduce'  # name of the gradient all-reduce in the traces
@@ -163,12 +172,12 @@ class SplitTraining(Executions):
         super().__init__(experiment, plan.grid.ravel().tolist())
         self.plan = plan
         self.replicas = {
-            part: (self.group(each.devices, each.schedule, self.adding), sizes)
-            for part, (each, sizes) in plan.replicas.items()
+            part: (self.group(collective.devices, collective.schedule, self.adding), sizes)
+            for part, (collective, sizes) in plan.replicas.items()
         }
 
     def add_up(self, number: int, step: int) -> Program:
-        """All-reduce the gradient of a device's part with the other replicas."""
+        """All-reduce the gradient of a device's model part across the data-parallel replicas."""
         replica, part = divmod(number, self.plan.grid.shape[1])
         if part in self.replicas:
             group, sizes = self.replicas[part]
@@ -182,7 +191,7 @@ def steps(
     *,
     checkpoints: Checkpoints | None = None,
 ) -> Program:
-    """Train: execute a step on one mini-batch per replica, then update the model.
+    """Run the training loop, in which each replica processes one mini-batch per step.
 
     The gradient is computed over all mini-batches combined, as on one device. If a crash rolls the
     model back, the repeated execution is the first step after the checkpoint, on the same
@@ -205,12 +214,12 @@ def steps(
 
     while board.wants(board.rounds + 1):
         model: Any = board.parameters
-        asked = request(model)
+        requests = request(model)
         yield from execution.execution(board.rounds + 1)
         if board.parameters is not model:
             model = board.parameters
-            asked = request(model)
-        results = [_mean_of(parts) for parts in asked]
+            requests = request(model)
+        results = [_mean_of(parts) for parts in requests]
         gradients = [gradient for gradient, _ in results]
         mean = gradients[0] if replicas == 1 else np.mean(gradients, axis=0)
         updated, checkpoints.optimizer_state = optimizer.update(
@@ -233,11 +242,11 @@ def _request_gradients(
 
 
 def _mean_of(parts: Sequence[tuple[Any, int]]) -> tuple[Floats, float]:
-    """Return a mini-batch's gradient and loss as sample-weighted means of its micro-batches."""
-    pendings, samples = zip(*parts, strict=True)
-    if len(pendings) == 1:
-        return pendings[0].value, pendings[0].loss
-    vectors = [each.value for each in pendings]
+    """Average the gradients and losses of micro-batches, weighted by their sample counts."""
+    requests, samples = zip(*parts, strict=True)
+    if len(requests) == 1:
+        return requests[0].value, requests[0].loss
+    vectors = [request.value for request in requests]
     mean = np.average(np.asarray(vectors, np.float64), axis=0, weights=samples)
-    loss = float(np.average([each.loss for each in pendings], weights=samples))
+    loss = float(np.average([request.loss for request in requests], weights=samples))
     return np.asarray(mean, vectors[0].dtype), loss

@@ -1,4 +1,4 @@
-"""The `pipeline` algorithm: stages, the order of their passes, and their timing."""
+"""The `pipeline` algorithm: pipeline parallelism with the GPipe and 1F1B schedules."""
 
 from __future__ import annotations
 
@@ -38,22 +38,25 @@ TAGS = ('compute', 'forward'), ('compute', 'backward'), ('activation',), ('activ
 
 
 def stages_of(profile: Profile, stages: int, sizes: Sequence[int] = ()) -> list[Profile]:
-    """Cut a model into stages of consecutive layers.
+    """Partition a model into pipeline stages of consecutive layers.
 
-    *sizes* gives the layers per stage. By default, the cuts minimize the slowest stage.
+    *sizes* is the number of layers per stage. By default, the partition minimizes the time of the
+    slowest stage.
     """
     layers = profile.layers
     if stages > len(layers):
         raise PlacementError(
-            f'`stages` ({stages}) must not exceed the number of model layers ({len(layers)})'
+            f'`stages` must be at most the number of model layers ({len(layers)}), found {stages}.'
         )
     if sizes and len(sizes) != stages:
         raise PlacementError(
-            f'layers: expected one layer count for each of the {stages} stages, found {list(sizes)}'
+            f'layers: Expected one layer count for each of the {stages} stages, found '
+            f'{list(sizes)}.'
         )
     if sizes and sum(sizes) != len(layers):
         raise PlacementError(
-            f'layers: {list(sizes)} must sum to the number of model layers ({len(layers)})'
+            f'layers: The counts must sum to the number of model layers ({len(layers)}), '
+            f'found {list(sizes)}.'
         )
     begins = np.cumsum([0, *sizes[:-1]]).tolist() if sizes else _cuts(layers, stages)
     elements = [profile.inputs, *map(leaving, layers)]
@@ -64,7 +67,7 @@ def stages_of(profile: Profile, stages: int, sizes: Sequence[int] = ()) -> list[
 
 
 def _cuts(layers: Sequence[LayerProfile], stages: int) -> list[int]:
-    """Return the first layer of each stage, minimizing the time of the slowest stage.
+    """Return the index of each stage's first layer, minimizing the time of the slowest stage.
 
     Ties go to the latest cuts, which keeps activation functions with their layer.
     """
@@ -77,24 +80,24 @@ def _cuts(layers: Sequence[LayerProfile], stages: int) -> list[int]:
         worst = np.where(earlier, np.maximum(slowest[:, None], sums - sums[:, None]), np.inf)
         begins.append(count - np.argmin(worst[::-1], axis=0))
         slowest = worst.min(axis=0)
-    found = [count]
-    for each in reversed(begins):
-        found.append(int(each[found[-1]]))
-    return found[:0:-1]
+    boundaries = [count]
+    for best_start in reversed(begins):
+        boundaries.append(int(best_start[boundaries[-1]]))
+    return boundaries[:0:-1]
 
 
 def leaving(layer: LayerProfile) -> int:
     """Return a layer's output size per sample, or raise an error if it is not declared."""
     if layer.outputs is None:
         raise PlacementError(
-            f'layer {layer.name!r} does not declare its output shape; use a built-in model'
+            f'Layer {layer.name!r} does not declare its output shape. Use a built-in model.'
         )
     return layer.outputs
 
 
 @accepts_aliases
 def order_of(schedule: Schedule, ahead: int, micro_batches: int) -> list[tuple[int, int]]:
-    """Return the passes of a stage as (is backward, micro-batch) pairs.
+    """Return a stage's passes in execution order, as (is_backward, micro_batch) pairs.
 
     With 1F1B, the stage runs *ahead* forward passes before its first backward pass.
 
@@ -109,7 +112,7 @@ def order_of(schedule: Schedule, ahead: int, micro_batches: int) -> list[tuple[i
 
 
 class Pipelines(parts.SplitTraining):
-    """Runs each step's passes on the fabric, then all-reduces the gradients per stage."""
+    """Executes pipeline-parallel training steps, each ending with a gradient all-reduce."""
 
     plan: Pipeline
 
@@ -122,14 +125,14 @@ class Pipelines(parts.SplitTraining):
         self._tasks = replace(tasks, tag=tags[tasks.tag])
 
     def begin(self, step: int) -> Event:
-        """Launch a step's passes with sampled durations, and track each stage's last pass."""
+        """Start the forward and backward passes of a step, and return its completion event."""
         self.launch(self._tasks, np.flatnonzero(self._tasks.target < 0), step)
         last = self.launched.first_task + np.flatnonzero(self._tasks.watch)
         self._last = [self.experiment.clock.completion(task) for task in last.tolist()]
         return super().begin(step)
 
     def program(self, number: int, step: int) -> Program:
-        """Wait for a stage's last pass, then all-reduce its gradient with its replicas."""
+        """Wait for a stage's last pass, then all-reduce the stage's gradient across replicas."""
         yield self._last[number]
         yield from self.add_up(number, step)
 
@@ -161,7 +164,7 @@ class Pipelines(parts.SplitTraining):
 
 @accepts_aliases
 class Pipeline(parts.Plan):
-    """Cut a model into stages on different devices, and pass micro-batches through them.
+    """Pipeline parallelism: split a model into stages and pass micro-batches through them.
 
     A stage runs the forward pass of a micro-batch and sends the activations to the next stage.
     Their gradients come back for the backward pass, which takes twice as long. The pipeline is
@@ -176,8 +179,9 @@ class Pipeline(parts.Plan):
     activations of all micro-batches whose backward pass is pending. If a small model is a proxy for
     a large one, the large model's layers are split into stages.
 
-    After a crash, training resumes when all devices are back. With several replicas, it repeats
-    the interrupted step. With one, it returns to the last `checkpoint`, or to the start.
+    After a crash, training resumes when all devices have recovered. With several replicas, it
+    repeats the interrupted step. With a single replica, it restarts from the last `checkpoint`, or
+    from the beginning.
 
     Parameters
     ----------
@@ -191,7 +195,8 @@ class Pipeline(parts.Plan):
     data_parallel : {algorithm}
         How the replicas of a stage sum their gradients.
     layers : list of int
-        Number of layers in each stage. By default, the cuts minimize the slowest stage.
+        Number of layers in each stage. By default, the partition minimizes the time of the slowest
+        stage.
     devices : list of int
         All workers, in the order in which they are assigned to stages. By default, workers that are
         close in the topology are adjacent.
@@ -211,7 +216,7 @@ class Pipeline(parts.Plan):
     team = 'pipelines'
     part = 'stage {}'
     remedy = (
-        'use more stages, smaller micro-batches with the schedule 1f1b, or devices with more memory'
+        'Use more stages, smaller micro-batches with `schedule: 1f1b`, or devices with more memory.'
     )
     training = Pipelines
 
@@ -230,7 +235,8 @@ class Pipeline(parts.Plan):
         batch = facts.batch or micro_batches
         if micro_batches > batch:
             raise PlacementError(
-                f'`micro_batches` ({micro_batches}) must not exceed the mini-batch size ({batch})'
+                f'`micro_batches` must be at most the mini-batch size ({batch}), found '
+                f'{micro_batches}.'
             )
         self.stages = stages_of(facts.layered_profile, stages, layers)
         self.micro_batches = micro_batches
@@ -249,15 +255,15 @@ class Pipeline(parts.Plan):
     def tasks(self) -> TaskGraph:
         """Return the task graph of one step: all forward and backward passes, then the transfers.
 
-        A stage runs its passes strictly in order, which bounds the activations that it keeps. Its
-        last pass is watched. Tags are indices into `TAGS`.
+        A stage runs its passes strictly in order, which bounds the activations that it keeps. The
+        `watch` flag is set on the last pass of each stage. Tags are indices into `TAGS`.
         """
         assert self.facts.devices is not None  # noqa: S101  # callers always have a cluster
         replica, stage, turn = np.indices(self.shape).reshape(3, -1)
         backward, part = self.orders[stage, turn].T
         device, samples = self.grid[replica, stage], self.samples[part]
         passes = np.arange(len(turn))
-        flops, inputs = np.array([(each.flops or 0.0, each.inputs) for each in self.stages]).T
+        flops, inputs = np.array([(s.flops or 0.0, s.inputs) for s in self.stages]).T
         seconds = flops[stage] * (1 + backward) * samples / self.facts.devices.speed[device]
         first_pass = len(self._passes.stage) * np.arange(len(self.grid))[:, None]
         before = (first_pass + self._passes.sender).ravel()
@@ -276,11 +282,12 @@ class Pipeline(parts.Plan):
         )
 
     def passes(self, began: float, *times: Floats) -> tuple[Floats, Floats, float]:
-        """Extract the start and end times of the passes, by replica, stage and turn.
+        """Return the start and end times of all passes, and the bubble fraction.
 
-        Also return the fraction of time that devices are idle before their pipeline drains.
+        The times are indexed by replica, stage and position in the stage's schedule. The bubble
+        fraction is the fraction of time that devices are idle before their pipeline drains.
         """
-        starts, ends = (each[: np.prod(self.shape)].reshape(self.shape) for each in times)
+        starts, ends = (column[: np.prod(self.shape)].reshape(self.shape) for column in times)
         whole = self.shape[1] * float((ends.max(axis=(1, 2)) - began).sum())
         return starts, ends, 1 - float((ends - starts).sum()) / whole if whole else 0.0
 

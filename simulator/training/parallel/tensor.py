@@ -1,4 +1,4 @@
-"""The `tensor_parallel` algorithm: partitioning of matrix products and its cost model."""
+"""The `tensor_parallel` algorithm: Megatron-style sharding of matrix multiplications."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Call(NamedTuple):
 
 
 class Phase(NamedTuple):
-    """Computation on all devices, and the collective that follows it."""
+    """A computation on all devices of a group, optionally followed by a collective."""
 
     way: Literal['forward', 'backward']
     flops: Floats  # per device (p,) and sample
@@ -47,7 +47,7 @@ class Phase(NamedTuple):
 
 
 class Split(NamedTuple):
-    """A model split over p devices."""
+    """The computation, communication and memory of a model that is sharded over p devices."""
 
     phases: tuple[Phase, ...]  # one step, forward and backward
     held: Integers  # parameters of each device (p,)
@@ -55,7 +55,10 @@ class Split(NamedTuple):
 
 
 class _Segment(NamedTuple):
-    """Operators that run without communication, and the number of units split among devices."""
+    """A sequence of operators that runs without communication.
+
+    *units* is the size of the dimension that is sharded across the devices.
+    """
 
     operators: Sequence[Operator]
     units: int
@@ -64,7 +67,7 @@ class _Segment(NamedTuple):
 
 
 def split_over(profile: Profile, devices: int, way: Way) -> Split:
-    """Split a model over *devices* devices.
+    """Shard a model across the given number of tensor-parallel devices.
 
     Attention heads and vocabularies are split the same way regardless of *way*.
 
@@ -76,7 +79,7 @@ def split_over(profile: Profile, devices: int, way: Way) -> Split:
     ([24, 24], [Call(kind='all_reduce', numbers=(2,)), None, None])
     """
     segments = _segments(tuple(profile.operators), way)
-    phases, held, kept = zip(*(_shared(each, devices) for each in segments), strict=True)
+    phases, held, kept = zip(*(_shard(segment, devices) for segment in segments), strict=True)
     forward, backward = zip(*phases, strict=True)
     return Split(
         (*_joined(forward), *_joined(backward[::-1])),
@@ -88,22 +91,22 @@ def split_over(profile: Profile, devices: int, way: Way) -> Split:
 def _joined(phases: Sequence[Phase]) -> Iterator[Phase]:
     """Merge consecutive phases that have no communication between them."""
     flops = 0.0 * phases[0].flops
-    for each in phases:
-        flops = flops + each.flops
-        if each.call:
-            yield each._replace(flops=flops, call=each.call if len(flops) > 1 else None)
+    for phase in phases:
+        flops = flops + phase.flops
+        if phase.call:
+            yield phase._replace(flops=flops, call=phase.call if len(flops) > 1 else None)
             flops = 0.0 * flops
     yield Phase(phases[0].way, flops, None)
 
 
 def _segments(operators: Sequence[Operator], way: Way) -> Iterator[_Segment]:
-    """Yield the segments of a model in forward order."""
+    """Divide a model's operators into communication-free segments, in forward order."""
     trained = False  # whether any earlier segment has parameters
     while operators:
-        found = _first_segment(operators, way, trained)
-        yield found if trained else found._replace(enters='data')
-        trained = trained or any(each.weights for each in found.operators)
-        operators = operators[len(found.operators) :]
+        segment = _first_segment(operators, way, trained)
+        yield segment if trained else segment._replace(enters='data')
+        trained = trained or any(operator.weights for operator in segment.operators)
+        operators = operators[len(segment.operators) :]
 
 
 def _first_segment(operators: Sequence[Operator], way: Way, trained: bool) -> _Segment:
@@ -111,9 +114,9 @@ def _first_segment(operators: Sequence[Operator], way: Way, trained: bool) -> _S
     first, end = operators[0], 1
     if first.kind == 'indivisible':
         raise PlacementError(
-            'the model has a convolution or recurrent layer, which tensor parallelism cannot '
-            'split; use a dense model or a transformer, or training: pipeline, which cuts '
-            'between layers'
+            "Tensor parallelism cannot split the model's convolutional or recurrent layers. "
+            'Use a dense model or a transformer, or use `training: pipeline`, which splits '
+            'the model between layers.'
         )
     if first.kind == 'embedding':
         return _Segment((first,), first.rows, 'data')
@@ -132,17 +135,20 @@ def _first_segment(operators: Sequence[Operator], way: Way, trained: bool) -> _S
     return _Segment(operators[:end], first.columns, leaves='parts')
 
 
-def _shared(segment: _Segment, devices: int) -> Split:
-    """Split a segment's units evenly. A segment without units is replicated on all devices."""
+def _shard(segment: _Segment, devices: int) -> Split:
+    """Shard a segment evenly across the devices.
+
+    A segment without a dimension to shard is replicated on all devices.
+    """
     operators, units = segment.operators, segment.units or 1
     last = operators[-1]
-    even = chunk_sizes(units, devices, whole=True) if segment.units else np.ones(devices)
-    shares = even.astype(np.int64)
+    sizes = chunk_sizes(units, devices, whole=True) if segment.units else np.ones(devices)
+    shares = sizes.astype(np.int64)
     bias = last.bias * (segment.leaves == 'sums')  # every device adds the bias of a sum
-    weights = sum(each.weights + each.bias for each in operators) - bias
+    weights = sum(op.weights + op.bias for op in operators) - bias
     whole = last.kept * (segment.leaves != 'loss')  # every device keeps the segment's output
-    scratch = sum(each.kept + each.scratch for each in operators) - whole
-    flops = sum(each.flops for each in operators) * shares / units
+    scratch = sum(op.kept + op.scratch for op in operators) - whole
+    flops = sum(op.flops for op in operators) * shares / units
 
     def call(what: str, numbers: int) -> Call | None:
         if not segment.units or what == 'data':
@@ -159,8 +165,8 @@ def _shared(segment: _Segment, devices: int) -> Split:
     )
 
 
-class _Teams(parts.SplitTraining):
-    """The training steps of tensor-parallel groups, alternating computation and communication."""
+class _TensorParallelTraining(parts.SplitTraining):
+    """Executes tensor-parallel training steps, alternating computation and communication."""
 
     plan: TensorParallel
     adding = 'gradient_all_reduce'
@@ -169,12 +175,12 @@ class _Teams(parts.SplitTraining):
         super().__init__(experiment, plan)
         self.shares = list[float]()
         self.groups = {
-            kind: [self.group(each.devices, each.schedule, kind) for each in teams]
+            kind: [self.group(team.devices, team.schedule, kind) for team in teams]
             for kind, teams in plan.teams.items()
         }
 
     def program(self, number: int, step: int) -> Program:
-        """Compute and communicate phase by phase, then all-reduce the gradient across replicas."""
+        """Run one device's phases of a step, then all-reduce its gradient across replicas."""
         cluster, plan, node = self.experiment.cluster, self.plan, self.nodes[number]
         replica, rank = divmod(number, plan.grid.shape[1])
         for phase in plan.phases:
@@ -210,13 +216,14 @@ class _Teams(parts.SplitTraining):
 
 @accepts_aliases
 class TensorParallel(parts.Plan):
-    """Split the matrix products of each layer over the devices of a tensor-parallel team.
+    """Tensor parallelism: shard each layer's matrix multiplications across a group of devices.
 
-    Each device holds a nearly equal block of every weight matrix. A block of columns computes some
-    units from all inputs. A block of rows computes partial sums of all units from some inputs.
-    Training matches a single device. Operations without a matrix multiplication, such as
-    normalizations and the biases of row-split layers, are replicated on all devices of a
-    tensor-parallel group. Models with other kinds of matrix multiplication are rejected.
+    Each device holds a nearly equal block of every weight matrix. A block of columns computes a
+    subset of the outputs from all inputs. A block of rows computes partial sums of all outputs from
+    a subset of the inputs. Training matches a single device. Operations without a matrix
+    multiplication, such as normalizations and the biases of row-split layers, are replicated on all
+    devices of a tensor-parallel group. Models with other kinds of matrix multiplication are
+    rejected.
 
     With a column split, a layer's outputs are all-gathered and its input gradients all-reduced.
     With a row split, its sums are all-reduced and its input gradients all-gathered. Alternating
@@ -230,8 +237,9 @@ class TensorParallel(parts.Plan):
     data shard. Devices that hold the same block all-reduce their gradients. Compute times are
     sampled per phase.
 
-    After a crash, training resumes when all devices are back. With several replicas, it repeats
-    the interrupted step. With one, it returns to the last `checkpoint`, or to the start.
+    After a crash, training resumes when all devices have recovered. With several replicas, it
+    repeats the interrupted step. With a single replica, it restarts from the last `checkpoint`, or
+    from the beginning.
 
     Parameters
     ----------
@@ -261,10 +269,10 @@ class TensorParallel(parts.Plan):
     """
 
     width = 'degree'
-    team = 'teams'
-    part = 'part {} of a team'
-    remedy = 'use a larger degree, smaller mini-batches, or devices with more memory'
-    training = _Teams
+    team = 'tensor-parallel groups'
+    part = 'tensor-parallel rank {}'
+    remedy = 'Use a larger `degree`, smaller mini-batches, or devices with more memory.'
+    training = _TensorParallelTraining
 
     def __init__(
         self,
@@ -279,14 +287,14 @@ class TensorParallel(parts.Plan):
         neighbors: Annotated[Literal['blocks', 'replicas'], Alias(was='neighbours')] = 'blocks',
     ):
         width, batch = degree or facts.workers, facts.batch or 1
-        made = split_over(facts.layered_profile, width, split)
-        self.phases = [each._replace(flops=batch * each.flops) for each in made.phases]
-        self.calls = Counter(each.call for each in self.phases if each.call is not None)
+        sharded = split_over(facts.layered_profile, width, split)
+        self.phases = [phase._replace(flops=batch * phase.flops) for phase in sharded.phases]
+        self.calls = Counter(phase.call for phase in self.phases if phase.call is not None)
         self._bytes = batch * facts.layered_profile.element
         grid = parts.grid_of(facts, devices, width, parts_together=neighbors == 'blocks')
         super().__init__(facts, grid, data_parallel)
-        self.parameters = made.held.tolist()
-        self.kept = (1.0 * made.kept * batch).tolist()
+        self.parameters = sharded.held.tolist()
+        self.kept = (1.0 * sharded.kept * batch).tolist()
         order = algorithm.options.get('order', 'as_given') if gather == 'ring' else 'as_given'
         all_gather = COLLECTIVES.choice('all_gather', algorithm=gather, order=order)
         self.teams = {  # for each kind of call, one collective per replica
@@ -302,7 +310,7 @@ class TensorParallel(parts.Plan):
         }
 
     def predict(self) -> dict[str, float]:
-        """Predict the step time, and the traffic of a run of known length.
+        """Predict the step time and, if the number of rounds is known, the total traffic.
 
         The time assumes that devices run in lockstep without stragglers. It is exact if devices,
         links and blocks are equal, and slightly too high otherwise.
@@ -314,14 +322,14 @@ class TensorParallel(parts.Plan):
         if self.replicas:
             calls.append(([*self.replicas.values()], 1))
         sent, messages, seconds, exact = 0.0, 0.0, 0.0, True
-        for some, times in calls:
-            sent += times * sum(traffic(group.schedule, sizes).total for group, sizes in some)
-            messages += times * sum(len(group.schedule) for group, _ in some)
-            largest = max(sizes.max() for _, sizes in some) * some[0][0].schedule.chunks
-            call_seconds, _ = predicted([group for group, _ in some], largest)
+        for groups, times in calls:
+            sent += times * sum(traffic(group.schedule, sizes).total for group, sizes in groups)
+            messages += times * sum(len(group.schedule) for group, _ in groups)
+            largest = max(sizes.max() for _, sizes in groups) * groups[0][0].schedule.chunks
+            call_seconds, _ = predicted([group for group, _ in groups], largest)
             seconds += times * call_seconds
             exact &= not isinstance(call_seconds, Approximate)
-            exact &= all(sizes.min() * len(sizes) == largest for _, sizes in some)
+            exact &= all(sizes.min() * len(sizes) == largest for _, sizes in groups)
         rounds, devices = self.facts.rounds, self.facts.devices
         figures = {} if rounds is None else {'bytes': rounds * sent, 'messages': rounds * messages}
         if devices is not None and not isnan(seconds):

@@ -14,7 +14,9 @@ __all__ = ['GraphBuilder']
 
 
 class GraphBuilder:
-    """Collects tasks and dependencies. All arguments broadcast against each other.
+    """A builder that collects tasks and dependencies into a `TaskGraph`.
+
+    The array arguments of each method are broadcast against each other.
 
     Examples
     --------
@@ -47,7 +49,7 @@ class GraphBuilder:
         self._edges.append([column.ravel() for column in np.broadcast_arrays(before, after)])
 
     def graph(self) -> TaskGraph:
-        """Return the graph of everything that was added."""
+        """Return the `TaskGraph` of all tasks and dependencies added so far."""
         device, target, size = map(np.concatenate, zip(*self._tasks, strict=True))
         before, after = map(np.concatenate, zip(*self._edges, strict=True))
         return TaskGraph(device, target, size, before, after)

@@ -26,7 +26,10 @@ __all__ = [
 
 
 class Call(NamedTuple):
-    """Identical collective calls: *size* is the bytes of the whole vector in one call."""
+    """A collective call that is repeated *repeats* times.
+
+    *size* is the size in bytes of the whole vector in one call.
+    """
 
     kind: Literal['all_reduce', 'all_gather', 'reduce_scatter']
     size: float
@@ -34,7 +37,7 @@ class Call(NamedTuple):
 
 
 class PassCost(NamedTuple):
-    """One forward or backward pass of one micro-batch through one chunk.
+    """The cost of one forward or backward pass of a micro-batch through a model chunk.
 
     Attributes
     ----------
@@ -52,7 +55,7 @@ class PassCost(NamedTuple):
 
 
 class UpdateCost(NamedTuple):
-    """The end of a step: gradient synchronization, the optimizer, and gathering the parameters."""
+    """The cost of gradient synchronization, the optimizer step and the parameter all-gather."""
 
     gradients: tuple[Call, ...]
     seconds: float
@@ -60,7 +63,7 @@ class UpdateCost(NamedTuple):
 
 
 def chunk_parameters(model: Architecture, plan: ParallelPlan, chunk: int) -> float:
-    """Return the parameters of a chunk on one tensor rank, before ZeRO sharding."""
+    """Return a model chunk's parameter count per tensor-parallel rank, before ZeRO sharding."""
     has_output = chunk == plan.chunks - 1 and not (model.tied_embeddings and plan.pipeline == 1)
     tables = (chunk == 0) + has_output
     embeddings = tables * plan.padded_vocabulary(model.vocab_size) * model.hidden_size
@@ -69,7 +72,7 @@ def chunk_parameters(model: Architecture, plan: ParallelPlan, chunk: int) -> flo
 
 
 def stage_parameters(model: Architecture, plan: ParallelPlan, stage: int) -> float:
-    """Return the parameters of a stage on one tensor rank, before ZeRO sharding."""
+    """Return a stage's parameter count per tensor-parallel rank, before ZeRO sharding."""
     chunks = range(stage, plan.chunks, plan.pipeline)
     return sum(chunk_parameters(model, plan, chunk) for chunk in chunks)
 
@@ -87,7 +90,7 @@ def pass_cost(
     backward: bool,
     tensor_seconds: Callable[[Call], float],
 ) -> PassCost:
-    """Return the cost of one pass through a chunk.
+    """Return the cost of one forward or backward pass through a model chunk.
 
     *tensor_seconds* gives the time of tensor-parallel calls on an idle network. Kernel launches
     continue during that time, so it counts toward the minimum time of a layer.

@@ -1,7 +1,8 @@
-"""A parallel plan applied to a cluster: which GPUs form each worker.
+"""The mapping of a parallel plan onto a cluster, which groups GPUs into workers.
 
-Training algorithms see one device per worker, its first GPU. That device gets the compute speed of
-the whole group, and its links get the combined bandwidth of the links that the group's shards use.
+Training algorithms see each worker as a single device, the worker's first GPU. That device gets the
+compute speed of the whole group, and its links get the combined bandwidth of the links that the
+group's shards use.
 """
 
 from __future__ import annotations
@@ -34,7 +35,9 @@ ROUTED_SHARDS = 128  # per pair of workers; the other shards are assumed to take
 
 @dataclass(frozen=True, eq=False)
 class Deployment:
-    """The workers of a run with `parallelism`. Worker k has the GPUs from ``k * plan.gpus`` on.
+    """The assignment of GPUs to workers in a run with `parallelism`.
+
+    Worker k has ``plan.gpus`` consecutive GPUs, starting at ``k * plan.gpus``.
 
     Attributes
     ----------
@@ -68,7 +71,7 @@ class Deployment:
 
     @cached_property
     def slowdown(self) -> Floats:
-        """The compute time of each host, relative to the profile's."""
+        """The factor by which each host computes more slowly than the device profile."""
         return self.profile.sustained_flops / self.devices.speed
 
     def layout(self, worker: int) -> Layout:
@@ -82,7 +85,11 @@ class Deployment:
     def simulate(
         self, worker: int, slowdown: Floats | None = None, network: Network | None = None
     ) -> StepResult:
-        """Simulate a worker's step, with further *slowdown* per host or on a degraded *network*."""
+        """Simulate one training step of a worker.
+
+        *slowdown* is an additional factor on the compute time of each host. *network* replaces the
+        fault-free network.
+        """
         from simulator.training.plans.layout import Layout
         from simulator.training.plans.step import simulate_layout
 
@@ -94,7 +101,7 @@ class Deployment:
         return simulate_layout(self.model, self.plan, self.profile, layout, slowdown=factors)
 
     def grouped(self, graph: nx.Graph[int]) -> tuple[nx.Graph[int], Network, Devices]:
-        """Return the cluster as training algorithms see it."""
+        """Return the cluster description with each worker's GPUs merged into one device."""
         size, gpus = self.plan.gpus, self.workers * self.plan.gpus
         graph = graph.copy()
         for gpu in range(gpus):
@@ -120,10 +127,11 @@ class Deployment:
         return GpuNetwork(network, self.profile, self.settings, streams=self.plan.pipeline)
 
     def _striped_bandwidth(self) -> Floats:
-        """Return link bandwidths with which one message takes as long as all its shards would.
+        """Return effective link bandwidths that model a sharded transfer as a single message.
 
-        Each GPU sends its shard to its counterpart. A hop on the route between the first GPUs
-        gets the rate at which the slowest shard passes that hop, times the number of shards.
+        Each GPU sends its shard to the corresponding GPU of the other worker. Each hop on the route
+        between the workers' first GPUs gets the rate of the slowest shard at that hop, multiplied
+        by the number of shards.
         """
         from simulator.cluster.routes import RouteTable
         from simulator.training.plans.patterns import padded_routes

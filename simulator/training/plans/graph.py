@@ -39,7 +39,7 @@ class StageTasks(NamedTuple):
         Per pass: when it can start, when its computation and tensor-parallel collectives end, and
         when its data-parallel collectives have also ended.
     finished : int array, shape (replicas,)
-        The parameters are updated.
+        The tasks that mark the end of the parameter update.
     compute_seconds, optimizer_seconds : float arrays, shape (replicas,)
     """
 
@@ -54,7 +54,7 @@ class StageTasks(NamedTuple):
 def stage_costs(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, layout: Layout, stage: int
 ) -> list[PassCost]:
-    """Return the costs of a stage's passes: forward and backward of each chunk in turn."""
+    """Return the forward and backward pass costs of each model chunk on a pipeline stage."""
 
     def tensor_seconds(call: Call) -> float:
         rings = layout.tensor[stage]
@@ -68,21 +68,22 @@ def stage_costs(
 
 
 class StepGraph:
-    """The tasks of one step.
+    """The task graph of one training step under a parallel plan.
 
     Parameters
     ----------
     slowdown : float array, shape (data, pipeline)
         Factor on the compute time of each tensor-parallel group.
     symmetry : bool
-        Include only one of each kind of replica and flow.
+        Simulate only one representative of each class of equivalent replicas and flows.
 
     Attributes
     ----------
     tasks : TaskGraph
     stages : list of StageTasks
     simulated : list of (Flows, int array, float)
-        Each set of flows, the ones that are in the graph, and the set's bytes per unit of weight.
+        For each set of flows: the flows, the indices of those in the graph, and the bytes per unit
+        of weight.
     bytes : dict of str to float
         Traffic of all GPUs by dimension, including the flows that are left out.
     """
@@ -164,10 +165,10 @@ class StepGraph:
         ended: Integers,
         exposed: float,
     ) -> Integers:
-        """Add the data-parallel collectives ``calls[index]``; return the tasks that mark their end.
+        """Add the data-parallel collectives ``calls[index]``, and return their completion tasks.
 
-        The fraction *exposed* of each runs after the work of all replicas has *ended*, and the
-        rest as soon as it has *started*.
+        The fraction *exposed* of each collective runs after the *ended* tasks of all replicas. The
+        rest overlaps with computation, and starts after the *started* tasks.
         """
         builder, rings = self._builder, self._layout.data[stage]
         stream = self._layout.gpus.first_stream + stage
@@ -187,7 +188,7 @@ class StepGraph:
         return np.broadcast_to(done, ended.shape)
 
     def _add_sends(self) -> None:
-        """Add the activations and gradients that pass between stages."""
+        """Add the transfers of activations and gradients between pipeline stages."""
         builder, passes = self._builder, self.passes
         ready = np.hstack([stage.ready for stage in self.stages])
         done = np.hstack([stage.done for stage in self.stages])
@@ -205,7 +206,7 @@ class StepGraph:
             self.bytes['pipeline'] += count * size * len(flows.source)
 
     def _replica_flows(self, flows: Flows) -> tuple[Integers, Integers]:
-        """Return the indices of the flows to simulate, and the replica index of each."""
+        """Return the indices of the flows to simulate, and the replica of each flow."""
         chosen = np.flatnonzero(np.isin(flows.group, self._replicas))
         if self._symmetry:
             key = flows.group[chosen] * len(flows.kind) + flows.kind[chosen]
@@ -220,9 +221,9 @@ class StepGraph:
         calls: Sequence[Sequence[Call]],
         index: Integers,
     ) -> tuple[Floats, Floats]:
-        """Return the bytes of the *chosen* flows in ``calls[index]``, and the latency to add."""
+        """Return the sizes in bytes of the *chosen* flows, and the extra latency of each call."""
         flows = rings.flows
-        volumes = np.array([rings.volume(each, self._plan.algorithm) for each in calls])
+        volumes = np.array([rings.volume(sequence, self._plan.algorithm) for sequence in calls])
         inside, across, latency = volumes[index].T
         total = flows.weight * np.where(flows.crosses, across.sum(), inside.sum())
         self.bytes[dimension] += float(total.sum())

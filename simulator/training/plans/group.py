@@ -22,7 +22,9 @@ CACHED_STATES = 64  # fault combinations whose step time is cached
 
 
 class GpuGroup:
-    """The GPUs of one worker. Its work is charged to the first of them, the *leader*.
+    """The GPUs that form one worker.
+
+    The group's work is charged to its first GPU, the *leader*.
 
     A step is simulated once and reused until something changes. While a fault slows a GPU or a
     link, the leader's speed is scaled by the ratio of the normal step time to the degraded one.
@@ -33,7 +35,7 @@ class GpuGroup:
     steps : int
         Steps charged so far.
     totals : float array
-        Their summed `Breakdown`.
+        The sum of the `Breakdown` of those steps.
     undisturbed_seconds, undisturbed_steps
         The steps during which no device was down, and their duration, including communication
         between workers but excluding checkpoints.
@@ -63,11 +65,11 @@ class GpuGroup:
 
     @cached_property
     def nominal(self) -> StepResult:
-        """A step without stragglers and faults."""
+        """The result of simulating a step without stragglers or faults."""
         return self._deployment.simulate(self._worker)
 
     def charge(self, steps: int) -> float:
-        """Count the next *steps* and return their duration in seconds, including stragglers."""
+        """Record the next *steps* steps, and return their duration in seconds with stragglers."""
         self._note_cycle(steps)
         self.steps += steps
         if self._deployment.steady:
@@ -166,7 +168,7 @@ class GpuGroup:
             self._cluster.clock.timeout(0).callbacks.append(self._pace)
 
     def _pace(self, _: object) -> None:
-        """Set the leader's rate for the present state of the group's GPUs and links."""
+        """Update the leader's compute rate to reflect the state of the group's GPUs and links."""
         self._is_stale = False
         fabric = self._cluster.fabric
         is_stopped = not self._rates.all() or fabric.links['down'][self._links].any()

@@ -32,7 +32,7 @@ class GroupCosts(ComputeCosts):
         self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
 
     def run_step_in_stages(self, node: NodeState, fractions: Sequence[float]) -> Iterator[Work]:
-        """Yield the work of one step in stages.
+        """Yield the computation of one step in several parts, for overlap with communication.
 
         Gradients become final only in the backward pass of the last micro-batch, so *fractions*
         divide that pass.

@@ -1,4 +1,4 @@
-"""The memory needs of a deployment, in the form that the scenario checks use."""
+"""Per-GPU memory requirements of a parallel plan, for scenario validation."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ __all__ = ['gpu_holdings']
 def gpu_holdings(
     deployment: Deployment, facts: RunInfo, algorithm: Iterable[Holding]
 ) -> Iterator[Holding]:
-    """Yield the GPU memory requirement of each stage, largest first, then that of any servers.
+    """Yield the per-GPU memory requirement of each pipeline stage, largest first.
 
-    *algorithm* is the training algorithm's estimate for unsplit workers. Any state beyond that of
-    ordinary training, such as DiLoCo's outer state, is sharded over the GPUs of a worker.
+    The requirements of any servers follow. *algorithm* is the training algorithm's estimate for
+    unsplit workers. Any state beyond that of ordinary training, such as DiLoCo's outer state, is
+    sharded over the GPUs of a worker.
     """
     model, plan, profile = deployment.model, deployment.plan, deployment.profile
     training = sum(of_part(facts.profile, facts.profile.parameters or 0, facts.moments, 0).values())

@@ -1,4 +1,4 @@
-"""A plan's ranks on a network: the flows of each stage, and which of them are interchangeable."""
+"""The communication groups of a parallel plan on a network, and their symmetries."""
 
 from __future__ import annotations
 
@@ -56,9 +56,10 @@ class Layout:
         return not self._replica_kind.any()
 
     def distinct_replicas(self, slowdown: Floats) -> Integers:
-        """Return one replica per equivalence class. *slowdown* has shape (data, pipeline).
+        """Return the index of one representative of each class of equivalent replicas.
 
-        Replicas that differ drift apart. If they also compete for links, all are returned.
+        *slowdown* has shape (data, pipeline). Replicas that differ do not stay in lockstep, so if
+        they also share links, all replicas are returned.
         """
         features = np.column_stack([self._replica_kind, slowdown])
         distinct = np.sort(np.unique(features, axis=0, return_index=True)[1])
@@ -78,7 +79,7 @@ class Layout:
     def links(self) -> Integers:
         """Return the links that a step uses."""
         flows = [*self._replica_flows(), *(rings.flows for rings in self.data)]
-        links = np.unique(np.concatenate([[-1], *(each.links.ravel() for each in flows)]))
+        links = np.unique(np.concatenate([[-1], *(flow_set.links.ravel() for flow_set in flows)]))
         return links[1:]
 
     def _replica_flows(self) -> Iterator[Flows]:
@@ -87,7 +88,7 @@ class Layout:
 
 
 def distinct_flows(flows: Flows, among: Integers) -> Integers:
-    """Return the index of one representative flow per kind, chosen from *among*."""
+    """Return the index of one representative of each class of equivalent flows in *among*."""
     return among[np.sort(np.unique(flows.kind[among], return_index=True)[1])]
 
 
@@ -97,7 +98,7 @@ def remaining_bandwidth(
     """Return the bandwidth available to simulated flows after subtracting the omitted flows.
 
     *simulated* gives, for each set of flows, the indices of those that are simulated and the bytes
-    that the set sends per step. Omitted flows run in lockstep with their simulated twins.
+    that the set sends per step. Omitted flows run in lockstep with the equivalent simulated flows.
     """
     kept, total = np.zeros((2, len(bandwidth) + 1))  # the last entry absorbs the padding
     for flows, chosen, size in simulated:

@@ -27,7 +27,7 @@ class GpuMemory(NamedTuple):
 
     @property
     def total(self) -> float:
-        """Bytes of all components."""
+        """The total memory usage in bytes."""
         return float(sum(self))
 
 
@@ -40,7 +40,7 @@ def peak_memory(model: Architecture, plan: ParallelPlan, profile: DeviceProfile)
 def stage_memory(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, stage: int
 ) -> GpuMemory:
-    """Return the peak memory of a GPU of one pipeline stage."""
+    """Return the peak memory usage of a GPU in the given pipeline stage."""
     parameters = stage_parameters(model, plan, stage)
     element = model.element_bytes
 

@@ -19,7 +19,7 @@ ScheduleName = Literal['1f1b', 'gpipe']
 
 @dataclass(frozen=True)
 class ParallelPlan:
-    """How the GPUs of one worker share a model and a batch.
+    """The tensor, pipeline and data parallelism settings of one worker.
 
     The fields are the keys of the scenario section `parallelism`. A *chunk* is a run of
     consecutive layers; chunk ``c`` is on stage ``c % pipeline``.

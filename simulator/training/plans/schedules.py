@@ -33,7 +33,7 @@ class Passes(NamedTuple):
 
 
 def stage_order(plan: ParallelPlan, stage: int) -> tuple[Integers, Integers, Integers]:
-    """Return (is backward, chunk, micro-batch) arrays for a stage's passes in execution order.
+    """Return a stage's passes in execution order, as arrays (is_backward, chunk, micro_batch).
 
     GPipe runs all forward passes first. 1F1B alternates after a warm-up. With virtual stages,
     micro-batches move through the chunks in groups of one per stage (Narayanan et al., 2021).

@@ -1,7 +1,8 @@
 """Search for the fastest parallel plans that fit in memory.
 
-Every candidate gets a lower bound on its step time. Candidates are simulated in the order of their
-bounds until no bound is below the time of the last plan in the ranking, so the ranking is exact.
+Every candidate gets a lower bound on its step time. Candidates are simulated in ascending order of
+their bounds, until all remaining bounds exceed the step time of the last plan in the ranking. The
+ranking is therefore exact.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ MAX_MICRO_BATCH = 64
 
 
 class Ranked(NamedTuple):
-    """A plan and its simulated step."""
+    """A parallel plan and the result of simulating one step with it."""
 
     plan: ParallelPlan
     step: StepResult
@@ -38,7 +39,7 @@ class Ranked(NamedTuple):
 
 @dataclass
 class SearchResult:
-    """The best plans, fastest first, and the outcomes of the other candidates.
+    """The fastest plans found by a search, and statistics about the other candidates.
 
     Attributes
     ----------
@@ -47,7 +48,7 @@ class SearchResult:
     smallest : (float, ParallelPlan), optional
         The bytes per GPU of the valid plan that needs the least memory, and that plan.
     rejection : str
-        Why the first invalid candidate is invalid.
+        The reason why the first invalid candidate was rejected.
     """
 
     ranking: list[Ranked] = field(default_factory=list)
@@ -59,7 +60,7 @@ class SearchResult:
 
 
 def candidates(num_layers: int, gpus: int, given: Mapping[str, Any]) -> Iterator[ParallelPlan]:
-    """Yield the plans for a worker of *gpus* GPUs that agree with the *given* settings.
+    """Yield the candidate plans for *gpus* GPUs, keeping the settings in *given* fixed.
 
     Settings that never help are not tried: GPipe, unfused attention, and tensor parallelism without
     sequence parallelism. Some of the plans may be invalid for the model.
@@ -127,7 +128,10 @@ def lower_bound(
 
 
 def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int) -> SearchResult:
-    """Rank the *top* plans for the first *gpus* GPUs. The deployment's own plan is not used."""
+    """Return the *top* fastest plans for the first *gpus* GPUs of a deployment.
+
+    The settings in *given* are fixed. ``deployment.plan`` is ignored.
+    """
     model, profile = deployment.model, deployment.profile
     capacity = float(deployment.devices.memory[:gpus].min())
     network = GpuNetwork(deployment.network, profile, deployment.settings, streams=gpus)
@@ -167,7 +171,11 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
 
 
 def _is_redundant(plan: ParallelPlan, given: Mapping[str, Any]) -> bool:
-    """Return whether the search added selective recomputation, which FlashAttention makes moot."""
+    """Return whether a plan combines FlashAttention with selective recomputation needlessly.
+
+    Selective recomputation has no benefit with FlashAttention, so the search skips it unless the
+    user has set `recompute`.
+    """
     return 'recompute' not in given and plan.flash_attention and plan.recompute == 'selective'
 
 

@@ -1,4 +1,4 @@
-"""The training algorithm `single_worker`: one group of GPUs trains a model by itself."""
+"""The `single_worker` algorithm: training on a single group of GPUs."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from simulator.training.workloads.repeated import Executions, Program
 
 __all__ = ['single_worker']
 
-RECORDS = 100  # a long steady run is recorded in about this many strides
+RECORDS = 100  # a long run with constant step time is recorded at about this many points
 
 
 class GroupSteps(Executions):
-    """The training steps of one worker, which resumes from the last checkpoint after a crash.
+    """Executes the training steps of a single worker, resuming from a checkpoint after a crash.
 
     Attributes
     ----------
@@ -42,7 +42,10 @@ class GroupSteps(Executions):
         return done
 
     def timed_steps(self, checkpoints: Checkpoints, *, is_steady: bool) -> Program:
-        """Simulate step times without training a model, in bulk if the step time is constant."""
+        """Simulate the timing of the training steps without training a model.
+
+        If the step time is constant (*is_steady*), many steps are simulated at once.
+        """
         board = self.experiment.scoreboard
         stop, seconds = board.stop, self.worker.steady_seconds
         by_time = stop.time and int(stop.time / seconds)
@@ -61,15 +64,18 @@ class GroupSteps(Executions):
 
 
 def check(facts: RunInfo) -> Iterator[str]:
-    """Yield a problem unless all GPUs form one worker."""
+    """Yield an error unless all GPUs form a single worker."""
     if facts.deployment is None:
-        yield 'needs the section `parallelism`. Add it, or use all_reduce'
+        yield (
+            'single_worker requires a `parallelism` section. Add the section or use `all_reduce`.'
+        )
     elif facts.workers > 1:
         size = facts.deployment.plan.gpus
         yield (
-            f'the cluster holds {facts.workers} workers of {size} GPUs, which need a training '
-            'algorithm between them. Add one, such as `training: diloco`, or set parallelism.data '
-            f'to {facts.workers * facts.deployment.plan.data} for one worker'
+            f'The cluster has {facts.workers} workers of {size} GPUs each, so a distributed '
+            'training algorithm is required. Add one, such as `training: diloco`, or set '
+            f'`parallelism.data` to {facts.workers * facts.deployment.plan.data} to form a '
+            'single worker.'
         )
 
 
@@ -81,10 +87,11 @@ def predict(facts: RunInfo) -> dict[str, float]:
 
 @TrainingProperties(check=check, predict=predict)
 def single_worker(experiment: Experiment) -> dict[str, Any]:
-    """Train on one group of GPUs, as the section `parallelism` describes it.
+    """Train on a single group of GPUs, as configured in the `parallelism` section.
 
-    This is the default training algorithm of a scenario with `parallelism`. Convergence is that of
-    a single device. A crash loses the steps since the last checkpoint, or all without `checkpoint`.
+    This is the default training algorithm of a scenario with `parallelism`. Convergence is the same
+    as on a single device. A crash loses the steps since the last checkpoint, or all steps if there
+    is no `checkpoint` section.
 
     References
     ----------

@@ -1,4 +1,4 @@
-"""Simulate one training step of a parallel plan on the fabric."""
+"""Simulation of one training step under a parallel plan."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ FULL_SIMULATION_GPUS = 256  # up to this size, an irregular layout is simulated 
 
 
 class Breakdown(NamedTuple):
-    """Seconds of a step by activity, averaged over the stages. They sum to the step time.
+    """The step time in seconds, broken down by activity.
+
+    The values are averaged over the pipeline stages, and sum to the step time.
 
     Attributes
     ----------
@@ -48,7 +50,7 @@ class Breakdown(NamedTuple):
 
 @dataclass(frozen=True)
 class StepResult:
-    """The outcome of one step of one worker.
+    """The result of simulating one training step of a worker.
 
     Attributes
     ----------
@@ -78,7 +80,7 @@ def simulate_step(
 ) -> StepResult:
     """Simulate one step on the first ``plan.gpus`` hosts of a network.
 
-    The plan is not checked: one that does not fit in memory still gets a time.
+    The plan is not validated, so a plan that does not fit in memory still gets a step time.
 
     Parameters
     ----------
@@ -87,7 +89,7 @@ def simulate_step(
     slowdown : float array, shape (hosts,), optional
         Factor on the compute time of each GPU.
     symmetry : bool
-        Simulate only one of each kind of replica and flow.
+        Simulate only one representative of each class of equivalent replicas and flows.
 
     Examples
     --------
@@ -112,7 +114,10 @@ def simulate_layout(
     slowdown: Floats | None = None,
     symmetry: bool = True,
 ) -> StepResult:
-    """Run `simulate_step` on a layout, which can be reused for plans with the same degrees."""
+    """Simulate one training step on a prebuilt `Layout`.
+
+    This is `simulate_step` with a layout that can be reused for plans with the same degrees.
+    """
     symmetry = symmetry and (layout.is_uniform or plan.gpus > FULL_SIMULATION_GPUS)
     factors = np.ones(layout.grid.shape) if slowdown is None else slowdown[layout.grid]
     graph = StepGraph(model, plan, profile, layout, factors.max(axis=2), symmetry=symmetry)

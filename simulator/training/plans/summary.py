@@ -1,4 +1,4 @@
-"""The summary keys of a run with `parallelism`."""
+"""Summary metrics of a run with `parallelism`."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ OF_GRADIENTS = (
 
 
 def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
-    """Return step time, throughput, MFU and memory. *fullest* is the GPU with the highest usage.
+    """Return a run's step time, throughput, MFU and memory usage.
 
-    Only steps applied to the model are counted, and the time is that of the last finished round.
+    *fullest* is the memory requirement of the GPU with the highest usage. Only steps applied to the
+    model are counted, and the time is that of the last finished round.
     """
     deployment, board, groups = experiment.deployment, experiment.scoreboard, experiment.groups
     assert deployment is not None  # noqa: S101 - callers have `parallelism`

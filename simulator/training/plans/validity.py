@@ -30,18 +30,25 @@ def divisors(number: int) -> list[int]:
 
 
 def plan_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, str]]:
-    """Yield the key and the reason for each setting that makes a plan impossible."""
+    """Yield a (key, error message) pair for each invalid setting of a plan."""
     degrees = [degree for degree in divisors(model.num_heads) if _splits_kv(model, degree)]
     if plan.tensor not in degrees:
         heads = f'{model.num_heads} attention heads ({model.num_kv_heads} key-value heads)'
         valid = ', '.join(map(str, degrees))
-        yield 'tensor', f'{plan.tensor} GPUs cannot share {heads} evenly. Use one of {valid}'
+        yield (
+            'tensor',
+            (
+                f"The model's {heads} cannot be split evenly across {plan.tensor} GPUs. Use one "
+                f'of {valid}.'
+            ),
+        )
     yield from _layer_errors(model, plan)
     batch, unit = plan.global_batch_size, plan.data * plan.micro_batch_size
     if batch % unit:
         message = (
-            f'{batch} is not a multiple of data x micro_batch_size = {plan.data} x '
-            f'{plan.micro_batch_size} = {unit}. Use {-(-batch // unit) * unit}, or change those'
+            f'The batch size must be a multiple of `data` x `micro_batch_size` = {plan.data} '
+            f'x {plan.micro_batch_size} = {unit}, found {batch}. Use '
+            f'{-(-batch // unit) * unit}, or change `data` or `micro_batch_size`.'
         )
         yield 'global_batch_size', message
     else:
@@ -54,39 +61,45 @@ def _splits_kv(model: Architecture, degree: int) -> bool:
 
 
 def _layer_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, str]]:
-    chunks = f'pipeline x virtual_stages = {plan.pipeline} x {plan.virtual_stages} = {plan.chunks}'
+    chunks = (
+        f'`pipeline` x `virtual_stages` = {plan.pipeline} x {plan.virtual_stages} = {plan.chunks}'
+    )
     if not plan.layers:
         if plan.chunks > model.num_layers:
-            message = f"{chunks} exceeds the model's {model.num_layers} layers. Use fewer stages"
+            message = f"{chunks} exceeds the model's {model.num_layers} layers. Use fewer stages."
             yield 'pipeline', message
     elif len(plan.layers) != plan.chunks:
-        yield 'layers', f'expected one number per chunk ({chunks}), found {len(plan.layers)}'
+        yield 'layers', f'Expected one layer count per chunk ({chunks}), found {len(plan.layers)}.'
     elif sum(plan.layers) != model.num_layers:
         total = sum(plan.layers)
-        yield 'layers', f"must sum to the model's {model.num_layers} layers, found {total}"
+        yield (
+            'layers',
+            f"The counts must sum to the model's {model.num_layers} layers, found {total}.",
+        )
 
 
 def _schedule_errors(plan: ParallelPlan) -> Iterator[tuple[str, str]]:
     if (passes := 2 * plan.chunks * plan.micro_batches) > MAX_PASSES:
         message = (
-            f'{plan.micro_batches:,} micro-batches make {passes:,} passes per step, and at most '
-            f'{MAX_PASSES:,} can be simulated. Use a larger micro_batch_size or a smaller batch'
+            f'{plan.micro_batches:,} micro-batches require {passes:,} passes per step, but at '
+            f'most {MAX_PASSES:,} can be simulated. Increase `micro_batch_size` or reduce '
+            '`global_batch_size`.'
         )
         yield 'global_batch_size', message
     if plan.virtual_stages == 1:
         return
     if plan.pipeline == 1 or plan.schedule != '1f1b':
         message = (
-            f'interleaving needs schedule 1f1b and at least 2 stages, found {plan.schedule} and '
-            f'{plan.pipeline}. Use virtual_stages: 1'
+            'Interleaving requires `schedule: 1f1b` and at least 2 stages, found `schedule: '
+            f'{plan.schedule}` and `pipeline: {plan.pipeline}`. Set `virtual_stages: 1`.'
         )
         yield 'virtual_stages', message
     elif plan.micro_batches % plan.pipeline:
         unit = plan.data * plan.micro_batch_size * plan.pipeline
         message = (
-            f'interleaving needs a multiple of {plan.pipeline} micro-batches (one per stage), '
-            f'found {plan.micro_batches}. Make global_batch_size a multiple of {unit}, or use '
-            'virtual_stages: 1'
+            f'Interleaving requires a multiple of {plan.pipeline} micro-batches (one per '
+            f'stage), found {plan.micro_batches}. Set `global_batch_size` to a multiple of '
+            f'{unit}, or set `virtual_stages: 1`.'
         )
         yield 'virtual_stages', message
 
@@ -94,7 +107,7 @@ def _schedule_errors(plan: ParallelPlan) -> Iterator[tuple[str, str]]:
 def memory_remedy(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, capacity: float
 ) -> str:
-    """Return the single-setting changes that make a plan fit in *capacity* bytes per GPU."""
+    """Suggest changes to single settings that make a plan fit in *capacity* bytes per GPU."""
     options: dict[str, tuple[Any, ...]] = {
         'micro_batch_size': (1,),
         'schedule': ('1f1b',),
@@ -109,7 +122,9 @@ def memory_remedy(
             changed = replace(plan, **{key: value})
             needed = peak_memory(model, changed, profile).total
             if changed != plan and needed <= capacity:
-                changes.append(f'{key}: {str(value).lower()} ({format_bytes(needed)})')
+                changes.append(f'`{key}: {str(value).lower()}` ({format_bytes(needed)})')
                 break
-    remedy = f'it fits with {" or ".join(changes)}' if changes else 'raise tensor or pipeline'
-    return f'{remedy}. `bosphorus plan` searches the settings that you leave out'
+    remedy = 'Increase `tensor` or `pipeline`'
+    if changes:
+        remedy = f'The model fits with {" or ".join(changes)}'
+    return f'{remedy}. Use `bosphorus plan` to search over the settings that you omit.'

@@ -60,7 +60,7 @@ def collective(
     work: Annotated[FlopCount, Ge(0)] = 0.0,
     stream: bool | None = None,
 ) -> dict[str, Any]:
-    """Time a collective among the workers, without learning.
+    """Measure the duration of a collective operation among the workers, without training.
 
     All ranks start together, and start the next call when all have finished. Each rank may first do
     some computation, which stragglers slow down. A call is timed from the first rank's entry to the
@@ -87,7 +87,7 @@ def collective(
     whole = len(group.streamed) <= LARGE if stream is None else not stream
     whole |= algorithm.builtin == 'auto'  # it needs only a few flows per rank
     schedule = group.schedule if whole else group.streamed
-    study = _Study(experiment, group, schedule, work)
+    study = _CollectiveBenchmark(experiment, group, schedule, work)
     study.run(study.executions(repeat))
     seconds = sum(study.makespans) / len(study.makespans) if study.makespans else None
     moved = least_traffic(algorithm.properties.postcondition, schedule.ranks) * bytes
@@ -102,7 +102,7 @@ def collective(
     }
 
 
-class _Study(Executions):
+class _CollectiveBenchmark(Executions):
     """Runs and times consecutive calls of a collective."""
 
     what = 'the collective'

@@ -28,8 +28,8 @@ Budget = Annotated[int, Ge(1), Le(1_000_000)]
 Groups = Annotated[int, Ge(1), Le(10_000)]
 
 BASELINE_DECAY = 0.9  # decay of the reward baseline
-NEVER = -1e9  # the logit of a device that a group cannot run on
-RAISE = 1.25  # growth of the per-group work limit while there are too many groups
+FORBIDDEN_LOGIT = -1e9  # the logit of a device that a group cannot run on
+LIMIT_GROWTH = 1.25  # growth of the per-group work limit while there are too many groups
 NEIGHBORS = 2  # heaviest neighbors per direction that are used as features
 
 
@@ -125,25 +125,29 @@ def random_search(
 
 
 class _Trials:
-    """Evaluates placements of T groups on K devices, and keeps the best one."""
+    """Evaluates candidate placements of T operation groups on K devices, and keeps the best."""
 
     def __init__(self, problem: Problem, groups: int):
         self.problem, self.group = problem, grouped(problem, groups)
         allowed = np.ones((int(self.group.max()) + 1, len(problem.platform)), np.bool_)
         np.logical_and.at(allowed, self.group, problem.allowed)
         # Logits whose softmax is proportional to device speed.
-        self.scores = np.where(allowed, np.log(problem.platform.speed), NEVER)
+        self.scores = np.where(allowed, np.log(problem.platform.speed), FORBIDDEN_LOGIT)
         self.count, self.least, self.worst = 0, np.inf, 0.0
         self.best: Placement | None = None
 
     def noise(self, rng: np.random.Generator, executions: int, samples: int) -> Iterator[Floats]:
-        """Yield Gumbel noise (B, T, K) for each batch, for sampling with the Gumbel-max trick."""
+        """Yield Gumbel noise of shape (B, T, K) for each batch of B placements to sample."""
         for begun in range(0, executions, samples):
             count = min(samples, executions - begun)
             yield -np.log(rng.exponential(size=(count, *self.scores.shape)))
 
     def seconds(self, placements: Integers) -> Floats:
-        """Return the runtimes of placements (B, T), or infinity for those that do not fit."""
+        """Simulate a batch of placements and return their runtimes in seconds.
+
+        *placements* has shape (B, T). The runtime is infinite if a placement does not fit in
+        memory.
+        """
         problem = self.problem
         places = [problem.placed(devices) for devices in placements[:, self.group]]
         runtimes = np.array([problem.simulated(p) if fits(problem, p) else np.inf for p in places])
@@ -159,16 +163,17 @@ class _Trials:
         """Return the best placement, or raise an error if none fit into memory."""
         if self.best is None:
             raise PlacementError(
-                f'{name}: none of {self.count} placements fits into memory; raise executions, '
-                'or choose a memory-aware placement method'
+                f'{name}: None of the {self.count} sampled placements fits into memory. '
+                'Increase `executions` or use a memory-aware placement method.'
             )
         return self.best
 
 
 class Policy:
-    """An autoregressive policy that maps group features (T, F) to one device per group.
+    """An autoregressive policy that assigns a device to each operation group.
 
-    Devices are sampled from the softmax of *scores* (T, K) plus the network's output.
+    The group features have shape (T, F). Devices are sampled from the softmax of *scores*, of shape
+    (T, K), plus the network's output.
     """
 
     def __init__(self, known: Floats, scores: Floats, units: int, entropy: float = 0.0):
@@ -189,25 +194,29 @@ class Policy:
         self.network = Network(chain, _likelihood(entropy))
 
     def sample(self, parameters: Floats, noise: Floats) -> Integers:
-        """Sample devices (B, T) with the Gumbel noise (B, T, K).
+        """Sample a batch of placements with the Gumbel-max trick.
 
-        All positions are sampled in parallel, conditioned on the previous pass, until nothing
-        changes. Because each depends only on earlier ones, this equals sequential sampling, but
-        takes few passes.
+        *noise* has shape (B, T, K), and the result has shape (B, T). All positions are sampled in
+        parallel, conditioned on the previous pass, until nothing changes. Because each position
+        depends only on earlier ones, this equals sequential sampling but takes few passes.
         """
-        drawn: Integers = np.zeros(noise.shape[:2], np.int64)
+        devices: Integers = np.zeros(noise.shape[:2], np.int64)
         while True:
-            scores = self.network.outputs(parameters[None], self.inputs(drawn))[0]
-            before, drawn = drawn, (scores + noise).argmax(axis=2)
-            if (drawn == before).all():
-                return drawn
+            scores = self.network.outputs(parameters[None], self.inputs(devices))[0]
+            before, devices = devices, (scores + noise).argmax(axis=2)
+            if (devices == before).all():
+                return devices
 
     def samples(self, devices: Integers, advantages: Floats) -> tuple[Floats, Floats]:
-        """Return a training batch: inputs, and one-hot targets scaled by the advantages (B,)."""
+        """Return a training batch of inputs and one-hot targets scaled by the advantages."""
         return self.inputs(devices), (self._one_hot[devices] * advantages[:, None, None])[None]
 
     def inputs(self, devices: Integers) -> Floats:
-        """Return the encoder inputs, then the decoder inputs with the previous group's device."""
+        """Build the network inputs for a batch of placements.
+
+        The encoder inputs come first. The decoder inputs follow, and include the device of the
+        previous group.
+        """
         inputs = np.repeat(self._known, len(devices), axis=0)
         inputs[:, devices.shape[1] + 1 :, -len(self._one_hot) :] = self._one_hot[devices[:, :-1]]
         return inputs[None]
@@ -224,27 +233,28 @@ def _likelihood(weight: float) -> Loss:
         gradient = probabilities * advantages.sum(axis=-1, keepdims=True) - advantages
         return values, gradient + weight * probabilities * (logs + entropy)
 
-    return Loss(lambda *given: slopes(*given)[0], slopes)
+    return Loss(lambda *arguments: slopes(*arguments)[0], slopes)
 
 
 def grouped(problem: Problem, most: int) -> Integers:
-    """Assign each unit to one of at most *most* groups, if device kinds allow it.
+    """Merge the colocation groups of a graph into at most *most* larger groups.
 
-    Units that exchange the most bytes are merged first, as long as no group exceeds twice the
-    average work. While there are too many groups, this limit is raised gradually, so that no group
-    becomes heavy enough to dominate the runtime.
+    Groups that require different device kinds are never merged, so more groups may remain. Those
+    that exchange the most bytes are merged first, as long as no group exceeds twice the average
+    work. While there are too many groups, this limit is raised gradually, so that no group becomes
+    heavy enough to dominate the runtime.
     """
     unit, graph = problem.unit, problem.graph
     before, after = unit[graph.before], unit[graph.after]
     heaviest = np.argsort(-graph.outputs[graph.before], kind='stable')
     pairs = list(zip(before[heaviest].tolist(), after[heaviest].tolist(), strict=True))
-    # Finally, merge unconnected units in topological order.
+    # Finally, merge unconnected colocation groups in topological order.
     order = [(k, k + 1) for k in range(problem.units - 1)]
     group, kinds = UnionFind(range(problem.units)), list(problem.kinds)
     work = problem.of_units(graph.flops)
     total = float(work.sum()) or 1.0
     limit, left = 2 * total / most, problem.units
-    while left > most and limit < 2 * RAISE * total:
+    while left > most and limit < 2 * LIMIT_GROWTH * total:
         for pair in (*pairs, *order):
             one, other = group[pair[0]], group[pair[1]]
             conflict = kinds[one] and kinds[other] and kinds[one] != kinds[other]
@@ -254,17 +264,17 @@ def grouped(problem: Problem, most: int) -> Integers:
             work[group[one]] = work[one] + work[other]
             kinds[group[one]] = kinds[one] or kinds[other]
             left -= 1
-        limit *= RAISE
+        limit *= LIMIT_GROWTH
     numbers: dict[int, int] = {}
     return np.array([numbers.setdefault(group[k], len(numbers)) for k in range(problem.units)])
 
 
 def features(problem: Problem, group: Integers) -> Floats:
-    """Return the features of each group (T, F), standardized per column.
+    """Return the standardized features of the operation groups, as an array of shape (T, F).
 
-    The features are the logarithms of its FLOP count, of its parameter, output, incoming and
-    outgoing bytes and of its operation count per type, and the positions of its heaviest
-    predecessors and successors.
+    The features of a group are the logarithms of its FLOP count, of its parameter, output, incoming
+    and outgoing bytes and of its operation count per type, and the positions of its heaviest
+    predecessors and successors. Each column is standardized.
     """
     graph, count = problem.graph, int(group.max()) + 1
     of = group[problem.unit]
@@ -283,7 +293,10 @@ def features(problem: Problem, group: Integers) -> Floats:
 
 
 def _heaviest(between: Floats) -> Floats:
-    """Return the relative positions of each row's heaviest neighbors, or -1 if missing."""
+    """Return the relative positions of the neighbors with which each group exchanges most bytes.
+
+    A missing neighbor has the position -1.
+    """
     order = np.argsort(-between, axis=1, kind='stable')[:, :NEIGHBORS]
-    there = np.take_along_axis(between, order, axis=1) > 0
-    return np.where(there, order / len(between), -1.0)
+    exists = np.take_along_axis(between, order, axis=1) > 0
+    return np.where(exists, order / len(between), -1.0)

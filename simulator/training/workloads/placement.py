@@ -37,7 +37,7 @@ __all__ = ['PlacedGraph', 'placement', 'placement_errors', 'problem_of']
 
 
 def problem_of(graph: OperationGraph, facts: RunInfo) -> Problem:
-    """Return the problem of placing the operations of *graph* on the workers."""
+    """Build the placement problem for assigning the operations of *graph* to the workers."""
     place: Any = facts.network, facts.devices, facts.hosts  # callers have a cluster
     return Problem(graph, Platform.of(*place, routing=facts.link_settings.routing))
 
@@ -58,10 +58,10 @@ class _NeedsExecutionsError(Exception):
 
 
 def placement_errors(operations: OperationGraph, method: Choice, facts: RunInfo) -> Iterator[str]:
-    """Place *operations* as the run will, and yield the error if they do not fit into memory.
+    """Yield an error if the placement that *method* produces does not fit into memory.
 
-    A method that searches is stopped at its first trial, so only its starting point is checked.
-    A plug-in is not run.
+    A search-based method is stopped at its first trial, so only its starting point is checked.
+    Plugins are not run.
     """
     if not method.builtin or facts.devices is None:
         return
@@ -81,7 +81,7 @@ def placement_errors(operations: OperationGraph, method: Choice, facts: RunInfo)
 
 
 def check(facts: RunInfo, *, graph: Choice, method: Choice, **_: Any) -> Iterator[str]:
-    """Yield an error if the graph, as the method places it, does not fit into memory."""
+    """Yield an error if the placed graph does not fit into device memory."""
     try:
         operations = _operations(graph, facts.seed)
     except BosphorusError:
@@ -104,8 +104,8 @@ def placement(
     output is sent once to each device that needs it. Devices never exceed their memory. Straggler
     delays are sampled at the start of each execution.
 
-    If a device with an operation crashes, the execution restarts once all devices have recovered.
-    Its time is measured from the first attempt.
+    If a device that runs an operation crashes, the execution restarts once all devices have
+    recovered. The execution time is measured from the first attempt.
 
     Parameters
     ----------
@@ -120,7 +120,10 @@ def placement(
     """
     operations = graph(experiment.cluster.seeds.stream('operations'))
     if experiment.cluster.devices.kinds and not any(operations.kinds):
-        warn('cluster.device.kind has no effect: no operation of the graph asks for a kind')
+        warn(
+            '`cluster.device.kind` has no effect, because no operation in the graph requires '
+            'a specific device kind.'
+        )
     study = PlacedGraph(experiment, operations, method, scheduler)
     study.run(study.executions(repeat))
     return study.figures()

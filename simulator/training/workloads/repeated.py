@@ -22,7 +22,7 @@ Program: TypeAlias = Generator[Event, Any, Any]
 
 
 class Executions:
-    """Base class of workloads that are executed repeatedly on some devices, and timed.
+    """Base class for workloads that are executed and timed repeatedly on a set of devices.
 
     A subclass defines a `program` per device, or overrides `begin`. A crash aborts the current
     attempt, including its programs and everything started with `launch` and `call`.
@@ -74,7 +74,10 @@ class Executions:
         self.experiment.scoreboard.end()
 
     def execution(self, step: int, repeats: int = 1) -> Program:
-        """Execute once, retrying after crashes, and record the time divided by *repeats*."""
+        """Execute the workload once, retrying after crashes.
+
+        The recorded duration is the elapsed time divided by *repeats*.
+        """
         cluster, clock, done = self.experiment.cluster, self.experiment.clock, False
         self.since, self._crashes = clock.now, 0
         while not done:
@@ -105,7 +108,7 @@ class Executions:
         return over
 
     def group(self, devices: list[int], schedule: Schedule | Streamed, name: str) -> Group:
-        """Return a group of devices that can `call` a collective together."""
+        """Create a group of devices that run a collective together through `call`."""
         self._groups.append(Group(self.experiment.cluster, devices, schedule, name=name))
         return self._groups[-1]
 
@@ -117,7 +120,7 @@ class Executions:
         self.experiment.waited(group.devices[rank], group.name, step, since)
 
     def _changed(self, device: int) -> None:
-        """Abort the attempt because a device has crashed or recovered."""
+        """Abort the current attempt if one of its devices has crashed or recovered."""
         if device in self.nodes:
             _end_attempt(self._over, False)
 
@@ -146,6 +149,6 @@ class Executions:
 
 
 def _end_attempt(over: Event, done: bool, _: Event | None = None) -> None:
-    """End an attempt, unless it has already ended, possibly at the same instant."""
+    """Trigger the event that ends an attempt, unless it has already been triggered."""
     if not over.triggered:
         over.succeed(done)

@@ -1,4 +1,4 @@
-"""The `resilience` workload: test an aggregation rule at fixed parameters."""
+"""The `resilience` workload: measure the bias of an aggregation rule under attack."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from simulator.training.runtime.rules import Rule
 
 __all__ = ['resilience']
 
-AT_ONCE = 1024  # batch size for computing the full gradient
+GRADIENT_BATCH_SIZE = 1024  # batch size for computing the full gradient
 
 
 def check(
@@ -35,35 +35,44 @@ def check(
     byzantine: int = 0,
     **_: Any,
 ) -> Iterator[str]:
-    """Yield the options that conflict with each other or with the number of workers."""
+    """Yield an error for each option that conflicts with another or with the worker count."""
     yield from problems(aggregation, facts.workers)
     if byzantine and attack is None:
-        yield f'byzantine(={byzantine}) needs an attack, such as sign_flip'
+        yield (
+            f'`byzantine: {byzantine}` requires an attack. Set `attack`, for example `attack: '
+            'sign_flip`.'
+        )
     if attack is not None and not byzantine:
-        yield f'{attack.name} needs at least one Byzantine worker; set byzantine: 1'
+        yield (
+            f'{attack.name} requires at least one Byzantine worker. Set `byzantine` to 1 or more.'
+        )
     if byzantine >= facts.workers:
         yield (
-            f'`byzantine` ({byzantine}) must be less than the number of workers ({facts.workers})'
+            f'`byzantine` must be less than the number of workers ({facts.workers}), found '
+            f'{byzantine}.'
         )
     if attack is None:
         return
     properties = attack.properties
     if properties.acts_on != 'values':
         yield (
-            f'{attack.name} acts on {properties.acts_on}, but this workload supports only attacks '
-            'on values'
+            f'{attack.name} acts on {properties.acts_on}, but this workload supports only '
+            'attacks on values. Use another attack.'
         )
     if properties.needs_receiver or properties.per_receiver:
         yield (
-            f'{attack.name} needs several receivers, but this workload has only one; use '
-            'another attack'
+            f'{attack.name} requires several receivers, but this workload has only one. Use '
+            'another attack.'
         )
 
 
 def predict(
     facts: RunInfo, *, aggregation: Choice, byzantine: int = 0, **_: Any
 ) -> dict[str, float]:
-    """Return the rule's published constant, which bounds |E[F] - g| relative to the deviation."""
+    """Return the published robustness constant of the aggregation rule.
+
+    The constant bounds |E[F] - g| relative to the deviation of the gradients.
+    """
     value = constant(aggregation, facts.workers, byzantine)
     return {} if value is None else {'constant': value}
 
@@ -145,16 +154,19 @@ def resilience(
 
 
 def gradients(learning: Learning, parameters: Floats, workers: int) -> Floats:
-    """Return each worker's gradient (workers, d) at *parameters* on its next mini-batch."""
+    """Compute each worker's gradient at *parameters* on its next mini-batch.
+
+    The result has shape (workers, d).
+    """
     pending = [learning.request(worker, parameters) for worker in range(workers)]
     return np.stack([request.value for request in pending])
 
 
 def full_gradient(learning: Learning, parameters: Floats) -> Floats:
-    """Return the gradient (d,) at *parameters* on all training samples, in double precision."""
+    """Compute the gradient at *parameters* over all training samples, in double precision."""
     model, (inputs, targets) = learning.pool.model, learning.data.train
     total = np.zeros(model.dimension)
-    for part in np.array_split(np.arange(len(inputs)), ceil(len(inputs) / AT_ONCE)):
+    for part in np.array_split(np.arange(len(inputs)), ceil(len(inputs) / GRADIENT_BATCH_SIZE)):
         samples = inputs[part][None], targets[part][None]
         result = model.losses_and_gradients(parameters[None], *samples)
         total += len(part) * result.gradients[0].astype(np.float64)

@@ -1,4 +1,4 @@
-"""The resources of a trace replay: a device's parallel queues, and messages between ranks."""
+"""Device queues and point-to-point messaging for execution trace replay."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ _INSTANT = 1e-15
 
 
 @dataclass
-class _Timed:
-    """A timed operation, with the seconds of work remaining at time `since`."""
+class _RunningOperation:
+    """A running operation, with the seconds of work that remained at time `since`."""
 
     work: float
     since: float
@@ -34,8 +34,8 @@ class DeviceQueues:
     """The host and the GPU streams of one device, each running one operation at a time.
 
     The fabric gives a device a single compute queue. The *main* queue runs there, so it appears in
-    the traces. The others run on timers that follow the device's rate, so faults affect them too.
-    A queue takes operations in the order in which they become ready, then in that of the trace.
+    the traces. The other queues run on timers that follow the device's rate, so faults affect them
+    too. A queue runs operations in the order in which they become ready, with ties in trace order.
     """
 
     def __init__(self, cluster: Cluster, device: int, main: str, step: int):
@@ -46,12 +46,12 @@ class DeviceQueues:
         self._step = step
         self._ready = defaultdict[str, list[tuple[float, int, str, float, Callback]]](list)
         self._busy: set[str] = set()
-        self._timed: dict[str, _Timed] = {}
+        self._timed: dict[str, _RunningOperation] = {}
         self._rate = float(cluster.fabric.devices['rate'][device])
         cluster.fabric.on_device_rate.append(self._rate_changed)
 
     def add(self, queue: str, index: int, name: str, seconds: float, done: Callback) -> None:
-        """Add an operation that is ready; `dispatch` starts it."""
+        """Enqueue an operation that is ready to run, to be started by `dispatch`."""
         heapq.heappush(self._ready[queue], (self._cluster.clock.now, index, name, seconds, done))
 
     def dispatch(self) -> None:
@@ -67,7 +67,7 @@ class DeviceQueues:
                 ended = cluster.work(self._device, seconds, name, 'compute', self._step)
                 ended.callbacks.append(partial(self._finish, queue, done))
             else:
-                self._timed[queue] = _Timed(seconds, cluster.clock.now, done)
+                self._timed[queue] = _RunningOperation(seconds, cluster.clock.now, done)
                 self._set_timer(queue)
 
     def close(self) -> None:
@@ -105,14 +105,20 @@ class DeviceQueues:
 
 
 class Mailbox:
-    """The point-to-point messages of one execution. Both ends finish when a message arrives."""
+    """The point-to-point messages of one execution of a trace.
+
+    The send and the receive operation both finish when the message arrives.
+    """
 
     def __init__(self) -> None:
         self._arrived: set[Transfer] = set()
         self._waiting = defaultdict[Transfer, dict[int, Callback]](dict)
 
     def wait(self, rank: int, transfer: Transfer, done: Callback) -> bool:
-        """Call *done* when a message arrives. Return False instead if it already has."""
+        """Register *done* to be called when a message arrives, and return True.
+
+        If the message has already arrived, return False without calling *done*.
+        """
         if transfer in self._arrived:
             return False
         self._waiting[transfer][rank] = done

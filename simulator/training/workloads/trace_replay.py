@@ -34,7 +34,10 @@ Floats = NDArray[np.float64]
 def call_of(
     call: Call, facts: RunInfo, all_reduce: Choice, devices: list[int] | None = None
 ) -> tuple[Schedule, Floats]:
-    """Return a collective's schedule and the bytes of its chunks; by default, among all workers."""
+    """Return the schedule of a traced collective call, and its chunk sizes in bytes.
+
+    *devices* defaults to all workers.
+    """
     kind, size = call
     devices = facts.hosts if devices is None else devices
     count = len(devices)
@@ -55,7 +58,7 @@ def call_of(
 def predict(
     facts: RunInfo, *, path: str | list[str], all_reduce: Choice, repeat: int = 1
 ) -> dict[str, float]:
-    """Return the bytes sent, and the compute time of the busiest queue of any worker."""
+    """Predict the total bytes sent and the compute time of the busiest queue on any worker."""
     assert facts.devices is not None  # noqa: S101 - predictions need a cluster
     plans = read_ranks(path, facts.workers)
     calls = Counter[GroupCall]()
@@ -81,13 +84,13 @@ def execution_trace(
     all_reduce: Annotated[Choice, ALL_REDUCES] = ALL_REDUCES.choice('ring'),
     repeat: Annotated[int, Ge(1), Le(100_000)] = 1,
 ) -> dict[str, Any]:
-    """Replay a Chakra execution trace (.et or JSON): one file for all workers, or one per rank.
+    """Replay a Chakra execution trace (.et or JSON) on the simulated cluster.
 
-    An operation starts when its data dependencies are done. It takes its measured time or, without
-    one, its ``num_ops`` at the device's speed; stragglers stretch both. The host and each GPU
-    stream run side by side, one operation at a time. Collectives run within their process group,
-    in order. Their bytes, and those of sends, cross the cluster's links; the times measured for
-    communication are ignored.
+    An operation starts when its data dependencies have finished. It takes its measured time or, if
+    there is none, the time for its ``num_ops`` at the device's speed. Stragglers slow down both.
+    The host and the GPU streams run concurrently, each executing one operation at a time.
+    Collectives run in order within their process group. Collectives and sends are simulated on the
+    cluster's links, and their measured times are ignored.
 
     If a worker crashes, the execution restarts once all workers have recovered. Its time is
     measured from the first attempt.
@@ -95,8 +98,9 @@ def execution_trace(
     Parameters
     ----------
     path : str or list of str
-        One trace that all workers replay. For one trace per rank: their folder, their prefix
-        (``run`` for ``run.0.et``, ``run.1.et``, ...), or a list of files in rank order.
+        A single trace file that all workers replay. For one trace per rank, specify their folder,
+        their prefix (``run`` for ``run.0.et``, ``run.1.et``, ...), or a list of files in rank
+        order.
     all_reduce : collective
         All-reduce algorithm.
     repeat : int
@@ -130,7 +134,7 @@ def _busiest_queue(plan: RankPlan, seconds: Floats) -> tuple[str, float]:
 
 
 class _Replay(Executions):
-    """The executions of all ranks."""
+    """Replays the traces of all ranks on the cluster."""
 
     def __init__(self, experiment: Experiment, plans: list[RankPlan], all_reduce: Choice):
         super().__init__(experiment, experiment.workers)
@@ -155,7 +159,7 @@ class _Replay(Executions):
         cluster.diagnoses.append(lambda: self._mailbox.diagnosis())  # noqa: PLW0108 - it is replaced
 
     def begin(self, step: int) -> Event:
-        """Start all ranks. Messages of an abandoned attempt go to that attempt's mailbox."""
+        """Start replaying on all ranks, with a new mailbox that excludes aborted attempts."""
         self._mailbox = Mailbox()
         return super().begin(step)
 
@@ -199,7 +203,10 @@ class _Replay(Executions):
     def _start(
         self, rank: int, index: int, queues: DeviceQueues, step: int, done: Callable[[], None]
     ) -> bool:
-        """Start an operation. Return False, and never call *done*, if it is already complete."""
+        """Start an operation, and return whether it is still in progress.
+
+        If the operation completes immediately, *done* is never called.
+        """
         plan = self._plans[rank]
         if (call := plan.calls.get(index)) is not None and len(call.members) > 1:
             group, sizes = self._calls[call]

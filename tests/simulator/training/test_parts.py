@@ -43,10 +43,10 @@ def test_an_order_is_kept():
 
 @pytest.mark.parametrize('devices', [[0, 1], [0, 1, 2, 2], [0, 1, 2, 7], [0, 1, 2, 3, 3]])
 def test_an_order_that_leaves_somebody_out(devices):
-    [told] = check_grid(facts(workers=4, per_box=4), devices, 2, 'stages', 'pipelines')
-    assert told == f'devices: {devices} must name each of the 4 workers once'
+    [error] = check_grid(facts(workers=4, per_box=4), devices, 2, 'stages', 'pipelines')
+    assert error == f'devices: Expected each of the 4 workers exactly once, found {devices}.'
 
 
 def test_workers_that_are_left_over():
-    [told] = check_grid(facts(workers=4, per_box=4), [], 3, 'degree', 'teams')
-    assert told == '4 workers are not whole teams of degree(=3); change either'
+    [error] = check_grid(facts(workers=4, per_box=4), [], 3, 'degree', 'teams')
+    assert error.startswith('4 workers cannot be divided into teams of 3 devices. Set `degree`')

@@ -81,16 +81,16 @@ def test_workers_draw_independently(make_experiment):
     ('options', 'message'),
     [
         ({'aggregation': {'krum': {'f': 4}}}, 'krum needs n >= 2f + 3: n=9, f=4'),
-        ({'byzantine': 2}, 'byzantine(=2) needs an attack, such as sign_flip'),
-        ({'attack': 'zero'}, 'zero needs at least one Byzantine worker; set byzantine: 1'),
+        ({'byzantine': 2}, '`byzantine: 2` requires an attack'),
+        ({'attack': 'zero'}, 'zero requires at least one Byzantine worker'),
         (
             {'attack': 'zero', 'byzantine': 9},
-            '`byzantine` (9) must be less than the number of workers (9)',
+            '`byzantine` must be less than the number of workers (9), found 9',
         ),
         ({'attack': 'label_flip', 'byzantine': 1}, 'label_flip acts on data'),
         ({'attack': 'rush', 'byzantine': 1}, 'rush acts on time'),
-        ({'attack': 'dissensus', 'byzantine': 1}, 'dissensus needs several receivers, but'),
-        ({'attack': 'equivocate', 'byzantine': 1}, 'equivocate needs several receivers, but'),
+        ({'attack': 'dissensus', 'byzantine': 1}, 'dissensus requires several receivers, but'),
+        ({'attack': 'equivocate', 'byzantine': 1}, 'equivocate requires several receivers, but'),
     ],
 )
 def test_what_does_not_fit_is_said_with_the_numbers(options, message):

@@ -127,5 +127,5 @@ def test_the_same_seed_learns_the_same():
 def test_nothing_fits(place):
     graph = OperationGraph(list('abcd'), 1e9, 10.0, 0.0, [], [])
     problem, _ = problem_of(graph, hosts=2, memory=19.0)
-    with pytest.raises(PlacementError, match='none of 20 placements fits into memory'):
+    with pytest.raises(PlacementError, match='None of the 20 sampled placements fits into memory'):
         place(problem, np.random.default_rng(0), executions=20)

@@ -118,5 +118,5 @@ def test_a_layer_that_does_not_know_its_output_is_refused():
     model, _ = graph('linear', 'layer')
     blind = [layer._replace(outputs=None) for layer in model.layers]
     model.layers = tuple(blind)
-    with pytest.raises(PlacementError, match=r"layer '1-.*' does not declare its output shape"):
+    with pytest.raises(PlacementError, match=r"Layer '1-.*' does not declare its output shape"):
         graph_of(profile_of(model, (8, 8)), 4)

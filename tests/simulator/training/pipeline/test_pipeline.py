@@ -121,8 +121,8 @@ def test_memory_is_checked_beforehand(tmp_path):
     assert messages(scenario(workers=3, cluster=tight, schedule='fill_drain', **split)) == [
         (
             'stage 0 needs 4.72 kB at once (weights 440 B, gradients 440 B, activations 3.84 kB),'
-            ' but device 0 has 3 kB; use more stages, smaller micro-batches with the schedule '
-            '1f1b, or devices with more memory'
+            ' but device 0 has 3 kB. Use more stages, smaller micro-batches with '
+            '`schedule: 1f1b`, or devices with more memory.'
         )
     ]
     order = {'overrides': {'devices': {'1': {'memory': '1 kB'}}}}
@@ -151,11 +151,11 @@ def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
 @pytest.mark.parametrize(
     ('options', 'wrong'),
     [
-        ({'stages': 3}, r'4 workers are not whole pipelines of stages\(=3\)'),
+        ({'stages': 3}, '4 workers cannot be divided into pipelines of 3 devices'),
         ({'stages': 4, 'layers': [2, 4]}, 'one layer count for each of the 4 stages'),
         ({'stages': 2, 'layers': [2, 2]}, r'must sum to the number of model layers \(6\)'),
-        ({'stages': 2, 'micro_batches': 33}, r'\(33\) must not exceed the mini-batch size \(32\)'),
-        ({'stages': 2, 'devices': [0, 1]}, 'must name each of the 4 workers once'),
+        ({'stages': 2, 'micro_batches': 33}, r'at most the mini-batch size \(32\), found 33'),
+        ({'stages': 2, 'devices': [0, 1]}, 'each of the 4 workers exactly once'),
     ],
 )
 def test_what_does_not_fit_is_told_before(options, wrong):

@@ -64,11 +64,11 @@ def test_stages_tell_what_they_hold_send_and_keep():
 
 
 def test_what_can_not_be_cut():
-    with pytest.raises(PlacementError, match=r'`stages` \(3\) must not exceed .* layers \(2\)'):
+    with pytest.raises(PlacementError, match=r'`stages` must be at most .* \(2\), found 3'):
         stages_of(profile(1, 1), 3)
     with pytest.raises(PlacementError, match=r'must sum to the number of model layers \(2\)'):
         stages_of(profile(1, 1), 2, [2, 2])
     silent = profile(1)
     silent = Profile((replace(silent.layers[0], name='torch', outputs=None),))
-    with pytest.raises(PlacementError, match="layer 'torch' does not declare its output shape"):
+    with pytest.raises(PlacementError, match="Layer 'torch' does not declare its output shape"):
         stages_of(silent, 1)

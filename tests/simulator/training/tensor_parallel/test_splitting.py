@@ -74,7 +74,7 @@ def test_all_is_held_and_computed_and_what_is_split_only_once(way, devices, name
 
 @pytest.mark.parametrize('name', ['cnn', 'rnn', 'lstm', 'gru', 'ngram'])
 def test_other_products_are_refused(name):
-    with pytest.raises(PlacementError, match=r'convolution or recurrent layer.*use a dense model'):
+    with pytest.raises(PlacementError, match=r'convolutional or recurrent.*Use a dense model'):
         split(name, TEXT if name == 'ngram' else Task((8, 8), 3), 2, 'columns')
 
 

@@ -215,9 +215,9 @@ def test_memory_is_shared_out_and_enforced(tmp_path):
     run(scenario(workers=2, hidden=[16], cluster=limit), tmp_path / 'fits')
     (message,) = messages(scenario(workers=1, hidden=[16], cluster=limit))
     assert message == (
-        'part 0 of a team needs 8.384 kB at once (weights 1.12 kB, gradients 1.12 kB, '
-        'activations 6.144 kB), but device 0 has 5.248 kB; use a larger degree, smaller '
-        'mini-batches, or devices with more memory'
+        'Tensor-parallel rank 0 needs 8.384 kB at once (weights 1.12 kB, gradients 1.12 kB, '
+        'activations 6.144 kB), but device 0 has 5.248 kB. Use a larger `degree`, smaller '
+        'mini-batches, or devices with more memory.'
     )
 
 
@@ -232,11 +232,11 @@ def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
 @pytest.mark.parametrize(
     ('options', 'wrong'),
     [
-        ({'degree': 3}, r'4 workers are not whole teams of degree\(=3\); change either'),
-        ({'devices': [0, 1]}, 'must name each of the 4 workers once'),
-        ({'learning': {'model': 'cnn', 'data': 'digits'}}, 'convolution or recurrent layer'),
-        ({'learning': {'model': 'gru', 'data': 'digits'}}, 'convolution or recurrent layer'),
-        ({'degree': 2, 'learning': {'batch': [8, 16]}}, 'teams need the same mini-batch size'),
+        ({'degree': 3}, 'cannot be divided into tensor-parallel groups of 3 devices. Set `degree`'),
+        ({'devices': [0, 1]}, 'each of the 4 workers exactly once'),
+        ({'learning': {'model': 'cnn', 'data': 'digits'}}, 'convolutional or recurrent layers'),
+        ({'learning': {'model': 'gru', 'data': 'digits'}}, 'convolutional or recurrent layers'),
+        ({'degree': 2, 'learning': {'batch': [8, 16]}}, 'requires the same mini-batch size'),
     ],
 )
 def test_what_does_not_fit_is_told_before(options, wrong):
@@ -328,4 +328,4 @@ def test_figures_alone_do_not_tell_how_a_model_is_split():
         with collect_warnings() as warnings:
             assert not messages(scenario(kind=kind, learning=learning))
         [warning] = warnings
-        assert warning.startswith('learning.simulate_as gives only a size')
+        assert warning.startswith('`learning.simulate_as` specifies only a model size')
