@@ -1,4 +1,4 @@
-"""Turn files of measurements into a profile and a summary of its errors."""
+"""Calibration of a device profile from measurement files, with a summary of its accuracy."""
 
 from __future__ import annotations
 
@@ -31,7 +31,11 @@ NETWORK_RATES = tuple(rate * 1e9 / 8 for rate in (1, 10, 25, 50, 100, 200, 400, 
 
 
 class Accuracy(NamedTuple):
-    """Relative errors of one quantity: the median before the fit, and cross-validated after it."""
+    """The relative prediction errors for one measured quantity.
+
+    *median_before* is the median error before the fit. *median* and *mean* are the cross-validated
+    errors after the fit.
+    """
 
     quantity: str
     rows: int
@@ -58,7 +62,7 @@ class Calibration:
     notes: list[str] = field(default_factory=list)
 
     def add(self, quantity: str, fit: Fit, chosen: Sequence[bool] | None = None) -> None:
-        """Use the profile from *fit*, and record its errors on the *chosen* rows."""
+        """Adopt the profile from *fit*, and record its errors on the rows selected by *chosen*."""
         self.profile = fit.profile
         mask = np.array(chosen or [True] * len(fit.before))
         if mask.any():
@@ -68,25 +72,29 @@ class Calibration:
 
 
 def read_file(path: str, overrides: Overrides, system: str | None = None) -> Sequence[Row]:
-    """Read a table or an nccl-tests log, keeping only the rows of *system* if it is given."""
+    """Read measurements from a table or an nccl-tests log.
+
+    If *system* is given, only the rows of that system are kept.
+    """
     rows = read_nccl_log(path, overrides) if is_nccl_log(path) else read_rows(path, overrides)
     systems = sorted({row.system for row in rows if isinstance(row, CollectiveRow)} - {''})
     if system not in systems and (len(systems) > 1 or (systems and system)):
         raise DataError(
-            f'{path}: a profile describes one cluster; choose it with --system, which must be one '
-            f'of {preview(systems, 10)}'
+            f'{path}: A profile describes a single cluster. Use --system to select one of '
+            f'{preview(systems, 10)}.'
         )
     if system and not systems:
-        warn('--system has no effect on a file without the column `system`')
+        warn('--system has no effect, because the file has no `system` column.')
     if len(systems) > 1:
         return [row for row in rows if isinstance(row, CollectiveRow) and row.system == system]
     return rows
 
 
 def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
-    """Fit a profile, starting from the preset of the measured GPU.
+    """Fit a device profile to measurements, starting from the preset of the measured GPU.
 
-    Collectives are fitted first. The link constants that they determine are kept for step times.
+    Collectives are fitted first. The link constants that they determine stay fixed when step times
+    are fitted.
 
     Raises
     ------
@@ -97,16 +105,17 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
     calls = _usable_calls([row for row in rows if isinstance(row, CollectiveRow)])
     if not runs and not calls:
         raise DataError(
-            'no row has a measurement; expected the column step_seconds, reserved_gib, '
-            f'out_of_memory or time_us, or a log of {", ".join(OPERATIONS)} on at least 2 GPUs'
+            'No row has a measurement. Expected a column `step_seconds`, `reserved_gib`, '
+            f'`out_of_memory` or `time_us`, or a log of {", ".join(OPERATIONS)} on at least 2 '
+            'GPUs.'
         )
     if len(runs) + len(calls) < FEW_ROWS:
         warn(
-            f'only {plural(len(runs) + len(calls), "measurement")}: most constants keep the values '
-            'of the preset, and the cross-validated error is unreliable'
+            f'Found only {plural(len(runs) + len(calls), "measurement")}. Most constants keep '
+            'their preset values, and the cross-validated error is unreliable.'
         )
     if unmeasured := sum(isinstance(row, TrainingRow) for row in rows) - len(runs):
-        warn(f'skipped {plural(unmeasured, "row")} without a measured time or memory')
+        warn(f'Skipped {plural(unmeasured, "row")} without a measured time or memory.')
     device = _device(runs, calls, overrides)
     result = Calibration(GPUS[device])
     if calls:
@@ -118,8 +127,8 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
     if runs:
         _add_memory(result, runs)
     errors = [
-        f'{each.quantity} {each.median:.0%} ({plural(each.rows, "row")})'
-        for each in result.accuracies
+        f'{accuracy.quantity} {accuracy.median:.0%} ({plural(accuracy.rows, "row")})'
+        for accuracy in result.accuracies
     ]
     summary = f'; cross-validated median error: {", ".join(errors)}' if errors else ''
     result.profile = replace(result.profile, calibration=f'calibrated{summary}')
@@ -128,31 +137,37 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
 
 def _usable_calls(calls: Sequence[CollectiveRow]) -> list[CollectiveRow]:
     if others := sorted({row.operation for row in calls} - set(OPERATIONS)):
-        warn(f'skipped the operations {preview(others)}: only {", ".join(OPERATIONS)} are modeled')
+        warn(f'Skipped the operations {preview(others)}. Only {", ".join(OPERATIONS)} are modeled.')
     return [row for row in calls if row.operation in OPERATIONS and row.seconds and row.gpus > 1]
 
 
 def _device(
     runs: Sequence[TrainingRow], calls: Sequence[CollectiveRow], overrides: Overrides
 ) -> str:
-    """Return the preset of the most frequent GPU."""
+    """Return the name of the preset for the most common GPU in the measurements."""
     if overrides.device:
         return overrides.device
     if len({GPUS[row.device].peak_flops for row in runs}) > 1:
-        warn('the rows mix GPU generations, which differ in efficiency; calibrate each separately')
+        warn(
+            'The rows mix GPU generations, which differ in efficiency. Calibrate each '
+            'generation separately.'
+        )
     names = [row.device for row in runs]
     for label in (row.device or row.system for row in calls if not runs):
         guesses = (preset_name(text) for text in (label, *re.split(r'[\W_]+', label.lower())))
         names += [name for name in guesses if name is not None and name in GPUS][:1]
     if not names:
-        warn('the GPU is not named or not a preset; assuming h100_80gb. Use --device to choose')
+        warn(
+            'The GPU is not specified or matches no preset, so h100_80gb is assumed. Use '
+            '--device to select a preset.'
+        )
     return Counter(names or ['h100_80gb']).most_common(1)[0][0]
 
 
 def _bandwidths(
     device: str, runs: Sequence[TrainingRow], calls: Sequence[CollectiveRow], overrides: Overrides
 ) -> Bandwidths:
-    """Return the nominal bandwidths; logs do not state them."""
+    """Return the nominal link bandwidths, inferring any that the inputs do not specify."""
     network = overrides.network_bandwidth or (runs[0].network_bandwidth if runs else None)
     achieved = max(map(_network_rate, calls))
     if network is None:
@@ -160,21 +175,22 @@ def _bandwidths(
         network = next(standard, achieved) if achieved else 50e9
         if achieved:
             warn(
-                f'assuming a network link of {format_quantity(network, BytesPerSecond)} per GPU, '
-                'the lowest standard rate that explains the times. Use the same in scenarios, or '
-                'set --network-bandwidth'
+                f'Assuming a network link of {format_quantity(network, BytesPerSecond)} per '
+                'GPU, the lowest standard rate that is consistent with the measured times. '
+                'Use the same rate in scenarios, or pass --network-bandwidth.'
             )
     elif achieved > 1.05 * network:
         raise DataError(
-            f'the collectives reach {format_quantity(achieved, BytesPerSecond, 3)} per GPU between '
-            f'nodes, more than the link of {format_quantity(network, BytesPerSecond)}; correct '
-            '--network-bandwidth or --gpus-per-node'
+            f'The collectives reach {format_quantity(achieved, BytesPerSecond, 3)} per GPU '
+            'between nodes, which exceeds the link bandwidth of '
+            f'{format_quantity(network, BytesPerSecond)}. Check --network-bandwidth and '
+            '--gpus-per-node.'
         )
     return Bandwidths(overrides.intra_node_bandwidth or INTRA_NODE_BANDWIDTH[device], network)
 
 
 def _network_rate(row: CollectiveRow) -> float:
-    """Return the minimum bytes per second that each GPU must have sent to other nodes."""
+    """Return a lower bound on each GPU's inter-node bandwidth, in bytes per second."""
     phases = 1 + (row.operation == 'all_reduce')
     sent = phases * row.size * (1 - row.gpus_per_node / row.gpus) / row.gpus_per_node
     return sent / (row.seconds or np.inf)
@@ -203,9 +219,9 @@ def _add_memory(result: Calibration, runs: Sequence[TrainingRow]) -> None:
         row.memory_bytes / row.profile(fit.profile).memory if row.memory_bytes else 1.0
         for row in runs
     ]
-    right = int(((used <= 1) == [row.fits for row in runs]).sum())
+    correct = int(((used <= 1) == [row.fits for row in runs]).sum())
     result.notes.append(
-        f'Whether a run fits in memory is predicted correctly for {right} of '
+        f'Whether a run fits in memory is predicted correctly for {correct} of '
         f'{plural(len(runs), "held-out row")}.'
     )
 

@@ -18,7 +18,10 @@ __all__ = ['estimate_step_seconds']
 
 
 def estimate_step_seconds(row: TrainingRow, constants: DeviceProfile) -> Numbers:
-    """Return the step time of a row, ignoring contention between the dimensions."""
+    """Estimate the step time of a training run in closed form.
+
+    Contention between tensor, pipeline and data-parallel traffic is ignored.
+    """
     model, plan, profile = row.model, row.plan, row.profile(constants)
     tensor = _links(row, profile, plan.tensor, stride=1)
     data = _links(row, profile, plan.data, stride=plan.tensor)

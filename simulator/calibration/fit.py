@@ -1,4 +1,4 @@
-"""Fit the constants of a profile, and estimate their error by cross-validation."""
+"""Fitting of device profile constants, with cross-validated error estimates."""
 
 from __future__ import annotations
 
@@ -83,10 +83,11 @@ class Fit(NamedTuple):
 
 
 def fit_step_times(rows: Sequence[TrainingRow], prior: DeviceProfile, *, links: bool = True) -> Fit:
-    """Fit the compute constants to step times, and the link constants too if *links* is set.
+    """Fit the compute constants of a device profile to measured step times.
 
-    A first fit uses the closed form. The second corrects each row by the ratio of the simulated to
-    the estimated time, so that the constants suit the simulator.
+    If *links* is true, the link constants are fitted too. A first fit uses the closed-form
+    estimate. A second fit corrects each row by the ratio of the simulated to the estimated time, so
+    that the constants match the simulator.
     """
     bounds = {**COMPUTE, **(LINKS if links else {})}
     targets = np.array([row.step_seconds for row in rows], float)
@@ -107,7 +108,7 @@ def fit_step_times(rows: Sequence[TrainingRow], prior: DeviceProfile, *, links: 
 
 
 def fit_memory(rows: Sequence[TrainingRow], prior: DeviceProfile) -> Fit:
-    """Fit the memory factors to measured peaks, and to whether runs ran out of memory.
+    """Fit the memory constants to measured peak memory and out-of-memory outcomes.
 
     For a row without a measured peak, the returned ratios are relative to the GPU's capacity.
     """
@@ -135,7 +136,10 @@ def fit_memory(rows: Sequence[TrainingRow], prior: DeviceProfile) -> Fit:
 def fit_collectives(
     rows: Sequence[CollectiveRow], prior: DeviceProfile, bandwidths: Bandwidths
 ) -> Fit:
-    """Fit link efficiencies to measured collective times, and latencies to small-message times."""
+    """Fit link efficiencies and latencies to measured collective times.
+
+    Latencies are fitted only if the measurements include small messages.
+    """
     columns = [(row.gpus, row.gpus_per_node, row.size, row.seconds) for row in rows]
     gpus, per_node, size, seconds = np.array(columns, float).T[:, :, None]
     is_all_reduce = np.array([[row.operation == 'all_reduce'] for row in rows])
@@ -163,7 +167,10 @@ def _folds(rows: int) -> Any:
 
 
 def _fold_weights(rows: int) -> Floats:
-    """Return 0/1 training weights per fold, plus a final set of weights that includes all rows."""
+    """Return a 0/1 mask of the training rows for each cross-validation fold.
+
+    A final mask includes all rows.
+    """
     weights: Floats = (_folds(rows) != np.arange(FOLDS + 1)[:, None]).astype(float)
     return weights
 

@@ -17,7 +17,7 @@ OPERATIONS = ('all_reduce', 'all_gather', 'reduce_scatter')
 
 @dataclass(frozen=True)
 class TrainingRow:
-    """One training run.
+    """The configuration and measurements of one training run.
 
     Attributes
     ----------
@@ -26,7 +26,7 @@ class TrainingRow:
     network_bandwidth, intra_node_bandwidth : float
         Nominal bytes per second of one GPU.
     step_seconds, memory_bytes, fits : optional
-        The measurements. *memory_bytes* is the peak on the fullest GPU.
+        The measurements. *memory_bytes* is the highest peak memory of any GPU.
     """
 
     model: Architecture
@@ -40,7 +40,7 @@ class TrainingRow:
     fits: bool | None = None
 
     def profile(self, constants: DeviceProfile) -> DeviceProfile:
-        """Return the fitted *constants* with the data-sheet values of this row's GPU."""
+        """Return the profile *constants* with the hardware specs of this run's GPU."""
         if self.device == constants.name:
             return constants
         gpu = GPUS[self.device]
@@ -54,7 +54,7 @@ class TrainingRow:
 
 @dataclass(frozen=True)
 class CollectiveRow:
-    """One collective call.
+    """The configuration and measured time of one collective call.
 
     Attributes
     ----------

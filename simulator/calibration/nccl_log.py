@@ -1,4 +1,4 @@
-"""Read the output of nccl-tests."""
+"""A parser for the output of nccl-tests."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ _REDUCTIONS = ('sum', 'prod', 'max', 'min', 'avg', 'mulsum')
 
 
 def is_nccl_log(path: str) -> bool:
-    """Return whether a file has a line of nccl-tests results."""
+    """Return whether a file contains nccl-tests results."""
     if Path(path).suffix.lower() in ('.csv', '.tsv'):
         return False
     return any(_RESULT.match(line) for line in _lines(path))
 
 
 def read_nccl_log(path: str, overrides: Overrides) -> list[CollectiveRow]:
-    """Return the out-of-place times of all tests in a log.
+    """Read the out-of-place times of all tests in an nccl-tests log.
 
     Raises
     ------
@@ -59,7 +59,7 @@ def read_nccl_log(path: str, overrides: Overrides) -> list[CollectiveRow]:
             name = operation or _operation(reduces, bus_ratio, gpus)
             rows.append(CollectiveRow(name, gpus, per_node, size, seconds, device=device))
     if skipped:
-        warn(f'{Path(path).name}: skipped {plural(skipped, "incomplete result line")}')
+        warn(f'{Path(path).name}: Skipped {plural(skipped, "incomplete result line")}.')
     return _with_inferred_operations(path, rows)
 
 
@@ -68,35 +68,36 @@ def _lines(path: str) -> list[str]:
 
 
 def _layout(place: str, hosts: dict[int, str], overrides: Overrides) -> tuple[int, int]:
-    """Return the number of GPUs and of GPUs per node."""
+    """Return the total number of GPUs and the number of GPUs per node."""
     if hosts:
         counts = set(Counter(hosts.values()).values())
         if len(counts) > 1 or len(hosts) != max(hosts) + 1:
             raise DataError(
-                f'{place}: expected a complete list of ranks with equally many on each node; '
-                'remove the list and use --gpus and --gpus-per-node'
+                f'{place}: Expected a complete list of ranks with the same number of ranks on '
+                'each node. Remove the list and pass --gpus and --gpus-per-node.'
             )
         gpus, per_node = len(hosts), counts.pop()
         if overrides.gpus not in (None, gpus):
-            warn(f'--gpus {overrides.gpus} is not used for a log that lists {gpus} ranks')
+            warn(f'--gpus {overrides.gpus} is ignored, because the log lists {gpus} ranks.')
         return gpus, per_node
     if overrides.gpus is None or overrides.gpus_per_node is None:
         raise DataError(
-            f'{place}: the log does not list its ranks; give --gpus and --gpus-per-node'
+            f'{place}: The log does not list its ranks. Pass --gpus and --gpus-per-node.'
         )
     gpus, per_node = overrides.gpus, min(overrides.gpus_per_node, overrides.gpus)
     if gpus % per_node or gpus > MAX_GPUS:
         raise DataError(
-            f'--gpus must be a multiple of --gpus-per-node = {per_node} and at most '
-            f'{MAX_GPUS:,}, found {gpus}'
+            f'--gpus must be a multiple of --gpus-per-node ({per_node}) and at most '
+            f'{MAX_GPUS:,}, found {gpus}.'
         )
     return gpus, per_node
 
 
 def _result(cells: list[str]) -> tuple[bool, float, float] | None:
-    """Return whether the test is a reduction, its time, and the busbw/algbw ratio (or NaN).
+    """Parse a result line into (is_reduction, seconds, busbw/algbw ratio).
 
-    *cells* follow the data type. Old versions omit the columns `redop` and `root`.
+    *cells* are the fields after the data type. Old versions omit the columns `redop` and `root`.
+    The ratio may be NaN. The result is None if the line is incomplete.
     """
     reduces = cells[0] in _REDUCTIONS if cells else False
     if cells and cells[0].isalpha():
@@ -113,7 +114,10 @@ def _result(cells: list[str]) -> tuple[bool, float, float] | None:
 
 
 def _operation(reduces: bool, bus_ratio: float, gpus: int) -> str:
-    """Infer the collective from the busbw/algbw ratio; '' for a reduction with no usable ratio."""
+    """Infer the name of a collective from its busbw/algbw ratio.
+
+    The result is '' for a reduction without a usable ratio.
+    """
     if math.isnan(bus_ratio):
         return '' if reduces else 'unnamed'
     laps = bus_ratio * gpus / max(gpus - 1, 1)

@@ -1,4 +1,4 @@
-"""Simulate the rows of a table with a profile."""
+"""Predictions for training runs and collective calls under a given device profile."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LINK_LATENCY = 1.25e-6
 
 
 class Bandwidths(NamedTuple):
-    """Nominal bytes per second of one GPU."""
+    """The nominal intra-node and network bandwidths of one GPU, in bytes per second."""
 
     intra_node: float
     network: float
@@ -38,7 +38,7 @@ class Prediction(NamedTuple):
 
 
 def predict_training(row: TrainingRow, constants: DeviceProfile) -> Prediction:
-    """Simulate one step of a row on `gpu_nodes`."""
+    """Simulate one step of a training run on a `gpu_nodes` cluster."""
     profile = row.profile(constants)
     bandwidths = Bandwidths(row.intra_node_bandwidth, row.network_bandwidth)
     network = _network(row.plan.gpus, row.gpus_per_node, bandwidths)
@@ -49,7 +49,10 @@ def predict_training(row: TrainingRow, constants: DeviceProfile) -> Prediction:
 def predict_collective(
     row: CollectiveRow, profile: DeviceProfile, bandwidths: Bandwidths
 ) -> float | None:
-    """Return the time of a collective on an idle `gpu_nodes` cluster; None if it is not modeled."""
+    """Predict the duration of a collective call on an idle `gpu_nodes` cluster.
+
+    The result is None if the collective is not modeled.
+    """
     if row.operation not in OPERATIONS or row.gpus < 2:
         return None
     network = _network(row.gpus, row.gpus_per_node, bandwidths)

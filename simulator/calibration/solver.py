@@ -1,4 +1,4 @@
-"""Robust least squares for all cross-validation folds and starting points at once.
+"""A robust least-squares solver, vectorized over cross-validation folds and starting points.
 
 Evaluating the model for hundreds of candidate profiles costs little more than for one. A solver
 that takes one problem at a time, such as SciPy's, would be about 20 times slower.
@@ -18,7 +18,10 @@ __all__ = ['Bounds', 'Residuals', 'solve', 'with_constants']
 
 Bounds = Mapping[str, tuple[float, float]]
 Residuals = Callable[[DeviceProfile], Floats]
-"""Log errors, shape (rows, candidates), of a profile whose constants are arrays of candidates."""
+"""A function that maps a profile to its log errors, of shape (rows, candidates).
+
+The constants of the profile are arrays with one element per candidate.
+"""
 
 PRIOR_WEIGHT = 0.03  # regularizes constants that the measurements do not determine
 OUTLIER_SCALE = 0.05  # larger log errors count linearly
@@ -26,7 +29,10 @@ STEP = 1e-4
 
 
 def with_constants(profile: DeviceProfile, bounds: Bounds, logarithms: Floats) -> DeviceProfile:
-    """Return a profile whose constants are arrays; *logarithms* is (candidates, constants)."""
+    """Return a copy of *profile* whose fitted constants are arrays of candidate values.
+
+    *logarithms* has shape (candidates, constants).
+    """
     return replace(profile, **dict(zip(bounds, np.exp(logarithms).T, strict=True)))
 
 

@@ -55,17 +55,14 @@ class Overrides(NamedTuple):
 
 
 def read_rows(path: str, overrides: Overrides) -> Sequence[TrainingRow] | Sequence[CollectiveRow]:
-    """Return the rows of a table: collective calls if it has a column `bytes`, else training runs.
+    """Read a table of training runs or collective calls.
 
-    Raises
-    ------
-    DataError
-        If a column is missing or a cell is invalid.
+    A table with a `bytes` column is read as collective calls.
     """
     raw = _COMMENT.sub('', read_text(path, DataError)).encode()
     table = read_table(path, DataError, raw=raw, header=True, expected=(*_TRAINING, *_COLLECTIVE))
     if not 0 < len(table) <= MAX_ROWS:
-        raise DataError(f'{path}: expected 1 to {MAX_ROWS:,} rows, found {len(table):,}')
+        raise DataError(f'{path}: Expected 1 to {MAX_ROWS:,} rows, found {len(table):,}.')
     if table.find('bytes') is not None and table.find('hidden_size') is None:
         rows = _cells(table, _COLLECTIVE, _COLLECTIVE_OPTIONAL)
         return [_collective_row(cells) for cells in rows]
@@ -89,11 +86,13 @@ class _Cells:
         return self._cells.get(column, '')
 
     def measured(self, column: str, unit: float = 1.0) -> float | None:
-        """Return a positive number times *unit*, or None if the cell is empty."""
+        """Return a cell's positive value multiplied by *unit*, or None if the cell is empty."""
         if is_missing(self.text(column)):
             return None
         if not 0 < (value := self._number(column)) < 1e15:
-            raise self.error(f'{column} must be a positive number, found {self.text(column)!r:.40}')
+            raise self.error(
+                f'`{column}` must be a positive number, found {self.text(column)!r:.40}.'
+            )
         return value * unit
 
     def count(self, column: str, default: int | None = None, maximum: int = 10**8) -> int:
@@ -103,7 +102,7 @@ class _Cells:
         if not 1 <= value <= maximum or value != int(value):
             found = self.text(column)
             raise self.error(
-                f'{column} must be an integer from 1 to {maximum:,}, found {found!r:.40}'
+                f'`{column}` must be an integer from 1 to {maximum:,}, found {found!r:.40}.'
             )
         return int(value)
 
@@ -113,7 +112,7 @@ class _Cells:
             return default
         text = text if math.isnan(number := self._number(column)) else f'{number:g}'
         if text not in values:
-            raise self.error(f'{column} must be one of {", ".join(values)}, found {text!r:.40}')
+            raise self.error(f'`{column}` must be one of {", ".join(values)}, found {text!r:.40}.')
         return values[text]
 
     def _number(self, column: str) -> float:
@@ -128,7 +127,7 @@ def _cells(
 ) -> list[_Cells]:
     records = table.records(required, optional)
     if unused := [name for name in records[0] if name not in required and name not in optional]:
-        warn(f'{table.name}: ignored the columns {preview(unused)}')
+        warn(f'{table.name}: Ignored the columns {preview(unused)}.')
     return [_Cells(table, *row) for row in zip(table.lines, records, strict=True)]
 
 
@@ -136,7 +135,9 @@ def _collective_row(cells: _Cells) -> CollectiveRow:
     gpus = cells.count('gpus', maximum=MAX_GPUS)
     per_node = min(cells.count('gpus_per_node', maximum=1024), gpus)
     if gpus % per_node:
-        raise cells.error(f'gpus must be a multiple of gpus_per_node = {per_node}, found {gpus}')
+        raise cells.error(
+            f'`gpus` must be a multiple of `gpus_per_node` ({per_node}), found {gpus}.'
+        )
     written = cells.text('operation') or 'all_reduce'
     names = {column_key(name): name for name in ('all_reduce', 'all_gather', 'reduce_scatter')}
     return CollectiveRow(
@@ -155,8 +156,8 @@ def _training_row(cells: _Cells, overrides: Overrides) -> TrainingRow:
     device = preset_name(written)
     if device is None or device not in GPUS:
         raise cells.error(
-            f'device must be one of {", ".join(GPUS)}, found {written!r:.40}. '
-            'Use --device to choose the closest one'
+            f'`device` must be one of {", ".join(GPUS)}, found {written!r:.40}. Use --device '
+            'to select the closest preset.'
         )
     model = _model(cells)
     plan = _plan(cells)
@@ -166,7 +167,9 @@ def _training_row(cells: _Cells, overrides: Overrides) -> TrainingRow:
     per_node = overrides.gpus_per_node or cells.count('gpus_per_node', 8, maximum=1024)
     per_gpu = cells.measured('network_gbps_per_node', 1e9 / 8 / per_node)
     if (network := overrides.network_bandwidth or per_gpu) is None:
-        raise cells.error('network_gbps_per_node is empty; fill it in, or use --network-bandwidth')
+        raise cells.error(
+            '`network_gbps_per_node` is empty. Fill it in or pass --network-bandwidth.'
+        )
     seconds, memory = cells.measured('step_seconds'), cells.measured('reserved_gib', GIB)
     failed = cells.one_of('out_of_memory', _FLAGS, False if seconds or memory else None)
     return TrainingRow(
@@ -185,7 +188,7 @@ def _training_row(cells: _Cells, overrides: Overrides) -> TrainingRow:
 def _model(cells: _Cells) -> Architecture:
     hidden, heads = cells.count('hidden_size'), cells.count('num_heads')
     if heads > hidden:
-        raise cells.error(f'num_heads must be at most hidden_size = {hidden}, found {heads}')
+        raise cells.error(f'`num_heads` must be at most `hidden_size` ({hidden}), found {heads}.')
     return Architecture(
         num_layers=cells.count('num_layers', maximum=MAX_LAYERS),
         hidden_size=hidden,
@@ -207,8 +210,8 @@ def _plan(cells: _Cells) -> ParallelPlan:
     gpus = tensor * pipeline * data
     if cells.count('gpus', gpus) != gpus or gpus > MAX_GPUS:
         raise cells.error(
-            f'gpus must equal tp x pp x dp = {gpus:,} and be at most {MAX_GPUS:,}, '
-            f'found {cells.text("gpus")!r:.40}'
+            f'`gpus` must equal `tp` x `pp` x `dp` = {gpus:,} and be at most {MAX_GPUS:,}, '
+            f'found {cells.text("gpus")!r:.40}.'
         )
     batch = cells.count('global_batch_size')
     return ParallelPlan(
@@ -234,9 +237,11 @@ def _micro_batch_size(cells: _Cells, batch: int, data: int) -> int:
     size, leftover = divmod(batch, data * count)
     if leftover:
         raise cells.error(
-            f'global_batch_size must be a multiple of dp x micro_batches = {data * count}, '
-            f'found {batch}'
+            '`global_batch_size` must be a multiple of `dp` x `micro_batches` = '
+            f'{data * count}, found {batch}.'
         )
     if cells.count('micro_batch_size', size) != size:
-        warn('micro_batch_size contradicts micro_batches in some rows; micro_batches is used')
+        warn(
+            '`micro_batch_size` conflicts with `micro_batches` in some rows. Using `micro_batches`.'
+        )
     return size

@@ -1,6 +1,6 @@
-"""Options whose default changed, and the scenarios in which they cannot affect the result.
+"""Rules that detect when an option with a changed default cannot affect a run's result.
 
-Without these rules, every run stored before such a change would be a different variant from a
+Without these rules, a run stored before such a change would count as a different variant from a
 rerun of the same scenario file.
 """
 
@@ -17,14 +17,14 @@ _UNIQUE_ROUTES = frozenset({'star', 'tree', 'line', 'complete', 'dumbbell'})
 
 
 def lookup(settings: Any, path: str) -> Any:
-    """Return the value of a dotted key, or None."""
+    """Return the value at a dotted key in nested settings, or None if it is missing."""
     for key in path.split('.'):
         settings = settings.get(key) if isinstance(settings, Mapping) else None
     return settings
 
 
 def without(settings: Settings, path: str) -> dict[str, Any]:
-    """Return a copy of *settings* without a dotted key.
+    """Return a copy of *settings* with the given dotted key removed.
 
     Examples
     --------
@@ -57,7 +57,7 @@ def _loses_no_messages(scenario: Settings) -> bool:
 
 
 def _measures_default_peers(scenario: Settings) -> bool:
-    """Return whether `measured_peers` (evaluation only) has a current or former default value."""
+    """Return whether the evaluation-only option `measured_peers` has an old or new default."""
     return lookup(scenario, 'training.gossip.measured_peers') in (10, 32)
 
 
@@ -74,11 +74,11 @@ NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
     'learning.data.csv.header': _names_a_column,
     'training.gossip.measured_peers': _measures_default_peers,
 }
-"""For each dotted key, whether it has no effect on a resolved scenario."""
+"""For each dotted key, a predicate for whether the key has no effect on a resolved scenario."""
 
 
 def effective_settings(scenario: Settings, varied: Collection[str] = ()) -> dict[str, Any]:
-    """Return a resolved scenario without the keys of `NO_EFFECT` that have no effect on it.
+    """Return a resolved scenario without the `NO_EFFECT` keys that cannot affect its result.
 
     Keys in *varied* stay, because the user asked to compare their values.
     """

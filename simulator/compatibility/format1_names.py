@@ -1,4 +1,4 @@
-"""The standard names of the keys, components and values in format-1 scenarios.
+"""Mappings from format-1 names of keys, components and values to their current names.
 
 Scenario files accept old names through the aliases declared next to each option. Reading a run
 folder must not import the registry, so the names that format 1 wrote are repeated here;

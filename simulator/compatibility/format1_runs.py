@@ -25,12 +25,15 @@ _MULTI_CHANNEL = ('ring', 'double_binary_tree', 'hierarchical', 'reduce_scatter'
 
 
 def is_first_release(manifest: Mapping[str, Any]) -> bool:
-    """Whether release 5acbe13 wrote the run. Both format-1 releases called themselves 0.1.0."""
+    """Return whether a run was written by the first release, 5acbe13.
+
+    Both format-1 releases report the version 0.1.0, so the version does not distinguish them.
+    """
     return manifest.get('format') == 1 and 'chosen' not in manifest
 
 
 def release_order(manifest: Mapping[str, Any]) -> int:
-    """Return a number that is larger for runs written by later releases."""
+    """Return a sort key that orders runs by the release that wrote them."""
     return 0 if is_first_release(manifest) else int(manifest.get('format') or 0)
 
 
@@ -58,7 +61,7 @@ def current_scenario(
 
 
 def _from_first_release(value: Any, path: str, has_several_cards: bool) -> Any:
-    """Return the part of a scenario at *path* with the defaults that 871748b changed."""
+    """Migrate the part of a scenario at *path* from the defaults of release 5acbe13 to 871748b."""
     if not isinstance(value, Mapping):
         return value
     implicit = _IMPLICIT_DEFAULTS.get(path, {})

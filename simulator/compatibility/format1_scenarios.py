@@ -15,7 +15,7 @@ __all__ = ['migrate_scenario', 'old_behavior', 'standard_option', 'standard_owne
 
 T = TypeVar('T')
 
-# The category of the component chosen under each key, by the section or category with that key.
+# For each section or category, the keys that select a component and that component's category.
 _CHOICES: dict[str, dict[str, str]] = {
     '': {'training': 'training'},
     'cluster': {'topology': 'topologies', 'stragglers': 'stragglers', 'faults': 'faults'},
@@ -63,7 +63,7 @@ _CHOICES: dict[str, dict[str, str]] = {
     'profiles:': {'profile': 'profiles'},
     'placements:': {'start': 'placements'},
 }
-# Gossip takes any aggregation rule in place of one of these.
+# In gossip, `aggregation` is one of these, or otherwise an aggregation rule.
 _MIXES = {
     'weighted',
     'median',
@@ -83,7 +83,7 @@ _KEYED_SECTIONS = ('cluster.overrides.links', 'cluster.overrides.devices')
 
 
 def _expanded(table: Mapping[str, T]) -> Iterator[tuple[str, T]]:
-    """Yield the entries of *table*, one per component where a key lists several."""
+    """Yield the entries of *table*, expanding each ``a|b`` key into one entry per component."""
     for key, value in table.items():
         category, colon, rest = key.partition(':')
         components, dot, option = rest.partition('.')
@@ -99,7 +99,7 @@ _VALUES = dict(_expanded(format1_names.VALUES))
 
 
 def standard_option(owner: str, option: str) -> str:
-    """Return the standard name of a format-1 option of a section or component.
+    """Return the current name of a format-1 option of the section or component *owner*.
 
     Examples
     --------
@@ -110,7 +110,7 @@ def standard_option(owner: str, option: str) -> str:
 
 
 def standard_owner(owner: str) -> str:
-    """Return the standard spelling of a format-1 section or ``category:component``."""
+    """Return the current name of a format-1 section or ``category:component``."""
     parent, _, last = owner.rpartition('.')
     if ':' in last:
         category, _, component = owner.partition(':')
@@ -119,7 +119,7 @@ def standard_owner(owner: str) -> str:
 
 
 def standard_path(path: str) -> str:
-    """Return a dotted key that may use format-1 names in its standard spelling.
+    """Translate a dotted key from format-1 names to current names.
 
     Examples
     --------
@@ -143,14 +143,17 @@ def standard_path(path: str) -> str:
 
 
 def old_behavior(owner: str) -> dict[str, Any]:
-    """Return the entries of `OLD_BEHAVIOR` for one section or component, by standard name."""
+    """Return the option values that reproduce the format-1 behavior of a section or component.
+
+    These are its entries in `OLD_BEHAVIOR`, keyed by current option name.
+    """
     return _OLD_BEHAVIOR.get(standard_owner(owner), {})
 
 
 def migrate_scenario(
     scenario: Mapping[str, Any], *, fill: bool = True, rename_components: bool = True
 ) -> dict[str, Any]:
-    """Return a format-1 scenario with standard names and the old behavior of newer options.
+    """Migrate a format-1 scenario to current names, preserving its original behavior.
 
     Parameters
     ----------
@@ -202,7 +205,10 @@ class _Migration:
         return self.section(path, value)
 
     def _choice(self, category: str, choice: Any) -> Any:
-        """Migrate a component's name, a mapping of its name to its options, or a list of either."""
+        """Migrate a component selection.
+
+        *choice* is a name, a mapping from the name to its options, or a list of either.
+        """
         if isinstance(choice, list):
             return [self._choice(category, item) for item in choice]
         mapping = reshape(category, {choice: {}} if isinstance(choice, str) else choice)
@@ -224,7 +230,7 @@ class _Migration:
 
 
 def _category(owner: str, key: str) -> str | None:
-    """Return the category of the component that *key* chooses, if it chooses one."""
+    """Return the category of the component that *key* selects, or None for other keys."""
     category, colon, _ = owner.partition(':')
     shared = _CHOICES.get(category + colon, {})
     return _CHOICES.get(owner, {}).get(key) or shared.get(key)

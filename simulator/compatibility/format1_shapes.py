@@ -1,4 +1,4 @@
-"""Changes to format-1 components that are more than a new name or an added option."""
+"""Migrations for format-1 components whose options were restructured."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ __all__ = ['reshape']
 
 
 def reshape(category: str, choice: Any) -> Any:
-    """Return a ``{name: options}`` choice in its current structure; options keep their old names.
+    """Convert a format-1 ``{name: options}`` mapping to its current structure.
+
+    The options keep their old names.
 
     Examples
     --------
@@ -37,7 +39,7 @@ def _profile(choice: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _optimizer(name: str, options: dict[str, Any]) -> dict[str, Any]:
-    """Join Adam's `beta1` and `beta2`, and express both kinds of momentum as `sgd`."""
+    """Merge Adam's `beta1` and `beta2` into `betas`, and convert momentum optimizers to `sgd`."""
     if name in ('adam', 'adamw') and options.keys() & {'beta1', 'beta2'}:
         options['betas'] = [options.pop('beta1', 0.9), options.pop('beta2', 0.999)]
     # `sgd` rejects Nesterov momentum of 0, so that case keeps the `nesterov` shorthand.

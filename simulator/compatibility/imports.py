@@ -38,7 +38,7 @@ def keep_old_names(package: str) -> None:
 
 
 class _Finder:
-    """Finds the modules that have old names, including modules that no longer exist."""
+    """An import finder for modules that contain renamed names or no longer exist."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -102,7 +102,7 @@ class _CallableModule(ModuleType):
 
 
 def _entries(table: Mapping[str, Any], module: str) -> dict[str, Any]:
-    """Return the entries of *table* for one module, by the name inside the module."""
+    """Return the entries of *table* that belong to *module*, with the module prefix removed."""
     prefix = f'{module}:'
     return {key.removeprefix(prefix): new for key, new in table.items() if key.startswith(prefix)}
 
@@ -124,7 +124,10 @@ def _add_old_names(module: ModuleType) -> None:
 
 
 def _forwarder(module: str, fallback: Callable[[str], Any] | None) -> Callable[[str], Any]:
-    """Return the `__getattr__` of *module*; *fallback* is the one it defines itself."""
+    """Build a module-level `__getattr__` that resolves old names to their new locations.
+
+    *fallback* is the `__getattr__` that the module defines itself, if any.
+    """
 
     def forward(name: str) -> Any:
         if location := MOVED.get(f'{module}:{name}'):
@@ -142,7 +145,7 @@ def _forwarder(module: str, fallback: Callable[[str], Any] | None) -> Callable[[
 
 
 class _RenamedMember:
-    """A class attribute that reads and writes another attribute."""
+    """A descriptor that forwards reads and writes of an old attribute name to the new one."""
 
     def __init__(self, new_name: str) -> None:
         self._new_name = new_name
@@ -157,7 +160,7 @@ class _RenamedMember:
 
 
 class _DerivedMember:
-    """A read-only view of a dotted attribute, or a method defined at ``'module:function'``."""
+    """A read-only descriptor that forwards to a dotted attribute or to ``'module:function'``."""
 
     def __init__(self, location: str) -> None:
         self._location = location
@@ -170,7 +173,7 @@ class _DerivedMember:
 
 
 def _accept_old_arguments(module: ModuleType, target: str, renamed: Mapping[str, str]) -> None:
-    """Replace a function, method or constructor with one that also takes old keywords."""
+    """Wrap a function, method or constructor so that it also accepts its old keyword names."""
     class_name, _, name = target.rpartition('.')
     owner: Any = getattr(module, class_name) if class_name else module
     if isinstance(getattr(owner, name), type):
@@ -183,7 +186,10 @@ def _accept_old_arguments(module: ModuleType, target: str, renamed: Mapping[str,
     def call(*args: Any, **kwargs: Any) -> Any:
         for old in renamed.keys() & kwargs.keys():
             if renamed[old] in kwargs:
-                raise TypeError(f'{target}() got both {renamed[old]!r} and its old name {old!r}')
+                raise TypeError(
+                    f'{target}() got both {renamed[old]!r} and its old name {old!r}. Pass '
+                    f'only {renamed[old]!r}.'
+                )
             kwargs[renamed[old]] = kwargs.pop(old)
         return function(*args, **kwargs)
 

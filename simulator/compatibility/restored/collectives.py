@@ -1,4 +1,4 @@
-"""Per-pair and per-link traffic of a schedule, and the collectives' properties as tables."""
+"""Legacy helpers for the traffic of collective schedules and the properties of collectives."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ def pair_traffic(schedule: Schedule, sizes: ArrayLike) -> PairTraffic:
 def link_traffic(
     schedule: Schedule, sizes: ArrayLike, route: Callable[[int, int], Iterable[Link]]
 ) -> dict[Link, float]:
-    """Count the bytes on each link; ``route(source, target)`` yields the links between ranks."""
+    """Return the number of bytes that a schedule sends over each link.
+
+    ``route(source, target)`` yields the links between two ranks.
+    """
     pairs = pair_traffic(schedule, sizes)
     carried: dict[Link, float] = {}
     for source, target, size in zip(pairs.source, pairs.target, pairs.bytes, strict=True):

@@ -1,4 +1,4 @@
-"""Helpers for writing and inspecting components."""
+"""Legacy helpers for writing and inspecting components."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ __all__ = [
 RANDOM = frozenset({'random_regular', 'erdos_renyi', 'small_world', 'expander'})
 """The built-in topologies that are sampled at random."""
 STUDIES = frozenset({'collective', 'placement'})
-"""The training kinds of 5acbe13 that learn nothing; see `TrainingProperties.learns`."""
+"""The workloads of release 5acbe13 that train no model. See `TrainingProperties.learns`."""
 TIMELESS = frozenset({'resilience'})
-"""The training kinds that simulate no time; see `TrainingProperties.timeless`."""
+"""The workloads that take no simulated time. See `TrainingProperties.timeless`."""
 BLOCKWISE = frozenset({'tensor_parallel'})
-"""The training kinds that split each layer into blocks."""
+"""The training algorithms that split each layer into blocks."""
 
 
 def from_torch(build: Callable[..., Any]) -> Callable[..., Any]:
@@ -83,7 +83,10 @@ def attack_success_rate(predicted: NDArray[Any], targets: NDArray[Any], target: 
 
 
 def mixed(vectors: Vectors, f: int) -> Vectors:
-    """Return the mean of each vector's n - f nearest neighbors, itself included; shape (n, d)."""
+    """Replace each vector with the mean of its n - f nearest neighbors, including itself.
+
+    The result has shape (n, d).
+    """
     from simulator.robust.aggregation import squared_distances
 
     distances = squared_distances(vectors)

@@ -78,8 +78,8 @@ class ClientOptions:
     Parameters
     ----------
     local_epochs : float or distribution, optional
-        Shuffled passes that a client makes over its data per task. A distribution is sampled anew
-        for each task. The default is 1, unless `local_steps` is set.
+        Number of shuffled passes that a client makes over its data per task. If a distribution is
+        given, it is sampled for each task. The default is 1, unless `local_steps` is set.
     sampling : client sampler
         How the server selects among the clients that are online and idle. The default is
         `uniform`, or `poisson` with `privacy`.

@@ -69,7 +69,7 @@ class GpuGroup:
         return self._deployment.simulate(self._worker)
 
     def charge(self, steps: int) -> float:
-        """Record the next *steps* steps, and return their duration in seconds with stragglers."""
+        """Record the next training steps and return their duration, including stragglers."""
         self._note_cycle(steps)
         self.steps += steps
         if self._deployment.steady:
@@ -103,7 +103,7 @@ class GpuGroup:
 
     @property
     def steady_seconds(self) -> float:
-        """The step time with permanent stragglers, but without random ones and faults."""
+        """The step time with persistent stragglers, excluding random stragglers and faults."""
         return self._steady_step.seconds
 
     def _note_cycle(self, steps: int) -> None:
@@ -162,7 +162,7 @@ class GpuGroup:
             self._pace_soon()
 
     def _pace_soon(self) -> None:
-        """Update the leader's rate once, after all changes at the current simulated time."""
+        """Schedule a single update of the leader's rate for all changes at this instant."""
         if not self._is_stale:
             self._is_stale = True
             self._cluster.clock.timeout(0).callbacks.append(self._pace)

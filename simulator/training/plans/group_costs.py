@@ -50,5 +50,5 @@ class GroupCosts(ComputeCosts):
             yield work
 
     def slowest_steps(self, steps: int) -> float:
-        """Return the seconds that the slowest worker needs for *steps*, without stragglers."""
+        """Return the time that the slowest worker takes for *steps* steps, without stragglers."""
         return steps * max(group.nominal.seconds for group in self._groups.values())

@@ -46,7 +46,7 @@ class SearchResult:
     possible, fitting, simulated : int
         Numbers of plans that are valid, that also fit in memory, and that were simulated.
     smallest : (float, ParallelPlan), optional
-        The bytes per GPU of the valid plan that needs the least memory, and that plan.
+        The valid plan with the lowest memory usage, as (bytes per GPU, plan).
     rejection : str
         The reason why the first invalid candidate was rejected.
     """

@@ -147,7 +147,10 @@ def simulate_layout(
 
 
 def _breakdown(graph: StepGraph, ends: Floats) -> Breakdown:
-    """Break down the step time of the replica with the most compute time, given task end times."""
+    """Break down the step time by activity, given the end time of each task.
+
+    The breakdown refers to the replica with the highest compute time.
+    """
     stages, passes = graph.stages, graph.passes
     replica = int(np.argmax(sum(stage.compute_seconds for stage in stages)))
     ready = ends[np.array([stage.ready[replica] for stage in stages])]

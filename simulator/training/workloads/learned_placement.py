@@ -237,9 +237,9 @@ def _likelihood(weight: float) -> Loss:
 
 
 def grouped(problem: Problem, most: int) -> Integers:
-    """Merge the colocation groups of a graph into at most *most* larger groups.
+    """Merge the colocation groups of a graph into a limited number of larger groups.
 
-    Groups that require different device kinds are never merged, so more groups may remain. Those
+    *most* is the limit, which is exceeded only if the groups require different device kinds. Those
     that exchange the most bytes are merged first, as long as no group exceeds twice the average
     work. While there are too many groups, this limit is raised gradually, so that no group becomes
     heavy enough to dominate the runtime.

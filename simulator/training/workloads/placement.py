@@ -43,7 +43,10 @@ def problem_of(graph: OperationGraph, facts: RunInfo) -> Problem:
 
 
 def predict(facts: RunInfo, *, graph: Choice, **_: Any) -> dict[str, float]:
-    """Predict a lower bound on the runtime of any placement; see `simulator.placement.bounds`."""
+    """Predict a lower bound on the runtime of any placement.
+
+    See `simulator.placement.bounds`.
+    """
     return {'least_seconds': bounds(problem_of(_operations(graph, facts.seed), facts))['least']}
 
 

@@ -55,14 +55,14 @@ class Executions:
         return clock.all_of([clock.process(program) for program in self._programs])
 
     def program(self, number: int, step: int) -> Program:
-        """Run one device's part of an execution. *number* is its index in `nodes`."""
+        """Run the part of an execution that belongs to the device ``nodes[number]``."""
         raise NotImplementedError
 
     def note(self, step: int, began: float) -> None:
         """Record the results of the execution that has just finished."""
 
     def run(self, program: Program) -> None:
-        """Run *program* until the end of the run."""
+        """Start *program* as a process, and simulate until the run ends."""
         self.experiment.clock.process(program)
         self.experiment.run()
 

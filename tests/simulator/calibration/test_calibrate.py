@@ -122,11 +122,11 @@ def test_a_table_from_a_european_spreadsheet(tmp_path):
 @pytest.mark.parametrize(
     ('old', 'new', 'message'),
     [
-        (',1.42', ',fast', r":3: step_seconds must be a positive number, found 'fast'"),
-        ('full', 'some', ':3: recompute must be one of none, selective, full'),
-        ('a100_80gb,8,', 'tpu,8,', ':3: device must be one of'),
-        ('a100_80gb,8,', 'a100_80gb,12,', ':3: gpus must equal tp x pp x dp = 8'),
-        (',4,4,8,', ',4,3,8,', ':3: global_batch_size: 4 is not a multiple'),
+        (',1.42', ',fast', r":3: `step_seconds` must be a positive number, found 'fast'"),
+        ('full', 'some', ':3: `recompute` must be one of none, selective, full'),
+        ('a100_80gb,8,', 'tpu,8,', ':3: `device` must be one of'),
+        ('a100_80gb,8,', 'a100_80gb,12,', ':3: `gpus` must equal `tp` x `pp` x `dp` = 8'),
+        (',4,4,8,', ',4,3,8,', ':3: global_batch_size: The batch size must be a multiple'),
         ('num_layers', 'depth', "'num_layers' is missing"),
     ],
 )
@@ -167,7 +167,7 @@ def test_logs_of_old_and_new_versions(tmp_path, header, line, operation):
 
 def test_a_log_without_ranks_needs_the_gpu_count(tmp_path):
     line = '8 2 float sum -1 30.9 0.00 0.00 0 30.7 0.00 0.00 0\n'
-    with pytest.raises(DataError, match='give --gpus and --gpus-per-node'):
+    with pytest.raises(DataError, match='Pass --gpus and --gpus-per-node'):
         read(tmp_path, line, 'test.log')
     (row,) = read(tmp_path, line, 'test.log', gpus=16, gpus_per_node=4)
     assert (row.operation, row.gpus, row.gpus_per_node) == ('all_reduce', 16, 4)
