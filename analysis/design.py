@@ -35,19 +35,31 @@ _PAPER_NAMES: Final = {
 }  # fmt: skip
 """Names used in papers for the parts of a wrapped aggregation rule, as in `NNM + Krum`."""
 
+_NOUNS: Final = frozenset({
+    'accuracy', 'alpha', 'arity', 'bandwidth', 'batch', 'beta', 'buffer', 'concurrency', 'deadline',
+    'decay', 'degree', 'delay', 'delta', 'depth', 'dropout', 'epsilon', 'exponent', 'factor',
+    'fraction', 'gamma', 'gap', 'jitter', 'kappa', 'latency', 'length', 'loss', 'margin', 'memory',
+    'momentum', 'multiplier', 'norm', 'offset', 'oversubscription', 'patience', 'penalty', 'period',
+    'probability', 'quorum', 'radius', 'rank', 'rate', 'scale', 'sigma', 'size', 'slack',
+    'sparsity', 'speed', 'staleness', 'stride', 'target', 'temperature', 'threshold', 'time',
+    'timeout', 'tolerance', 'warmup', 'width', 'window',
+})  # fmt: skip
+"""Last words of key names that fit the phrase "a ... of 5". Other keys appear as `key = 5`."""
+
 
 @dataclass(frozen=True)
 class Condition:
     """An experimental condition under which all variants run, such as a bandwidth or an attack.
 
     `value` is the condition's position on the numeric axis of the sweep, or NaN if there is no such
-    axis. `parts` describes the value of each varied key, such as `('2 Byzantine nodes', 'gamma
-    0.5')`.
+    axis. `parts` describes the value of each varied key, such as
+    `('2 Byzantine nodes', 'gamma 0.5')`. `phrase` replaces `label` inside a sentence, if it is set.
     """
 
     label: str
     value: float = float('nan')
     parts: tuple[str, ...] = ()
+    phrase: str = ''
 
 
 @dataclass(frozen=True, eq=False)
@@ -64,13 +76,15 @@ class Design:
         Groups by variant and condition; a group's `index` is its variant. A variant that lacks the
         varied key, such as an attack-free baseline, appears under every condition.
     axis : str
-        Name of the varied number; '' if the conditions are not numeric.
+        The name of the swept parameter, or '' if the conditions are not numeric.
     kind : str
         How that number is formatted.
     baseline, reference : int, optional
         The baseline variant, or the baseline condition.
     worst : bool
         Whether the conditions are attacks and variants are evaluated by their worst case.
+    axis_is_key : bool
+        Whether `axis` is a scenario key, such as `checkpoint.every`, rather than a noun.
     """
 
     variants: tuple[str, ...]
@@ -81,6 +95,7 @@ class Design:
     baseline: int | None = None
     reference: int | None = None
     worst: bool = False
+    axis_is_key: bool = False
 
     def under(self, condition: int) -> list[Group]:
         """Return the groups of all variants under one condition."""
@@ -125,12 +140,23 @@ class Design:
         """Return the name of a condition."""
         return self.conditions[condition].label
 
+    @property
+    def axis_noun(self) -> str:
+        """The swept parameter as a noun, such as `bandwidth` or `value of checkpoint.every`."""
+        return f'value of {self.axis}' if self.axis_is_key else self.axis
+
+    def phrase(self, condition: int) -> str:
+        """Return the name of a condition for use inside a sentence."""
+        return self.conditions[condition].phrase or self.label(condition)
+
     def at(self, condition: int) -> str:
         """Return a condition on the axis as a phrase: `a bandwidth of 1 Gb/s`, `16 workers`."""
         return self.on(self.label(condition))
 
     def on(self, value: str) -> str:
         """Return a value or range on the axis as a phrase."""
+        if self.axis_is_key:
+            return f'{self.axis} = {value}'
         counted = self.axis.removeprefix('number of ')
         things, per, unit = counted.partition(' per ')
         if per and PLURAL.search(things):
@@ -144,7 +170,9 @@ class Design:
         """Return a phrase such as `at 16 workers` or `with krum`; '' for a single condition."""
         if len(self.conditions) == 1:
             return ''
-        return f'at {self.at(condition)}' if self.axis else f'with {self.label(condition)}'
+        if not self.axis:
+            return f'with {self.phrase(condition)}'
+        return f'{"with" if self.axis_is_key else "at"} {self.at(condition)}'
 
     def written(self, value: float) -> str:
         """Format a value of the swept parameter in the units that the scenario uses."""
@@ -204,8 +232,7 @@ def arrange(
     }
     cells = {place: indexed[place[0], g] for place, g in zip(positions, expanded, strict=True)}
     attacks = worst and any(map(_is_attack, conditions))
-    labeled = zip(columns.names, columns.parts, strict=True)
-    headings = tuple(Condition(name, parts=parts) for name, parts in labeled)
+    headings = _describe_conditions({k: factors[k] for k in factors if k in conditions}, columns)
     design = Design(tuple(rows.names), headings, cells, worst=attacks)
     if baseline_key is not None:
         baseline_index = _baseline_index(factors[baseline_key], baseline)
@@ -434,6 +461,47 @@ def _key_applies(group: Group, key: str) -> bool:
     return not above or key in group.vary or at(group.scenario, above) is not None
 
 
+def _describe_conditions(
+    factors: Mapping[str, list[Any]], columns: _Combined
+) -> tuple[Condition, ...]:
+    """Return one `Condition` per combination of *factors*, with its label and its phrase."""
+    conditions = []
+    for index, (label, parts) in enumerate(zip(columns.names, columns.parts, strict=True)):
+        phrases = []
+        for (key, values), part in zip(factors.items(), parts, strict=True):
+            value = values[columns.numbers.index(index)]
+            is_key = part and _number(key, value) and not _noun(key)
+            phrases.append(f'{_short_key(key)} = {plain(value)}' if is_key else part)
+        phrase = '' if tuple(phrases) == parts else ', '.join(filter(None, phrases))
+        conditions.append(Condition(label, parts=parts, phrase=phrase))
+    return tuple(conditions)
+
+
+def _short_key(key: str) -> str:
+    """Return the last two parts of a dotted key."""
+    return '.'.join(key.split('.')[-2:])
+
+
+def _noun(key: str, kind: Kind = 'number') -> str:
+    """Return a noun for a varied numeric key, or '' if its name is not known to be a noun.
+
+    Examples
+    --------
+    >>> [_noun(key) for key in ('cluster.link.bandwidth', 'star.workers', 'checkpoint.every')]
+    ['bandwidth', 'number of workers', '']
+    """
+    if _short_key(key) in NAMES:
+        return NAMES[_short_key(key)]
+    name = key.rpartition('.')[2].replace('_', ' ')
+    if name == 'lr':
+        return 'learning rate'
+    head = name.partition(' per ')[0].rpartition(' ')[2]
+    if head in _NOUNS:
+        return name
+    is_plural = PLURAL.search(head) and head != 'eps' and not name.startswith(('max ', 'min '))
+    return f'number of {name}' if is_plural and kind == 'number' else ''
+
+
 def _unique(names: list[str]) -> list[str]:
     return [
         name if names.count(name) == 1 else f'{name} ({names[: place + 1].count(name)})'
@@ -452,10 +520,8 @@ def _with_numeric_axis(
     values = [float(magnitudes[columns.numbers.index(c)]) for c in range(len(design.conditions))]
     order = sorted(range(len(values)), key=values.__getitem__)
     texts = [plain(factors[key][columns.numbers.index(c)]) for c in order]
-    last = key.rpartition('.')[2]
     kind = numbers[0][1]
-    counted = kind == 'number' and PLURAL.search(last)
-    name = f'number of {last.replace("_", " ")}' if counted else last.replace('_', ' ')
+    noun = _noun(key, kind)
     return replace(
         design,
         conditions=tuple(
@@ -463,7 +529,8 @@ def _with_numeric_axis(
             for text, c in zip(texts, order, strict=True)
         ),
         cells={(v, order.index(c)): g for (v, c), g in design.cells.items()},
-        axis=NAMES.get('.'.join(key.split('.')[-2:]), name),
+        axis=noun or _short_key(key),
+        axis_is_key=not noun,
         kind=kind,
         reference=None if design.reference is None else order.index(design.reference),
     )

@@ -258,7 +258,8 @@ def _robustness(study: Study, reference: int, end: int) -> Markup:
     extreme = 'Smallest' if reference else 'Largest'
     template = '{} {} at which {} of the baseline accuracy (at {}) was retained: {}.'
     baseline = design.label(reference)
-    return say(template, extreme, design.axis or 'value', share(RETAINED), baseline, _listed(parts))
+    parameter = design.axis_noun or 'value'
+    return say(template, extreme, parameter, share(RETAINED), baseline, _listed(parts))
 
 
 def _limit(

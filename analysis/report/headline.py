@@ -16,7 +16,7 @@ from analysis.report.scaling import scaling_sentence
 from analysis.report.study import Study
 from analysis.report.words import MAX_NAMES, bold, capital, say, series, shortlist, support
 from analysis.significance import MAX_SEEDS, Evidence
-from analysis.statistics import SEEDS
+from analysis.statistics import SAME, SEEDS
 from analysis.text import count, quantity
 from analysis.verdict import Lead, Verdict, evaluate, leads, verdicts
 
@@ -61,7 +61,7 @@ def _worst_nodes(study: Study) -> list[Markup]:
         return []
     template = '{} with {}' if len(design.variants) > 1 else '{}'
     values = [say(template, lowest.told(g), bold(design.variants[g.index])) for g in groups]
-    where = f'at {design.at(place)}, ' if design.ends else ''
+    where = f'{design.where(place)}, ' if design.ends else ''
     return [say('{}the worst honest node reached {}.', where, series(values))]
 
 
@@ -190,7 +190,7 @@ def _along_axis(study: Study) -> list[Markup]:
         return [_undecided(study), *_best_value(study)]
     first = say('{} {}', bold(design.variants[ranges[0].variant]), yardstick.wins)
     if ranges[0][1:] == (design.conditions[0].value, design.conditions[-1].value):
-        return [say('{} at every {}.', first, design.axis)]
+        return [say('{} at every {}.', first, design.axis_noun)]
     shown = ranges if len(ranges) <= MAX_NAMES else [ranges[0], ranges[-1]]
     parts = [say('{} {}', first, _range(design, ranges[0], design.on))]
     for before, lead in pairwise(shown):
@@ -210,14 +210,14 @@ def _trend(study: Study) -> Markup:
     same = ' was the same for all variants' if len(design.variants) > 1 else ''
     if len(set(values)) == 1:
         template = '{}{} at every {}: {}.'
-        return say(template, yardstick.title, same or ' was the same', design.axis, values[0])
+        return say(template, yardstick.title, same or ' was the same', design.axis_noun, values[0])
     subject = f'{yardstick.title}{same and f"{same}; it"}'
-    ends = values[0], design.at(0), values[-1], design.at(-1)
-    sentence = say('{} went from {} at {} to {} at {}', subject, *ends)
+    ends = values[0], design.where(0), values[-1], design.where(-1)
+    sentence = say('{} went from {} {} to {} {}', subject, *ends)
     winner = evaluate(yardstick, groups).winner
     if winner is not None and winner in groups[1:-1]:
-        optimum = design.at(groups.index(winner))
-        sentence += say(' and was {} at {}', yardstick.measure.best, optimum)
+        optimum = design.where(groups.index(winner))
+        sentence += say(' and was {} {}', yardstick.measure.best, optimum)
     return sentence + '.'
 
 
@@ -239,8 +239,8 @@ def _best_value(study: Study) -> list[Markup]:
     if len(optima) != 1:
         return []
     place = [condition.value for condition in design.conditions].index(optima.pop())
-    template = 'For every variant, {} was {} at {}.'
-    return [say(template, yardstick.title, yardstick.measure.best, design.at(place))]
+    template = 'For every variant, {} was {} {}.'
+    return [say(template, yardstick.title, yardstick.measure.best, design.where(place))]
 
 
 def _range(design: Design, lead: Lead, phrase: Callable[[str], str] = str) -> str:
@@ -263,12 +263,52 @@ def _undecided(study: Study) -> Markup:
         return Markup('Each condition has results for only one variant.')
     if all(test.too_few_seeds for test in tests):
         seeds = max(test.contrast.seeds for test in tests)
-        return say('The table shows the {}; {}.', title, _untested(seeds))
+        return say('{}; {}.', _best_means(study), _untested(seeds))
     if _all_equal(study):
         return say('All variants had the same {}.', title)
-    where = f'at any {study.design.axis}' if study.design.axis else 'under any condition'
+    where = f'at any {study.design.axis_noun}' if study.design.axis else 'under any condition'
     template = 'No variant was significantly ahead of all others in {} {}.{}'
     return say(template, title, where, _more_seeds(_contests(study)))
+
+
+def _best_means(study: Study) -> Markup:
+    """Describe which variant has the best mean under each condition, without claiming a winner."""
+    design, yardstick = study.design, study.yardstick
+    by_variant: dict[int, dict[int, Group]] = {}
+    for condition in range(len(design.conditions)):
+        if (group := _best_mean(yardstick, design.under(condition))) is not None:
+            by_variant.setdefault(group.index, {})[condition] = group
+    claim = f'had the {yardstick.measure.best} {yardstick.title}'
+    if not by_variant:
+        if not any(map(yardstick.arrived, design.groups)):
+            return say('No variant {}', yardstick.arrives)
+        return say('No single variant {} under any condition', claim)
+    parts: list[Markup] = []
+    for variant, groups in sorted(by_variant.items(), key=lambda item: -len(item[1])):
+        by_mean = sorted(groups.values(), key=yardstick.mean)
+        values = ' to '.join(dict.fromkeys(map(yardstick.told, (by_mean[0], by_mean[-1]))))
+        name = bold(design.variants[variant])
+        subject = name if parts else say('{} {}', name, claim)
+        parts.append(say('{} {} ({})', subject, _describe_conditions(design, list(groups)), values))
+    return shortlist(parts)
+
+
+def _best_mean(yardstick: Criterion, groups: Sequence[Group]) -> Group | None:
+    """Return the group with the best finite mean, or None if it is tied or has no rival."""
+    ranked = yardstick.ranked(groups)
+    if len(ranked) < 2 or not np.isfinite(yardstick.mean(ranked[0])):
+        return None
+    lead = yardstick.mean(ranked[0]) - yardstick.mean(ranked[1])
+    return None if abs(lead) <= SAME or yardstick.contrast(*ranked[:2]).equal else ranked[0]
+
+
+def _describe_conditions(design: Design, conditions: Sequence[int]) -> str:
+    """Return a phrase for some conditions, such as `in 3 of 8 conditions`."""
+    if len(conditions) == 1:
+        return design.where(conditions[0])
+    if len(conditions) < len(design.conditions):
+        return f'in {len(conditions)} of {len(design.conditions)} conditions'
+    return f'at every {design.axis_noun}' if design.axis else 'in all conditions'
 
 
 def _tests_against_best(study: Study) -> list[Evidence]:
@@ -288,10 +328,10 @@ def _by_condition(study: Study) -> list[Markup]:
             return [say('{} is not comparable because {}.', yardstick.title, reason)]
         return _single_condition(study, design.groups)
     won: dict[tuple[int, ...], list[str]] = {}
-    for condition, verdict in zip(design.conditions, verdicts(yardstick, design), strict=True):
+    for condition, verdict in enumerate(verdicts(yardstick, design)):
         if 0 < len(verdict.leaders) <= MAX_NAMES:
             leaders = tuple(sorted(group.index for group in verdict.leaders))
-            won.setdefault(leaders, []).append(condition.label)
+            won.setdefault(leaders, []).append(design.phrase(condition))
     if not won:
         return [_undecided(study)]
     parts = []

@@ -90,6 +90,14 @@ def test_nothing_is_bold_without_a_test(study_of):
     assert 'not tested' in table.note
 
 
+def test_with_one_seed_the_headline_names_the_leaders_before_the_caveat(study_of):
+    report = content(study_of({cell: [mean] for cell, mean in MEANS.items()}))
+    assert report.headline[0].striptags() == (
+        'a had the highest accuracy under the worst attack at 1 Byzantine node (0.800) and b at 3 '
+        'Byzantine nodes (0.500); with 1 seed, significance was not tested (5 are needed).'
+    )
+
+
 def test_bold_marks_are_corrected_for_the_number_of_columns(study_of):
     base = [0.5, 0.6, 0.7, 0.55, 0.65]
     leads = {1: [0.01, 0.05, 0.02, 0.06, 0.01], 2: [0.01, -0.02, 0.02, -0.01, 0.01]}

@@ -1,8 +1,13 @@
 """What is compared, and under which conditions, where not all variants have what was varied."""
 
+import json
+from itertools import product
+
 import pytest
 
+from analysis.load import load
 from analysis.report.headline import headline
+from analysis.report.study import Study
 from analysis.report.tables import answers
 
 KEYS = {'training.diloco.steps': 'steps', 'learning.optimizer.sgd.rate': 'rate'}
@@ -72,3 +77,18 @@ def test_a_count_per_unit_follows_its_value(make_study, key, phrases):
     figures = {('fedavg', 1): five(0.5), ('fedavg', 5): five(0.9)}
     design = make_study(figures, by='final_accuracy', vary=key).design
     assert [design.at(0), design.at(1), design.on('5%')] == phrases
+
+
+def test_a_key_that_is_not_a_noun_reads_well_among_other_conditions(make, tmp_path):
+    cases = product(('ring', 'star'), ('10 min', '40 min'), (4, 8))
+    for order, (variant, every, workers) in enumerate(cases):
+        vary = {'checkpoint.every': every, 'cluster.workers': workers}
+        scenario = {'checkpoint': {'every': every}, 'cluster': {'workers': workers}}
+        make(
+            tmp_path / str(order),
+            scenario=json.dumps(scenario),
+            manifest={'variant': variant, 'vary': vary, 'order': order},
+            tables={},
+        )
+    design = Study.of(load(tmp_path)).design
+    assert design.where(3) == 'with checkpoint.every = 40 min, workers 8'

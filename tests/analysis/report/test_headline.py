@@ -349,14 +349,14 @@ def test_where_no_variant_has_both_ends_all_that_were_run_are_compared(make_stud
     figures = {('ring', 1): [1.0], ('tree', 1): [2.0], ('server', 4): [1.0]}
     key, compare = 'training.collective.repeat', {'baseline': 1}
     study = make_study(figures, by='time_per_call', vary=key, drawn=False, compare=compare)
-    assert answer(study).startswith('Ring took the least time at a repeat of 1')
+    assert answer(study).startswith('Ring took the least time at collective.repeat = 1')
 
 
 def test_a_baseline_that_was_run_elsewhere_is_compared_with_nobody(make_study):
     figures = {('ring', 1): [1.0], ('tree', 4): [2.0], ('server', 4): [1.0]}
     key, compare = 'training.collective.repeat', {'baseline': 'ring'}
     study = make_study(figures, by='time_per_call', vary=key, drawn=False, compare=compare)
-    assert answer(study).startswith('Server took the least time at a repeat of 4')
+    assert answer(study).startswith('Server took the least time at collective.repeat = 4')
 
 
 def test_a_figure_that_stays_is_told_once(make_study):
@@ -690,9 +690,72 @@ def test_variants_that_never_met_are_not_said_to_be_level(make_study):
     assert not crossings(study)
     figures |= {('server', '9 Gb/s'): times(3.0)[:4]}
     assert answer(make_study(figures, vary=key, folder=study.runs[0].folder.parents[1] / 'b')) == (
-        'The table shows the time to a test accuracy of 0.9; with 4 seeds, significance was not '
-        'tested (5 are needed).'
+        'Tree had the lowest time to a test accuracy of 0.9 at a bandwidth of 9 Gb/s (2 s); with 4 '
+        'seeds, significance was not tested (5 are needed).'
     )
+
+
+@pytest.mark.parametrize(
+    ('ring', 'tree', 'result'),
+    [
+        ((1, 2, 3), (2, 3, 4), 'Ring had the lowest {} at every bandwidth (1 s to 3 s)'),
+        (
+            (1, 5, 6),
+            (2, 3, 4),
+            (
+                'Tree had the lowest {} in 2 of 3 conditions (3 s to 4 s) and ring at a bandwidth '
+                'of 1 Gb/s (1 s)'
+            ),
+        ),
+        ((1, 2, None), (1, 3, None), 'Ring had the lowest {} at a bandwidth of 2 Gb/s (2 s)'),
+        ((None, None, None), (None, None, None), 'No variant reached a test accuracy of 0.9'),
+    ],
+)
+def test_an_untested_sweep_names_the_best_mean_before_the_caveat(make_study, ring, tree, result):
+    figures = {
+        (variant, f'{gbps} Gb/s'): [seconds]
+        for variant, line in (('ring', ring), ('tree', tree))
+        for gbps, seconds in enumerate(line, 1)
+    }
+    first_sentence = answer(make_study(figures, vary='cluster.link.bandwidth')).split('. ')[0]
+    assert first_sentence.removesuffix('.') == (
+        result.format('time to a test accuracy of 0.9')
+        + '; with 1 seed, significance was not tested (5 are needed)'
+    )
+
+
+@pytest.mark.parametrize(
+    ('key', 'shown'),
+    [
+        ('checkpoint.every', 'checkpoint.every'),
+        ('cluster.faults.crash.at', 'crash.at'),
+        ('training.my_algorithm.redraw_every', 'my_algorithm.redraw_every'),
+        ('training.my_algorithm.eps', 'my_algorithm.eps'),
+        ('training.my_algorithm.max_clients', 'my_algorithm.max_clients'),
+    ],
+)
+def test_a_varied_key_that_is_not_a_noun_is_written_as_an_assignment(make_study, key, shown):
+    study = make_study({('', 1): times(1.0), ('', 2): times(3.0)}, vary=key)
+    assert answer(study) == (
+        f'Time to a test accuracy of 0.9 went from 1 s with {shown} = 1 to 3 s with {shown} = 2.'
+    )
+
+
+@pytest.mark.parametrize(
+    ('tree', 'ending'),
+    [
+        ((2.0, 2.0), 'first at every value of checkpoint.every.'),
+        ((2.0, 0.5), 'first at checkpoint.every = 10 min and tree at 40 min.'),
+        ((1.0, 1.0), 'for all variants at every value of checkpoint.every: 1 s.'),
+    ],
+)
+def test_a_sweep_over_a_key_that_is_not_a_noun(make_study, tree, ending):
+    figures = {('ring', every): FIVE for every in ('10 min', '40 min')}
+    figures |= {('tree', '10 min'): times(tree[0]), ('tree', '40 min'): times(tree[1])}
+    study = make_study(figures, vary='checkpoint.every')
+    assert answer(study).endswith(ending)
+    assert study.under_which == 'With checkpoint.every = 40 min.'
+    assert answers(study).note.startswith('Time to a test accuracy of 0.9 by checkpoint.every.')
 
 
 def test_who_was_tuned_is_told_and_by_what(make_study):
