@@ -239,9 +239,9 @@ def _likelihood(weight: float) -> Loss:
 def grouped(problem: Problem, most: int) -> Integers:
     """Merge the colocation groups of a graph into a limited number of larger groups.
 
-    *most* is the limit, which is exceeded only if the groups require different device kinds. Those
-    that exchange the most bytes are merged first, as long as no group exceeds twice the average
-    work. While there are too many groups, this limit is raised gradually, so that no group becomes
+    The result has at most *most* groups, unless they require different device kinds. Groups that
+    exchange the most bytes are merged first, as long as no group exceeds twice the average work.
+    While there are too many groups, this work limit is raised gradually, so that no group becomes
     heavy enough to dominate the runtime.
     """
     unit, graph = problem.unit, problem.graph

@@ -13,7 +13,7 @@ from simulator.placement import Executor, OperationGraph, Platform, Problem
 from simulator.placement.generators import layered
 from simulator.registry import OPERATION_GRAPHS
 from simulator.training.workloads.learned_placement import (
-    NEVER,
+    FORBIDDEN_LOGIT,
     Policy,
     features,
     grouped,
@@ -34,7 +34,7 @@ def problem_of(graph, *, hosts=4, bandwidth=1e9, memory=np.inf, watch=None):
 @pytest.fixture
 def policy():
     scores = np.tile(np.log([1.0, 2.0, 3.0]), (5, 1))
-    scores[2, 0] = NEVER
+    scores[2, 0] = FORBIDDEN_LOGIT
     return Policy(np.random.default_rng(0).standard_normal((5, 4)), scores, 6, entropy=0.1)
 
 
