@@ -26,40 +26,55 @@ __all__ = ['Adversary', 'AttackPeriod', 'AttackTime', 'Attackers', 'Role', 'want
 class Role(NamedTuple):
     """A node role that can be Byzantine in a training algorithm, and the attacks it supports."""
 
-    hosts: str  # its role in the topology: worker or server
-    acts_on: tuple[ActsOn, ...]  # the kinds of attack that it can carry out
-    tries_rule: bool  # its receivers have an aggregation rule that an attack can query
-    has_receiver: bool  # its receivers mix what it sends with a vector of their own
-    tells_apart: bool  # it can send different values to different receivers
-    has_deadline: bool  # its receivers have a deadline, up to which it can delay a message
-    is_member: bool  # it takes part in collectives
-    names: frozenset[str] | None  # the names of the vectors that it sends, if declared
+    hosts: str  # the role in the topology: worker or server
+    acts_on: tuple[ActsOn, ...]  # the kinds of attack that these nodes can carry out
+    tries_rule: bool  # whether the receivers have an aggregation rule that an attack can query
+    has_receiver: bool  # whether the receivers mix received vectors with a local vector
+    tells_apart: bool  # whether a node can send different values to different receivers
+    has_deadline: bool  # whether the receivers have a deadline up to which messages can be delayed
+    is_member: bool  # whether these nodes take part in collectives
+    names: frozenset[str] | None  # the names of the vectors that these nodes send, if declared
     is_known: bool = True  # False if the algorithm declares no calls; all attacks are then allowed
 
     def problems(self, attack: Choice, role: str, algorithm: str) -> Iterator[str]:
         """Yield the reasons why nodes in this role cannot carry out *attack*."""
         needs = attack.properties
-        nodes = f'{role} of {algorithm}'
-        for what in get_args(ActsOn):
-            if needs.changes(what) and what not in self.acts_on:
-                yield f'acts on {what}, but {nodes} can only attack {" and ".join(self.acts_on)}'
+        name = attack.name
+        nodes = f'the {role} of {algorithm}'
+        for target in get_args(ActsOn):
+            if needs.changes(target) and target not in self.acts_on:
+                supported = ' and '.join(self.acts_on)
+                yield f'{name} acts on {target}, but {nodes} can only attack {supported}.'
         if needs.needs_model and self.is_member and not self.tries_rule:
-            yield f'needs the global model and whole updates, but {nodes} forward partial sums'
+            yield (
+                f'{name} requires the global model and complete updates, but {nodes} forward '
+                'partial sums.'
+            )
         if needs.tries_rule and not self.tries_rule:
             yield (
-                f"queries the receiver's aggregation rule, but the receivers of {nodes} have none"
+                f"{name} queries the receiver's aggregation rule, but {nodes} send to nodes that "
+                'do not apply a rule.'
             )
         if needs.needs_receiver and not self.has_receiver:
-            yield f'needs receivers with a vector of their own, which {nodes} do not have'
-        if needs.per_receiver and not (self.tells_apart or self.has_receiver):
-            yield f'sends each receiver a different vector, but {nodes} have one receiver only'
-        if attack.name == 'delay' and attack.options['by'] is None and not self.has_deadline:
             yield (
-                f'needs the option by, such as {{by: 100 ms}}, because {algorithm} has no '
-                f'deadline for messages from {role}'
+                f'{name} requires receivers that mix received vectors with a local vector, but '
+                f'{nodes} have no such receivers.'
             )
-        if attack.name == 'withhold' and self.is_member:
-            yield f'keeps {role} silent, but the collectives of {algorithm} need every member'
+        if needs.per_receiver and not (self.tells_apart or self.has_receiver):
+            yield (
+                f'{name} sends each receiver a different vector, but {nodes} have only one '
+                'receiver.'
+            )
+        if name == 'delay' and attack.options['by'] is None and not self.has_deadline:
+            yield (
+                f'delay requires the option `by`, because {algorithm} has no deadline for messages '
+                f'from {role}. Specify the delay, for example `by: 100 ms`.'
+            )
+        if name == 'withhold' and self.is_member:
+            yield (
+                f'withhold stops {role} from sending, but the collectives of {algorithm} require '
+                'all members to take part.'
+            )
 
 
 @dataclass(frozen=True)
@@ -71,7 +86,7 @@ class AttackTime:
 
 
 class AttackPeriod(NamedTuple):
-    """The start and the end of an attack. By default it lasts for the whole run.
+    """The period during which an attack is active, by default the whole run.
 
     Examples
     --------
@@ -84,7 +99,7 @@ class AttackPeriod(NamedTuple):
     end: AttackTime | None = None
 
     def holds(self, done: int, now: float) -> bool:
-        """Return whether a node that has completed *done* rounds attacks at time *now*."""
+        """Return whether the attack is active after *done* completed rounds, at time *now*."""
         here = {'rounds': done, 'seconds': now}
         begun = self.start is None or here[self.start.unit] >= self.start.count
         return begun and (self.end is None or here[self.end.unit] < self.end.count)
@@ -102,11 +117,11 @@ class Attackers(NamedTuple):
     machines: int | None = None  # number of physical devices that they share; by default one each
 
     def on(self, what: ActsOn) -> tuple[Choice, ...]:
-        """Return the attacks that act on *what*: values, data or time."""
+        """Return the attacks whose target is *what*: ``'values'``, ``'data'`` or ``'time'``."""
         return tuple(attack for attack in self.attacks if attack.properties.changes(what))
 
     def acting(self, what: ActsOn, done: int, now: float) -> tuple[Choice, ...]:
-        """Return the attacks on *what* that are active after *done* rounds, at time *now*."""
+        """Return the attacks on the target *what* that are active after *done* rounds, at *now*."""
         return self.on(what) if self.period.holds(done, now) else ()
 
 
@@ -138,11 +153,11 @@ class Adversary:
         self._memories: defaultdict[Hashable, dict[str, Any]] = defaultdict(dict)
 
     def __bool__(self) -> bool:
-        """Whether there is any Byzantine node."""
+        """Return whether the run has any Byzantine nodes."""
         return bool(self.by_device)
 
     def plain(self) -> dict[str, Any]:
-        """Return the Byzantine nodes, attacks and periods by role, as plain data for manifests."""
+        """Serialize the Byzantine nodes, attacks and periods of each role for the run manifest."""
         when: Callable[[Any], Any] = lambda time: None if time is None else {time.unit: time.count}
         return {
             role: {
@@ -158,7 +173,7 @@ class Adversary:
         }
 
     def among(self, devices: Sequence[int]) -> list[int]:
-        """Return the positions of Byzantine devices in a sequence."""
+        """Return the indices of the Byzantine devices in *devices*."""
         return [place for place, device in enumerate(devices) if device in self.by_device]
 
     def attacked(
@@ -171,32 +186,38 @@ class Adversary:
         about: Hashable = None,
         **seen: Any,
     ) -> Floats:
-        """Return the vectors (b, d) that Byzantine nodes of a role send to one or all receivers.
+        """Apply a role's value attacks and return the vectors that its Byzantine nodes send.
 
-        Attacks on values are chained: the output of one is the input of the next. *own* (b, d) are
-        the vectors that the nodes would send if they were honest. *honest* returns the known honest
-        vectors (h, d), and is called only if an attack needs them and is allowed to see them.
+        The result has shape (b, d), with one row per Byzantine node. Value attacks are chained: the
+        output of one attack is the input of the next. *own*, of shape (b, d), holds the vectors
+        that the nodes would send if they were honest. *honest* returns the observed honest vectors,
+        of shape (h, d), and is called only if an attack requires them and is allowed to see them.
         *place* separates the random streams of the same step and target. *about* identifies the
-        message and its receiver; attacks keep a separate state for each. See `View` for the other
-        arguments.
+        message and its receiver; attacks keep a separate state for each value. See `View` for the
+        other arguments.
         """
-        chosen, knowledge = self.by_role[role].on('values'), self.by_role[role].knowledge
-        sees = knowledge == 'all' and any(attack.properties.knows == 'all' for attack in chosen)
-        if not sees:
+        attacks, knowledge = self.by_role[role].on('values'), self.by_role[role].knowledge
+        sees_honest = knowledge == 'all' and any(
+            attack.properties.knows == 'all' for attack in attacks
+        )
+        if not sees_honest:
             seen |= {'weights': None, 'senders': None}
         to = -1 if seen.get('target') is None else seen['target']
         name = role if role == 'servers' else 'workers'  # peers and ranks use the workers' streams
         rng = self._seeds.stream('attack', role=name, step=seen.get('step', 0), to=to, place=place)
         if seen.get('model') is not None:
             seen['seed'] = self._seeds.integer('attack', role=name)
-        view = View(honest() if sees else own, own, rng, **seen)
-        for number, choice in enumerate(chosen):
+        view = View(honest() if sees_honest else own, own, rng, **seen)
+        for number, choice in enumerate(attacks):
             memory = self._memories[role, about, number]
             view = view.with_own(sent(choice, replace(view, memory=memory)))
         return view.own
 
     def poison(self, learning: Learning, workers: Sequence[int]) -> None:
-        """Apply data poisoning to the Byzantine workers. *workers* lists all workers' devices."""
+        """Apply the data poisoning attacks to the training data of the Byzantine workers.
+
+        *workers* lists the devices of all workers.
+        """
         data = learning.data
         attackers = self.among(workers)
         replacements = {}

@@ -1,4 +1,4 @@
-"""`@algorithm`: turn node programs into a training algorithm that scenarios can choose."""
+"""The `@algorithm` decorator, which turns node programs into a training algorithm."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any, Literal, overload
 from simulator.aliases import Spellings
 from simulator.catalogue import Choice
 from simulator.catalogue.properties import nothing
-from simulator.errors import AlgorithmError
+from simulator.errors import AlgorithmError, as_sentence
 from simulator.registry import MIXES, TrainingProperties
 from simulator.robust.aggregation import problems, promised
 from simulator.training.adversary import Role
@@ -43,13 +43,13 @@ class Algorithm:
     build : callable
         ``(number of workers, **own options) -> Programs``.
     functions : iterable of callable
-        Their keyword-only parameters are the algorithm's own options.
+        The functions whose keyword-only parameters are the algorithm-specific options.
     properties : TrainingProperties
         The declared properties. The checks, roles and estimates common to all algorithms are added.
     calls : mapping of str to frozenset of str, optional
-        Its declared calls on each kind of host. Without them it accepts every shared option.
+        The declared `Node` calls per kind of host. By default all shared options are accepted.
     layout : Programs, optional
-        Its roles, if they do not depend on the options. The default is workers only.
+        The algorithm's roles, if they do not depend on the options. The default is workers only.
     """
 
     __name__: str
@@ -99,7 +99,8 @@ class Algorithm:
         """Run the algorithm, and return the values for the run's summary."""
         if not isinstance(experiment, Experiment):
             raise TypeError(
-                f'@algorithm({self.__name__}) takes keyword arguments: write worker={self.__name__}'
+                '`@algorithm` accepts only keyword arguments, found '
+                f'`@algorithm({self.__name__})`. Use `@algorithm(worker={self.__name__})`.'
             )
         options = self._renamed(self._spellings.standardize(options))
         own = {name: value for name, value in options.items() if name in self.own}
@@ -158,12 +159,16 @@ class Algorithm:
         )
 
     def _renamed(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the options with shared ones renamed to their `Settings` field names."""
+        """Rename the shared options in *options* to their `Settings` field names."""
         names = {option.name: name for name, option in self._shared.items()}
         return {names.get(name, name): value for name, value in options.items()}
 
     def _normalized(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        """Rename options, and make `aggregation` a rule unless the algorithm declares `mix`."""
+        """Convert options to the form that the algorithm's property functions expect.
+
+        Shared options get their `Settings` field names, and `aggregation` is converted to an
+        aggregation rule unless the algorithm declares `mix`.
+        """
         normalized = self._renamed(options)
         if 'aggregation' in normalized and not self._mixes:
             normalized['aggregation'] = rule_of(normalized['aggregation'])
@@ -173,12 +178,17 @@ class Algorithm:
         return lambda *context, **options: function(*context, **self._normalized(options))
 
     def _check(self, facts: RunInfo, **options: Any) -> Iterator[str]:
-        """Yield cluster and model errors or, if there are none, aggregation rule errors."""
+        """Yield error messages for options that are incompatible with the cluster or the model.
+
+        The aggregation rule is checked only if there are no other errors.
+        """
         declared = self._declared
         if self._layout is not None and 'server' in self._hosts:
             if facts.servers == 0:
-                example = '{star: {workers: 8, servers: 1}}'
-                yield f'needs a server: give the topology one, such as {example}'
+                yield (
+                    'This algorithm requires a server, but the topology has none. Add a server, '
+                    'for example with `topology: {star: {workers: 8, servers: 1}}`.'
+                )
                 return
             try:
                 self._layout.server_roles(facts.servers)
@@ -192,8 +202,10 @@ class Algorithm:
         ]
         if not errors and (rule := self._rule(options)):
             count = declared.aggregated(facts, **options)
-            remedy = f'; {declared.too_few}' if count < facts.workers else ''
-            errors = [problem + remedy for problem in problems(rule, count)]
+            remedy = ''
+            if declared.too_few and count < facts.workers:
+                remedy = f' {as_sentence(declared.too_few)}'
+            errors = [as_sentence(problem) + remedy for problem in problems(rule, count)]
         yield from errors
 
     def _rule(self, options: Mapping[str, Any]) -> Choice | None:
@@ -221,15 +233,18 @@ class Algorithm:
 
 
 def _own_options(functions: Iterable[Callable[..., Any]]) -> dict[str, inspect.Parameter]:
-    """Return the keyword-only parameters of an algorithm's programs, which must agree."""
+    """Collect the algorithm-specific options from the keyword-only parameters of its programs.
+
+    An option that several programs declare must have the same type and default in all of them.
+    """
     options: dict[str, inspect.Parameter] = {}
     for function in functions:
         for name, parameter in inspect.signature(function, eval_str=True).parameters.items():
             is_option = parameter.kind is parameter.KEYWORD_ONLY
             if is_option and options.setdefault(name, parameter) != parameter:
                 raise TypeError(
-                    f"the algorithm's programs differ in the type or default of {name}. "
-                    'Declare the option identically in each program.'
+                    f"The algorithm's programs declare `{name}` with different types or "
+                    'defaults. Declare the option identically in each program.'
                 )
     return options
 
@@ -239,11 +254,13 @@ def _check_declarations(
 ) -> None:
     if properties.steps_option and properties.steps_option not in own:
         raise TypeError(
-            f'steps_option: its programs have no option {properties.steps_option!r}. Valid '
-            f'options: {", ".join(own) or "none"}'
+            "steps_option: The algorithm's programs have no option "
+            f'{properties.steps_option!r}. Valid options: {", ".join(own) or "none"}.'
         )
     if properties.sharded and layout is not None and layout.roles:
-        raise TypeError('sharded=True uses all servers, so it cannot be combined with roles')
+        raise TypeError(
+            '`sharded=True` cannot be combined with `roles`, because sharding uses all servers.'
+        )
 
 
 @overload
@@ -268,30 +285,30 @@ def algorithm(
     counts: Mapping[str, int] | None = None,
     **properties: Any,
 ) -> Any:
-    """Make a training algorithm from one program per role.
+    """Create a training algorithm from one program per role.
 
-    The decorated program runs on the workers, or on the servers if *worker* gives the workers
-    another one. By default its nodes keep the model and are scored.
+    The decorated program runs on the workers, or on the servers if *worker* is passed. By default,
+    the nodes that run it hold the model and are evaluated.
 
     Parameters
     ----------
     program : generator function
-        ``node, *, options``.
+        The main program, with the signature ``(node, *, options)``.
     worker, server : generator function, or a tuple of them
-        The programs of the other kind of host.
+        The programs for the kind of host that does not run the main program.
     returns : {'copy', 'nothing'}
         The state of a model-holding node after a crash: a copy of a live node's state, or nothing.
     scored : bool or str
-        Whose models are evaluated: the decorated program's (True), none (False), those of a role,
-        or the workers' personal models (``'personal'``).
+        The models to evaluate: those of the decorated program's nodes (True), none (False), those
+        of a role, or the workers' personal models (``'personal'``).
     uses : iterable of str, or a mapping from 'worker' and 'server' to one
         The `Node` calls that the programs make, such as ``('train', 'all_reduce', 'apply')``.
-        Options and attacks that do not fit them are then rejected before the run. By default all
-        are accepted, and the run warns about those that had no effect.
+        Options and attacks that are incompatible with these calls are then rejected before the run.
+        By default all are accepted, and the run warns about those that had no effect.
     role : str, optional
         A name for the decorated program's role, such as ``'cloud'``.
     roles : mapping of str to generator function, optional
-        Further roles, which run on servers, such as ``{'edge': edge}``.
+        Additional roles, which run on servers, such as ``{'edge': edge}``.
     counts : mapping of str to int, optional
         The number of servers per role. By default each role gets one, and the last gets the rest.
     **properties
@@ -338,9 +355,9 @@ def algorithm(
 def chosen(
     uses: Uses | None = None, **properties: Any
 ) -> Callable[[Callable[..., Programs]], Algorithm]:
-    """Make an algorithm from a function that chooses the workers' programs from its options.
+    """Create an algorithm from a function that selects the worker programs based on options.
 
-    *uses* are the calls that any of those programs may make; they select the shared options.
+    *uses* lists the calls that any of those programs may make, which determines the shared options.
     """
     declared = TrainingProperties(**properties)
     return lambda build: Algorithm(build, [build], declared, calls_by_host(uses, ['worker']))

@@ -1,4 +1,4 @@
-"""Checks of the shared options against the cluster and the model."""
+"""Validate the shared algorithm options against the cluster and the model."""
 
 from __future__ import annotations
 
@@ -14,26 +14,35 @@ from simulator.training.facts import RunInfo
 __all__ = ['NEEDS_ROOT_DATA', 'NEEDS_SERVER', 'NEEDS_WHOLE_MODEL', 'check_common', 'uses_low_rank']
 
 NEEDS_LAYERS = (
-    'needs the layers of the simulated model, but learning.simulate_as gives only its size. Name a '
-    'model such as resnet50, or give its architecture.'
+    'requires the layers of the simulated model, but `learning.simulate_as` specifies only '
+    'its size. Use a named model such as resnet50, or specify the architecture.'
 )
-NEEDS_SERVER = 'needs a server with root data. Use an algorithm such as parameter_server or fedavg.'
-NEEDS_ROOT_DATA = 'needs root data at the server. Set learning.server_samples, for example to 100.'
-NEEDS_WHOLE_MODEL = 'computes an update at the server, which needs the whole model. Use shards: 1.'
+NEEDS_SERVER = (
+    'requires a server with root data. Use an algorithm such as parameter_server or fedavg.'
+)
+NEEDS_ROOT_DATA = (
+    'requires root data at the server. Set `learning.server_samples`, for example to 100.'
+)
+NEEDS_WHOLE_MODEL = (
+    'computes an update at the server, which requires the whole model. Set `shards: 1`.'
+)
 
 
 def check_common(facts: RunInfo, options: Mapping[str, Any], *, sharded: bool) -> Iterator[str]:
-    """Yield the problems with an algorithm's shared options."""
+    """Yield an error message for each shared option that is invalid for this run."""
     rule = options.get('aggregation')
     if rule and options.get('weighted'):
         promises = getattr(rule.properties, 'promises', None)  # gossip aggregations have none
         if promises is not None and not promises.weighted_by_samples:
-            yield f'weighted: {rule.name} does not support weights. Use mean, or remove weighted.'
+            yield (
+                f'weighted: {rule.name} does not support weights. Use `aggregation: mean`, or '
+                'remove `weighted`.'
+            )
     replicas = options.get('replicas', 0)
     if replicas and replicas >= facts.servers:
         yield (
-            f'replicas(={replicas}) requires at least {replicas + 1} servers, but the '
-            f'topology has {facts.servers}'
+            f'`replicas: {replicas}` requires at least {replicas + 1} servers, but the '
+            f'topology has {facts.servers}. Add servers or reduce `replicas`.'
         )
     shards = (options.get('shards') or facts.servers or 1) if sharded else 1
     yield from _server_update_problems(rule, facts, shards)
@@ -41,23 +50,26 @@ def check_common(facts: RunInfo, options: Mapping[str, Any], *, sharded: bool) -
     parameters = facts.parameters or inf
     for name, count in {'shards': shards, 'buckets': buckets}.items():
         if count != 'layers' and count > parameters:
-            yield f'{name}(={count}) must be at most {parameters}, the number of parameters'
+            yield (
+                f'`{name}` must be at most the number of model parameters ({parameters}), '
+                f'found {count}.'
+            )
     large = facts.scale.large
     lacks_layers = large is not None and not large.layers
     if lacks_layers and buckets == 'layers':
-        yield f'buckets: layers {NEEDS_LAYERS}'
+        yield f'`buckets: layers` {NEEDS_LAYERS}'
     if name := uses_low_rank(options):
         if lacks_layers:
             yield f'{name} {NEEDS_LAYERS}'
         if shards > 1:
             yield (
-                f'{name} needs whole layers, but sharding splits them across servers. Use '
-                'shards: 1, or all_reduce.'
+                f'{name} requires whole layers, but sharding splits them across servers. Set '
+                '`shards: 1`, or use `training: all_reduce`.'
             )
 
 
 def _server_update_problems(rule: Choice | None, facts: RunInfo, shards: int) -> Iterator[str]:
-    """Yield the reasons why no server can compute the server update that a rule requires."""
+    """Yield an error message if *rule* requires a server update that no server can compute."""
     if rule is None or rule.catalogue is not RULES or 'server_update' not in inputs_of(rule):
         return
     if not facts.servers:
@@ -67,6 +79,6 @@ def _server_update_problems(rule: Choice | None, facts: RunInfo, shards: int) ->
 
 
 def uses_low_rank(options: Mapping[str, Any]) -> str:
-    """Return the name of the low-rank compressor if workers or servers use it; otherwise ''."""
+    """Return the name of the low-rank compressor in *options*, or '' if there is none."""
     stages = [*options.get('compression', ()), *options.get('compression_down', ())]
     return next((stage.name for stage in stages if stage.builtin in ('powersgd', 'low_rank')), '')

@@ -1,4 +1,4 @@
-"""Marking a predicted value as approximate."""
+"""A float type that marks a predicted value as approximate."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ __all__ = ['Approximate', 'approximate_names']
 
 
 class Approximate(float):
-    """A predicted value that a run need not reproduce exactly.
+    """A predicted value that may differ from the result of the simulation.
 
     A `predict` function returns it in place of a float. `check` and the run's summary then mark
     the value. Arithmetic on it gives a plain float.
@@ -18,7 +18,7 @@ class Approximate(float):
 
 
 def approximate_names(predictions: Mapping[str, float]) -> list[str]:
-    """Return the names of the approximate values.
+    """Return the names of the predictions that are marked as approximate.
 
     Examples
     --------

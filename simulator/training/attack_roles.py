@@ -1,4 +1,4 @@
-"""What Byzantine nodes can do in an algorithm, given the calls that its programs make."""
+"""Determine which attacks an algorithm supports from the `Node` calls that it makes."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ def attack_roles(
     properties: TrainingProperties,
     options: Mapping[str, Any],
 ) -> dict[str, Role]:
-    """Return the roles that a scenario's `adversary` section can name.
+    """Return the node roles that a scenario's `adversary` section can make Byzantine.
 
-    *calls* has the calls of the programs on each kind of host; None where they are not known.
+    *calls* maps each kind of host to the calls that its programs make, or to None if unknown.
     """
     if 'server' in calls:
         return {
@@ -37,15 +37,17 @@ def _role(
 ) -> Role:
     acts_on: Any = ('values', 'data', 'time') if host == 'worker' else ('values', 'time')
     tells_apart = host == 'server' or not properties.sharded
-    own = calls[host]
-    receivers = next((other for role, other in calls.items() if role != host), own)
-    if own is None or receivers is None:  # allow every attack; the run checks it afterwards
+    sender_calls = calls[host]
+    receivers = next((other for role, other in calls.items() if role != host), sender_calls)
+    if (
+        sender_calls is None or receivers is None
+    ):  # allow every attack; the run checks it afterwards
         return Role(host, acts_on, True, True, tells_apart, True, False, None, is_known=False)
     rule = options.get('aggregation')
     is_plain_mean = rule is not None and rule.name == 'mean' and not options.get('compression')
-    sums_in_transit = 'all_reduce' in own and is_plain_mean
+    sums_in_transit = 'all_reduce' in sender_calls and is_plain_mean
     has_rule = not {'aggregate', 'all_reduce', 'mix'}.isdisjoint(receivers)
-    is_member = not COLLECTIVES.isdisjoint(own)
+    is_member = not COLLECTIVES.isdisjoint(sender_calls)
     nested = [option.options for option in options.values() if isinstance(option, Choice)]
     has_timeout = any(section.get('timeout') for section in (options, *nested))
     vector_names = properties.vector_names.get(host)
@@ -58,21 +60,21 @@ def _role(
         # A collective waits for slow members whatever the timeout.
         has_deadline='collect' in receivers or (has_timeout and not is_member),
         is_member=is_member,
-        names=None if vector_names is None else frozenset({'model', *own, *vector_names}),
+        names=None if vector_names is None else frozenset({'model', *sender_calls, *vector_names}),
     )
 
 
 def attack_warnings(
     adversary: Adversary, roles: Mapping[str, Role], names_sent: Collection[str], algorithm: str
 ) -> Iterator[str]:
-    """Yield a warning for each attack that does not match the calls made during a run."""
+    """Yield a warning for each attack that is incompatible with the calls observed in a run."""
     for name, party in adversary.by_role.items():
         for attack in party.attacks if name in roles else ():
             for problem in roles[name].problems(attack, name, algorithm):
-                yield f'adversary.{name}: {attack.name} may have had no effect: it {problem}'
+                yield f'adversary.{name}: The attack may have had no effect. {problem}'
         if names_sent and (unsent := party.vectors.difference(names_sent)):
             sent = ', '.join(sorted(filter(str.isidentifier, names_sent)))
             yield (
-                f'adversary.{name}.vectors: Byzantine {name} never sent a vector called '
-                f'{min(unsent)}. They sent: {sent}'
+                f'adversary.{name}.vectors: The Byzantine {name} never sent a vector named '
+                f'{min(unsent)!r}. Names sent: {sent}.'
             )

@@ -1,4 +1,4 @@
-"""Checkpoints of a model that is split over devices: saving, rolling back, and goodput."""
+"""Checkpointing, rollback and goodput for a model that is split across devices."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ class _Saved(NamedTuple):
 
 
 class Checkpoints:
-    """Saves checkpoints when they are due, and accounts for the time of a run.
+    """Saves checkpoints periodically and tracks how much training time is lost to failures.
 
-    If the *devices* hold the only replica, a crash of one of them sets the scoreboard back to the
-    last checkpoint, or to the start.
+    If *devices* hold the only replica of the model, a crash of any of them rolls the scoreboard
+    back to the last checkpoint, or to the start.
 
     Attributes
     ----------
@@ -67,7 +67,7 @@ class Checkpoints:
             self._activity = 'down'
 
     def steps_until_due(self, step_seconds: float) -> float:
-        """Return the number of steps after which the next checkpoint is due; it may be infinite."""
+        """Return the number of steps until the next checkpoint, or infinity if there is none."""
         by_steps = self._interval_steps - (self._board.rounds - self._saved.rounds)
         if self._interval == math.inf:
             return by_steps
@@ -75,7 +75,7 @@ class Checkpoints:
         return math.ceil(remaining / step_seconds)
 
     def after_round(self) -> Generator[Event, Any, None]:
-        """Account for a finished round, and save a checkpoint if one is due."""
+        """Record the duration of a finished round, and save a checkpoint if one is scheduled."""
         self._switch(self._activity)
         self._finished_seconds = self._seconds['kept']
         if not self._can_roll_back:
@@ -100,7 +100,10 @@ class Checkpoints:
         self._cluster.recorder.span(self._devices[0], 'checkpoint', 'wait', rounds, began, now)
 
     def summary(self) -> dict[str, Any]:
-        """Return `goodput` and its details, if the run has crashes or checkpoints."""
+        """Return the goodput and the checkpoint statistics for the run's summary.
+
+        The result is empty if the run has neither crashes nor checkpoints.
+        """
         self._switch(self._activity)
         elapsed = self._cluster.clock.now
         if not elapsed or (
@@ -117,7 +120,10 @@ class Checkpoints:
 
     @property
     def step_seconds(self) -> float | None:
-        """The mean time of steps that were not rolled back, excluding failures and checkpoints."""
+        """The mean duration of a training step, in seconds.
+
+        It excludes steps that were rolled back, downtime, and the time spent saving checkpoints.
+        """
         return self._finished_seconds / self._board.rounds if self._board.rounds else None
 
     def _state(self) -> _Saved:
@@ -149,9 +155,10 @@ class Checkpoints:
         self._futile_failures += 1
         if self._futile_failures > MAX_FUTILE_FAILURES and board.stop.time is None:
             raise StalledError(
-                f'the simulation stalled at {board.now:.6g} s: {MAX_FUTILE_FAILURES:,} crashes in '
-                f'a row set training back to step {saved.rounds}. Save more often with '
-                '`checkpoint: {every: ..., save: ...}`, or set stop.time'
+                f'The simulation stalled at {board.now:.6g} s: {MAX_FUTILE_FAILURES:,} '
+                f'consecutive crashes rolled training back to step {saved.rounds}. Save '
+                'checkpoints more often with `checkpoint: {every: ..., save: ...}`, or set '
+                '`stop.time`.'
             )
         board.skip_rounds(saved.rounds - board.rounds)
         board.samples, board.parameters = saved.samples, saved.parameters

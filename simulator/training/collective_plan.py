@@ -1,4 +1,4 @@
-"""A collective on a specific cluster: its ranks, its schedule and its predicted cost."""
+"""Plan a collective operation on a specific cluster and predict its cost."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ MAX_ROUTES = 2**18  # routes looked up for a prediction
 
 
 class Collective:
-    """The plan of a collective among some workers of a cluster; by default, among all.
+    """The execution plan of a collective among a set of workers (by default, all workers).
 
     *size* is the vector's size in bytes, which determines the number of segments if *algorithm*
     does not. The topology-aware rank order is computed only if the algorithm asks for it, because
@@ -51,7 +51,7 @@ class Collective:
 
     @classmethod
     def of(cls, facts: RunInfo, algorithm: Choice, size: float) -> Collective:
-        """Return the collective among all workers, planned once for this cluster."""
+        """Return the plan of a collective among all workers, cached per cluster."""
         if (algorithm, size) not in facts.plans:
             facts.plans[algorithm, size] = cls(facts, algorithm, size=size)
         plan: Collective = facts.plans[algorithm, size]
@@ -83,12 +83,12 @@ class Collective:
 
     @cached_property
     def streamed(self) -> Streamed:
-        """The schedule generated step by step, for one that is too large to fit in memory."""
+        """A lazily generated version of the schedule, for schedules that do not fit in memory."""
         return Streamed.of(self.algorithm.function, self.ranks, **self.algorithm.options)
 
     @cached_property
     def pattern(self) -> Pattern | None:
-        """The distinct steps of the schedule, between devices; None if there are too many."""
+        """The distinct communication steps of the schedule, or None if there are too many."""
         schedule, devices = self.streamed.steps(), np.array(self.devices)
         read = kept = 0
 
@@ -120,9 +120,10 @@ class Collective:
         return Pattern(list(distinct.values()), chained and not unread)
 
     def sizes(self, numbers: Sequence[int], bytes_: float) -> Floats:
-        """Return the chunk sizes in bytes of one vector, or of one part per rank.
+        """Return the size in bytes of each chunk of the schedule.
 
-        *numbers* are the lengths of the parts, and *bytes_* is the size of one element.
+        *numbers* holds the length of a single vector, or the length of each rank's part. *bytes_*
+        is the size of one element.
         """
         if len(numbers) > 1:
             return bytes_ * own_chunk_sizes(np.array(numbers, float), self.schedule.chunks)
@@ -151,15 +152,16 @@ def predicted(groups: Sequence[Collective], size: float) -> tuple[float, float]:
 
 
 def _nics(graph: nx.Graph[int], workers: Sequence[int]) -> int:
-    """Return the number of workers per group that have both an internal and an external link.
+    """Return the number of workers per group that have a dedicated NIC.
 
-    These are GPUs with their own NIC. The result is the minimum over groups, and at least 1.
+    These are the workers with links both inside and outside their group. The result is the minimum
+    over all groups, and at least 1.
     """
     groups = {node: data.get('group') for node, data in graph.nodes(data=True)}
     if len({groups[worker] for worker in workers}) < 2:
         return 1
-    cards = Counter[Any]()
+    nic_counts = Counter[Any]()
     for worker in workers:
         inside = {groups[near] == groups[worker] for near in graph[worker]}
-        cards[groups[worker]] += len(inside) == 2
-    return max(1, min(cards.values()))
+        nic_counts[groups[worker]] += len(inside) == 2
+    return max(1, min(nic_counts.values()))

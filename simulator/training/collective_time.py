@@ -26,14 +26,14 @@ MAX_SEARCHED = 2**25  # limit on links traversed to find a prediction's routes (
 
 
 class Step(NamedTuple):
-    """A step of a collective, and how often it occurs."""
+    """One communication step of a collective, with its number of repetitions."""
 
     repeats: float
     rows: Integers  # source device, target device, chunks and reduce flag: shape (4, transfers)
 
 
 class Pattern(NamedTuple):
-    """The distinct steps of a collective."""
+    """The communication pattern of a collective: its distinct steps."""
 
     steps: list[Step]
     chained: bool  # every transfer has an endpoint that was active in the previous step
@@ -52,13 +52,13 @@ class _Cost(NamedTuple):
 
 
 class Timing:
-    """The steps of collectives that run at the same time and share the cluster's links.
+    """Predicts the duration of collectives that run concurrently and share the cluster's links.
 
     Parameters
     ----------
     facts : RunInfo
     patterns : sequence of Pattern or None
-        One per collective; None for one that has too many distinct steps to examine.
+        One pattern per collective, or None if a collective has too many distinct steps to examine.
     """
 
     def __init__(self, facts: RunInfo, patterns: Sequence[Pattern | None]):
@@ -79,10 +79,11 @@ class Timing:
         self._costs = [_cost(facts, list(filter(None, steps))) for steps in together]
 
     def alpha_beta(self) -> tuple[float, float]:
-        """Return the latency in seconds, and the seconds per byte, for the closed forms.
+        """Return the latency (alpha, in seconds) and the inverse bandwidth (beta, in s/byte).
 
-        They come from the longest and the slowest route in use, so a ring on a torus is charged for
-        one hop. If the routes were not looked up, the cluster's values are used.
+        The closed-form predictions use these values. They come from the longest and the slowest
+        route in use, so a ring on a torus is charged for one hop. If the routes were not looked up,
+        the cluster-wide values are used.
         """
         facts = self._facts
         if self._costs is None:
@@ -93,14 +94,16 @@ class Timing:
         return alpha, beta
 
     def seconds(self, chunk: float, closed_form: float | None) -> float:
-        """Return the time for chunks of *chunk* bytes, given the *closed_form*'s time, if any.
+        """Return the predicted duration in seconds for chunks of *chunk* bytes.
 
-        It is an `Approximate` unless it is known to be exact, and NaN if there is no estimate.
+        *closed_form* is the duration according to the algorithm's formula, if it has one. The
+        result is an `Approximate` unless it is known to be exact, and NaN if there is no estimate.
         """
         if self._too_slow:
             warn(
-                'the time of the collective is not predicted, because finding its routes in a '
-                'graph this large is slow; the run has to find them and will be slow to start'
+                'The duration of the collective is not predicted, because computing routes '
+                'in a graph of this size is slow. The run must still compute them, so it '
+                'will be slow to start.'
             )
             return nan
         estimates = []  # (estimate, is exact) pairs
@@ -113,23 +116,26 @@ class Timing:
                 * (cost.latency + chunk * (cost.seconds_per_byte + cost.reduced * gamma))
                 for cost in self._costs
             )
-            estimates.append((float(total), self._steps_add_up(self._costs)))
+            estimates.append((float(total), self._steps_are_additive(self._costs)))
         if not estimates:
             return nan
         shortest = min(seconds for seconds, _ in estimates)
         exact = any(holds and isclose(seconds, shortest) for seconds, holds in estimates)
-        return shortest if exact and self._reduce_equally() else Approximate(shortest)
+        return shortest if exact and self._reduce_rates_are_equal() else Approximate(shortest)
 
     def _closed_form_holds(self) -> bool:
-        """Whether the cluster is a star of equal, fairly shared links, as closed forms assume."""
+        """Return whether the cluster satisfies the assumptions of the closed-form prediction.
+
+        This requires a star topology with identical links and fair bandwidth sharing.
+        """
         facts, network = self._facts, self._facts.routes.network
         star = len(network.source) == 2 * network.hosts and network.nodes == network.hosts + 1
         star = star and bool((np.maximum(network.source, network.target) == network.hosts).all())
         equal = star and _equal(network.bandwidth) and _equal(network.latency)
         return equal and facts.link_settings.sharing == 'fair'
 
-    def _steps_add_up(self, costs: list[_Cost]) -> bool:
-        """Whether the collective's duration is exactly the sum of its step durations."""
+    def _steps_are_additive(self, costs: list[_Cost]) -> bool:
+        """Return whether the collective's duration is exactly the sum of its step durations."""
         if not all(pattern.chained for pattern in self._patterns):
             return False
         repeats = {tuple(step.repeats for step in pattern.steps) for pattern in self._patterns}
@@ -145,45 +151,47 @@ class Timing:
             for step in pattern.steps
         )
 
-    def _reduce_equally(self) -> bool:
+    def _reduce_rates_are_equal(self) -> bool:
         devices = self._facts.devices
         return devices is None or _equal(devices.reduce[self._facts.hosts])
 
 
 def _cost(facts: RunInfo, steps: Sequence[Step]) -> _Cost:
-    """Return the cost of *steps* that different groups take at the same time."""
+    """Return the combined cost of *steps* that different groups execute concurrently."""
     source, target, chunks, reduces = np.concatenate([step.rows for step in steps], axis=1)
     latency, seconds = facts.travel(source, target, chunks)
     reduced = np.bincount(target, chunks * reduces).max()
     # Reductions delay all transfers equally if they are free, absent, or one per receiver.
-    even = facts.reduce == np.inf or not reduces.any() or (reduces.all() and reduced == chunks[0])
-    even = bool(even) and _equal(chunks)
-    paced = ((latency == latency.max()) & (seconds == seconds.max())).any()
+    equal_delay = (
+        facts.reduce == np.inf or not reduces.any() or (reduces.all() and reduced == chunks[0])
+    )
+    equal_delay = bool(equal_delay) and _equal(chunks)
+    has_bottleneck = ((latency == latency.max()) & (seconds == seconds.max())).any()
     return _Cost(
         repeats=max(step.repeats for step in steps),
         latency=float(latency.max()),
         seconds_per_byte=float(seconds.max()),
         busiest=float(max(np.bincount(ends, chunks).max() for ends in (source, target))),
         reduced=float(reduced),
-        uniform=even and _equal(latency) and _equal(seconds),
-        exclusive=even and bool(paced) and not _share_a_link(facts, source, target),
+        uniform=equal_delay and _equal(latency) and _equal(seconds),
+        exclusive=equal_delay and bool(has_bottleneck) and not _share_a_link(facts, source, target),
     )
 
 
 def _share_a_link(facts: RunInfo, source: Integers, target: Integers) -> bool:
-    """Whether two of the transfers compete for a link."""
+    """Return whether any two transfers compete for the same link."""
     if facts.link_settings.sharing == 'none':
         return False
     return bool(np.bincount(facts.routes.links_between(source, target)).max(initial=0) > 1)
 
 
 def _sampled_latency(facts: RunInfo) -> float:
-    """Return the longest latency from the first worker to a few evenly spaced others."""
+    """Estimate the largest latency between workers from a small sample of routes."""
     others = np.array(facts.hosts[1 :: max(1, facts.workers // 16)])
     latency, _ = facts.travel(np.full_like(others, facts.hosts[0]), others, np.ones(len(others)))
     return float(latency.max())
 
 
 def _equal(values: Floats | Integers) -> bool:
-    """Whether all values are equal, up to rounding."""
+    """Return whether all values are equal, up to rounding."""
     return bool(values.max() <= values.min() * (1 + 1e-12))

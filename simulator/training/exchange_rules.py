@@ -1,4 +1,4 @@
-"""Selection and validation of an all-reduce's exchange method before the run starts."""
+"""Select and validate the method by which an all-reduce exchanges compressed vectors."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def resolve_exchange(
 def fits_exchange(
     *, exchange: str, compression: Sequence[Choice], aggregation: Choice, **_: Any
 ) -> None:
-    """Reject an `exchange` option that does not work with the compression or the rule."""
+    """Raise ValueError if `exchange` is incompatible with the compression or aggregation rule."""
     if exchange in ('auto', 'gather'):
         return
     compressor = composed(compression, shapes=[(1, 1)])
@@ -48,25 +48,36 @@ def fits_exchange(
     form = compressor.form
     numbers = form.numbers if isinstance(form, Sparse | Factors) else form
     if not compression:
-        problem = 'applies to compressed vectors only. Set compression.'
+        problem = 'applies only to compressed vectors. Set `compression`, or remove `exchange`.'
     elif aggregation.name != 'mean':
-        problem = f'sums in transit, but {aggregation.name} needs whole vectors. Use gather.'
+        problem = (
+            f'sums vectors in transit, but {aggregation.name} requires the individual '
+            'vectors. Set `exchange: gather`.'
+        )
     elif exchange == 'merge' and not isinstance(numbers, Floats):
-        problem = f'sums numbers in transit, but {names} sends codes. Use gather.'
+        problem = (
+            f'sums floating-point values in transit, but {names} sends quantized codes. Set '
+            '`exchange: gather`.'
+        )
     elif exchange == 'scatter' and isinstance(form, Factors):
-        problem = f'sends slices, but {names} needs whole layers. Use merge.'
+        problem = (
+            f'sends slices of the vector, but {names} requires whole layers. Set `exchange: merge`.'
+        )
     elif exchange == 'scatter' and compressor.size(4096) is None:
-        problem = f'needs fixed packet sizes, but those of {names} vary. Use gather.'
+        problem = (
+            f'requires a fixed packet size, but the packet size of {names} varies. Set '
+            '`exchange: gather`.'
+        )
     else:
         return
-    raise ValueError(f'exchange: {exchange} {problem}')
+    raise ValueError(f'`exchange: {exchange}` {problem}')
 
 
 def gathering(schedule: Schedule, ranks: Ranks) -> tuple[Schedule, bool]:
-    """Return an all-gather schedule, and whether each vector comes directly from its owner.
+    """Derive an all-gather schedule from an all-reduce *schedule*.
 
-    An all-reduce *schedule* in which every rank sends its own vector to all others is reused.
-    Otherwise the all-gather is a ring.
+    If every rank sends its vector directly to all other ranks, *schedule* is reused. Otherwise the
+    all-gather is a ring. The second return value is True in the first case.
     """
     if all_send_their_own(schedule):
         return replace(schedule, reduce=np.zeros(len(schedule), np.bool_)), True

@@ -29,15 +29,15 @@ MANY_EVENTS = 1_000_000
 
 @dataclass(eq=False)
 class Experiment:
-    """One cluster that trains one model, or that runs a workload without learning.
+    """A single simulated run that trains a model or executes a workload on a cluster.
 
     Attributes
     ----------
     schedule : callable, optional
         Maps the completed rounds to a learning rate multiplier; constant 1 by default.
     findings : Findings
-        What earlier attempts at this run detected about an algorithm that does not declare its
-        calls.
+        The `Node` usage that earlier attempts at this run detected, for an algorithm that does not
+        declare its calls.
     optimizer_choice : Choice, optional
         The scenario's optimizer, with its options.
     deployment : Deployment, optional
@@ -84,8 +84,8 @@ class Experiment:
     def rate_factors(self, round_: int, steps: range, whole: int) -> Floats | None:
         """Return the learning rate multipliers for local *steps* of round *round_* (1-based).
 
-        The round is divided evenly among *whole* steps; any further step uses the value of the last
-        one. Returns None if there is no schedule.
+        The round is divided evenly among *whole* steps, and any additional step uses the multiplier
+        of the last one. Returns None if there is no schedule.
         """
         if self.schedule is None:
             return None
@@ -93,7 +93,7 @@ class Experiment:
 
     @property
     def facts(self) -> RunInfo:
-        """The static description of the run, without its length."""
+        """The static description of the run, excluding the number of rounds."""
         if self._facts is not None:  # `cached_property` would slow down access to all attributes
             return self._facts
         cluster, learning = self.cluster, self.scoreboard.learning
@@ -112,7 +112,7 @@ class Experiment:
         return self._facts
 
     def wire_bytes(self, elements: float) -> float:
-        """Return the size on the wire of *elements* parameters, in bytes."""
+        """Return the size in bytes of a message that contains *elements* parameters."""
         return elements * ELEMENT * self.scale.bytes
 
     def state_bytes(self, elements: float) -> float:
@@ -120,28 +120,29 @@ class Experiment:
         return elements * ELEMENT * self.scale.parameters
 
     def waited(self, device: int, operation: str, step: int, since: float) -> None:
-        """Record that *device* has waited from *since* until now, unless no time has passed."""
+        """Record the time from *since* until now as waiting time of *device*, if it is nonzero."""
         now = self.clock.now
         if now > since:
             self.recorder.span(device, 'wait', operation, step, since, now)
 
     def run(self, *, patience: int | None = None) -> None:
-        """Run until the scoreboard ends the run, allowing at most *patience* events per round.
+        """Run the simulation until a stopping condition is met.
 
-        On a deadlock, the error lists the waiting nodes, what they wait for and since when.
+        `StalledError` is raised on a deadlock, or if a round takes more than *patience* events. The
+        error lists the waiting nodes, what they are waiting for, and since when.
         """
         over = self.scoreboard.over
         self.scoreboard.begin()
-        rounds, taken = -1, 0
+        rounds, batches_run = -1, 0
         max_events = patience or MANY_EVENTS + 50 * len(self.cluster.born) ** 2
         batch = min(BATCH, max_events)
         with np.errstate(all='ignore'):  # divergence is a valid outcome
             while over.callbacks is not None:
                 if self.scoreboard.rounds > rounds:
-                    rounds, taken = self.scoreboard.rounds, 0
-                elif (taken := taken + 1) * batch > max_events:
+                    rounds, batches_run = self.scoreboard.rounds, 0
+                elif (batches_run := batches_run + 1) * batch > max_events:
                     raise StalledError(
-                        f'round {rounds + 1} did not finish within {max_events:,} events; '
+                        f'Round {rounds + 1} did not finish within {max_events:,} events. '
                         f'{self.cluster.diagnosis()}'
                     )
                 try:

@@ -1,4 +1,4 @@
-"""The static description of a run, used by cross-section checks and closed-form predictions."""
+"""The static description of a run, used for scenario validation and closed-form predictions."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class RunInfo:
 
     @cached_property
     def hosts(self) -> list[int]:
-        """The devices of the workers."""
+        """The device ids of the workers."""
         return list(range(self.workers)) if self.graph is None else nodes_with(self.graph, 'worker')
 
     @cached_property
@@ -79,7 +79,7 @@ class RunInfo:
         return RouteTable(self.network, self.link_settings.routing)
 
     def travel(self, source: Integers, target: Integers, bytes_: Floats) -> tuple[Floats, Floats]:
-        """Return the latency and the transmission time of k concurrent messages.
+        """Return the latency and the transmission time of each of several concurrent messages.
 
         A message's transmission time is that of all traffic on the busiest link of its route.
         """
@@ -104,21 +104,28 @@ class RunInfo:
 
     @cached_property
     def profile(self) -> Profile:
-        """The profile of the simulated model, or of the trained model if there is none."""
+        """The cost profile of the simulated model (`simulate_as`), or else of the trained model."""
         if self.scale.large is not None or self.model is None:
             return self.scale.large or Profile(())
         return profile_of(self.model, self.inputs)
 
     @cached_property
     def layered_profile(self) -> Profile:
-        """The profile to split over devices; layers default to the trained model's, scaled."""
+        """The per-layer cost profile that is used to split the model across devices.
+
+        If the simulated model has no layers, the layers of the trained model are scaled to its
+        size.
+        """
         if self.profile.layers or self.model is None:
             return self.profile
         return scaled_profile(profile_of(self.model, self.inputs), self.profile)
 
     @classmethod
     def of(cls, graph: nx.Graph[int], network: Network, devices: Devices, **known: Any) -> RunInfo:
-        """Build the description of a cluster. *known* supplies the other fields."""
+        """Create a `RunInfo` from a cluster's topology, network and devices.
+
+        Keyword arguments set the remaining fields.
+        """
         workers, servers = (len(nodes_with(graph, role)) for role in ('worker', 'server'))
         return cls(workers, servers, graph=graph, network=network, devices=devices, **known)
 

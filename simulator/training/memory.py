@@ -15,17 +15,20 @@ from simulator.units import format_bytes
 
 __all__ = ['Holding', 'moments_of', 'of_part', 'of_programs', 'overfull']
 
-SPLIT = 'split the model (training: tensor_parallel or pipeline), or use devices with more memory'
+SPLIT_MODEL_REMEDY = (
+    'Split the model across devices (`training: tensor_parallel` or `training: pipeline`), '
+    'or use devices with more memory.'
+)
 
 
 class Holding(NamedTuple):
-    """The memory that each device of a group needs."""
+    """The memory requirement of each device in a group of devices."""
 
     who: str  # such as 'each worker'
     devices: Sequence[int]
     bytes: Mapping[str, float]  # by purpose
-    remedy: str = SPLIT  # advice if it does not fit
-    least: bool = False  # a lower bound; the exact value is known only after placement
+    remedy: str = SPLIT_MODEL_REMEDY  # advice to show if the device has too little memory
+    least: bool = False  # whether this is a lower bound, because the placement is not known yet
 
     @property
     def total(self) -> float:
@@ -35,17 +38,19 @@ class Holding(NamedTuple):
     def __str__(self) -> str:
         parts = [f'{name} {format_bytes(size)}' for name, size in self.bytes.items() if size]
         more = '' if 'activations' in self.bytes else ', excluding activations'
-        return f'{self.who} needs {format_bytes(self.total)} at once ({", ".join(parts)}{more})'
+        return f'{self.who} requires {format_bytes(self.total)} at peak ({", ".join(parts)}{more})'
 
 
 def overfull(facts: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
-    """Yield an error for the first device that has too little memory, if any."""
+    """Yield an error message for the first device that has too little memory, if any."""
     assert facts.devices is not None  # noqa: S101  # callers have a cluster
     for holding in holdings:
         for device in holding.devices:
-            if (room := facts.devices.memory[device]) < holding.total:
-                has = f'device {device} has {format_bytes(float(room))}'
-                yield f'{holding}, but {has}; {holding.remedy}'
+            if (capacity := facts.devices.memory[device]) < holding.total:
+                yield (
+                    f'Not enough memory: {holding}, but device {device} has '
+                    f'{format_bytes(float(capacity))}. {holding.remedy}'
+                ).rstrip()
                 return
 
 
@@ -66,7 +71,7 @@ def moments_of(optimizer: Optimizer | None) -> int:
 def of_part(
     profile: Profile, parameters: float, moments: int, activations: float | None
 ) -> dict[str, float]:
-    """Return the bytes needed to train a part of a model, by purpose.
+    """Return the bytes required to train part of a model, broken down by purpose.
 
     *moments* is the number of optimizer state values per parameter. *activations* is the number of
     values kept for the backward pass, or None if unknown. Optimizer state is float32, and in half
@@ -88,7 +93,7 @@ def of_part(
 def of_programs(
     facts: RunInfo, calls: Calls, options: Mapping[str, Any], steps: Any, *, sharded: bool
 ) -> Iterator[Holding]:
-    """Yield the memory that the workers and servers of an algorithm need.
+    """Yield the memory requirements of an algorithm's workers and servers.
 
     Parameters
     ----------
@@ -135,7 +140,10 @@ def of_programs(
 
 
 def _received(facts: RunInfo, calls: Collection[str], overlay: Any, *, sums: bool) -> int:
-    """Return how many received vectors a worker holds at once; fewer if it *sums* on arrival."""
+    """Return the number of received vectors that a worker must hold in memory at once.
+
+    *sums* indicates that the worker sums the vectors as they arrive, which requires less memory.
+    """
     if 'mix' in calls:
         from simulator.training.gossip.neighbors import first_round
 

@@ -1,4 +1,7 @@
-"""The options that training algorithms share. Each key means the same in every algorithm."""
+"""Options that are shared by all training algorithms.
+
+Each key has the same meaning in every algorithm.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,9 @@ WEIGHTED = MIXES.choice('weighted')
 @accepts_aliases
 @dataclass(frozen=True, kw_only=True)
 class Settings:
-    """The settings of one run. Scenarios set those listed in `NEEDS`; algorithms set the rest.
+    """The values of the shared algorithm options for one run.
+
+    Scenarios set the options listed in `NEEDS`, and algorithms set the others.
 
     Parameters
     ----------
@@ -48,9 +53,9 @@ class Settings:
     local_growth : float
         Factor by which `local_steps` is multiplied each round.
     server_optimizer : optimizer
-        Outer optimizer that applies each aggregate, also in algorithms without a server. By
-        default a gradient goes to the scenario's optimizer, and the change from local steps is
-        added as it is.
+        Outer optimizer that applies each aggregate, also in algorithms without a server. By default
+        a gradient is passed to the scenario's optimizer, and the model change from local steps is
+        added to the model directly.
     algorithm : all-reduce
         All-reduce algorithm.
     buckets : int or 'layers'
@@ -58,11 +63,11 @@ class Settings:
         are known). Each bucket is sent as soon as the backward pass has produced it, so that
         communication overlaps with computation.
     compression : list of compressors
-        Compression of what workers send, with separate state per worker. For a model, the
-        difference from the receivers' copy is compressed, so the compression error is sent later;
-        in an all-reduce this requires error_feedback.
+        Compressors applied to the vectors that workers send, with separate state per worker. For a
+        model, the difference from the receivers' copy is compressed, so the compression error is
+        sent later. In an all-reduce, this requires error_feedback.
     compression_down : list of compressors
-        Compression of what servers send.
+        Compressors applied to the vectors that servers send.
     exchange : {'auto', 'gather', 'merge', 'scatter'}
         How an all-reduce handles compressed vectors. `gather`: every member receives all packets.
         `merge`: packets are summed along the schedule. `scatter`: each member decodes and sums one
@@ -71,33 +76,35 @@ class Settings:
         int8, float4 and sign (without error feedback), and otherwise, or with a robust rule,
         `gather`.
     sparse_average : {'all', 'senders'}
-        How the mean treats sparse vectors: divide each entry by the number of all workers, or by
-        the number of workers that sent that entry. `senders` takes longer steps, and in an
-        all-reduce it needs ``exchange: gather``.
+        How the mean treats sparse vectors: divide each entry by the total number of workers
+        (`all`), or by the number of workers that sent that entry (`senders`). `senders` results in
+        larger steps, and in an all-reduce it requires ``exchange: gather``.
     timeout : time, optional
-        Time to wait for a peer before marking it unreachable; its next message clears the mark.
-        By default there is no limit. An all-reduce waits this long for crashed members, and
-        without limit for slow ones.
+        Time to wait for a peer before marking it unreachable. Its next message clears the mark. By
+        default there is no limit. An all-reduce applies the timeout only to crashed members, and
+        waits indefinitely for slow members.
     shards : int
-        Number of slices of the model. They are assigned to the servers in turn; by default there
-        is one per server.
+        Number of slices that the model is split into. They are assigned to the servers round-robin.
+        By default there is one slice per server.
     replicas : int
         Number of other servers that receive a copy of each slice and its optimizer state after
         every update.
     failover : time
         Time until a server's crash is detected and a replica takes over.
     overlay : overlay
-        Graph that defines each peer's neighbors. By default the network's links do.
+        Graph that defines each peer's neighbors. By default, peers are neighbors if a network link
+        connects them.
     redraw_every : int
-        Rounds after which the overlay is rebuilt: a random graph is resampled, and in any other
-        the peers are shuffled. By default never.
+        Number of rounds after which the overlay is rebuilt: a random graph is resampled, and in any
+        other graph the peers are shuffled. By default the overlay never changes.
     start : {'same', 'own'}
-        Whether all peers start from the same model, or each initializes its own.
+        Whether all peers start from the same model (`same`) or initialize their models
+        independently (`own`).
     measured_peers : int
         Number of evenly spaced honest peers whose models are evaluated separately. The run
         reports their mean and lowest accuracy.
     mixing : gossip aggregation
-        The rule of `Node.mix`.
+        The aggregation rule that `Node.mix` applies.
     mixing_takes_rule : bool
         Whether `aggregation` is replaced by the mean if the programs call `Node.mix`.
     weights : {'metropolis', 'max_degree'}
@@ -140,14 +147,17 @@ class Settings:
 
     @property
     def averaged_over_senders(self) -> Form | None:
-        """The sparse encoding of the workers' vectors, if their mean is taken over senders."""
+        """The sparse encoding of the workers' vectors if `sparse_average` is ``'senders'``.
+
+        It is None otherwise, or if the compression is not sparse.
+        """
         if self.sparse_average == 'all':
             return None
         form = composed(self.compression, shapes=[(1, 1)]).form
         return form if is_sparse(form) else None
 
     def steps(self, round_: int) -> int:
-        """Return the number of local steps in a round (counted from 1); at most 10,000.
+        """Return the number of local steps in round *round_* (1-based), capped at 10,000.
 
         References
         ----------
@@ -184,7 +194,7 @@ NEEDS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(('shards', 'replicas', 'failover'), ('sharded',)),
     **dict.fromkeys(('overlay', 'redraw_every', 'start', 'measured_peers'), ('neighbors',)),
 }
-"""The shared options, each mapped to the calls that make it apply (any one is enough).
+"""Maps each shared option to the `Node` calls that use it. Any one of them is sufficient.
 
 `servers` and `sharded` stand for having a server program and for ``sharded=True``.
 """
@@ -211,7 +221,7 @@ RESERVED = frozenset(
         'measured_peers',
     ]
 )
-"""Names that an algorithm's own options cannot have. Do not extend it: that breaks plug-ins."""
+"""Names that algorithm-specific options cannot use. Adding a name would break plug-ins."""
 
 SYNONYMS = {
     'aggregation': ('aggregator',),
@@ -220,9 +230,10 @@ SYNONYMS = {
 }
 
 ANY_AGGREGATION = (
-    'Rule that combines the vectors of several nodes. If the algorithm calls node.mix, it applies '
-    'there, and by default models are mixed with the weights of the graph. Otherwise it applies to '
-    'node.aggregate and node.all_reduce, and the default is the mean.'
+    'Rule that combines the vectors of several nodes. If the algorithm calls node.mix, the '
+    'rule applies to that call, and by default models are mixed with the weights of the '
+    'graph. Otherwise it applies to node.aggregate and node.all_reduce, and the default is '
+    'the mean.'
 )
 
 
@@ -235,8 +246,11 @@ def common_options(
     algorithm gets all options. Its *own* options take precedence over shared ones that are not
     reserved.
     """
-    if taken := RESERVED.intersection(own):
-        raise TypeError(f'{min(taken)} is an option that all algorithms share. Rename your option.')
+    if reserved := RESERVED.intersection(own):
+        raise TypeError(
+            f'The option name `{min(reserved)}` is reserved for an option that all algorithms '
+            'share. Rename your option.'
+        )
     omitted = {*own, *properties.without}
     if properties.steps_option:
         omitted |= {'local_steps', 'local_growth'}
@@ -258,7 +272,7 @@ def common_options(
 def _adapted(
     parameter: inspect.Parameter, declared: Collection[str] | None, properties: TrainingProperties
 ) -> inspect.Parameter:
-    """Return a shared option with the name, type and default that it has in one algorithm."""
+    """Adapt the name, type and default of a shared option to a specific algorithm."""
     name = parameter.name
     default = getattr(DEFAULTS, name)
     annotation: Any = parameter.annotation
@@ -297,7 +311,7 @@ def rule_of(aggregation: Choice | None) -> Choice:
 
 
 def is_set(name: str, value: Any) -> bool:
-    """Return whether a shared option differs from its general default."""
+    """Return whether a shared option differs from its default in `Settings`."""
     return (value or None) not in (getattr(DEFAULTS, name) or None, WEIGHTED)
 
 

@@ -1,4 +1,4 @@
-"""Costs of the simulated model, relative to the model that is really trained."""
+"""Scale the costs of the trained model to those of a larger simulated model."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ class Scale:
     Attributes
     ----------
     parameters : float
-        Factor on the length of a vector.
+        Ratio of the numbers of parameters.
     bytes : float
-        Factor on the size of a float32 vector on the wire.
+        Ratio of the message size to that of the trained model's float32 vector.
     flops : float
-        Factor on the cost of a gradient.
+        Ratio of the FLOP counts of a gradient.
     large : Profile, optional
         The simulated model. None if the trained model is simulated at its own size.
     statistics : float
@@ -86,11 +86,11 @@ class Scale:
         return ELEMENT * self.statistics * length
 
     def kept(self, compressor: Compressor, length: int, step: int = 0) -> float:
-        """Return the ratio of values per packet in the simulated model to the trained model.
+        """Return the factor by which the number of values per packet grows in the simulated model.
 
-        The kept count is computed for the simulated vector, so that rounding in the small one has
-        no effect. A fixed `k` refers to the trained model, and a threshold depends on its values:
-        both keep the same fraction of the simulated vector.
+        The number of kept values is computed for the simulated vector, so that rounding in the
+        small vector has no effect. A fixed `k` refers to the trained model, and a threshold depends
+        on that model's values, so both keep the same fraction of the simulated vector.
         """
         small = compressor.kept(length, step)
         is_fixed = compressor.kept(HUGE_DIMENSION, step) == compressor.kept(
@@ -101,7 +101,7 @@ class Scale:
         return (compressor.kept(round(length * self.parameters), step) or 0) / small
 
     def factors(self, form: Factors) -> Factors:
-        """Return the low-rank form for the simulated model's matrices, if they are known."""
+        """Adapt a low-rank encoding to the simulated model's matrix shapes, if they are known."""
         if self.large is None or not self.large.layers:
             return form
         return replace(form, shapes=tuple(self.large.shapes))

@@ -1,4 +1,4 @@
-"""Round counting, evaluation and the summary of a run."""
+"""Count rounds, evaluate the model and build the summary of a run."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Scoreboard:
     keep : {'best', 'last'}
         Which parameters the run ends with, if there is a validation set.
     timing_only : bool
-        The model is a placeholder: evaluate nothing, and report nothing about it.
+        Whether the model is only a placeholder, which is neither evaluated nor reported.
     last_round_at : float
         Simulated time at which the last round ended.
     over : Event
@@ -93,9 +93,9 @@ class Scoreboard:
         self.evaluator: Callable[[Floats], Evaluation] | None = None
         self.observers: list[Callable[[], None]] = []
         self.best: Best | None = None
-        self._in_vain = 0  # evaluations since the best one
+        self._evaluations_since_best = 0
         self._evaluated = -1.0  # simulated time of the last evaluation
-        self._due = self.every.count
+        self._next_evaluation = self.every.count
         self.tested: dict[str, float] = {}
         self.figures: dict[str, Any] = {'target': None}
         self.target = self.target or target_of({'stop': self.stop.model_dump()})
@@ -107,7 +107,7 @@ class Scoreboard:
 
     @property
     def now(self) -> float:
-        """Simulated seconds."""
+        """The current simulated time in seconds."""
         return self.cluster.clock.now
 
     def wants(self, round_: int) -> bool:
@@ -129,7 +129,7 @@ class Scoreboard:
         cluster.recorder.metric(cluster.clock.now, step, self.epochs, device, name, value)
 
     def figure(self, name: str, value: float) -> None:
-        """Record an evaluation metric. Its last value goes into the summary."""
+        """Record an evaluation metric, whose last value is included in the run's summary."""
         self.tested[name] = value
         self.metric(name, value)
 
@@ -142,8 +142,9 @@ class Scoreboard:
     ) -> None:
         """Count a round, evaluate if scheduled, and end the run if a stopping condition is met.
 
-        The round produced *parameters* (d,) from batches with these *losses* and this many
-        *samples*. *steps* is the mean number of optimizer steps per worker that went into it.
+        *parameters*, of shape (d,), is the model after the round. *losses* are the losses of the
+        round's batches, and *samples* is their total size. *steps* is the mean number of optimizer
+        steps per worker in the round.
         """
         self.parameters = self.parameters if parameters is None else parameters
         self.samples += samples
@@ -162,13 +163,13 @@ class Scoreboard:
             'epochs': self.epochs,
             'seconds': self.now,
         }[self.every.unit]
-        if now >= self._due:
+        if now >= self._next_evaluation:
             self.evaluate()
-        while self._due <= now:
-            self._due += self.every.count
-        if self._reached():
+        while self._next_evaluation <= now:
+            self._next_evaluation += self.every.count
+        if self._should_stop():
             self.end()
-        self._tell()
+        self._report_progress()
 
     def skip_rounds(self, count: int) -> None:
         """Advance the round and step counters by *count* without simulating those rounds."""
@@ -182,7 +183,10 @@ class Scoreboard:
 
     @DIVERGENCE
     def evaluate(self) -> None:
-        """Evaluate the model, at most once per instant. This takes no simulated time."""
+        """Evaluate the current model, unless it was already evaluated at this simulated time.
+
+        Evaluation takes no simulated time.
+        """
         if self.learning is None or self.parameters is None or self._evaluated == self.now:
             return
         if self.timing_only:
@@ -215,15 +219,18 @@ class Scoreboard:
         loss = float(evaluation.loss)
         if not math.isnan(accuracy := float(evaluation.accuracy)):
             self.figure('val_accuracy', accuracy)
-        self._in_vain += 1
+        self._evaluations_since_best += 1
         if self.best is None or loss < self.best.loss:
             statistics, tested = learning.statistics(), dict(self.tested)
             self.best = Best(loss, self.rounds, parameters, statistics, tested)
-            self._in_vain = 0
+            self._evaluations_since_best = 0
         self.metric('val_loss', loss)
 
     def summary(self) -> dict[str, Any]:
-        """Evaluate once more and return the final metrics, or the best model's if it is kept."""
+        """Run a final evaluation and return the metrics for the run's summary.
+
+        With ``keep='best'``, the test metrics are those of the best model.
+        """
         self.evaluate()
         totals, best = self.cluster.fabric.totals, self.best
         learns = self.learning is not None and not self.timing_only
@@ -245,7 +252,7 @@ class Scoreboard:
         }
 
     def model(self) -> dict[str, NDArray[Any]]:
-        """Return the checkpoint arrays of the final model, or of the best one if it is kept."""
+        """Return the checkpoint arrays of the final model, or the best one with ``keep='best'``."""
         if self.parameters is None or self.learning is None:
             return {}
         learning, best = self.learning, self.best if self.keep == 'best' else None
@@ -256,7 +263,7 @@ class Scoreboard:
             arrays['statistics'] = best.statistics if best else learning.statistics()
         return arrays
 
-    def _reached(self) -> bool:
+    def _should_stop(self) -> bool:
         stop, tested = self.stop, self.tested
         return (
             (stop.rounds is not None and self.rounds >= stop.rounds)
@@ -264,10 +271,10 @@ class Scoreboard:
             or (stop.epochs is not None and self.epochs >= stop.epochs)
             or (stop.accuracy is not None and tested.get('test_accuracy', 0) >= stop.accuracy)
             or (stop.loss is not None and tested.get('test_loss', math.inf) <= stop.loss)
-            or (self.patience is not None and self._in_vain >= self.patience)
+            or (self.patience is not None and self._evaluations_since_best >= self.patience)
         )
 
-    def _tell(self) -> None:
+    def _report_progress(self) -> None:
         self.cluster.recorder.tick()
         if self.progress is None:
             return

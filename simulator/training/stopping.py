@@ -1,4 +1,4 @@
-"""When a run stops and how often its model is evaluated."""
+"""Stopping conditions and the evaluation interval of a run."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ['Every', 'Stop']
 
 
 class Stop(Options):
-    """When the run ends. The first condition that is met ends it."""
+    """Stopping conditions. The run ends as soon as any of them is met."""
 
     rounds: Annotated[int, Gt(0), Le(10**9)] | None = None
     """Number of rounds. In asynchronous training, a round is one update per worker."""
@@ -23,7 +23,7 @@ class Stop(Options):
     epochs: Annotated[float, Gt(0), Le(10**9)] | None = None
     """Number of samples used, in multiples of the training set."""
     time: Annotated[Seconds, Gt(0)] | None = None
-    """Simulated time."""
+    """Limit on the simulated time."""
     accuracy: Annotated[float, Gt(0), Le(1)] | None = None
     """Test accuracy to reach, as a fraction."""
     loss: Annotated[float, Gt(0)] | None = None

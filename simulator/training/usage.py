@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Literal, NamedTuple, NoReturn, TypeAlias
 
-from simulator.errors import AlgorithmError, did_you_mean
+from simulator.errors import AlgorithmError, resembling
 
 __all__ = [
     'CALLS',
@@ -61,7 +61,9 @@ _FEATURES: dict[Feature, frozenset[str]] = {
 
 
 def calls_by_host(uses: Uses | None, hosts: Collection[str]) -> Calls | None:
-    """Validate a `uses` declaration and return it per kind of host; None if there is none.
+    """Validate a `uses` declaration and return the declared calls per kind of host.
+
+    Returns None if *uses* is None.
 
     Examples
     --------
@@ -74,19 +76,20 @@ def calls_by_host(uses: Uses | None, hosts: Collection[str]) -> Calls | None:
         return dict.fromkeys(hosts, _validated(uses))
     if unknown := set(uses) - set(hosts):
         raise TypeError(
-            f'uses: no program runs on a {min(unknown)!r}. Valid keys: {", ".join(sorted(hosts))}'
+            f'uses: The algorithm has no program for {min(unknown)!r}. Valid keys: '
+            f'{", ".join(sorted(hosts))}.'
         )
     return {host: _validated(uses.get(host, ())) for host in hosts}
 
 
 def _validated(names: Iterable[str]) -> frozenset[str]:
-    given = [names] if isinstance(names, str) else names
-    calls = frozenset(_EQUIVALENT.get(name, name) for name in given)
+    declared = [names] if isinstance(names, str) else names
+    calls = frozenset(_EQUIVALENT.get(name, name) for name in declared)
     if unknown := calls - CALLS:
         name = min(unknown)
         raise TypeError(
-            f'uses: unknown call {name!r}{did_you_mean(name, sorted(CALLS))} '
-            f'(valid calls: {", ".join(sorted(CALLS))})'
+            f'uses: Unknown call {name!r}{resembling(name, CALLS) or "."} Valid calls: '
+            f'{", ".join(sorted(CALLS))}.'
         )
     return calls
 
@@ -99,30 +102,31 @@ class Findings(NamedTuple):
 
 
 class ReplayNeededError(AlgorithmError):
-    """The run relied on a wrong assumption and must start again with new findings."""
+    """Raised to restart a run after the algorithm makes an unexpected `Node` call."""
 
     _findings: Findings | None = None
 
     @classmethod
     def of(cls, findings: Findings) -> ReplayNeededError:
-        """Return the exception that restarts the run with the given findings."""
+        """Create an exception that restarts the run with the given findings."""
         error = cls(
-            'The run must start again because the algorithm made a call that it does not '
-            'declare. Declare its calls with @algorithm(uses=...), or run it from a scenario.'
+            'The run must be restarted because the algorithm made a call that it does not '
+            'declare. Declare its calls with `@algorithm(uses=...)`, or run it from a '
+            'scenario.'
         )
         error._findings = findings
         return error
 
     @property
     def findings(self) -> Findings:
-        """The findings to pass to the next attempt."""
+        """The detected algorithm properties to pass to the next attempt."""
         if self._findings is None and isinstance(self.__cause__, ReplayNeededError):
             return self.__cause__.findings  # SimPy re-raises a copy, without attributes
         return self._findings or Findings()
 
 
 class Usage:
-    """The calls, features and shared options that the programs of one run have used.
+    """Tracks the `Node` calls, features and shared options that an algorithm uses in a run.
 
     Attributes
     ----------
@@ -155,7 +159,10 @@ class Usage:
         self._listeners: defaultdict[Feature, list[Callable[[], None]]] = defaultdict(list)
 
     def has(self, feature: Feature) -> bool:
-        """Return whether a feature is in use; if not, record that the run assumes it is unused."""
+        """Return whether the algorithm is known to use *feature*.
+
+        A negative answer is recorded, so that the run is restarted if the feature is used later.
+        """
         if feature in self.features:
             return True
         self._assumed_unused.add(feature)
@@ -169,7 +176,7 @@ class Usage:
             self._listeners[feature].append(listener)
 
     def observe(self, *features: Feature) -> None:
-        """Record that a program uses some features."""
+        """Record that a program uses *features*, and restart the run if it assumed otherwise."""
         if self.features.issuperset(features):
             return
         self.features.update(features)

@@ -190,6 +190,6 @@ def test_check_on_a_large_random_graph(benchmark, tmp_path):
     }
     output, seconds, _ = command(benchmark, tmp_path, cluster, 'master_worker', 'check')
     print('(target 5 s)')
-    assert 'the time of the collective is not predicted' in output
+    assert 'duration of the collective is not predicted' in output
     if seconds > 5:
         pytest.xfail('building a networkx graph of 1.15 million edges takes most of the time')

@@ -192,7 +192,7 @@ def test_the_run_goes_on_with_who_comes_back(tmp_path, scenario, outages):
 
 def test_servers_that_are_missing_from_a_quorum_are_named(tmp_path):
     scenario = with_outages(scenario_of('guanyu'), (14, 2000, 2100), (15, 2150, 2200))
-    with pytest.raises(BosphorusError, match='device 14 has crashed, and has not received a model'):
+    with pytest.raises(BosphorusError, match='device 14 crashed and has not received a model'):
         summary_of(scenario, tmp_path / 'run')
 
 

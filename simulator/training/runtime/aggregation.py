@@ -1,4 +1,4 @@
-"""Aggregate received vectors with the scenario's rule, or with one that the program names."""
+"""Aggregate received vectors with the scenario's rule or a rule that the program specifies."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 
 from simulator.catalogue import Choice
-from simulator.errors import AlgorithmError, StalledError
+from simulator.errors import AlgorithmError, StalledError, as_sentence
 from simulator.learning.arrays import Floats
 from simulator.registry import RULES
 from simulator.robust.aggregation import ALONE, Context, flops, nested, problems
@@ -117,13 +117,16 @@ class Aggregation:
 
     @property
     def choice(self) -> Choice:
-        """The scenario's rule; the mean if that rule applies to `Node.mix` instead."""
+        """The scenario's aggregation rule, or the mean if that rule applies to `Node.mix`."""
         if self._settings.mixing_takes_rule:
             self._usage.has('mix')  # the result changes if the program later calls mix
         return self._choice
 
     def rule_at(self, node: NodeState | None) -> Rule:
-        """Return a node's instance of the rule, or the instance shared by all replicas for None."""
+        """Return the instance of the scenario's aggregation rule that *node* uses.
+
+        If *node* is None, return the instance that all replicas share.
+        """
         key = None if node is None or self._roster.servers == (node.id,) else node.id
         if key not in self._rules:
             place = {'shard': 0} if key is None else {'device': key}
@@ -133,7 +136,7 @@ class Aggregation:
         return self._rules[key]
 
     def _program_rule(self, node: NodeState, choice: Choice) -> Rule:
-        """Return a node's instance of a rule that its program specifies."""
+        """Return *node*'s instance of an aggregation rule that was passed to `Node.aggregate`."""
         if (node.id, choice) not in self._program_rules:
             rng = self._experiment.cluster.seeds.stream('program rule', device=node.id)
             self._program_rules[node.id, choice] = Rule(choice, rng, None)
@@ -149,7 +152,7 @@ class Aggregation:
         vectors: Sequence[Vector],
         server_update: Vector | None = None,
     ) -> tuple[Callable[..., Floats], list[Any]]:
-        """Return the function and the operands that apply a rule with its context at a node."""
+        """Return a function and operands that apply *rule* to *vectors* in the lazy graph."""
         first = vectors[0]
         key = label, first.start
         if not takes_context(rule.choice):
@@ -159,7 +162,10 @@ class Aggregation:
         return function, [*vectors, matching_part(node.model, first), server_update]
 
     def trial(self, vectors: Floats, known: Context = ALONE) -> Floats:
-        """Return a receiver's aggregate of *vectors* (n, d), for use by adaptive attacks."""
+        """Compute the aggregate that a receiver would obtain, without changing the rule's state.
+
+        Adaptive attacks use this method. *vectors* has shape (n, d).
+        """
         if any(problems(self.choice, len(vectors))):  # too few vectors seen so far
             return np.asarray(vectors.mean(axis=0))
         server = self._roster.nodes.get(next(iter(self._roster.servers), -1))
@@ -171,16 +177,17 @@ class Aggregation:
         record_detection(self._summary, is_byzantine, selected)
 
     def round_done(self) -> None:
-        """Record the quality of the round's aggregates."""
+        """Record the quality metrics of this round's aggregates."""
         if self.quality is not None:
             self.quality.round_done()
 
     def require(self, node: NodeState, choice: Choice, count: int) -> None:
-        """End the run if a rule needs more than *count* vectors."""
+        """Raise `StalledError` if the aggregation rule cannot be applied to *count* vectors."""
         if problem := self._problem(choice, count):
             raise StalledError(
-                f'at {node.clock.now:.6g} s device {node.device} has only {count} vectors to '
-                f'aggregate: {problem}. Increase the timeout or reduce f.'
+                f'Device {node.device} has only {count} vectors to aggregate at '
+                f'{node.clock.now:.6g} s. {as_sentence(problem)} If messages arrived too '
+                'late, increase `timeout`.'
             )
 
     def aggregate(
@@ -195,8 +202,9 @@ class Aggregation:
         """Start aggregating *messages*, and return the pending work; see `Node.aggregate`."""
         if not messages and own is None:
             raise StalledError(
-                f'at {node.clock.now:.6g} s device {node.device} has nothing to aggregate: no '
-                'message arrived in time. Use more nodes, or make the program wait for a message.'
+                f'Device {node.device} has nothing to aggregate at {node.clock.now:.6g} s, '
+                'because no message arrived in time. Use more nodes, or make the program '
+                'wait for a message.'
             )
         name = name or (first_vector(messages[0]) if messages else '')
         busy = self._costs.vector_operations
@@ -289,22 +297,25 @@ class Aggregation:
     def _takes_weighted_mean(
         self, choice: Choice, rule: Any, weights: Sequence[float], vectors: Sequence[Vector]
     ) -> bool:
-        """Validate weights, and return whether they go to a plain mean instead of to *choice*."""
+        """Validate *weights*, and return whether to use a weighted mean instead of *choice*."""
         check_weights('aggregate', weights, vectors)
         if not float(sum(weights)):
-            raise AlgorithmError('node.aggregate: the weights must not sum to 0')
+            raise AlgorithmError('node.aggregate: The weights must not sum to 0.')
         if choice.name == 'mean':
             return True
         if choice.properties.promises.weighted_by_samples:
             if min(weights) < 0:
-                raise AlgorithmError(f'node.aggregate: {choice.name} needs weights of at least 0')
+                raise AlgorithmError(
+                    f'node.aggregate: {choice.name} requires non-negative weights, found '
+                    f'{min(weights):g}.'
+                )
             if rule is None:
                 self._usage.applied.add('aggregation')
             return False
         if rule is not None:
             raise AlgorithmError(
-                f'node.aggregate: the rule {choice.name} does not support weights. Omit `weights`, '
-                "or use a rule that supports them, such as 'geometric_median'."
+                f'node.aggregate: The rule {choice.name} does not support weights. Remove '
+                "`weights`, or use a rule that supports them, such as 'geometric_median'."
             )
         self._summary.ignored_rule = True
         return True

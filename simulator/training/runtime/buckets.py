@@ -22,7 +22,7 @@ __all__ = ['Bucket', 'Buckets', 'buckets_of']
 
 
 class Bucket(NamedTuple):
-    """A slice of the gradient, and its fraction of the backward pass."""
+    """A slice of the gradient and the fraction of the backward pass that computes it."""
 
     part: slice
     share: float
@@ -39,11 +39,11 @@ class Buckets:
         self.are_several = len(self._buckets) > 1
 
     def apply(self) -> bool:
-        """Return whether contributions are computed bucket by bucket."""
+        """Return whether gradient bucketing is active in this run."""
         return self.are_several and self._usage.has('all_reduce')
 
     def start_backward_pass(self, node: NodeState, gradient: Vector) -> Work:
-        """Start the backward pass; return work that completes when the first bucket is ready."""
+        """Start the backward pass, and return work that ends when the first bucket is ready."""
         stages = self._costs.run_step_in_stages(node, [bucket.share for bucket in self._buckets])
         first = next(stages)
         first.result = gradient
@@ -53,7 +53,7 @@ class Buckets:
         return first
 
     def parts(self, node: NodeState, vector: Vector | None) -> Iterable[tuple[slice, Work]]:
-        """Return the slices to all-reduce, each with the work that must precede it."""
+        """Return the gradient slices to all-reduce, each paired with the work that computes it."""
         if not self.are_several or 'contribution' not in node.calls:
             return [(slice(None), finished('contribution'))]
         if vector is None or (node.byzantine and not node.backward_pass):
@@ -62,8 +62,9 @@ class Buckets:
         node.backward_pass = None
         if vector is not gradient:
             raise AlgorithmError(
-                'buckets overlap the all-reduce of a gradient with its backward pass: pass the '
-                'result of node.contribution to node.all_reduce, or use buckets: 1'
+                'node.all_reduce: `buckets` overlaps the all-reduce with the backward pass, '
+                'so it requires the unmodified result of `node.contribution`. Pass that '
+                'result, or set `buckets: 1`.'
             )
         return parts
 

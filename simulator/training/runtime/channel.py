@@ -1,4 +1,4 @@
-"""The stages that every outgoing vector passes: attack, compression and sizing.
+"""Apply attacks and compression to outgoing vectors, and compute their sizes.
 
 Gradients and changes are compressed directly, with one compressor state (such as error feedback)
 per sender, message kind and name. For a model, the difference from the receivers' copy is
@@ -43,7 +43,7 @@ class Packed(NamedTuple):
 
 
 class Place(NamedTuple):
-    """The key of one compressor state: a slice of a named vector in one kind of message.
+    """Identifies the compressor state for one slice of a named vector in one kind of message.
 
     *target* is set if the sender crafts a separate message for each receiver.
     """
@@ -56,7 +56,7 @@ class Place(NamedTuple):
 
 
 class Compression(Batched):
-    """Compresses one vector from each of many senders.
+    """A batched function that compresses the vectors of many senders at once.
 
     Decoded model differences are multiplied by *factor*, which makes the compressor a contraction.
     """
@@ -66,7 +66,10 @@ class Compression(Batched):
         self.factor = factor
 
     def __call__(self, rows: Sequence[Sequence[Any]]) -> Sequence[Any]:
-        """Return a `Packed` for each row of (vector, previous `Packed`, random stream)."""
+        """Compress one vector per row, and return the packets with the new compressor states.
+
+        Each row holds a vector, the sender's previous `Packed` result and a random generator.
+        """
         results: list[Packed] = []
         for chunk in chunks(len(rows), 16 * len(rows[0][0])):
             vectors, previous, rngs = zip(*rows[chunk], strict=True)
@@ -80,7 +83,9 @@ class Compression(Batched):
 
 
 class Channel:
-    """Attacks, compresses and sizes outgoing vectors. Per-node state is in `node.outgoing`.
+    """Applies attacks and compression to outgoing vectors, and computes their sizes.
+
+    The per-node state is stored in `node.outgoing`.
 
     Attributes
     ----------
@@ -118,10 +123,10 @@ class Channel:
         for host, option in OPTION.items():
             self._add_compressions(host, getattr(settings, option))
         self.compresses = bool(self._compressions)
-        of_workers = self._compressions.get(('worker', False))
-        self.compressor: Any = of_workers and of_workers.compressor
-        bare = self._compressions.get(('worker', True))
-        self.without_feedback: Any = bare and bare.compressor
+        worker_compression = self._compressions.get(('worker', False))
+        self.compressor: Any = worker_compression and worker_compression.compressor
+        model_compression = self._compressions.get(('worker', True))
+        self.without_feedback: Any = model_compression and model_compression.compressor
         self.form: Any = self.compressor and self.compressor.form
         self.sizes_vary = False
         if self.compressor:
@@ -131,9 +136,9 @@ class Channel:
     def _add_compressions(self, host: str, choices: Sequence[Choice]) -> None:
         if compressor := self._compose(choices):
             self._compressions[host, False] = Compression(compressor)
-        if bare := self._compose(_without_feedback(choices)):
-            factor, kept_fraction = contraction(bare, self._experiment.parameters)
-            self._compressions[host, True] = Compression(bare, factor)
+        if without_feedback := self._compose(_without_feedback(choices)):
+            factor, kept_fraction = contraction(without_feedback, self._experiment.parameters)
+            self._compressions[host, True] = Compression(without_feedback, factor)
             if host == 'worker':
                 self.kept_fraction = kept_fraction or 1.0
 
@@ -164,10 +169,10 @@ class Channel:
     def outgoing(
         self, node: NodeState, kind: str, name: str, vector: Vector, target: NodeState | None = None
     ) -> tuple[Vector, float, Place | None]:
-        """Pass the vector called *name* in a message of some *kind* through all stages.
+        """Apply attacks and compression to the vector called *name* in an outgoing message.
 
-        Returns what receivers decode, and its size in bytes. For a compressed model, the size
-        depends on the receiver, and the third value is the place to pass to `catch_up_size`.
+        Returns the vector that receivers decode and its size in bytes. For a compressed model, the
+        size depends on the receiver, and the third value is the `Place` to pass to `catch_up_size`.
         """
         receiver = None if target is None else target.id
         place = Place(kind, name, vector.start, vector.length, receiver)
@@ -195,7 +200,7 @@ class Channel:
     def attacked(
         self, node: NodeState, names: Any, vector: Vector, target: NodeState | None = None
     ) -> Vector:
-        """Pass a vector through the attack stage only."""
+        """Apply the sender's value attacks to a vector, without compressing it."""
         return vector if self._attacks is None else self._attacks.sent(node, names, vector, target)
 
     def typical_size(self, length: int) -> float:
@@ -207,13 +212,16 @@ class Channel:
         return self._experiment.scale.packet(self.compressor, length, size, kept)
 
     def public_copy(self, node: NodeState, kind: str, name: str, own: Vector) -> Vector:
-        """Return the receivers' decoded copy of *own* if it was the last one sent, else *own*."""
+        """Return the version of the vector *own* that the node's receivers have decoded.
+
+        If *own* is not the last compressed model that the node sent, it is returned unchanged.
+        """
         place = Place(kind, name, own.start, len(own))
         sent, decoded = node.outgoing.get(('known', place), (None, own))
         return decoded if sent is own else own
 
     def catch_up_size(self, node: NodeState, target: NodeState, place: Place) -> float:
-        """Return the bytes that bring one receiver's copy of a compressed model up to date.
+        """Return the bytes required to update one receiver's copy of a compressed model.
 
         The receiver gets every packet that it has missed, or the whole model if that is smaller.
         """
@@ -228,7 +236,7 @@ class Channel:
         return size
 
     def missed(self, node: NodeState, target: NodeState, place: Place) -> None:
-        """Record that a model was not delivered, so that the next one is sent in full."""
+        """Record that a model was not delivered, so that the next model is sent in full."""
         node.outgoing['reached', place, target.id, target.life] = -np.inf
 
     def count(self, node: NodeState, length: int, size: float) -> None:
@@ -250,7 +258,7 @@ class Channel:
     def _compressed(
         self, node: NodeState, place: Place, compression: Compression, vector: Vector
     ) -> tuple[Vector, float]:
-        """Return the vector as receivers decode it, and its size in bytes."""
+        """Compress a vector, and return the decoded result and the packet size in bytes."""
         compressor = compression.compressor
         count, total = node.outgoing.get(('sent', place), (0, 0.0))
         size: float | None = compressor.size(vector.length, count)
@@ -274,24 +282,29 @@ class Channel:
     def _round_trip(
         self, node: NodeState, place: Place, compression: Compression, vector: Vector
     ) -> Vector:
-        """Compress and decode a vector, or a model's difference to its public copy."""
+        """Compress a vector and return the decoded result.
+
+        For a model, only the difference from the receivers' copy is compressed.
+        """
         graph = self._graph
         graph.bind((vector,))
-        known: Vector | None = None
+        public_copy: Vector | None = None
         payload = vector
         if vector.kind == 'model':
-            _, known = node.outgoing.get(('known', place), (None, None))
-            if known is None:  # receivers have the common initial model, not the node's own
-                known = self._initial[place.start : place.start + place.length]
-            payload = vector - known
+            _, public_copy = node.outgoing.get(('known', place), (None, None))
+            if public_copy is None:  # receivers have the common initial model, not the node's own
+                public_copy = self._initial[place.start : place.start + place.length]
+            payload = vector - public_copy
         previous = node.outgoing.get(('packed', place))
         rng = self._stream(node, place)
         packed = graph.derive(compression, payload, previous, rng, like=payload, pure=False)
         node.outgoing['packed', place] = packed
         decoded = graph.derive(lambda packed: packed.packet.vector, packed, like=payload)
-        if known is None:
+        if public_copy is None:
             return decoded
-        decoded = known + (decoded if compression.factor == 1.0 else decoded * compression.factor)
+        decoded = public_copy + (
+            decoded if compression.factor == 1.0 else decoded * compression.factor
+        )
         node.outgoing['known', place] = vector, decoded
         return decoded
 
@@ -309,16 +322,16 @@ def _without_feedback(choices: Sequence[Choice]) -> list[Choice]:
 
 
 def _check_finite(choice: Choice, compressor: Compressor, length: int) -> None:
-    """Reject a plug-in's compressor that turns finite vectors into non-finite ones."""
+    """Raise an error if a plug-in compressor turns a finite vector into non-finite values."""
     rng = np.random.default_rng(0)
     inputs = {
         'zeros': np.zeros(length, np.float32),
-        'normal numbers': rng.standard_normal(length, np.float32),
+        'normally distributed values': rng.standard_normal(length, np.float32),
     }
     for description, vector in inputs.items():
         packet, _ = compressor.apply(vector, compressor.init(length), rng)
         if problem := not_finite(packet.vector):
             raise PluginError(
-                f'{defined_at(choice.function)}{choice.name} (compressor): a vector of '
-                f'{description} decodes to one of which {problem}'
+                f'{defined_at(choice.function)}{choice.name} (compressor): Compressing and '
+                f'decoding a vector of {description} produced non-finite values ({problem}).'
             )

@@ -23,8 +23,8 @@ __all__ = ['ClientResults']
 MAX_LISTED_CLIENTS = 100  # limit for listing label counts in the summary
 MAX_LISTED_CLASSES = 100
 NO_CLIENT_TESTS = (
-    "personal models were tested on the global test set, not on their own clients' data; set "
-    'learning.client_test_fraction, for example to 0.2'
+    "The personal models were evaluated on the global test set, not on each client's own "
+    'data. Set `learning.client_test_fraction`, for example to 0.2.'
 )
 
 
@@ -57,7 +57,10 @@ class ClientResults:
             self._bytes_down += size
 
     def results(self) -> dict[str, Any]:
-        """Return the values for the summary, and record each honest client's final accuracy."""
+        """Return the per-client metrics for the run's summary.
+
+        The final accuracy of each honest client is also recorded in the metrics table.
+        """
         computed = self._summary.computed_samples
         wasted = computed - self._board.samples
         return {
@@ -87,7 +90,7 @@ class ClientResults:
         }
 
     def _accuracies(self, numbers: Sequence[int]) -> tuple[Floats, str]:
-        """Return the final accuracy of the given clients, and the data it was measured on."""
+        """Return the final accuracy of the given clients and the name of the test data used."""
         learning = self._learning
         model = self._board.parameters
         splits = learning.held_out.client_tests
@@ -104,7 +107,7 @@ class ClientResults:
         return np.empty(0), ''
 
     def _by_label_mix(self, model: Floats, numbers: Sequence[int]) -> Floats:
-        """Return the test accuracy per class, averaged with each client's label frequencies."""
+        """Estimate each client's accuracy by weighting per-class accuracy by its label counts."""
         learning = self._learning
         inputs, targets = learning.data.test
         by_class = np.full(learning.data.task.outputs, np.nan)

@@ -32,7 +32,7 @@ Peers: TypeAlias = Iterable[int] | None  # None for all members
 
 
 class Collectives:
-    """Returns the steps of each collective for one member; see the methods of `Node`."""
+    """Implements the collective operations of `Node`, as generators that each member runs."""
 
     def __init__(self, context: ExchangeContext, sender: Sender, buckets: Buckets, usage: Usage):
         self._context = context
@@ -49,16 +49,18 @@ class Collectives:
         group: Peers,
         brought: Mapping[int, int] | None,
     ) -> Steps:
-        """Return the steps of a node's next all-reduce.
+        """Return a generator that runs a node's next all-reduce.
 
-        The call is numbered now, because its steps may run later or in the background.
+        The call gets its sequence number now, because the generator may run later or in the
+        background.
         """
         members = self._members(node, group)
         is_active = brought is None or brought.get(node.id, 0) > 0
         if is_active is not (vector is not None):
             raise AlgorithmError(
-                'node.all_reduce: if some members pass None, all must state how many vectors each '
-                'member contributes: brought={member: count}'
+                'node.all_reduce: `brought` must list exactly the members that pass a '
+                'vector. If any member passes None, pass `brought={member: count}` on all '
+                'members.'
             )
         name = _next_call_name(node, members, node.initial if vector is None else vector)
         if group is not None:  # each group has its own compressor state
@@ -77,12 +79,12 @@ class Collectives:
         calls = []
         for part, ready in self._buckets.parts(node, vector):
             yield ready
-            piece = (node.initial if vector is None else vector)[part]
-            key = members, piece.start, len(piece), name
+            bucket = (node.initial if vector is None else vector)[part]
+            key = members, bucket.start, len(bucket), name
             if (exchange := self._exchanges.get(key)) is None:
-                exchange = self._exchanges[key] = exchange_of(self._context, members, len(piece))
-            own = None if vector is None else piece
-            done = yield from exchange.enter(node, own, counts, name, self.broadcast)
+                exchange = self._exchanges[key] = exchange_of(self._context, members, len(bucket))
+            local_input = None if vector is None else bucket
+            done = yield from exchange.enter(node, local_input, counts, name, self.broadcast)
             calls.append((exchange, done))
         since = node.clock.now
         for _, done in calls:
@@ -99,7 +101,10 @@ class Collectives:
         return result
 
     def _rule_cost(self, node: NodeState, count: int, lengths: list[int]) -> Work:
-        """Return the work of applying a robust rule to *count* vectors. The mean takes none."""
+        """Start the computation that applies the aggregation rule to *count* vectors.
+
+        The mean has no compute cost.
+        """
         aggregation = self._context.aggregation
         rule = aggregation.choice
         self._usage.bypassed.add('mixing')
@@ -111,7 +116,7 @@ class Collectives:
         return self._context.costs.vector_operations(node, flops, rule.name, 'aggregate')
 
     def all_gather(self, node: NodeState, group: Peers, content: dict[str, Any]) -> Steps:
-        """Return the messages of all members."""
+        """Run an all-gather on *node*, and return the messages of all members."""
         members = self._members(node, group)
         original = message_from(node, next(iter(content)), content, None, NO_REMARKS)
         message, size = self._sender.encoded(node, original, None, None)
@@ -121,7 +126,10 @@ class Collectives:
         return Messages(messages, message.kind, node.round)
 
     def reduce_scatter(self, node: NodeState, vector: Vector, group: Peers) -> Steps:
-        """Return this node's slice of the mean. Vectors are not compressed."""
+        """Run a reduce-scatter on *node*, and return its slice of the members' mean.
+
+        The vectors are not compressed.
+        """
         members = self._members(node, group)
         sent = self._context.channel.attacked(node, ('reduce_scatter', ''), vector)
         part = cut(len(vector), len(members))[bisect_left(members, node.id)]
@@ -133,19 +141,22 @@ class Collectives:
     def broadcast(
         self, node: NodeState, vector: Vector | None, group: Peers, source: int | None = None
     ) -> Steps:
-        """Return the vector of one member."""
+        """Run a broadcast on *node*, and return the vector of the source member."""
         members = self._members(node, group)
         root = members[0] if source is None else int(source)
         if root not in members:
             raise AlgorithmError(
-                f'node.broadcast: source {root} is not in the group {list(members)}. Choose it '
-                'from node.members, which excludes nodes that have crashed or left.'
+                f'node.broadcast: The source {root} is not in the group {list(members)}. Use '
+                'a source from `node.members`, which excludes nodes that have crashed or '
+                'left.'
             )
         sent = None
         size = 0.0
         if node.id == root:
             if vector is None:
-                raise AlgorithmError(f'node.broadcast: the source, {root}, must pass a vector')
+                raise AlgorithmError(
+                    f'node.broadcast: The source (node {root}) must pass a vector, found None.'
+                )
             sent, size, _ = self._context.channel.outgoing(node, 'broadcast', '', vector)
         rank = members.index(root)
         values = yield from self._run(broadcast, node, members, sent, size, root=rank)
@@ -157,9 +168,12 @@ class Collectives:
         for (members, start, length, name), exchange in self._exchanges.items():
             if any(group.running for group in exchange.groups):
                 lengths[members, start, name].append(length)
-        for in_one_call in lengths.values():
-            if len(in_one_call) > 1:
-                yield f'an all-reduce needs vectors of one length, got {sorted(in_one_call)}'
+        for call_lengths in lengths.values():
+            if len(call_lengths) > 1:
+                yield (
+                    'the members of an all-reduce passed vectors of different lengths, '
+                    f'{sorted(call_lengths)}'
+                )
 
     def _members(self, node: NodeState, group: Peers) -> tuple[int, ...]:
         """Return the members of a group, without those that the node has excluded."""
@@ -169,7 +183,8 @@ class Collectives:
             members = tuple(peer for peer in sorted(node.last_group) if _contains(members, peer))
         if not _contains(members, node.id):
             raise AlgorithmError(
-                f'node {node.id} is not in the group {list(members)} of its collective'
+                f'Node {node.id} called a collective, but it is not in the group '
+                f'{list(members)}. Only members of the group may call it.'
             )
         return members
 
@@ -182,7 +197,7 @@ class Collectives:
         size: float,
         **options: int,
     ) -> Steps:
-        """Contribute a value of *size* bytes to a collective; return all values by rank."""
+        """Run a collective with a value of *size* bytes, and return all values by rank."""
         groups = self._context.groups
         key = build_schedule, members, *options.values()
         if key not in self._groups:
@@ -207,7 +222,10 @@ class Collectives:
 
 
 def _next_call_name(node: NodeState, members: tuple[int, ...], vector: Vector) -> str:
-    """Return this all-reduce's sequence number within the round, per group and slice."""
+    """Return the sequence number of a node's next all-reduce in this round, as a string.
+
+    Calls are counted separately for each group and each slice of the model.
+    """
     if node.collective_calls[0] != node.round:
         node.collective_calls = node.round, defaultdict(lambda: count(1))
     return str(next(node.collective_calls[1][members, vector.start, len(vector)]))

@@ -1,4 +1,4 @@
-"""Gradients and local training steps."""
+"""Compute gradients and run local training steps on a node."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from simulator.errors import AlgorithmError, StalledError, did_you_mean
+from simulator.errors import AlgorithmError, StalledError, resembling
 from simulator.learning import Optimizer
 from simulator.learning.arrays import Floats
 from simulator.training.experiment import Experiment
@@ -93,7 +93,7 @@ class LocalTraining:
     def gradient(self, node: NodeState, model: Vector, batch: Any = None) -> Work:
         """Start computing a gradient, by default on the node's next batch."""
         _check_model('gradient', model)
-        if node.byzantine and (skipped := self._skipped(node, 'gradient', model)):
+        if node.byzantine and (skipped := self._rushed_result(node, 'gradient', model)):
             return skipped
         if batch is None:
             segment = self._data.next_batches(node, 1, 'gradient')
@@ -118,11 +118,14 @@ class LocalTraining:
     def train(
         self, node: NodeState, model: Vector, request: TrainingRequest, method: str = 'train'
     ) -> Work:
-        """Start local training; the result is the new model, or the change for 'contribution'."""
+        """Start local training, and return the pending work.
+
+        Its result is the new model, or the model change if *method* is ``'contribution'``.
+        """
         _check_model(method, model)
         steps = self._steps(node, request)
         optimizer, extras = self._optimizer(node, model, request)
-        if node.byzantine and (skipped := self._skipped(node, method, model)):
+        if node.byzantine and (skipped := self._rushed_result(node, method, model)):
             return skipped
         if request.epochs is None:
             segments = [self._data.next_batches(node, steps, method)]
@@ -156,7 +159,10 @@ class LocalTraining:
         return work
 
     def _steps(self, node: NodeState, request: TrainingRequest) -> int:
-        """Validate the length of local training; return the steps, or 0 if epochs are given."""
+        """Validate a request's `steps` and `epochs`, and return the number of local steps.
+
+        Returns 0 if the request specifies epochs.
+        """
         steps = request.steps
         epochs = request.epochs
         if steps is None and epochs is None:
@@ -165,18 +171,22 @@ class LocalTraining:
         self._usage.bypassed.add('local_steps')
         if epochs is None:
             if not isinstance(steps, int | np.integer) or steps < 1:
-                raise AlgorithmError(f'node.train(steps={steps!r}): expected a positive integer')
+                raise AlgorithmError(
+                    f'node.train: `steps` must be a positive integer, found {steps!r}.'
+                )
             return int(steps)
         if steps is not None:
-            raise AlgorithmError('node.train: pass either steps or epochs, not both')
+            raise AlgorithmError('node.train: Pass either `steps` or `epochs`, not both.')
         if not isinstance(epochs, NUMBERS) or not 0 < epochs < np.inf:
-            raise AlgorithmError(f'node.train(epochs={epochs!r}): expected a positive number')
+            raise AlgorithmError(
+                f'node.train: `epochs` must be a positive number, found {epochs!r}.'
+            )
         return 0
 
     def _optimizer(
         self, node: NodeState, model: Vector, request: TrainingRequest
     ) -> tuple[Optimizer, Sequence[Any]]:
-        """Return the optimizer for a request, and its extra inputs."""
+        """Return the optimizer for a training request, and the additional inputs it requires."""
         optimizer = self._experiment.optimizer
         if request.optimizer is not None:
             optimizer = checked_optimizer(request.optimizer)
@@ -187,7 +197,9 @@ class LocalTraining:
             extras.append(operand(model, checked('train(drift=...)', request.drift)))
         mu = request.proximal
         if not isinstance(mu, NUMBERS) or not 0 <= mu < np.inf:
-            raise AlgorithmError(f'node.train(proximal={mu!r}): expected a number of at least 0')
+            raise AlgorithmError(
+                f'node.train: `proximal` must be a non-negative number, found {mu!r}.'
+            )
         if mu:
             anchor = model if request.anchor is None else request.anchor
             extras += (
@@ -210,25 +222,28 @@ class LocalTraining:
         for name in names:
             if name not in self.layers:
                 raise AlgorithmError(
-                    f'node.train: unknown layer {name!r}{did_you_mean(str(name), self.layers)} '
-                    f'(layers with parameters: {", ".join(self.layers)})'
+                    'node.train: Unknown layer '
+                    f'{name!r}{resembling(name, self.layers) or "."} Layers with parameters: '
+                    f'{", ".join(self.layers)}.'
                 )
         if not names:
-            raise AlgorithmError('node.train(layers=[]): name at least one layer to train')
+            raise AlgorithmError(
+                'node.train: `layers` is empty. Specify at least one layer to train.'
+            )
         return tuple(
             (place.start, place.stop) for name, place in self.layers.items() if name not in names
         )
 
     def _rate_factors(self, node: NodeState, steps: int, round_steps: int | None) -> Floats | None:
-        """Return the learning-rate schedule for the next steps of the node's round."""
+        """Return the learning rate multipliers for the node's next *steps* local steps."""
         round_, taken = node.round_steps
         first = taken if round_steps and round_ == node.round else 0
         node.round_steps = node.round, first + steps
         positions = range(first, first + steps)
         return self._experiment.rate_factors(node.round, positions, round_steps or steps)
 
-    def _skipped(self, node: NodeState, method: str, model: Vector) -> Work | None:
-        """Return an instant result if a rushing attacker skips this computation, else None."""
+    def _rushed_result(self, node: NodeState, method: str, model: Vector) -> Work | None:
+        """Return finished work if a rushing attacker skips this computation, otherwise None."""
         if self._attacks is None or node.host != 'worker':
             return None
         if not node.rushes or node.spins >= MAX_RUSHED:
@@ -252,7 +267,7 @@ class LocalTraining:
         return start + change if method == 'train' else change
 
     def _record(self, node: NodeState, computed: Vector) -> None:
-        """Add a computation to the contributions carried by the node's next message."""
+        """Record a gradient or training result as a contribution to the node's next message."""
         contributions = computed.contributions or ()
         if node.host != 'worker':  # the servers' own samples do not count as training progress
             for contribution in contributions:
@@ -263,14 +278,19 @@ class LocalTraining:
             node.contributions = []
             node.handed_out = False
         elif len(node.contributions) >= MAX_UNSENT:
-            problem = f'{node} has computed {MAX_UNSENT:,} times and sent nothing'
+            problem = (
+                f'The program on {node} ran {MAX_UNSENT:,} computations without sending a message.'
+            )
             if not node.keeps_model or not self._ends_rounds():
-                raise StalledError(f'{problem}; {self._experiment.cluster.diagnosis()}')
-            raise AlgorithmError(f'{problem}: end the round, or pass steps=... to node.train')
+                raise StalledError(f'{problem} {self._experiment.cluster.diagnosis()}')
+            raise AlgorithmError(
+                f'{problem} End the round, or pass `steps` to `node.train` to take many steps '
+                'in one call.'
+            )
         node.contributions += contributions
 
     def _with_momentum(self, node: NodeState, method: str, vector: Vector) -> Vector:
-        """Return the worker momentum m <- b m + (1 - b) v for a computed vector v."""
+        """Update and return the worker momentum, m <- b m + (1 - b) v, where v is *vector*."""
         previous = node.outgoing.get(('momentum', method))
         if previous is not None and not node.round % MAX_MOMENTUM_CHAIN:
             self._graph.settle((previous,))  # late results are never read, but they accumulate
@@ -282,7 +302,7 @@ class LocalTraining:
 
 def _check_model(method: str, model: Any) -> None:
     if not isinstance(model, Vector) or not model.is_model():
-        raise AlgorithmError(f'node.{method} expects a model, got {model!r}')
+        raise AlgorithmError(f'node.{method}: Expected a model, found {model!r}.')
 
 
 def _running_mean(momentum: float, vector: Floats, previous: Floats | None = None) -> Floats:

@@ -1,4 +1,4 @@
-"""The simulated time that computations take.
+"""Compute the simulated duration of computations.
 
 All compute time in the runtime is charged through `ComputeCosts`. To make a worker something other
 than a single device, such as a group of GPUs, subclass it and pass the subclass to `Runtime`.
@@ -22,7 +22,10 @@ FORWARD_FRACTION = 1 / 3
 
 
 class ComputeCosts:
-    """Charges computations to a node's device: FLOPs divided by its speed, with stragglers."""
+    """Simulates the compute time of a node's operations on its device.
+
+    The duration is the FLOP count divided by the device's speed, plus any straggler delay.
+    """
 
     def __init__(self, experiment: Experiment):
         self._experiment = experiment
@@ -42,9 +45,10 @@ class ComputeCosts:
         self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
 
     def run_step_in_stages(self, node: NodeState, fractions: Sequence[float]) -> Iterator[Work]:
-        """Yield the work of one step in stages, each started when it is requested.
+        """Split one training step into stages, and yield the pending work of each stage.
 
-        *fractions* divide the backward pass. The first stage includes the forward pass.
+        A stage starts when it is requested from the iterator. *fractions* divide the backward pass,
+        and the first stage includes the forward pass.
         """
         seconds = self._cluster.seconds(node.device, self._experiment.gradient_flops[node.number])
         for stage, fraction in enumerate(fractions):
@@ -55,7 +59,7 @@ class ComputeCosts:
             yield work
 
     def slowest_steps(self, steps: int) -> float:
-        """Return the seconds that the slowest worker needs for *steps*, without stragglers."""
+        """Return the seconds that the slowest worker takes for *steps*, ignoring stragglers."""
         if steps not in self._slowest:
             speeds = self._cluster.devices.speed[self._experiment.workers]
             seconds = steps * np.array(self._experiment.gradient_flops) / speeds
@@ -70,7 +74,10 @@ class ComputeCosts:
     def vector_operations(
         self, node: NodeState, flops: float, name: str, activity: str, result: Any = None
     ) -> Work:
-        """Start arithmetic on vectors. *flops* are scaled to the size of the simulated model."""
+        """Start a vector computation on the node's device, and return the pending work.
+
+        *flops* is scaled to the size of the simulated model.
+        """
         if not flops and activity == 'compute':
             return finished(name, result)
         work = Work(name, result)

@@ -1,4 +1,4 @@
-"""The data that each node holds."""
+"""Access to the local training and test data of each node."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ Segment: TypeAlias = tuple[Indices, Floats | None]
 
 @dataclass(frozen=True, eq=False)
 class Batch:
-    """One batch of a node's data, including its dropout noise. ``len(batch)`` is its size."""
+    """A mini-batch of a node's data, including its dropout noise.
+
+    ``len(batch)`` is the number of samples.
+    """
 
     indices: Indices
     noise: Floats | None = None
@@ -34,7 +37,7 @@ class Batch:
 
 
 class LocalData:
-    """Gives each node batches of its own data: a worker's shard, or the server samples."""
+    """Provides batches from each node's local data: a worker's shard or the server's samples."""
 
     def __init__(self, learning: Learning, seeds: Seeds):
         self._learning = learning
@@ -48,17 +51,20 @@ class LocalData:
         return self._learning.held_out.server
 
     def required_shard(self, node: NodeState, method: str) -> Indices:
-        """Return the node's shard, or raise an error that names *method* if it is empty."""
+        """Return the indices of the node's training samples, raising an error if it has none."""
         shard = self.shard(node)
         if not len(shard):
             raise AlgorithmError(
-                f'node.{method}: servers hold no data by default. Set learning.server_samples, '
-                'or compute on a worker.'
+                f'node.{method}: Servers hold no data by default. Set '
+                '`learning.server_samples`, or run this computation on a worker.'
             )
         return shard
 
     def batch_size(self, node: NodeState) -> int:
-        """Return the node's batch size. Servers use that of the workers, if all have the same."""
+        """Return the node's batch size.
+
+        Servers use the workers' batch size if it is the same for all workers.
+        """
         if node.host == 'worker':
             return self._learning.batch(node.number)
         return self._learning.server_batch_size
@@ -89,7 +95,10 @@ class LocalData:
         return Batch(batches[0], noise)
 
     def epochs(self, node: NodeState, epochs: float) -> list[Segment]:
-        """Return shuffled passes over the node's data. The last batch of a pass may be short."""
+        """Return the batches for *epochs* shuffled passes over the node's data.
+
+        The last batch of a pass may be smaller than the others.
+        """
         shard = self.required_shard(node, 'train')
         size = self.batch_size(node)
         remaining = self.steps_in(node, epochs)
@@ -106,7 +115,7 @@ class LocalData:
         return [self._segment(node, batches) for batches in segments]
 
     def as_segment(self, node: NodeState, batch: Any, method: str) -> Segment:
-        """Convert a `Batch` or an array of sample indices to a segment of one step."""
+        """Convert a `Batch` or an array of sample indices to a `Segment` with a single batch."""
         if isinstance(batch, Batch):
             return batch.indices[None], batch.noise
         return self._segment(node, self.indices(batch, method)[None])
@@ -118,16 +127,16 @@ class LocalData:
         indices = np.array(samples)
         if indices.ndim != 1 or not indices.size or indices.dtype.kind not in 'iub':
             raise AlgorithmError(
-                f'node.{method} expects a batch from node.next_batch() or an array of sample '
-                f'indices, got {described_value(samples)}'
+                f'node.{method}: Expected a batch from `node.next_batch()` or an array of '
+                f'sample indices, found {described_value(samples)}.'
             )
         if indices.dtype.kind == 'b':
             return np.flatnonzero(indices)
         count = self._learning.samples_per_epoch
         if not -count <= indices.min() <= indices.max() < count:
             raise AlgorithmError(
-                f'node.{method}: expected sample indices from 0 to {count - 1}, got values from '
-                f'{indices.min()} to {indices.max()}'
+                f'node.{method}: Expected sample indices from 0 to {count - 1}, found values '
+                f'from {indices.min()} to {indices.max()}.'
             )
         return indices % count
 
@@ -137,16 +146,16 @@ class LocalData:
         return Samples(inputs[indices], targets[indices])
 
     def test_split(self, node: NodeState) -> Samples:
-        """Return a worker's own test samples."""
+        """Return a worker's local test samples."""
         splits = self._learning.held_out.client_tests
         if node.host != 'worker':
             raise AlgorithmError(
-                'node.evaluate: only workers have a test split. On a server, use node.loss.'
+                'node.evaluate: Only workers have a test split. On a server, use `node.loss`.'
             )
         if not splits:
             raise AlgorithmError(
-                'node.evaluate: workers have no test split by default. Set '
-                'learning.client_test_fraction, for example to 0.2.'
+                'node.evaluate: Workers have no test split by default. Set '
+                '`learning.client_test_fraction`, for example to 0.2.'
             )
         return splits[node.number]
 

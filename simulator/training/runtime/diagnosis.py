@@ -1,4 +1,4 @@
-"""Warnings about a run, and the explanation of a run that has stalled."""
+"""Generate warnings about a run, and explain why a run has stalled."""
 
 from __future__ import annotations
 
@@ -14,51 +14,54 @@ from simulator.training.runtime.state import Roster
 from simulator.training.runtime.summary import Summary
 from simulator.training.usage import Usage
 
-__all__ = ['NO_EFFECT', 'NO_ROUNDS', 'ineffective_options', 'stall_report', 'suspicious_events']
+__all__ = ['NO_EFFECT', 'NO_ROUNDS', 'behavior_warnings', 'ineffective_options', 'stall_report']
 
-NO_EFFECT = 'has had no effect'
+NO_EFFECT = 'had no effect'
 NO_ROUNDS = (
-    'no round has ended, so no trained model was evaluated: a program must loop with '
-    '`for _ in node.rounds():`, or call node.finish() or node.updated()'
+    'No round was completed, so no trained model was evaluated. Use `for _ in '
+    'node.rounds():` in a program, or call `node.finish()` or `node.updated()`.'
 )
 
 BYPASSED = {
     'aggregation': (
-        'the programs call node.aggregate with their own `rule`, or with `weights` that this rule '
-        'does not support. Omit those arguments to apply it'
+        'the programs call `node.aggregate` with an explicit `rule`, or with `weights` that '
+        "the scenario's rule does not support. Remove those arguments to apply it"
     ),
-    'local_steps': 'the programs set their own number of steps',
-    'local_growth': 'the programs set their own number of steps',
-    'server_optimizer': 'the programs pass their own optimizer to node.apply',
+    'local_steps': 'the programs set the number of steps explicitly',
+    'local_growth': 'the programs set the number of steps explicitly',
+    'server_optimizer': 'the programs pass an explicit optimizer to `node.apply`',
     'compression': 'workers sent only vectors that were already encoded',
     'compression_down': 'servers sent only vectors that were already encoded',
 }
-"""How programs can override a shared option."""
+"""For each shared option that programs can override, the reason to show in the warning."""
 
 
 def ineffective_options(settings: Settings, usage: Usage, roster: Roster) -> Iterator[str]:
-    """Yield a warning for each shared option that the scenario sets and the run never used."""
+    """Yield a warning for each shared option that is set in the scenario but had no effect."""
     for option in NEEDS:
         is_default = not is_set(option, getattr(settings, option))
         if option == 'exchange':  # `auto` has been resolved
             automatic = default_exchange(settings.compression)
             is_default = settings.exchange in ('auto', 'gather', automatic)
         if not is_default and (reason := _why_unused(option, settings, usage, roster)):
-            yield f'{option} {NO_EFFECT}: {reason}'
+            yield f'`{option}` {NO_EFFECT}, because {reason}.'
     if not is_set('mixing', settings.mixing):
         return
     if 'mix' not in usage.features:
         if not settings.mixing_takes_rule and settings.mixing.plain() != 'mean':
-            yield f'aggregation {NO_EFFECT}: this rule is for node.mix, which was never called'
+            yield (
+                f'`aggregation` {NO_EFFECT}, because this rule applies only to `node.mix`, '
+                'which was never called.'
+            )
     elif 'mixing' in usage.bypassed:
         yield (
-            f'aggregation {NO_EFFECT} outside node.mix: node.aggregate and node.all_reduce used '
-            'the mean'
+            f'`aggregation` {NO_EFFECT} outside `node.mix`. `node.aggregate` and '
+            '`node.all_reduce` used the mean.'
         )
 
 
 def _why_unused(option: str, settings: Settings, usage: Usage, roster: Roster) -> str:
-    """Return why an option had no effect, or '' if it may have had one."""
+    """Return the reason why an option had no effect, or '' if it may have been used."""
     tracked = 'local_steps' if option == 'local_growth' else option
     if tracked in usage.applied:
         return ''
@@ -70,58 +73,60 @@ def _why_unused(option: str, settings: Settings, usage: Usage, roster: Roster) -
     if option in ('compression', 'compression_down'):
         return f'{"workers" if option == "compression" else "servers"} sent no vector to compress'
     if option == 'buckets':
-        return 'the programs never passed a gradient from node.contribution to node.all_reduce'
+        return 'the programs never passed a gradient from `node.contribution` to `node.all_reduce`'
     if option == 'shards':
-        return '' if settings.sharded else 'the algorithm does not declare sharded=True'
+        return '' if settings.sharded else 'the algorithm does not declare `sharded=True`'
     if option in ('replicas', 'failover'):
         copies = any(node.returns == 'copy' for node in roster.nodes.values())
         return '' if 'server' in keepers and copies else 'no server has a model to replicate'
     if option in ('start', 'measured_peers'):
-        return '' if 'worker' in keepers else 'the workers keep no models of their own'
+        return '' if 'worker' in keepers else 'the workers do not keep local models'
     if any(calls.intersection(NEEDS[option]) for calls in usage.calls.values()):
         return ''
-    return f'the programs never called {" or ".join(f"node.{call}" for call in NEEDS[option])}'
+    calls = ' or '.join(f'`node.{call}`' for call in NEEDS[option])
+    return f'the programs never called {calls}'
 
 
-def suspicious_events(
+def behavior_warnings(
     settings: Settings, usage: Usage, summary: Summary, ratios: Mapping[str, float]
 ) -> Iterator[str]:
     """Yield warnings about behavior that is probably unintended."""
     if settings.timeout is not None and 2 * summary.empty_collects > summary.collects:
         yield (
             f'{summary.empty_collects:,} of {summary.collects:,} waits for other nodes ended '
-            f'without a message: the timeout ({settings.timeout:g} s) may be too short'
+            f'without a message. The timeout ({settings.timeout:g} s) may be too short.'
         )
     aggregates = any('aggregate' in calls for calls in usage.calls.values())
     if settings.weighted and aggregates and not summary.weights_differed:
         yield (
-            f'weighted {NO_EFFECT}: it weights by samples processed, and those were equal in every '
-            'aggregation. To weight by samples held, use training: fedavg'
+            f'`weighted` {NO_EFFECT}, because all workers processed the same number of '
+            'samples in every aggregation. To weight updates by dataset size, use `training: '
+            'fedavg`.'
         )
     if summary.recreates_optimizers:
         yield (
-            'the programs create a new optimizer in every iteration, so it never builds up '
-            'momentum: create it once, before the loop'
+            'The programs create a new optimizer in every iteration, so momentum never '
+            'accumulates. Create the optimizer once, before the loop.'
         )
     if summary.ignored_rule and 'aggregation' in usage.applied:
         yield (
-            f'aggregation: {settings.aggregation.name} does not support weights, so calls of '
-            'node.aggregate with weights used the weighted mean'
+            f'aggregation: {settings.aggregation.name} does not support weights, so calls to '
+            '`node.aggregate` with `weights` used the weighted mean instead.'
         )
     if ratios.get('compression_down_ratio', inf) < 1.1:
         yield (
-            'compression_down saved almost nothing: a node that has no model, or has missed many '
-            'updates, is sent the whole model'
+            '`compression_down` saved almost no traffic, because servers send the full model '
+            'to nodes that have no model or have missed many updates.'
         )
 
 
 def stall_report(
     roster: Roster, rounds: Rounds, inboxes: Mapping[int, Inbox], lifecycle: Lifecycle
 ) -> Iterator[str]:
-    """Describe what each node waits for, since when, and at which line of its program."""
+    """Describe what each node of a stalled run is waiting for, and where in its program."""
     nodes = roster.nodes
     for id_ in sorted(rounds.joining()):
-        yield f'device {nodes[id_].device} has crashed, and has not received a model since'
+        yield f'device {nodes[id_].device} crashed and has not received a model since'
     for node in nodes.values():
         inbox = inboxes[node.id]
         processes = lifecycle.running.get(node.id, ())
@@ -129,15 +134,18 @@ def stall_report(
         location = places and f' ({places})'
         waits = [*inbox.waiting, *inbox.asked]
         unexpected = ' and '.join(inbox.unexpected())
-        received = unexpected and f', and has received {unexpected}, which it does not wait for'
+        received = unexpected and f', and has received unexpected messages ({unexpected})'
         # Background programs often wait forever, so prefer the waits of the main program.
         for wait in [wait for wait in waits if wait.blocks_node] or waits:
             kinds = ' or '.join(wait.kinds)
             since = f'{wait.since:.6g} s'
-            yield f'device {node.device} waits for {kinds} since {since}{location}{received}'
+            yield (
+                f'device {node.device} has been waiting for {kinds} since '
+                f'{since}{location}{received}'
+            )
         if places and not waits:
-            yield f'device {node.device} is at {places}'
+            yield f'device {node.device} is blocked at {places}'
     for id_ in sorted(roster.departed):
-        yield f'device {nodes[id_].device} has left in round {nodes[id_].round}'
+        yield f'device {nodes[id_].device} left in round {nodes[id_].round}'
     for id_ in roster.missing:
-        yield f'the workers wait for device {nodes[id_].device}'
+        yield f'the workers are waiting for device {nodes[id_].device}'

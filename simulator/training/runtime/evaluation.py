@@ -1,4 +1,4 @@
-"""Evaluate the models that the scored nodes hold."""
+"""Evaluate the models that the nodes hold, and measure their consensus distance."""
 
 from __future__ import annotations
 
@@ -23,22 +23,23 @@ from simulator.training.usage import Usage
 __all__ = ['Evaluator', 'average', 'distances', 'largest_distance', 'spread_evenly']
 
 DETACHED_STATISTICS = (
-    "batch-norm statistics are the mean over honest workers, because the algorithm's model is "
-    'built from arrays; use vector arithmetic or node.compute so that they travel with it'
+    'The batch normalization statistics were averaged over the honest workers, because the '
+    'algorithm builds its model from plain arrays. Use vector arithmetic or `node.compute` '
+    'to keep the statistics attached to the model.'
 )
 
 
 class Evaluator:
-    """Reads the run's model from the scored nodes, and measures how much they disagree.
+    """Combines the nodes' models into a global model, and measures how much they differ.
 
     Attributes
     ----------
     scored : dict of NodeState to int
         The nodes whose models are evaluated, each with its last finished round.
     is_sharded : bool
-        Whether each of them holds one slice of the model.
+        Whether each of these nodes holds one slice of the model.
     center_of : callable
-        ``models -> the run's model``.
+        Computes the global model from the nodes' models.
     """
 
     def __init__(
@@ -72,13 +73,16 @@ class Evaluator:
             self._board.observers.append(self.measure_consensus)
 
     def available(self) -> list[NodeState]:
-        """Return the scored nodes that hold a model, restricted to online ones if any exist."""
+        """Return the evaluated nodes that currently hold a model.
+
+        Offline nodes are included only if no online node holds a model.
+        """
         down = self._experiment.cluster.down
         holders = [node for node in self.scored if node.model is not None]
         return [node for node in holders if node.device not in down] or holders
 
     def models(self, also: Iterable[Vector] = ()) -> list[Floats]:
-        """Return the model of each available node, or one model if all are the same.
+        """Return the parameters of each available node, or a single array if all are equal.
 
         The vectors in *also* are evaluated in the same batch.
         """
@@ -87,7 +91,7 @@ class Evaluator:
         else:
             nodes = self.available()
         if self.scored and not nodes:
-            raise StalledError('no node holds a model any more')
+            raise StalledError('The model is lost, because all nodes that held it have crashed.')
         vectors = [self._model_of(node) for node in nodes] or [self._initial]
         if all(vector is vectors[0] for vector in vectors):
             vectors = vectors[:1]
@@ -104,14 +108,14 @@ class Evaluator:
         return 'collectives' in self._usage.features and not self._have_differed
 
     def _model_of(self, node: NodeState) -> Vector:
-        """Return the model that a node would serve; a Byzantine node serves an attacked one."""
+        """Return a node's model for evaluation, with value attacks applied if it is Byzantine."""
         if not node.byzantine or self._attacks is None:
             return node.model  # type: ignore[no-any-return]
         next_round = max(node.round, self.scored[node] + 1)
         return self._attacks.sent(node, ('score', 'model'), node.model, None, next_round)
 
     def update_statistics(self) -> None:
-        """Set the running statistics of the run's model: the mean over the scored models."""
+        """Set the global model's running statistics to the mean over the evaluated models."""
         if self._initial.statistics is None:
             return
         learning = self._experiment.learning
@@ -123,7 +127,9 @@ class Evaluator:
             learning.model_statistics = average([estimate.value for estimate in estimates])
             return
         pool = learning.pool
-        trained = [one for one in self._honest_workers if pool.running(one) is not pool.statistics]
+        trained = [
+            number for number in self._honest_workers if pool.running(number) is not pool.statistics
+        ]
         learning.model_statistics = (
             learning.worker_statistics(trained) if trained else pool.statistics
         )
@@ -132,9 +138,10 @@ class Evaluator:
             warn(DETACHED_STATISTICS)
 
     def evaluate(self, center: Floats) -> Evaluation:
-        """Evaluate the run's model. If nodes hold different models, return their mean scores.
+        """Evaluate the global model *center* on the test set.
 
-        In that case the lowest accuracy and the accuracy of *center* are recorded as well.
+        If the nodes hold different models, their mean scores are returned instead, and both the
+        lowest accuracy and the accuracy of *center* are recorded.
         """
         learning = self._experiment.learning
         available = self.available()
@@ -142,9 +149,9 @@ class Evaluator:
         overall = learning.evaluate(center)
         if len(models) == 1 and self._attacks is None:
             return overall
-        places = spread_evenly(len(available), self._measured_peers)
-        nodes = [available[place] for place in places]
-        stack = np.stack([models[place % len(models)] for place in places])
+        indices = spread_evenly(len(available), self._measured_peers)
+        nodes = [available[index] for index in indices]
+        stack = np.stack([models[index % len(models)] for index in indices])
         statistics = trained_statistics([node.model for node in nodes])
         separate = learning.evaluate_on(learning.data.test, stack, statistics)
         for node, accuracy in zip(nodes, separate.accuracy.tolist(), strict=True):
@@ -159,31 +166,37 @@ class Evaluator:
         return Evaluation(separate.loss.mean(), separate.accuracy.mean(), perplexity)
 
     def measure_consensus(self) -> None:
-        """Record the distance of the nodes' models to their mean, unless they are replicas."""
+        """Record the consensus distance: the distance of each node's model to the mean model.
+
+        Nothing is recorded if the models are identical replicas.
+        """
         available = self.available()
         models = self.models()
         self._have_differed |= len(models) > 1
         if self._are_replicas:
             return
-        places = spread_evenly(len(available), self._measured_peers)
+        indices = spread_evenly(len(available), self._measured_peers)
         if not (self._usage.is_declared or self._have_differed or self._board.now):
-            self._postponed = [available[place].device for place in places]
+            self._postponed = [available[index].device for index in indices]
             return
         spread = distances(models, average(models))
         self._board.figure('consensus', float(spread.mean()))
-        for place in places:
-            distance = float(spread[place % len(spread)])
-            self._board.metric('consensus', distance, device=available[place].device)
+        for index in indices:
+            distance = float(spread[index % len(spread)])
+            self._board.metric('consensus', distance, device=available[index].device)
 
     def record_initial_consensus(self) -> None:
-        """Record the distances at time 0, once it is known whether the nodes are replicas."""
+        """Record a consensus distance of 0 for time 0, unless the nodes are replicas.
+
+        For an algorithm that does not declare its calls, this is not known until a round has ended.
+        """
         if self._postponed and 'collectives' not in self._usage.features:
             for device in (-1, *self._postponed):
                 self._experiment.recorder.metric(0.0, 0, 0.0, device, 'consensus', 0.0)
         self._postponed = []
 
     def finish(self) -> dict[str, float]:
-        """Give the scoreboard the final model, and return the final consensus distance."""
+        """Pass the final model to the scoreboard, and return the final consensus distance."""
         models = self.models()
         if len(models) == 1:
             return {}
@@ -193,7 +206,7 @@ class Evaluator:
 
 
 def largest_distance(models: Sequence[Floats]) -> float:
-    """Return the largest L2 distance between two models; 0 if there are fewer than two.
+    """Return the largest L2 distance between any two models, or 0 for fewer than two models.
 
     Examples
     --------

@@ -46,7 +46,7 @@ Broadcast: TypeAlias = Callable[[NodeState, Vector, tuple[int, ...]], Steps]
 
 @dataclass(frozen=True)
 class ExchangeContext:
-    """State shared by all exchanges of a run."""
+    """The runtime components that all all-reduce implementations of a run share."""
 
     experiment: Experiment
     settings: Settings
@@ -60,7 +60,10 @@ class ExchangeContext:
 
 
 class Entry(NamedTuple):
-    """One member's input to a call. A passive member has no vector."""
+    """One member's input to an all-reduce.
+
+    A member that only forwards data has no vector.
+    """
 
     node: NodeState
     vector: Any = None
@@ -75,9 +78,10 @@ class Entry(NamedTuple):
 
 
 class Exchange:
-    """A repeated all-reduce among fixed members. This base class sums uncompressed vectors.
+    """An all-reduce that a fixed set of members runs repeatedly.
 
-    With compression, models are exchanged as their change since the previous result.
+    This base class sums uncompressed vectors. With compression, models are exchanged as their
+    change since the previous result.
     """
 
     def __init__(self, context: ExchangeContext, members: tuple[int, ...], length: int):
@@ -107,7 +111,7 @@ class Exchange:
         name: str,
         broadcast: Broadcast,
     ) -> Steps:
-        """Join the next all-reduce; return work that completes when this member finishes."""
+        """Join the next all-reduce, and return work that ends when this member has finished."""
         rank = bisect_left(self.members, node.id)
         counts = counts or self._one_each
         entry = Entry(node)
@@ -117,7 +121,9 @@ class Exchange:
             reference = None
             if vector.kind == 'model' and self.context.channel.compressor is not None:
                 if self._reference is None:
-                    self._reference = yield from self._agree(node, vector, counts, broadcast)
+                    self._reference = yield from self._new_reference(
+                        node, vector, counts, broadcast
+                    )
                 reference = self._reference
                 vector = vector - reference * counts[rank]
             entry = self._encoded(Entry(node, vector, counts[rank], contributions, reference), name)
@@ -135,10 +141,14 @@ class Exchange:
             done = enter(group, rank, sizes, entry, by_row=self.by_row)
         return done
 
-    def _agree(
+    def _new_reference(
         self, node: NodeState, model: Vector, counts: list[int], broadcast: Broadcast
     ) -> Steps:
-        """Return a new group's reference model: the initial one, or later the first member's."""
+        """Return the common reference model that the members subtract before compression.
+
+        This is the initial model in round 1 or if a member passes no vector. Otherwise the first
+        member broadcasts its model.
+        """
         if node.round == 1 or not all(counts):
             return node.initial[model.start : model.start + len(model)]
         uncompressed = self.context.graph.derive(np.copy, model, like=model, pure=False)
@@ -146,7 +156,10 @@ class Exchange:
         return (yield from broadcast(node, uncompressed, self.members))
 
     def outcome(self, call: Call) -> tuple[list[Vector], list[Contribution]]:
-        """Return a call's results (one for all ranks, or one per rank) and their contributions."""
+        """Return the results of an all-reduce and the contributions that went into them.
+
+        There is either one result for all ranks or one result per rank.
+        """
         if call.result is None:
             results = self._results(call)
             entries = call.contributions.values()
@@ -172,16 +185,19 @@ class Exchange:
     # Subclasses override the next three methods.
 
     def _encoded(self, entry: Entry, name: str) -> Entry:
-        """Return a member's input as it is sent."""
+        """Return a member's input after attacks and compression have been applied."""
         return entry
 
     def _sizes(self, phase: int, counts: Sequence[int], call: Call | None) -> Any:
-        """Return the bytes per chunk or per transfer. *call* is given if `sizes_need_inputs`."""
+        """Return the size in bytes of each chunk or transfer in one phase.
+
+        *call* is None unless `sizes_need_inputs` is set.
+        """
         elements, bytes_per_element = self.phases[phase]
         return bytes_per_element * chunk_sizes(elements, self.schedule.chunks, whole=True)
 
     def _results(self, call: Call) -> list[Vector]:
-        """Return one result for all ranks, or one per rank."""
+        """Compute the result of an all-reduce: one vector for all ranks, or one per rank."""
         vectors = [entry.vector for entry in call.by_rank]
         count = sum(entry.times for entry in call.by_rank)
         attacks = self.context.attacks
@@ -196,7 +212,10 @@ class Exchange:
         return np.asarray(apply(self.schedule, stacked(vectors))[0] / np.float32(count))
 
     def _derive(self, function: Any, *operands: Any, common: bool = True) -> Vector:
-        """Return a lazy vector computed from *operands*; set *common* if all members share it."""
+        """Return a lazy result vector computed from *operands*.
+
+        *common* indicates that all members share the result.
+        """
         like = next(operand for operand in operands if isinstance(operand, Vector))
         result = self.context.graph.derive(
             function, *operands, length=self.length, like=like, pure=False
@@ -206,7 +225,7 @@ class Exchange:
 
 
 class Gathered(Exchange):
-    """Every member receives all packets, then averages them or applies a robust rule."""
+    """An all-reduce in which every member receives all packets and aggregates them locally."""
 
     def __init__(self, context: ExchangeContext, members: tuple[int, ...], length: int):
         super().__init__(context, members, length)
@@ -272,7 +291,7 @@ class Gathered(Exchange):
 
 
 class Scattered(Gathered):
-    """Each member averages one slice of all packets, compresses it again and sends it to all.
+    """An all-reduce in which each member averages one slice, then recompresses and shares it.
 
     Slices are decoded and summed in float32, so the compression error enters twice instead of at
     every hop of a ring. Each member sends 2 (m - 1) / m packets instead of m - 1.
@@ -307,7 +326,10 @@ class Scattered(Gathered):
 
 
 class Merged(Exchange):
-    """Packets are summed along the schedule. Sparse packets grow as they are merged."""
+    """An all-reduce that sums compressed packets along the schedule.
+
+    Sparse packets grow as they are merged.
+    """
 
     def __init__(self, context: ExchangeContext, members: tuple[int, ...], length: int):
         super().__init__(context, members, length)
@@ -349,7 +371,7 @@ class Merged(Exchange):
 
 
 class Factored(Exchange):
-    """PowerSGD: all-reduce the left factors, then the right factors.
+    """The all-reduce of PowerSGD, which reduces the left factors and then the right factors.
 
     Both steps are linear, so the result is the factorization of the mean. With error feedback,
     each member keeps the difference between its own vector and that result.
@@ -397,7 +419,7 @@ class Factored(Exchange):
 
 
 def exchange_of(context: ExchangeContext, members: tuple[int, ...], length: int) -> Exchange:
-    """Return the exchange that the scenario's rule, compression and `exchange` option select."""
+    """Create the all-reduce implementation for the scenario's rule, compression and `exchange`."""
     method = context.settings.exchange
     is_mean = context.aggregation.choice.name == 'mean'
     kind = Exchange

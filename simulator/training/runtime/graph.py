@@ -31,12 +31,18 @@ _operands_of = operator.attrgetter('operands')
 
 
 class Batched:
-    """Base class of functions ``rows of arguments -> results`` that evaluate many vectors."""
+    """Base class of functions that evaluate many lazy vectors in one call.
+
+    They take one row of arguments per vector and return one result per row.
+    """
 
 
 @dataclass(eq=False)
 class Training(Batched):
-    """Gradients or local steps of workers that take the same number of steps and samples."""
+    """Computes gradients or local steps for many workers in one batch.
+
+    All workers in the batch take the same number of steps on the same number of samples.
+    """
 
     pool: GradientPool
     optimizer: Optimizer
@@ -44,7 +50,10 @@ class Training(Batched):
     samples: int
 
     def __call__(self, rows: list[Any]) -> Iterator[Any]:
-        """Yield the result of each row; see `Graph.local_steps` for the operands."""
+        """Yield one gradient or trained model per row.
+
+        See `Graph.local_steps` for the operands in a row.
+        """
         contributions: list[Contribution] = []
         for start, *optimizer_inputs, contribution in rows:
             contribution.parameters = start
@@ -94,7 +103,7 @@ class Graph:
         self._honest_versions: WeakKeyDictionary[Vector, Vector] = WeakKeyDictionary()
 
     def constant(self, value: Floats, *, weight: float = 0.0, common: bool = True) -> Vector:
-        """Return an evaluated vector."""
+        """Wrap an array in a `Vector` that is already evaluated."""
         vector = Vector(self, next(self._numbers), None, (), len(value), weight, common=common)
         vector.level = DONE
         vector.result = frozen(value)
@@ -108,7 +117,7 @@ class Graph:
         return vector
 
     def bind(self, operands: Iterable[Any]) -> None:
-        """Bind each unbound vector among *operands* to its value."""
+        """Resolve each deferred vector (see `later`) among *operands* by calling its function."""
         for vector in operands:
             if type(vector) is Vector and vector.level == UNBOUND:
                 decided = vector.function()
@@ -127,12 +136,15 @@ class Graph:
         pure: bool = True,
         once: bool = False,
     ) -> Vector:
-        """Return ``function(*operands)`` as a lazy vector; vectors are passed as their values.
+        """Return a lazy vector that evaluates to ``function(*operands)``.
+
+        Operands that are vectors are passed to *function* as arrays.
 
         Parameters
         ----------
         like : Vector, optional
-            The result has its kind, offset, contributions and (by default) length.
+            The result inherits its kind, offset, contributions and (by default) length from this
+            vector.
         pure : bool
             Whether equal operands give equal results. If so, and all operands are common, the
             result is shared between callers.
@@ -144,7 +156,13 @@ class Graph:
         common = pure and operands[0].common and all(map(_is_common, operands))
         key = None
         if common or once:
-            key = function, *((x.number,) if isinstance(x, Vector) else x for x in operands)
+            key = (
+                function,
+                *(
+                    (operand.number,) if isinstance(operand, Vector) else operand
+                    for operand in operands
+                ),
+            )
             derived = operands[0].derived = operands[0].derived or {}
             if key in derived and (shared := derived[key]()) is not None:
                 return shared  # type: ignore[no-any-return]
@@ -170,7 +188,7 @@ class Graph:
     def gradient(
         self, worker: int, model: Vector, batches: Indices, noise: Floats | None
     ) -> Vector:
-        """Return the gradient at *model* on one batch, given with shape (1, B)."""
+        """Return the gradient at *model* as a lazy vector, for *batches* of shape (1, B)."""
         contribution = Contribution(EMPTY, batches, noise, GRADIENT, (), None, worker)
         return self._trained((model, contribution), weight=0.0)
 
@@ -263,7 +281,10 @@ class Graph:
 
     @DIVERGENCE
     def settle(self, wanted: Iterable[Vector]) -> None:
-        """Evaluate vectors and their dependencies. Pass many at once to get large batches."""
+        """Evaluate the given lazy vectors and their dependencies.
+
+        Passing many vectors at once allows larger batches.
+        """
         levels = _by_level(self._pending(wanted))
         for level in sorted(levels):
             batches = levels.pop(level)
@@ -289,7 +310,7 @@ class Graph:
 
 
 def _after_batches(before: Floats, _: Any, contribution: Contribution) -> Floats:
-    """Return the running statistics after local steps, or those of a gradient's own batch."""
+    """Return the running statistics after local steps, or a gradient's batch statistics."""
     assert contribution.measured is not None  # noqa: S101 - the second operand is evaluated first
     added, remains = contribution.measured
     if contribution.optimizer is GRADIENT:

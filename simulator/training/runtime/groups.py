@@ -17,7 +17,7 @@ __all__ = ['Groups', 'enter']
 
 
 class Groups:
-    """Creates the communication groups of a run, and can abort all their collectives."""
+    """Creates the communication groups of a run and keeps track of their collectives."""
 
     def __init__(self, experiment: Experiment, nodes: Mapping[int, NodeState], algorithm: Choice):
         self._experiment = experiment
@@ -49,7 +49,7 @@ class Groups:
 
 
 def enter(group: Group, rank: int, sizes: Any, value: Any, *, by_row: bool = False) -> Work:
-    """Join the group's next collective; return work that completes when this rank finishes."""
+    """Join the group's next collective, and return work that ends when *rank* has finished."""
     call, done = group.enter(rank, sizes, value, by_row=by_row)
     work = Work(group.name, call)
     done.callbacks.append(work.end)

@@ -1,4 +1,4 @@
-"""A node's unread messages, and the receive operations that wait for them."""
+"""Queue a node's incoming messages and match them to pending receive operations."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class InboxContext:
 
 
 class Waiting(Work):
-    """Base class of work that ends when messages arrive. The time spent waiting is recorded."""
+    """Base class of operations that wait for messages and record the time spent waiting."""
 
     __slots__ = ('blocks_node', 'inbox', 'kinds', 'since', 'source', 'step')
 
@@ -56,7 +56,7 @@ class Waiting(Work):
         raise NotImplementedError
 
     def register(self, timeout: float | None) -> None:
-        """Take a matching message from the inbox, or wait for one for up to *timeout* seconds."""
+        """Take a matching message from the inbox, or wait up to *timeout* seconds for one."""
         inbox = self.inbox
         if inbox.arrived and inbox.hand_over(self):
             return
@@ -70,7 +70,7 @@ class Waiting(Work):
             inbox.on_waiting()
 
     def give_up(self) -> None:
-        """Stop waiting, with None as the result."""
+        """Stop waiting and set the result to None."""
         if self.callbacks is not None:
             self.finish()
 
@@ -105,7 +105,7 @@ class Waiting(Work):
         """Stop waiting for *sender* if the awaited round is earlier than round *before*."""
 
     def outdated(self) -> Iterator[str]:
-        """Describe messages that have arrived for an earlier round than the awaited one."""
+        """Yield descriptions of received messages that are from earlier rounds than expected."""
         return iter(())
 
 
@@ -127,9 +127,9 @@ class Inbox:
     held : dict
         Messages of kinds that the node collects, by kind, round and sender.
     waiting, asked
-        Open waits for messages, and for replies.
+        Pending receive operations, and pending requests that await a reply.
     gone : set of int
-        Senders that timed out or left. The next message from one that timed out clears the mark.
+        Senders that have timed out or left. A new message from a timed-out sender removes it.
     latest_round_seen : int
         The latest round among the messages held at a timeout. The node skips ahead to it.
     deadline : float
@@ -162,7 +162,7 @@ class Inbox:
             self._log.clear()
 
     def put(self, envelope: Any) -> None:
-        """Accept a message from the transport: give it to the waits that match, or store it."""
+        """Deliver a message from the transport to the matching receive operations, or queue it."""
         message = envelope.payload
         if (message.remarks or self.gone or self._log is not None) and self._intercept(envelope):
             return
@@ -182,7 +182,10 @@ class Inbox:
             self.on_waiting()
 
     def _intercept(self, envelope: Any) -> bool:
-        """Handle replies and membership; return True if the message must not be dispatched."""
+        """Handle replies to requests, and filter out messages that the node should not receive.
+
+        Returns True if the message was consumed and must not be dispatched.
+        """
         message = envelope.payload
         if 'notice' in message.remarks:  # it comes from the runtime, not from its source
             return False
@@ -204,7 +207,10 @@ class Inbox:
         return False
 
     def append_bounded(self, log: list[Any], envelope: Any, minimum: int) -> list[Any]:
-        """Append *envelope* to *log*; evict and return old entries, keeping at least *minimum*."""
+        """Append *envelope* to *log*, then remove and return the entries of finished rounds.
+
+        At least *minimum* entries are kept.
+        """
         log.append(envelope)
         removed = []
         while len(log) > minimum and log[0].payload.round <= self.context.board.rounds:
@@ -212,7 +218,7 @@ class Inbox:
         return removed
 
     def hand_over(self, waiting: Waiting) -> bool:
-        """Pass the first matching unread message to *waiting*; return whether one was found."""
+        """Pass the first matching unread message to *waiting*, and return whether there was one."""
         for kind in [kind for kind in waiting.kinds if kind in self.arrived]:
             messages = self.arrived[kind]
             for index, message in enumerate(messages):
@@ -229,7 +235,10 @@ class Inbox:
         return list(self.arrived.pop(kind, ()))
 
     def needed_after_crash(self) -> list[Any]:
-        """Return the logged envelopes that are unread or of a kind that the node collects."""
+        """Return the messages that must be delivered again if the node crashes.
+
+        These are the logged envelopes that are unread or of a kind that the node collects.
+        """
         unread = set(chain(*self.arrived.values()))
         return [
             envelope
@@ -238,12 +247,12 @@ class Inbox:
         ]
 
     def withdraw(self, work: Any) -> None:
-        """Remove a wait, so that it receives no more messages."""
+        """Remove a pending receive operation, so that it gets no further messages."""
         self.asked.pop(work, None)
         self.waiting = tuple(waiting for waiting in self.waiting if waiting is not work)
 
     def would_be_satisfied_by(self, senders: Collection[int]) -> bool:
-        """Return whether the node waits for a quorum that *senders* would complete."""
+        """Return whether messages from *senders* would complete one of the pending quorums."""
         return any(waiting.would_be_satisfied_by(senders) for waiting in self.waiting)
 
     def stop_expecting(self, sender: int, before: float = inf) -> None:

@@ -1,4 +1,4 @@
-"""Computations on a node other than training: losses, validation and user functions."""
+"""Node computations other than training: losses, validation and user-defined functions."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ KINDS = ('model', 'change', 'gradient')
 
 
 class Scores(NamedTuple):
-    """The mean loss and the accuracy of a model on some samples. Regression has NaN accuracy."""
+    """The mean loss and the accuracy of a model on a set of samples.
+
+    The accuracy is NaN for regression tasks.
+    """
 
     loss: float
     accuracy: float
@@ -70,7 +73,7 @@ class Inspection:
     def loss(self, node: NodeState, model: Vector | Sequence[Vector], samples: Any) -> Work:
         """Start computing the loss of one or more models, and return the pending work."""
         indices = self._data.indices(samples, 'loss')
-        models = [model] if isinstance(model, Vector) else [checked('loss', one) for one in model]
+        models = [model] if isinstance(model, Vector) else [checked('loss', item) for item in model]
         self._graph.settle(models)
         stack = np.stack([vector.value for vector in models])
         statistics = trained_statistics(models)
@@ -106,7 +109,7 @@ class Inspection:
         """Start applying *function* to *vectors*; see `Node.compute`."""
         if kind is not None and kind not in KINDS:
             raise AlgorithmError(
-                f"node.compute(kind={kind!r}): expected 'model', 'change' or 'gradient'"
+                f"node.compute: `kind` must be 'model', 'change' or 'gradient', found {kind!r}."
             )
         first = checked('compute', vectors[0] if vectors else None)
         is_lazy = pure or isinstance(function, np.ufunc)
@@ -133,13 +136,13 @@ class Inspection:
 
 
 def _call(*operands: Any) -> Any:
-    """Call a user's function, which is the last operand, on the other operands."""
+    """Call the user-defined function in the last operand with the other operands as arguments."""
     *values, function = operands
     result = function(*values)
     if np.shape(result) not in {(), np.shape(values[0])}:
         raise AlgorithmError(
-            f'node.compute: the function returned {described_value(result)}; it must return an '
-            f'array of shape {np.shape(values[0])}, like its first argument',
+            f'node.compute: The function must return an array of shape {np.shape(values[0])}, '
+            f'like its first argument, but it returned {described_value(result)}.',
             defined_at(function).removesuffix(': '),
         )
     if isinstance(result, np.ndarray) and result.flags.writeable:

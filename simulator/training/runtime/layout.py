@@ -25,7 +25,10 @@ def create_roster(
     initial: Vector,
     usage: Usage,
 ) -> Roster:
-    """Return the nodes: one per device that has a program, or one per shard of a sharded model."""
+    """Create the nodes of a run and return them as a `Roster`.
+
+    There is one node per device that runs a program. A sharded model has one server node per shard.
+    """
     nodes = Nodes()
     ids = {'worker': tuple(experiment.workers), 'server': tuple(experiment.servers)}
     for host, devices in ids.items():
@@ -55,17 +58,20 @@ def create_roster(
     if settings.start == 'own':
         for worker in ids['worker']:
             rng = experiment.cluster.seeds.stream('initial', device=worker)
-            own = graph.constant(
+            initial_model = graph.constant(
                 frozen(experiment.learning.model.init(rng)), weight=1.0, common=False
             )
-            nodes[worker].initial = nodes[worker].model = own
+            nodes[worker].initial = nodes[worker].model = initial_model
     return Roster(nodes, ids['worker'], ids['server'])
 
 
 def _shards(
     experiment: Experiment, devices: Sequence[int], initial: Vector, count: int
 ) -> list[NodeState]:
-    """Return one node per shard. Shards beyond the number of servers get ids above all hosts."""
+    """Create one server node per model shard.
+
+    If there are more shards than servers, the additional nodes get ids greater than all host ids.
+    """
     hosts = experiment.cluster.network.hosts
     ids = (*devices, *range(hosts + len(devices), hosts + count))
     return [

@@ -18,7 +18,7 @@ __all__ = ['Lifecycle']
 
 
 class Lifecycle:
-    """Owns the running programs of all nodes.
+    """Starts, stops and keeps track of the programs that run on all nodes.
 
     Parameters
     ----------
@@ -69,11 +69,12 @@ class Lifecycle:
             process.resume()
 
     def spawn(self, node: NodeState, work: Work | Steps) -> Work:
-        """Run work in the background; return work that ends with its result."""
+        """Run *work* in the background, and return a `Work` object that yields its result."""
         if not isinstance(work, Work | GeneratorType):
             raise AlgorithmError(
-                'node.start expects an operation such as node.all_reduce(...), or the result of '
-                f'calling a function that contains `yield`, got {described_value(work)}'
+                'node.start: Expected an operation such as `node.all_reduce(...)` or a '
+                'generator (the result of calling a function that contains `yield`), found '
+                f'{described_value(work)}.'
             )
         node.unclaimed = tuple(other for other in node.unclaimed if other is not work)
         processes = self.running[node.id]

@@ -26,7 +26,7 @@ HEADER = frozenset({'source', 'number', 'kind', 'round', 'contributions', 'remar
 
 
 class Message:
-    """An immutable message. Each value that was sent is an attribute, such as `message.model`.
+    """An immutable message whose values are available as attributes, such as `message.model`.
 
     Attributes
     ----------
@@ -63,11 +63,13 @@ class Message:
         return Message({**self.__dict__, **content})
 
     def __setattr__(self, name: str, value: Any) -> NoReturn:
-        raise AlgorithmError(f'messages are immutable: use message.replace({name}=...)')
+        raise AlgorithmError(
+            f'Messages are immutable. Use `message.replace({name}=...)` to create a modified copy.'
+        )
 
     def _explain_missing(self, name: str) -> NoReturn:
         suggestion = did_you_mean(name, sorted(self.__dict__))
-        raise AlgorithmError(f'the message {self.kind!r} has no {name!r}{suggestion}')
+        raise AlgorithmError(f'The message {self.kind!r} has no attribute {name!r}{suggestion}')
 
     def __deepcopy__(self, _: Any) -> Message:
         return self
@@ -79,10 +81,12 @@ class Message:
 def message_from(
     node: NodeState, kind: str, content: Mapping[str, Any], round_: int | None, remarks: Content
 ) -> Message:
-    """Create a message that carries the node's current contributions."""
+    """Create a message from *node*, with a record of the computations that it is based on."""
     if not HEADER.isdisjoint(content):
         name = min(HEADER & content.keys())
-        raise AlgorithmError(f'{name!r} is reserved in messages: send the value under another name')
+        raise AlgorithmError(
+            f'The name {name!r} is reserved in messages. Send the value under a different name.'
+        )
     node.handed_out = True
     return Message(
         {
@@ -107,7 +111,10 @@ def first_vector(message: Message) -> str:
     for name, value in vars(message).items():
         if isinstance(value, Vector):
             return name
-    raise AlgorithmError(f'the message {message.kind!r} contains no vector: send one by name')
+    raise AlgorithmError(
+        f'The message {message.kind!r} contains no vector. Send a vector as a keyword '
+        'argument, as in `node.send(to, model=...)`.'
+    )
 
 
 class Messages(list[Message]):
@@ -126,11 +133,11 @@ class Sent(list[Any]):
 
     @property
     def done(self) -> bool:
-        """Whether every message has arrived or is lost."""
+        """Whether every message has either arrived or been lost."""
         return all(event.callbacks is None for event in self)
 
     def then(self, callback: Callable[[], None]) -> None:
-        """Call *callback* once `done` is true."""
+        """Call *callback* once all messages have arrived or been lost."""
         if self.done:
             callback()
             return

@@ -72,8 +72,8 @@ class Mixing:
             check_weights('mix', weights, vectors)
             if (total := sum(weights)) > 1 + 1e-6:
                 raise AlgorithmError(
-                    f'node.mix: the weights sum to {total:g}, which leaves {1 - total:g} for the '
-                    "node's own vector. Use weights that sum to at most 1."
+                    f'node.mix: The weights sum to {total:g}, which leaves {1 - total:g} for '
+                    "the node's own vector. Use weights that sum to at most 1."
                 )
         fixed_weights = tuple(map(float, weights))
 
@@ -110,7 +110,7 @@ class Mixing:
         own: Floats,
         *received: Floats,
     ) -> Floats:
-        """Mix, and record which of the *measured* senders the rule accepted."""
+        """Apply the gossip rule, and record which of the senders in *measured* it accepted."""
         if self._needs_context:
             context = replace(context, model=own)
         model, selected = mixed(self._combine, own, received, weights, context)

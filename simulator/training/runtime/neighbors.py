@@ -19,7 +19,7 @@ MAX_PRECOMPUTED_ROUTES = 20_000
 
 
 class Neighbors:
-    """Looks up the neighbors of each worker, according to the links or an overlay."""
+    """Looks up each worker's neighbors in the network topology or in an overlay graph."""
 
     def __init__(
         self, experiment: Experiment, settings: Settings, workers: tuple[int, ...], usage: Usage
@@ -49,18 +49,24 @@ class Neighbors:
         return self._ids(self.graph(round_).sources(number))
 
     def weights(self, node: NodeState) -> Mapping[int, float]:
-        """Return a node's mixing weight for each neighbor. Its own vector gets the rest."""
+        """Return a node's mixing weight for each of its neighbors.
+
+        The remaining weight goes to the node's own vector.
+        """
         weights = self.graph(node.round).weights(node.number, self._settings.weights)
         return {self._workers[number]: weight for number, weight in weights.items()}
 
     def heard_by(self, node: NodeState) -> set[int] | None:
-        """Return a peer and its in-neighbors; None if the algorithm does not use neighbors."""
+        """Return the ids of *node* and its in-neighbors.
+
+        Returns None for servers, and if the algorithm does not use neighbors.
+        """
         if node.host != 'worker' or not self._usage.has('neighbors'):
             return None
         return {*self.sources(node.number, node.round), node.id}
 
     def precompute_routes(self) -> None:
-        """Find the routes between all neighbors in one call, which is faster than one by one."""
+        """Compute the routes between all pairs of neighbors in one batch, for speed."""
         graph = self.graph(1)
         if sum(graph.degrees) > MAX_PRECOMPUTED_ROUTES:
             return

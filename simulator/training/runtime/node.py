@@ -59,7 +59,7 @@ DRAW_BLOCK = 32  # uniform numbers that `Node.draw` generates at once
 
 @dataclass(frozen=True, slots=True)
 class Services:
-    """The parts of the runtime that `Node` delegates to."""
+    """The runtime components that `Node` delegates to."""
 
     experiment: Experiment
     settings: Settings
@@ -90,7 +90,7 @@ class Services:
 
 
 class Node:
-    """One worker or server, as its program sees it.
+    """The interface through which a program controls one worker or server.
 
     Methods that return `Work` take simulated time: ``yield`` the work to get its result, or pass
     it to `start` to run it in the background. Everything else takes no time.
@@ -112,7 +112,7 @@ class Node:
 
     @property
     def id(self) -> int:
-        """The node's address. `workers`, `servers` and `neighbors` contain such ids."""
+        """The node's address, as listed in `workers`, `servers` and `neighbors`."""
         return self._state.id
 
     @property
@@ -127,7 +127,7 @@ class Node:
 
     @property
     def role(self) -> str:
-        """``'worker'``, ``'server'``, or a role that the algorithm declares."""
+        """The node's role: ``'worker'``, ``'server'``, or a role that the algorithm declares."""
         return self._state.role
 
     @property
@@ -142,19 +142,26 @@ class Node:
 
     @property
     def returns(self) -> str:
-        """The state after a crash: a ``'copy'`` of a live node's state, or ``'nothing'``."""
+        """How the node recovers from a crash.
+
+        With ``'copy'``, it gets a copy of a live node's state. With ``'nothing'``, it gets no
+        state.
+        """
         return self._state.returns
 
     # State
 
     @property
     def initial(self) -> Vector:
-        """The model that training starts from; on a sharded server, its slice."""
+        """The initial model, or this node's slice of it on a sharded server."""
         return self._state.initial
 
     @property
     def model(self) -> Vector:
-        """The model that is scored; None if a crash has erased it. Assign a vector or an array."""
+        """The node's current model, which is used for evaluation.
+
+        It is None if a crash has erased it. You can assign a vector or an array.
+        """
         return self._state.model  # type: ignore[no-any-return]
 
     @model.setter
@@ -164,21 +171,29 @@ class Node:
 
     @property
     def personal_model(self) -> Vector | None:
-        """A worker's own model, which is scored on its test split and survives crashes."""
+        """The worker's personalized model.
+
+        It is evaluated on the worker's test split and survives crashes.
+        """
         return self._state.personal_model
 
     @personal_model.setter
     def personal_model(self, model: Any) -> None:
         services = self._services
         if self._state.host != 'worker':
-            raise AlgorithmError('only workers have a personal model; on a server, use node.model')
+            raise AlgorithmError(
+                'Only workers have a personal model. On a server, use `node.model`.'
+            )
         length = services.experiment.parameters
         self._state.personal_model = services.updates.as_model('personal_model', model, length)
         services.personal.in_use = True
 
     @property
     def memory(self) -> dict[Any, Any]:
-        """State that belongs with the model: it is lost in a crash, and copied in recovery."""
+        """A dictionary for algorithm state that belongs with the model.
+
+        Like the model, it is lost in a crash and copied from another node during recovery.
+        """
         return self._state.memory
 
     @memory.setter
@@ -187,7 +202,7 @@ class Node:
 
     @property
     def disk(self) -> dict[Any, Any]:
-        """State that survives crashes."""
+        """A dictionary for algorithm state that survives crashes."""
         return self._state.disk
 
     @disk.setter
@@ -196,7 +211,10 @@ class Node:
 
     @property
     def layers(self) -> Mapping[str, slice]:
-        """The slice of the model that each layer with parameters occupies, by name, in order."""
+        """A mapping from each layer's name to its slice of the model vector.
+
+        Layers are listed in order, and layers without parameters are omitted.
+        """
         return MappingProxyType(self._services.training.layers)
 
     @property
@@ -205,12 +223,13 @@ class Node:
         return normalization_layers(self._services.experiment.learning.model)
 
     def score_personal_layers(self, layers: Iterable[str]) -> None:
-        """Score the run by each worker's personal *layers* on top of the current global model."""
-        known = self._services.training.layers
+        """Evaluate each worker on the global model, with *layers* taken from its personal model."""
+        slices = self._services.training.layers
         names = list(layers)
-        if unknown := [name for name in names if name not in known]:
-            raise AlgorithmError(f'unknown layer {unknown[0]!r}. Valid layers: {", ".join(known)}')
-        self._services.personal.score_parts([known[name] for name in names])
+        if unknown := [name for name in names if name not in slices]:
+            valid = ', '.join(slices)
+            raise AlgorithmError(f'Unknown layer {unknown[0]!r}. Valid layers: {valid}.')
+        self._services.personal.score_parts([slices[name] for name in names])
 
     def parts(self, count: int) -> list[slice]:
         """Split the model into *count* slices of nearly equal length."""
@@ -225,7 +244,10 @@ class Node:
 
     @property
     def round(self) -> int:
-        """The current round, from 1. A node that keeps no model follows its messages' rounds."""
+        """The node's current round, starting at 1.
+
+        A node that holds no model takes on the round of each message that it receives.
+        """
         return self._state.round
 
     @round.setter  # noqa: A003 - released name
@@ -234,7 +256,7 @@ class Node:
 
     @property
     def running(self) -> bool:
-        """Whether the run continues. Use it as ``while node.running:``."""
+        """Whether the run is still in progress, for use in ``while node.running:``."""
         state = self._state
         state.spins += 1
         if state.spins > MAX_SPINS:
@@ -250,7 +272,10 @@ class Node:
             self.finish()
 
     def finish(self) -> None:
-        """End the node's round. The model is scored once all scored nodes have ended it."""
+        """End the node's current round.
+
+        The round counts as complete once all nodes whose models are evaluated have ended it.
+        """
         state = self._state
         state.count_spin()
         if state.round == 1 and vars(self):
@@ -260,7 +285,7 @@ class Node:
         self._services.rounds.finish(state, skip_to)
 
     def updated(self) -> None:
-        """Count one update of an algorithm without rounds.
+        """Count one model update in an asynchronous algorithm.
 
         A round consists of one update per worker. For workers that call collectives, an update ends
         the round.
@@ -273,25 +298,31 @@ class Node:
             self._services.rounds.count_update(state, in_lockstep=in_lockstep)
 
     def follow(self, message: Any) -> None:
-        """Move to the round of a message, or of the result of `collect`."""
+        """Set the node's round to that of a message or of a `collect` result."""
         self._services.rounds.follow(self._state, message)
 
     def sleep(self, seconds: float) -> Work:
         """Wait for *seconds* of simulated time."""
         if not isinstance(seconds, NUMBERS) or not seconds >= 0:
             raise AlgorithmError(
-                f'node.sleep expects a non-negative number of seconds, got {seconds!r}'
+                f'node.sleep: Expected a non-negative number of seconds, found {seconds!r}.'
             )
         work = Work('sleep')
         self._state.clock.timeout(seconds).callbacks.append(work.end)
         return self._state.claim(work)
 
     def start(self, work: Work | Steps) -> Work:
-        """Run work or a generator in the background. Yield the returned work for its result."""
+        """Run an operation or a generator in the background.
+
+        Yield the returned `Work` to wait for its result.
+        """
         return self._services.lifecycle.spawn(self._state, work)
 
     def first(self, *waiting: Work) -> Work:
-        """Wait for whichever work ends first, and cancel the other waits for messages."""
+        """Wait for the first of several operations to finish, and return its result.
+
+        Receive operations that have not finished are canceled.
+        """
         self._state.unclaimed = ()
         race = Work('first')
 
@@ -313,10 +344,11 @@ class Node:
     ) -> None:
         """Record a metric for this node, or for another node if *of* is given.
 
-        The summary gets the mean as ``mean_<name>``. If *listed*, the metrics table gets a row.
+        The run's summary reports the mean as ``mean_<name>``. If *listed* is true, the value is
+        also added to the metrics table.
         """
         if not isinstance(value, NUMBERS):
-            raise AlgorithmError(f'node.metric takes a number, not {described_value(value)}')
+            raise AlgorithmError(f'node.metric: Expected a number, found {described_value(value)}.')
         services = self._services
         services.summary.average(f'mean_{name}', value)
         if listed:
@@ -327,14 +359,17 @@ class Node:
             experiment.recorder.metric(now, board.rounds, board.epochs, node.device, name, value)
 
     def report(self, name: str, value: float) -> None:
-        """Record a run-level metric at the end of this round. The summary has its last value."""
+        """Record a run-level metric for the current round.
+
+        The run's summary reports its last value.
+        """
         if not isinstance(value, NUMBERS):
-            raise AlgorithmError(f'node.report takes a number, not {described_value(value)}')
+            raise AlgorithmError(f'node.report: Expected a number, found {described_value(value)}.')
         self._services.summary.values[name] = float(value)
         self._board.metric(name, value, step=self._state.round)
 
     def count(self, name: str, amount: int = 1) -> None:
-        """Add to a counter shared by all nodes. The summary reports it under *name*."""
+        """Add *amount* to a global counter, which the run's summary reports under *name*."""
         values = self._services.summary.values
         values[name] = values.get(name, 0) + operator.index(amount)
 
@@ -347,19 +382,19 @@ class Node:
 
     @property
     def servers(self) -> tuple[int, ...]:
-        """The ids of all servers, whatever their role."""
+        """The ids of all servers, regardless of their role."""
         return self._services.roster.servers
 
     def with_role(self, role: str) -> tuple[int, ...]:
-        """Return the ids of all nodes that have a role."""
+        """Return the ids of all nodes that have the given role."""
         by_role = self._services.roster.by_role
         if role not in by_role:
-            raise AlgorithmError(f'unknown role {role!r}. Valid roles: {", ".join(by_role)}')
+            raise AlgorithmError(f'Unknown role {role!r}. Valid roles: {", ".join(by_role)}.')
         return by_role[role]
 
     @property
     def members(self) -> tuple[int, ...]:
-        """The nodes with this node's role that currently take part, including itself."""
+        """The ids of the active nodes that have the same role as this node, including itself."""
         return self._state.members
 
     @members.setter
@@ -368,37 +403,43 @@ class Node:
 
     @property
     def others(self) -> tuple[int, ...]:
-        """All members except this node."""
-        own = self._state.id
-        return tuple(member for member in self._state.members if member != own)
+        """The ids in `members`, excluding this node."""
+        own_id = self._state.id
+        return tuple(member for member in self._state.members if member != own_id)
 
     @property
     def neighbors(self) -> Sequence[int]:
-        """The workers that this one sends to, according to the links or the overlay."""
+        """The ids of the workers that this node sends to in the topology or overlay graph."""
         return self._neighbor_graph().targets(self._state.number, self._state.round)
 
     @property
     def in_neighbors(self) -> Sequence[int]:
-        """The workers that send to this one. They equal `neighbors` unless links are directed."""
+        """The ids of the workers that send to this node.
+
+        They are the same as `neighbors` unless the graph is directed.
+        """
         return self._neighbor_graph().sources(self._state.number, self._state.round)
 
     neighbours = neighbors
     in_neighbours = in_neighbors
 
     def neighbors_of(self, worker: int) -> Sequence[int]:
-        """Return the workers that another worker sends to in this node's round."""
+        """Return the neighbors of another worker in this node's current round."""
         self._state.calls.add('neighbors')
         number = self._services.roster.nodes[worker].number
         return self._services.neighbors.targets(number, self._state.round)
 
     @property
     def online(self) -> tuple[int, ...]:
-        """The workers that have neither crashed nor left. The query is exact and takes no time."""
+        """The ids of the workers that have neither crashed nor left.
+
+        The result is always up to date, and the query takes no simulated time.
+        """
         return self._services.tasks.online(self._services.roster.workers)
 
     @property
     def offline(self) -> tuple[int, ...]:
-        """The workers that have crashed or left."""
+        """The ids of the workers that have crashed or left."""
         return self._services.tasks.offline_workers()
 
     def is_online(self, peer: int) -> bool:
@@ -406,22 +447,28 @@ class Node:
         return self._services.tasks.is_online(peer)
 
     def wait_online(self, peers: int | Iterable[int] | None = None) -> Work:
-        """Wait until one of *peers* (by default, any worker) is online; return those that are."""
+        """Wait until at least one of *peers* is online, and return the ids of those that are.
+
+        By default, *peers* contains all workers.
+        """
         ids = self.workers if peers is None else tuple(as_ids(peers))
         return self._state.claim(self._services.tasks.wait_online(ids))
 
     @property
     def gone(self) -> set[int]:
-        """The nodes that have timed out or left, and have sent this node nothing since."""
+        """The ids of the nodes that have left, or have timed out and sent nothing since."""
         return self._inbox.gone
 
     def exclude(self, peer: int) -> None:
-        """Ignore a peer from now on: drop its messages, and leave it out of collectives."""
+        """Permanently ignore a peer by dropping its messages and omitting it from collectives."""
         services = self._services
         services.membership.exclude(self._state, services.roster.nodes[int(peer)])
 
     def leave(self) -> None:
-        """Leave the run permanently. Returning early from the main program has the same effect."""
+        """Leave the run permanently.
+
+        Returning early from the main program has the same effect.
+        """
         self._services.membership.leave(self._state)
 
     # The scenario
@@ -433,10 +480,15 @@ class Node:
 
     @property
     def optimizer(self) -> Choice:
-        """The scenario's local optimizer. Its settings are in `options`, such as ``'lr'``."""
+        """The scenario's local optimizer.
+
+        Its hyperparameters, such as ``'lr'``, are in `options`.
+        """
         choice = self._services.experiment.optimizer_choice
         if choice is None:
-            raise AlgorithmError('node.optimizer is available only in runs of a scenario')
+            raise AlgorithmError(
+                '`node.optimizer` is available only when the algorithm is run from a scenario.'
+            )
         return choice
 
     def lr_factors(self, steps: int) -> np.ndarray:
@@ -452,12 +504,18 @@ class Node:
 
     @property
     def kept_fraction(self) -> float:
-        """The delta in ||x - C(x)||^2 <= (1 - delta) ||x||^2 of the workers' compressor C."""
+        """The contraction parameter delta of the workers' compressor.
+
+        The compressor C satisfies ||x - C(x)||^2 <= (1 - delta) ||x||^2.
+        """
         return self._services.channel.kept_fraction
 
     @property
     def round_time(self) -> float:
-        """Estimated seconds for the slowest worker's local steps plus one model transfer."""
+        """The estimated duration of a round, in seconds.
+
+        It is the time of the slowest worker's local steps plus one model transfer.
+        """
         services = self._services
         experiment = services.experiment
         compute = services.costs.slowest_steps(services.settings.steps(1))
@@ -493,7 +551,7 @@ class Node:
         return self.steps if epochs is None else self._services.data.steps_in(self._state, epochs)
 
     def next_batch(self) -> Batch:
-        """Return the next batch of the node's own data, for `gradient` or `loss`."""
+        """Return the next batch of the node's local data, to pass to `gradient` or `loss`."""
         return self._services.data.next_batch(self._state)
 
     def samples(self, count: int, of: int | Message | None = None) -> Indices:
@@ -508,7 +566,7 @@ class Node:
     # Computing
 
     def gradient(self, model: Vector, batch: Batch | Indices | None = None) -> Work:
-        """Compute the gradient at *model*, on the node's next batch or on the given one."""
+        """Compute the gradient at *model* on *batch*, by default the node's next batch."""
         state = self._state
         state.calls.add('gradient')
         return state.claim(self._services.training.gradient(state, model, batch))
@@ -520,7 +578,11 @@ class Node:
         )
 
     def contribution(self, model: Vector) -> Work:
-        """Compute a gradient, or the model change after the scenario's `local_steps` if set."""
+        """Compute the node's update for this round, starting from *model*.
+
+        The result is a gradient, or the model change after `local_steps` if the scenario sets that
+        option.
+        """
         state = self._state
         state.calls.add('contribution')
         work = self._services.training.contribution(state, model)
@@ -549,9 +611,9 @@ class Node:
         steps : int, optional
             The number of steps. The default is the scenario's `local_steps`.
         optimizer : Optimizer, optional
-            The default is the scenario's. Its state carries over from call to call.
+            The local optimizer, by default the scenario's. Its state persists between calls.
         correction : Vector, optional
-            Added to every gradient.
+            A term that is added to every gradient.
         round_steps : int, optional
             The total steps of the round, if this call takes only some of them. The learning-rate
             schedule then continues across calls.
@@ -563,7 +625,7 @@ class Node:
         anchor : Vector, optional
             The center of the proximal term. The default is *model*.
         layers : iterable of str, optional
-            Train only these of `layers`, and freeze the others. A step costs the same.
+            The layers to train. All other layers are frozen, and the cost of a step is unchanged.
         reset_optimizer : bool
             Start from a fresh optimizer state, and discard it afterwards, as FedAvg does.
         drift : Vector, optional
@@ -587,29 +649,32 @@ class Node:
         return state.claim(self._services.training.train(state, model, request))
 
     def reset_optimizer(self) -> None:
-        """Discard the optimizer state that earlier calls of `train` have built up."""
+        """Discard the optimizer state accumulated by earlier calls to `train`."""
         self._state.optimizer_states.clear()
 
     def apply(
         self, vector: Vector, optimizer: Optimizer | None = None, factor: float = 1.0
     ) -> None:
-        """Update `model` with a gradient or a change.
+        """Update `model` with a gradient or a model change.
 
-        By default a gradient goes to the scenario's optimizer, and a change is added as it is.
-        With an *optimizer* (or the scenario's outer optimizer), the negated change is used as a
-        pseudo-gradient. A slice updates that part of the model, with its own optimizer state.
-        *factor* multiplies the learning rate.
+        By default a gradient is passed to the scenario's optimizer, and a change is added to the
+        model directly. With an *optimizer* (or the scenario's outer optimizer), the negated change
+        is used as a pseudo-gradient. A slice updates the corresponding part of the model, with a
+        separate optimizer state. *factor* multiplies the learning rate.
         """
         state = self._state
         state.calls.add('apply')
         self._services.updates.apply(state, vector, optimizer, factor)
 
     def loss(self, model: Vector | Sequence[Vector], samples: Batch | Indices) -> Work:
-        """Compute the loss on some training samples: a float, or an array for several models."""
+        """Compute the loss of a model on the given training samples.
+
+        The result is a float, or an array if *model* is a sequence of models.
+        """
         return self._state.claim(self._services.inspection.loss(self._state, model, samples))
 
     def evaluate(self, model: Vector) -> Work:
-        """Compute the `loss` and `accuracy` of a model on this worker's own test split."""
+        """Compute the `loss` and `accuracy` of a model on this worker's local test split."""
         return self._state.claim(self._services.inspection.evaluate(self._state, model))
 
     def recompute(self, message: Message) -> Work:
@@ -627,7 +692,9 @@ class Node:
         kind: str | None = None,
         pure: bool = False,
     ) -> Work:
-        """Apply a function to the values of vectors. It returns an array like its first argument.
+        """Apply a custom NumPy function to the values of one or more vectors.
+
+        The function must return an array with the same shape as its first argument.
 
         Parameters
         ----------
@@ -649,11 +716,11 @@ class Node:
     def busy(
         self, flops: float, name: str, activity: str = 'aggregate', result: Any = None
     ) -> Work:
-        """Occupy the device for *flops* operations on vectors, recorded under *name*."""
+        """Simulate a computation of *flops* operations, shown in the traces under *name*."""
         return self._services.costs.vector_operations(self._state, flops, name, activity, result)
 
     def values(self, vectors: Iterable[Vector]) -> list[np.ndarray]:
-        """Return the values of several vectors. This is faster than reading each `value`."""
+        """Return the values of several vectors, which is faster than reading each `value`."""
         vectors = [checked('values', vector) for vector in vectors]
         self._services.graph.settle(vectors)
         return [vector.value for vector in vectors]
@@ -677,7 +744,7 @@ class Node:
         ----------
         kind : str
             The label by which receivers select it. The default is the first name in *content*.
-        size : float, optional
+        The size in bytes of any content other than vectors, numbers (8 bytes each) and ``bytes``.
             The bytes of any content other than vectors, numbers (8 bytes each) and ``bytes``.
         round : int, optional
             The round that the message belongs to. The default is the node's round.
@@ -692,7 +759,10 @@ class Node:
     def reply(
         self, message: Message, kind: str = '', /, *, lost: OnLoss = None, **content: Any
     ) -> Sent:
-        """Answer a message, in that message's round. See `send` for the parameters."""
+        """Send a reply to the sender of *message*.
+
+        The reply belongs to the same round as *message*. See `send` for the parameters.
+        """
         state = self._state
         state.calls.add('send')
         remarks = NO_REMARKS
@@ -713,7 +783,7 @@ class Node:
         size: float | None = None,
         **content: Any,
     ) -> Sent:
-        """Send a task like `send`, and be notified if no `reply` to it will arrive.
+        """Send a task like `send`, and get a notification if it will never be answered.
 
         For each receiver, this node gets either the reply or a message of kind ``'lost'``, whose
         `source` is that receiver and whose `task` is the original message. A task is lost if the
@@ -737,9 +807,14 @@ class Node:
         return state.claim(answer)
 
     def receive(self, *kinds: str, source: int | None = None, timeout: float | None = None) -> Work:
-        """Wait for the next message of any of the given kinds; None after *timeout* seconds."""
+        """Wait for the next message of any of the given kinds.
+
+        The result is None if no message arrives within *timeout* seconds.
+        """
         if not kinds:
-            raise AlgorithmError("node.receive needs at least one kind: node.receive('model')")
+            raise AlgorithmError(
+                "node.receive: Specify at least one message kind, as in `node.receive('model')`."
+            )
         inbox = self._inbox
         reception = Reception(inbox, 'receive', kinds, source)
         if timeout is None and not inbox.arrived and inbox.on_waiting is None:  # the common case
@@ -758,8 +833,8 @@ class Node:
         return next(reversed(self._inbox.take_all(kind)), None)
 
     def pass_on(self, message: Message, kind: str) -> None:
-        """Deliver a message to this node again under another kind, for another of its programs."""
-        self._services.wire.hand_to_self(self._state, message.replace(kind=kind))
+        """Forward a message to another program on this node, under a new *kind*."""
+        self._services.wire.deliver_locally(self._state, message.replace(kind=kind))
 
     def collect(
         self,
@@ -773,7 +848,9 @@ class Node:
         grace: float | None = None,
         timeout: float | None = None,
     ) -> Work:
-        """Wait for one round's messages of a given kind; return one per sender, sorted by sender.
+        """Wait for the messages of a given kind that several senders send in one round.
+
+        The result has one message per sender, sorted by sender.
 
         Parameters
         ----------
@@ -782,7 +859,7 @@ class Node:
         senders : iterable of int, optional
             Instead, wait for all of these, except those that are `gone`.
         later : bool
-            Accept the latest later round that has enough messages.
+            Also accept a later round, choosing the most recent one that has enough messages.
         since : int, optional
             The round to collect. The default is the node's round.
         older : bool
@@ -794,7 +871,9 @@ class Node:
             The default is the scenario's timeout.
         """
         if (count is None) == (senders is None):
-            raise AlgorithmError(f'node.collect({kind!r}): pass either count or senders')
+            raise AlgorithmError(
+                f'node.collect({kind!r}): Pass exactly one of `count` and `senders`.'
+            )
         state = self._state
         state.calls.add('collect')
         if senders is not None:
@@ -827,12 +906,12 @@ class Node:
         *,
         brought: Mapping[int, int] | None = None,
     ) -> Work:
-        """Return the mean of the members' vectors, or their aggregate by the scenario's rule.
+        """Combine the vectors of all members with the scenario's rule, by default the mean.
 
         Parameters
         ----------
         vector : Vector or None
-            With None, the node only forwards.
+            This node's input. With None, the node only forwards the data of other members.
         group : iterable of int, optional
             The members that take part. The default is all of them.
         brought : mapping of int to int, optional
@@ -846,10 +925,11 @@ class Node:
         return self._collective('all_reduce', steps)
 
     def all_gather(self, group: Group = None, /, **content: Any) -> Work:
-        """Return one message per member, including this node's own, sorted by sender."""
+        """Send a message to all members, and return all members' messages, sorted by sender."""
         if not content:
             raise AlgorithmError(
-                'node.all_gather requires a keyword argument, as in node.all_gather(model=...)'
+                'node.all_gather: Pass at least one keyword argument, as in '
+                '`node.all_gather(model=...)`.'
             )
         steps = self._services.collectives.all_gather(self._state, group, content)
         return self._collective('all_gather', steps)
@@ -863,7 +943,7 @@ class Node:
     def broadcast(
         self, vector: Vector | None, group: Group = None, *, source: int | None = None
     ) -> Work:
-        """Return the vector of *source*, by default the first member."""
+        """Send the vector of *source* (default: the first member) to all members and return it."""
         if vector is not None:
             checked('broadcast', vector)
         steps = self._services.collectives.broadcast(self._state, vector, group, source)
@@ -880,7 +960,7 @@ class Node:
         weights: Sequence[float] | None = None,
         own: Vector | None = None,
     ) -> Work:
-        """Aggregate one vector from each message.
+        """Combine one vector from each message with an aggregation rule.
 
         Parameters
         ----------
@@ -889,8 +969,9 @@ class Node:
         rule : str or mapping, optional
             An aggregation rule, written as in a scenario. The default is the scenario's rule.
         weights : sequence of float, optional
-            One per vector. A *rule* that does not support weights is an error. If the scenario's
-            rule does not, the weighted mean is used, and the run warns about it.
+            One weight per vector. Passing a *rule* that does not support weights is an error. If
+            the scenario's rule does not support them, the weighted mean is used and the run emits a
+            warning.
         own : Vector, optional
             The node's own vector, which is treated like a received one.
         """
@@ -909,18 +990,19 @@ class Node:
         weights: Sequence[float] | None = None,
         step: float = 1.0,
     ) -> Work:
-        """Return sum_j W_ij x_j over the received vectors and the node's own vector.
+        """Compute the gossip average sum_j W_ij x_j of the received vectors and the node's own.
 
         Parameters
         ----------
         name : str, optional
             The vector's name in the messages. The default is the first vector.
         own : Vector, optional
-            Gets the remaining weight. The default is `model`.
+            The node's own vector, which gets the remaining weight. The default is `model`.
         weights : sequence of float, optional
-            One per message. The default is the neighbor graph's. A robust rule may ignore them.
+            One weight per message, by default from the neighbor graph. A robust rule may ignore
+            them.
         step : float
-            The fraction of the way from *own* to the mixed vector.
+            The consensus step size: 0 returns *own*, and 1 returns the mixed vector.
         """
         state = self._state
         services = self._services
@@ -931,9 +1013,9 @@ class Node:
         return state.claim(services.mixing.mix(state, messages, name, own, weights, step))
 
     def use(self, *contributions: Sequence[Contribution], result: Any = None) -> Any:
-        """Count the samples of the given `message.contributions` as used, and return *result*.
+        """Count the samples in the given `message.contributions` as used for training.
 
-        `aggregate` and `all_reduce` do this already.
+        Returns *result*. `aggregate` and `all_reduce` do this automatically.
         """
         record_use(self._state, contributions, result)
         return result
@@ -941,7 +1023,7 @@ class Node:
     # Randomness
 
     def rng(self, name: str) -> np.random.Generator:
-        """Return this node's named random stream. Its state persists between calls."""
+        """Return this node's random generator called *name*, whose state persists between calls."""
         streams = self._state.streams
         if name not in streams:
             seeds = self._services.experiment.cluster.seeds
@@ -949,7 +1031,7 @@ class Node:
         return streams[name]
 
     def common_rng(self, name: str) -> np.random.Generator:
-        """Return a random stream that is the same on all nodes in this round."""
+        """Return a random generator that produces the same numbers on all nodes in this round."""
         return self._services.experiment.cluster.seeds.stream(name, round=self._state.round)
 
     def common(self, name: str, draw: Callable[[np.random.Generator], T]) -> T:
@@ -963,7 +1045,7 @@ class Node:
         return results[round_, name]  # type: ignore[no-any-return]
 
     def draw(self) -> float:
-        """Return a random number, uniform on [0, 1)."""
+        """Return a random number from the uniform distribution on [0, 1)."""
         state = self._state
         if not state.uniform_draws:
             state.uniform_draws = self.rng('partners').random(DRAW_BLOCK).tolist()
@@ -992,6 +1074,6 @@ class Node:
     def _explain_missing(self, name: str) -> NoReturn:
         public = [member for member in dir(type(self)) if not member.startswith('_')]
         raise AlgorithmError(
-            f'a node has no attribute {name!r}{resembling(name, public)} '
-            f'(to keep a value of your own, use node.memory[{name!r}])'
+            f'`Node` has no attribute {name!r}{resembling(name, public) or "."} To store '
+            f'custom state, use `node.memory[{name!r}]`.'
         )

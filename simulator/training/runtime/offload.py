@@ -33,7 +33,7 @@ MAX_ITEMS = 1000  # longer sequences, such as node.workers, are not searched
 
 
 class ArrayFile:
-    """Stores arrays of one size in temporary files, and reuses the space of freed ones."""
+    """Stores equally sized arrays in temporary files, reusing the space of freed arrays."""
 
     def __init__(self, array_bytes: int):
         self._slot_bytes = -(-array_bytes // mmap.PAGESIZE) * mmap.PAGESIZE

@@ -38,11 +38,11 @@ class Stepped(NamedTuple):
 
 
 def checked_optimizer(optimizer: Any) -> Optimizer:
-    """Return an argument after checking that it is an optimizer."""
+    """Check that the argument is an `Optimizer`, and return it."""
     if not isinstance(optimizer, Optimizer):
         raise AlgorithmError(
-            'expected an optimizer, such as simulator.plugin.sgd(lr=0.7), got '
-            f'{described_value(optimizer)}'
+            'Expected an optimizer, such as `simulator.plugin.sgd(lr=0.7)`, found '
+            f'{described_value(optimizer)}.'
         )
     return optimizer
 
@@ -73,12 +73,12 @@ def stepping(optimizer: Optimizer, factor: float) -> tuple[Callable[..., Any], b
 
 
 class ExtendedState(tuple[Any, ...]):
-    """The extra inputs of an adjusted optimizer, followed by the state of the inner one."""
+    """The state of an optimizer wrapped by `adjusted`: the extra inputs, then the inner state."""
 
     __slots__ = ()
 
     def __new__(cls, *parts: Any) -> Self:
-        """Take the parts as separate arguments, as a named tuple does."""
+        """Create the state from separate arguments, like a named tuple."""
         return super().__new__(cls, parts)
 
 

@@ -16,9 +16,9 @@ __all__ = ['PersonalEvaluator']
 
 
 class PersonalEvaluator:
-    """Scores each honest worker's personal model on that worker's test split.
+    """Evaluates each honest worker's personal model on that worker's test split.
 
-    A worker without a personal model is scored with the global model. Without per-client test
+    For a worker without a personal model, the global model is evaluated. Without per-client test
     splits, the global test set is used.
 
     Parameters
@@ -45,11 +45,11 @@ class PersonalEvaluator:
             self._board.observers.append(self._observe)
 
     def score_parts(self, parts: list[slice]) -> None:
-        """Score the run on the global model, with *parts* taken from each personal model."""
+        """Evaluate each worker on the global model, with *parts* taken from its personal model."""
         self._own_parts = parts
         model = self._learning.model
-        own = {layer.name for layer in model.layers if layer.place in parts}
-        self._has_own_statistics = not own.isdisjoint(normalization_layers(model))
+        personal_layers = {layer.name for layer in model.layers if layer.place in parts}
+        self._has_own_statistics = not personal_layers.isdisjoint(normalization_layers(model))
         self.in_use = True
         self._board.evaluator = self._main_score
         if self._observe in self._board.observers:

@@ -1,4 +1,4 @@
-"""Run one program of a node.
+"""Execute a node's program as a coroutine.
 
 A program is a generator that yields a `Work` whenever it waits. A `Process` resumes it directly
 from the callback of that work, which is cheaper than a SimPy process.
@@ -53,7 +53,7 @@ class Process:
         self._resume = (self.resume,)
 
     def resume(self, work: Any = START) -> None:
-        """Continue with the result of *work* until the program has to wait again."""
+        """Resume the program with the result of *work*, and run it until it has to wait again."""
         stack = self._stack
         node = self._node
         value = work.result
@@ -92,7 +92,10 @@ class Process:
         node.in_main = was_in_main
 
     def stop(self) -> None:
-        """Stop the program. If it is executing right now, its return value is ignored."""
+        """Stop the program.
+
+        If it is currently executing, its return value is ignored.
+        """
         self._on_return = None
         self._is_main = False
         while self._stack:
@@ -102,34 +105,34 @@ class Process:
 
     @property
     def generators(self) -> list[Any]:
-        """The suspended generators; empty once the program has ended."""
+        """The program's stack of suspended generators, which is empty once it has ended."""
         return self._stack
 
     @property
     def is_user_defined(self) -> bool:
         """Whether the program is still running and is suspended in user code."""
-        return bool(self._stack) and is_own(self._innermost_authored.gi_code.co_filename)
+        return bool(self._stack) and is_own(self._innermost_program.gi_code.co_filename)
 
     @property
     def place(self) -> str:
-        """The ``file:line`` at which the program waits."""
-        generator = self._innermost_authored
+        """The source location (``file:line``) at which the program is waiting."""
+        generator = self._innermost_program
         code = generator.gi_code
         line = code.co_firstlineno if generator.gi_frame is None else generator.gi_frame.f_lineno
         return f'{near(code.co_filename)}:{line}'
 
     @property
-    def _innermost_authored(self) -> Any:
+    def _innermost_program(self) -> Any:
         """The innermost generator that is not part of the runtime."""
-        authored = [
+        programs = [
             generator
             for generator in self._stack
             if not generator.gi_code.co_filename.startswith(RUNTIME_FOLDER)
         ]
-        return (authored or self._stack)[-1]
+        return (programs or self._stack)[-1]
 
     def _explained(self, error: Exception) -> Exception:
-        """Return the error to show to the program's author, with its location."""
+        """Add the source location and context to an error that a program has raised."""
         explained = error
         if isinstance(error, AttributeError) and hasattr(error.obj, '_explain_missing'):
             try:
@@ -145,29 +148,32 @@ class Process:
         return explained
 
     def _check_claimed(self, work: Any) -> None:
-        """Reject a program that created work other than *work* without yielding or starting it."""
+        """Raise an error if the program created an operation that it never yielded or started.
+
+        *work* is the operation that the program has just yielded, if any.
+        """
         forgotten = [other.name for other in self._node.unclaimed if other is not work]
         self._node.unclaimed = ()
         if forgotten:
             call = f'node.{forgotten[0]}(...)'
             raise AlgorithmError(
-                f'{call} was neither yielded nor started: write `yield {call}`, or '
-                f'`node.start({call})` to run it in the background',
+                f'`{call}` was neither yielded nor started. Use `yield {call}` to wait for '
+                f'it, or `node.start({call})` to run it in the background.',
                 self.place,
             )
 
     def _as_work(self, steps: Any) -> Work:
         if not isinstance(steps, GeneratorType):
             raise AlgorithmError(
-                '`yield` expects one operation that takes simulated time, such as '
-                f'node.gradient(...), got {described_value(steps)}',
+                '`yield` requires a single operation that takes simulated time, such as '
+                f'`node.gradient(...)`, found {described_value(steps)}.',
                 self.place,
             )
         return Work('steps', steps=steps)
 
 
 def _note_arguments(error: Exception) -> None:
-    """Add the arguments of the user's program to an error raised in it."""
+    """Attach the arguments of the user's program to *error* as a note."""
     frames = [
         frame for frame, _ in walk_tb(error.__traceback__) if is_own(frame.f_code.co_filename)
     ]

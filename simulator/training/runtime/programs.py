@@ -28,11 +28,11 @@ class Programs:
     main, worker, server, returns, scored, uses, role, roles, counts
         See `algorithm`. A role may have several programs, which run concurrently.
     options : mapping
-        The algorithm's own options. Each program receives those in its signature.
+        The algorithm-specific options. Each program receives those in its signature.
     settings : mapping
         Run settings that the algorithm fixes.
     by_role : dict of str to list of programs
-        With their options bound.
+        The programs of each role, with their options bound.
     hosts : dict of str to {'worker', 'server'}
         The kind of host on which each role runs.
     keeper : str
@@ -61,15 +61,15 @@ class Programs:
         self.hosts = {role: host for role, host, _ in declared}
         if len(self.hosts) < len(declared):
             names = ', '.join(role for role, *_ in declared)
-            raise TypeError(f'role names must be unique, got {names}')
+            raise TypeError(f'Role names must be unique, found {names}.')
         self.by_role = {role: self._with_options(programs) for role, _, programs in declared}
         self.keeper = self._keeper(main_role)
         self.calls = calls_by_host(self.uses, dict.fromkeys(self.hosts.values()))
         for role, count in self.counts.items():
             if self.hosts.get(role) != 'server' or not isinstance(count, int) or count < 1:
                 raise TypeError(
-                    f'counts: expected a server role and a positive integer, got {role!r}: '
-                    f'{count!r}'
+                    f'counts: Expected a server role with a positive integer, found {role!r}: '
+                    f'{count!r}.'
                 )
 
     def _keeper(self, main_role: str) -> str:
@@ -77,7 +77,7 @@ class Programs:
             return main_role
         if self.scored not in self.hosts:
             valid = ', '.join(map(repr, [*self.hosts, 'personal']))
-            raise TypeError(f'scored: unknown role {self.scored!r}. Valid values: {valid}')
+            raise TypeError(f'scored: Unknown role {self.scored!r}. Valid values: {valid}.')
         return self.scored
 
     def _with_options(self, programs: OneOrMore) -> list[Program]:
@@ -86,8 +86,9 @@ class Programs:
             function = program.func if isinstance(program, partial) else program
             if inspect.isfunction(function) and not inspect.isgeneratorfunction(function):
                 raise AlgorithmError(
-                    f'{function.__name__} never yields: write `yield` before each call that takes '
-                    'time, such as `gradient = yield node.gradient(node.model)`',
+                    f'The program `{function.__name__}` never yields. Add `yield` before each '
+                    'call that takes simulated time, as in `gradient = yield '
+                    'node.gradient(node.model)`.',
                     defined_at(function).removesuffix(': '),
                 )
             accepted = inspect.signature(program).parameters
@@ -112,8 +113,9 @@ class Programs:
         if roles and (servers < needed or (servers > needed and not flexible)):
             listed = ', '.join(f'{count} {role}' for role, count in counts.items())
             raise AlgorithmError(
-                f'needs {"at least" if flexible else "exactly"} {needed} servers ({listed}), but '
-                f'the topology has {servers}. Set its `servers` option.'
+                f'This algorithm requires {"at least" if flexible else "exactly"} {needed} '
+                f"servers ({listed}), but the topology has {servers}. Set the topology's "
+                '`servers` option.'
             )
         if flexible:
             counts[flexible[-1]] += servers - needed

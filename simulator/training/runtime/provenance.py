@@ -14,16 +14,16 @@ __all__ = ['record_use']
 def record_use(
     node: NodeState, contributions: Sequence[Sequence[Contribution]], result: Vector | None = None
 ) -> None:
-    """Record which contributions went into the node's next update or message.
+    """Record which workers' computations went into the node's next update or message.
 
-    *result* is the vector that the node made from them.
+    *result* is the vector that the node computed from them.
     """
     if node.is_keeper:
         node.used += contributions
         return
     # A relay may run several rounds with its clients before it reports to the next level.
-    own = [] if node.handed_out and not node.is_relay else node.contributions
-    merged = dict.fromkeys(chain(own, *contributions))
+    pending = [] if node.handed_out and not node.is_relay else node.contributions
+    merged = dict.fromkeys(chain(pending, *contributions))
     node.contributions = [contribution for contribution in merged if not contribution.counted]
     node.handed_out = False
     if result is not None:

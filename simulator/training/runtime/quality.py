@@ -21,7 +21,7 @@ __all__ = ['Quality', 'record_detection']
 
 
 def record_detection(summary: Summary, is_byzantine: Sequence[bool], selected: Indices) -> None:
-    """Add one selection among vectors to the run's detection precision and recall."""
+    """Update the detection precision and recall with the vectors that a rule selected."""
     rejected = set(range(len(is_byzantine))).difference(selected.tolist())
     detected = sum(is_byzantine[row] for row in rejected)
     summary.pool('detection_precision', detected, len(rejected))
@@ -29,7 +29,7 @@ def record_detection(summary: Summary, is_byzantine: Sequence[bool], selected: I
 
 
 class Quality:
-    """Compares aggregates with the honest vectors, slice by slice, and records it per round."""
+    """Measures how far each round's aggregate deviates from the honest vectors."""
 
     def __init__(self, nodes: Mapping[int, NodeState], board: Scoreboard, summary: Summary):
         self._nodes = nodes
@@ -41,7 +41,10 @@ class Quality:
     def measure(
         self, start: int, vectors: Floats, senders: Sequence[int], outcome: Outcome
     ) -> None:
-        """Measure the aggregate of *vectors* (n, d), which are slices at offset *start*."""
+        """Compare an aggregate with the honest vectors among its inputs.
+
+        *vectors* has shape (n, d) and covers the slice of the model that begins at offset *start*.
+        """
         byzantine = {row for row, sender in enumerate(senders) if self._nodes[sender].byzantine}
         if len(byzantine) < len(vectors):
             honest = np.delete(vectors, [*byzantine], axis=0) if byzantine else vectors

@@ -19,7 +19,7 @@ __all__ = ['Quorum', 'QuorumLog']
 
 
 class QuorumLog:
-    """Counts quorums and optionally records the senders in each."""
+    """Records statistics about `Node.collect` calls, optionally including their senders."""
 
     def __init__(
         self, experiment: Experiment, settings: Settings, roster: Roster, summary: Summary
@@ -50,7 +50,7 @@ class QuorumLog:
             )
 
     def record_distance(self, models: Sequence[Floats]) -> None:
-        """Record the divergence of the servers' models caused by different quorums."""
+        """Record the largest distance between the servers' models in this round."""
         if not self._is_detailed:
             return
         board = self._experiment.scoreboard
@@ -68,10 +68,11 @@ class QuorumLog:
 
 
 class Quorum(Waiting):
-    """Waits for the first message of a round from *count* senders, or from all of *senders*.
+    """An operation that waits for one round's messages from *count* senders or all *senders*.
 
-    See `Node.collect` for the parameters. If *yields_to_restart*, the timeout is ignored while
-    crashed members are awaited, because the round will then be restarted anyway.
+    Only the first message from each sender counts. See `Node.collect` for the parameters. If
+    *yields_to_restart* is true, the timeout is ignored while crashed members are awaited, because
+    the round will then be restarted anyway.
     """
 
     is_exclusive = False
@@ -117,7 +118,7 @@ class Quorum(Waiting):
             self.register(timeout)
 
     def take(self, message: Message) -> None:
-        """Hold a message, and end the wait if it completes the quorum."""
+        """Store a message, and end the wait if it completes the quorum."""
         self._hold(message)
         self._try_to_end(message.round)
 
@@ -142,7 +143,7 @@ class Quorum(Waiting):
             self._try_to_end(self._round)
 
     def outdated(self) -> Iterator[str]:
-        """Describe the held messages of earlier rounds."""
+        """Yield descriptions of stored messages that are from earlier rounds than expected."""
         for round_ in self._held:
             if round_ < self._round:
                 yield f'{self.kinds[0]} of round {round_} instead of {self._round}'

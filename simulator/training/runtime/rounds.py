@@ -17,15 +17,18 @@ __all__ = ['Rounds']
 
 
 class Rounds:
-    """Counts rounds. A round ends when every online scored node has finished it.
+    """Tracks the progress of all nodes and detects the end of each round.
+
+    A round ends when it has been finished by every online node whose model is evaluated.
 
     Attributes
     ----------
     on_node_round : callable
         Called with a node when it enters a new round.
-    before_scoring, after_scoring : list of callable
-        Called around the report of each round: the former with the nodes' models, the latter with
-        the round's contributions.
+    before_scoring : list of callable
+        Called with the nodes' models before a round is reported to the scoreboard.
+    after_scoring : list of callable
+        Called with the round's contributions after it has been reported.
     """
 
     def __init__(self, experiment: Experiment, roster: Roster, evaluator: Evaluator, usage: Usage):
@@ -52,7 +55,7 @@ class Rounds:
     # Called by programs
 
     def finish(self, node: NodeState, skip_to: int = 0) -> None:
-        """End a node's round, and move it to the next one or to the later round *skip_to*."""
+        """End a node's round, and advance it to the next round or to *skip_to* if that is later."""
         self._any_reported = True
         counts = node in self._finished and node.round > self._board.rounds
         self._collect_contributions(node, node.round, counts=counts)
@@ -105,14 +108,14 @@ class Rounds:
         return set()
 
     def rejoin(self, node: NodeState, *, repeats_rounds: bool) -> None:
-        """Stop waiting for a returning node in the rounds before its current one."""
+        """Mark the rounds that a restarted node has missed as finished for that node."""
         if node in self._finished:
             finished = 0 if repeats_rounds else self._finished[node]
             self._finished[node] = max(finished, node.round - 1)
             self.advance()
 
     def rewind(self, round_: int) -> None:
-        """Forget all progress in *round_* and later rounds, which will be repeated."""
+        """Discard all progress in *round_* and later rounds, so that they can be repeated."""
         for node, finished in self._finished.items():
             self._finished[node] = min(finished, round_ - 1)
         for later in [number for number in self._used if number >= round_]:
@@ -121,13 +124,13 @@ class Rounds:
         self.advance()
 
     def exclude(self, node: NodeState) -> None:
-        """Stop scoring a node, unless it is the last one."""
+        """Stop evaluating a node's model, unless no other evaluated node remains."""
         if node in self._finished and len(self._finished) > 1:
             del self._finished[node]
             self.advance()
 
     def advance(self) -> None:
-        """Score every round that is now over."""
+        """Report all newly completed rounds to the scoreboard."""
         down = self._cluster.down
         joining = self.joining()
         while self._board.wants(round_ := self._board.rounds + 1):
@@ -143,7 +146,7 @@ class Rounds:
             self._score(round_)
 
     def are_counted(self) -> bool:
-        """Return whether any program is known to count rounds or updates."""
+        """Return whether any program iterates over rounds or has reported a round or update."""
         return self._any_reported or any(node.counts_rounds for node in self._roster.nodes.values())
 
     def update_rates(self) -> dict[str, float]:
@@ -155,7 +158,7 @@ class Rounds:
         return {'updates': updates, 'updates_per_second': updates / max(self._board.now, 1e-12)}
 
     def _collect_contributions(self, node: NodeState, round_: int, *, counts: bool) -> None:
-        """Credit a round with the contributions that a node has used since its last one.
+        """Attribute the gradients and updates that a node has just used to round *round_*.
 
         If the node aggregated nothing, these are its own contributions and those of the messages
         that it read.

@@ -1,4 +1,4 @@
-"""Collect a rule's inputs other than the vectors: layers, the model and the server's update."""
+"""Provide the additional inputs of aggregation rules: layers, model and server update."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = ['RuleInputs', 'matching_part']
 
 
 def matching_part(model: Vector | None, vector: Vector) -> Vector | None:
-    """Return the part of a model that *vector* covers, or None if the model lacks some of it."""
+    """Return the slice of *model* that *vector* covers, or None if it is out of range."""
     if model is None:
         return None
     offset = vector.start - model.start
@@ -47,7 +47,7 @@ class RuleInputs:
         self._requests = Counter[tuple[int, str]]()
 
     def context(self, round_: int, senders: Sequence[int], vector: Vector) -> Context:
-        """Return the fields of the context that are known before any vector is evaluated."""
+        """Build the aggregation `Context` from the fields that do not depend on vector values."""
         return Context(
             senders=tuple(senders),
             round=round_,
@@ -74,24 +74,26 @@ class RuleInputs:
         vectors: Sequence[Vector],
         contributions: Sequence[Sequence[Contribution]],
     ) -> tuple[Vector | None, float]:
-        """Return the server's update on its root data, and the FLOP count to charge for it.
+        """Compute the server's update on its root data, and return it with its FLOP count.
 
-        The update is None unless the rule asks for it. It has the kind of the *vectors*. For a
-        change or a model, the server takes as many local steps as the median sender did.
+        The update is None unless the rule requires it. It is of the same kind as *vectors*. For a
+        change or a model, the server takes the median number of local steps that the senders took.
         """
         if 'server_update' not in self._inputs_of(rule):
             return None, 0.0
         self._check(node, rule)
         like = vectors[0]
         key = node.id, like.kind
-        is_due = self._requests[key] % (option_of(rule, 'server_update_every') or 1) == 0
+        needs_refresh = self._requests[key] % (option_of(rule, 'server_update_every') or 1) == 0
         self._requests[key] += 1
         flops = 0.0
-        if is_due:
-            behind = zip(vectors, contributions, strict=True)
-            taken = [_steps_in(vector.contributions or sent) for vector, sent in behind]
+        if needs_refresh:
+            pairs = zip(vectors, contributions, strict=True)
+            step_counts = [_steps_in(vector.contributions or sent) for vector, sent in pairs]
             steps = (
-                1 if like.is_gradient else median_low([count for count in taken if count] or [1])
+                1
+                if like.is_gradient
+                else median_low([count for count in step_counts if count] or [1])
             )
             self._server_updates[key] = self._trained(node, like.kind, steps)
             experiment = self._experiment

@@ -55,7 +55,7 @@ def takes_context(choice: Choice) -> bool:
 
 @cache
 def needs_context(choice: Choice) -> bool:
-    """Return whether a rule cannot run as a stateless function of the vectors."""
+    """Return whether a rule requires inputs other than the vectors, such as the model."""
     return bool(inputs_of(choice)) or on_updates(choice)
 
 
@@ -68,9 +68,9 @@ class Inputs(NamedTuple):
 
 
 class Rule:
-    """An aggregation rule at one node, with its random stream, previous results and state.
+    """One node's instance of an aggregation rule, with its state and random generator.
 
-    With a *sparse_form*, the mean divides each entry by the number of vectors that hold it.
+    With a *sparse_form*, the mean divides each entry by the number of vectors that contain it.
     """
 
     def __init__(
@@ -104,10 +104,13 @@ class Rule:
         else:
             context = Context(self._previous.get(key), self._rng, weights, state=self._states[key])
             result = outcome(self.choice, received, context)
-        return self._recorded(key, senders, received, result)
+        return self._record_outcome(key, senders, received, result)
 
     def with_context(self, inputs: Inputs, *operands: Any) -> Floats:
-        """Aggregate with the full context. *operands* are ``*vectors, model, server_update``."""
+        """Aggregate vectors with a rule that uses a `Context`.
+
+        *operands* are ``*vectors, model, server_update``.
+        """
         *vectors, model, server_update = operands
         key = inputs.key
         context = replace(inputs.context, model=model, server_update=server_update)
@@ -117,10 +120,14 @@ class Rule:
         )
         received = stacked_rows(vectors)
         result = self._outcome(received, context, are_models=inputs.are_models)
-        return self._recorded(key, context.senders or (), received, result)
+        return self._record_outcome(key, context.senders or (), received, result)
 
     def _outcome(self, vectors: Floats, context: Context, *, are_models: bool) -> Outcome:
-        """Run the rule. A rule defined on updates receives model differences instead of models."""
+        """Apply the aggregation rule to *vectors*.
+
+        If they are models and the rule is defined on updates, it is applied to their differences
+        from the current model.
+        """
         if not (are_models and on_updates(self.choice)):
             return outcome(self.choice, vectors, context)
         model = context.require('model', self.choice.name)
@@ -132,7 +139,7 @@ class Rule:
         change, selected = outcome(self.choice, vectors - model, replace(context, **centered))
         return Outcome(model + change, selected)
 
-    def _recorded(
+    def _record_outcome(
         self, key: Key, senders: Sequence[int], received: Floats, result: Outcome
     ) -> Floats:
         self._last_label, start = key
@@ -142,14 +149,15 @@ class Rule:
         return np.asarray(result.vector, received.dtype)
 
     def trial(self, vectors: Floats, known: Context = ALONE) -> Floats:
-        """Return the aggregate of *vectors* (n, d) without changing the rule's state.
+        """Return the aggregate of *vectors* without changing the rule's state.
 
-        *known* has the senders, the round and the layers. The model and the server's update are
-        those of the previous aggregation; before the first, rules that need them return the mean.
+        *vectors* has shape (n, d). *known* provides the senders, the round and the layers. The
+        model and the server's update are those of the previous aggregation. Before the first
+        aggregation, rules that require them return the mean.
         """
         key = self._last_label, 0
         previous = self._previous.get(key)
-        # only slices were aggregated
+        # Ignore the previous result if it was only a slice of the model.
         if previous is not None and len(previous) != vectors.shape[1]:
             previous = None
         if not takes_context(self.choice):
@@ -174,7 +182,10 @@ class Rule:
 
 
 def apply_stateless(choice: Choice, weights: Floats | None, *vectors: Floats) -> Floats:
-    """Apply a rule without state. Its random stream is seeded from the first vector."""
+    """Apply an aggregation rule without keeping state between calls.
+
+    The rule's random generator is seeded from the first vector.
+    """
     rng = np.random.default_rng(crc32(vectors[0].tobytes()))
     result = aggregate(choice, stacked_rows(list(vectors)), Context(None, rng, weights))
     return np.asarray(result, vectors[0].dtype)
@@ -182,18 +193,24 @@ def apply_stateless(choice: Choice, weights: Floats | None, *vectors: Floats) ->
 
 @cache
 def stateless(choice: Choice) -> Callable[..., Floats]:
-    """Return one shared function per rule, so that nodes with equal inputs share the result."""
+    """Return a cached function that applies an aggregation rule without state.
+
+    All nodes get the same function, so that nodes with equal inputs share the result.
+    """
     return lambda *vectors: apply_stateless(choice, None, *vectors)
 
 
 def check_weights(method: str, weights: Sequence[float], vectors: Sequence[Vector]) -> None:
-    """Require one weight per vector."""
+    """Check that there is exactly one weight per vector."""
     if len(weights) != len(vectors):
-        raise AlgorithmError(f'node.{method}: {len(vectors)} vectors, but {len(weights)} weights')
+        raise AlgorithmError(
+            f'node.{method}: Expected one weight per vector, found {len(vectors)} vectors and '
+            f'{len(weights)} weights.'
+        )
 
 
 def weighted_mean(vectors: Sequence[Vector], weights: Sequence[float]) -> Vector:
-    """Return the weighted mean of vectors. The weights must not sum to 0."""
+    """Return the weighted mean of *vectors*, for weights that do not sum to 0."""
     total = float(sum(weights))
     pairs = zip(vectors, weights, strict=True)
     return summed([vector * (float(weight) / total) for vector, weight in pairs])

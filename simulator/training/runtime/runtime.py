@@ -1,4 +1,4 @@
-"""Assemble the parts of the runtime for one run, and run it."""
+"""Assemble the runtime components and execute a training run."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.data import LocalData
 from simulator.training.runtime.diagnosis import (
     NO_ROUNDS,
+    behavior_warnings,
     ineffective_options,
     stall_report,
-    suspicious_events,
 )
 from simulator.training.runtime.evaluation import Evaluator
 from simulator.training.runtime.exchanges import ExchangeContext
@@ -61,7 +61,9 @@ __all__ = ['Runtime']
 
 
 class Runtime:
-    """One run of an algorithm. It wires the parts together; no part refers back to it.
+    """Executes one run of a training algorithm.
+
+    It creates and connects the runtime components, none of which refers back to it.
 
     Parameters
     ----------
@@ -290,7 +292,7 @@ class Runtime:
 
     @DIVERGENCE
     def run(self) -> dict[str, Any]:
-        """Run to the end, and return the values for the run's summary."""
+        """Run the simulation to the end, and return the values for the run's summary."""
         experiment = self.experiment
         nodes = self.roster.nodes
         if servers := sorted({nodes[id_].device for id_ in self.servers if id_ in nodes}):
@@ -311,7 +313,10 @@ class Runtime:
         return self._results()
 
     def _replay_without_relays(self) -> None:
-        """Replay the run if it scored servers that only relay, such as undeclared edge servers."""
+        """Restart the run if its evaluation included servers that only forward updates.
+
+        This happens with edge servers whose role the algorithm does not declare.
+        """
         if self.usage.is_declared or self.programs.roles or self.evaluator.is_sharded:
             return
         servers = [node for node in self.evaluator.scored if node.host == 'server']
@@ -338,21 +343,23 @@ class Runtime:
     def warnings(self) -> list[str]:
         """Return the warnings about the run so far."""
         warnings = [
-            *self._suspicious(),
+            *self._behavior_warnings(),
             *ineffective_options(self.settings, self.usage, self.roster),
         ]
         if relays := sorted(self.usage.relays):
             warnings.append(
-                f'servers {", ".join(map(str, relays))} never updated node.model, so they were not '
-                'scored; declare their role with @algorithm(roles=...) to avoid running twice'
+                f'Servers {", ".join(map(str, relays))} never updated `node.model`, so the '
+                'run was repeated without evaluating them. Declare their role with '
+                '`@algorithm(roles=...)` to avoid running twice.'
             )
         return warnings
 
-    def _suspicious(self) -> Iterator[str]:
+    def _behavior_warnings(self) -> Iterator[str]:
         if not self.usage.is_declared and not self.rounds.are_counted():
             yield NO_ROUNDS
-        yield from suspicious_events(self.settings, self.usage, self.summary, self.channel.ratios())
+        yield from behavior_warnings(self.settings, self.usage, self.summary, self.channel.ratios())
 
     def _diagnosis(self) -> Iterator[str]:
-        yield from self._suspicious()
+        for warning in self._behavior_warnings():  # the cluster joins clauses, not sentences
+            yield warning[0].lower() + warning[1:].removesuffix('.')
         yield from stall_report(self.roster, self.rounds, self.wire.inboxes, self.lifecycle)

@@ -36,12 +36,12 @@ INTEGERS = (int, np.integer)
 
 
 def as_ids(to: Any) -> Sequence[int]:
-    """Return one node id or an iterable of ids as a sequence."""
+    """Convert a node id or an iterable of node ids to a sequence of ids."""
     return to if type(to) is list else (to,) if isinstance(to, INTEGERS) else [*to]  # type: ignore[return-value]
 
 
 class Sender:
-    """Implements `Node.send`: passes the content through the channel and onto the wire."""
+    """Implements `Node.send`: encodes the content of a message and puts it on the network."""
 
     def __init__(
         self,
@@ -80,11 +80,14 @@ class Sender:
         lost: Callable[[Message], None] | None = None,
         remarks: Content = NO_REMARKS,
     ) -> Sent:
-        """Send a message; see `Node.send`. *remarks* are metadata that costs no bytes."""
+        """Send a message as described in `Node.send`.
+
+        *remarks* holds runtime metadata, which does not count toward the message size.
+        """
         if not isinstance(kind, str):
             raise AlgorithmError(
-                f'{described_value(kind)} must be passed as a keyword argument, as in '
-                'node.send(to, model=...)'
+                f'Expected a string as the message kind, found {described_value(kind)}. Pass '
+                'the content as a keyword argument, as in `node.send(to, model=...)`.'
             )
         for name in content:
             kind = kind or name
@@ -106,7 +109,7 @@ class Sender:
     def encoded(
         self, node: NodeState, message: Message, size: float | None, target: NodeState | None
     ) -> tuple[Message, float]:
-        """Pass a message through the channel; return the received content and its byte size."""
+        """Apply attacks and compression to a message, and return it with its size in bytes."""
         content = content_of(message)
         if not self._channel.compresses and self._value_attacks is None:
             return message, self._plain_size(content, size)
@@ -134,7 +137,7 @@ class Sender:
         return message_from(node, message.kind, decoded, message.round, remarks), total
 
     def _honest_vector(self, node: NodeState, content: Content) -> Vector | None:
-        """Return the first vector as a validator would recompute it."""
+        """Return the first vector in *content* as an honest validator would recompute it."""
         vector = next((value for value in content.values() if isinstance(value, Vector)), None)
         is_poisoned = node.byzantine is not None and node.byzantine.on('data')
         if vector is not None and is_poisoned and self._usage.has('recompute'):
@@ -183,7 +186,10 @@ class Sender:
         return total
 
     def _size_of(self, name: str, value: Any, declared: float | None) -> float:
-        """Return the size of one value; 0 if the *declared* size of the message covers it."""
+        """Return the size in bytes of one value in a message.
+
+        A value of unknown size counts as 0 if the sender has *declared* a size for the message.
+        """
         if isinstance(value, Vector):
             return wire_size(value, self._scale)
         if isinstance(value, NUMBERS):
@@ -192,8 +198,10 @@ class Sender:
             return float(len(value))
         if value is None or declared is not None:
             return 0.0
-        problem = f'the size of {name!r} is unknown: pass size=... in bytes when you send it'
+        problem = f'The size of {name!r} is unknown. Pass `size` (in bytes) when you send it.'
         if isinstance(value, np.ndarray):
-            problem += ', or send the vector instead of its value (arrays bypass attacks and '
-            problem += 'compression)'
+            problem += (
+                ' Alternatively, send the vector instead of its `value`, because arrays bypass '
+                'attacks and compression.'
+            )
         raise AlgorithmError(problem)

@@ -1,4 +1,4 @@
-"""The runtime's private state of one node, and the roster of all nodes."""
+"""The internal state of each node, and the membership status of all nodes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MAX_SPINS = 10_000  # limit on consecutive resumptions without waiting
 
 
 class NodeState:
-    """Everything that the runtime keeps for one node. Programs reach it only through `Node`."""
+    """The internal state of one node, which programs access only through `Node`."""
 
     __slots__ = (
         *('id', 'device', 'number', 'host', 'role', 'clock', 'byzantine', 'calls'),
@@ -77,7 +77,7 @@ class NodeState:
         self.reset_programs()
 
     def reset_programs(self) -> None:
-        """Drop the state that belongs to running programs."""
+        """Reset the state that is associated with the node's running programs."""
         self.in_main = False  # whether the main program is executing
         self.unclaimed: tuple[Work, ...] = ()  # requested, but not yet yielded or started
         self.contributions: list[Contribution] = []  # included in its next message
@@ -90,7 +90,7 @@ class NodeState:
         self.backward_pass: Any = None  # a gradient, and its remaining buckets
 
     def lose_memory(self) -> None:
-        """Drop everything that is not on disk."""
+        """Erase the node's volatile state after a crash."""
         self.model = None
         self.memory = {}
         self.outgoing = {}
@@ -99,21 +99,22 @@ class NodeState:
         return f'{self.role} {self.number} in round {self.round}'
 
     def claim(self, work: Work) -> Work:
-        """Require the program to yield or start *work* before it waits for anything else."""
+        """Register *work* as an operation that the program must yield or start next."""
         self.unclaimed += (work,)
         return work
 
     def count_spin(self) -> None:
-        """Count a resumption that took no simulated time, and raise an error on a busy loop."""
+        """Count a resumption that took no simulated time, to detect infinite loops."""
         self.spins += 1
         if self.spins > MAX_SPINS:
             raise AlgorithmError(
-                f'the program continued {MAX_SPINS:,} times at {self.clock.now:.6g} s without '
-                'waiting: its loop must yield something that takes time, such as node.gradient(...)'
+                f'The program resumed {MAX_SPINS:,} times at {self.clock.now:.6g} s without '
+                'advancing the simulated time. Its loop must yield an operation that takes '
+                'time, such as `node.gradient(...)`.'
             )
 
     def attacks(self, target: ActsOn, round_: int | None = None) -> tuple[Choice, ...]:
-        """Return the attacks on values, data or time that the node carries out now."""
+        """Return the node's currently active attacks on *target*: values, data or time."""
         if self.byzantine is None:
             return ()
         return self.byzantine.acting(target, (round_ or self.round) - 1, self.clock.now)
@@ -124,17 +125,17 @@ class NodeState:
 
     @property
     def rushes(self) -> bool:
-        """Whether the node is Byzantine and currently skips all waiting."""
+        """Whether the node is a rushing attacker, which skips computation and waiting."""
         return self.byzantine is not None and self.timing().rushes
 
 
 class ById(dict[int, T]):
-    """A mapping from node id to value. An unknown id is reported as an error in the program."""
+    """A dictionary keyed by node id that raises `AlgorithmError` for unknown ids."""
 
     def __missing__(self, id_: int) -> NoReturn:
         raise AlgorithmError(
-            f'no program runs on node {id_}: use an id from node.workers, node.servers or '
-            'node.neighbors'
+            f'No program runs on node {id_}. Use an id from `node.workers`, `node.servers` or '
+            '`node.neighbors`.'
         )
 
 
@@ -142,7 +143,10 @@ Nodes = ById[NodeState]
 
 
 class Roster:
-    """The nodes of a run and their membership status. Only recovery changes the status."""
+    """The nodes of a run and their membership status.
+
+    Only the recovery package changes the status.
+    """
 
     def __init__(self, nodes: Nodes, workers: tuple[int, ...], servers: tuple[int, ...]):
         self.nodes = nodes
@@ -159,7 +163,7 @@ class Roster:
 
     def on_device(self, device: int) -> list[NodeState]:
         """Return the nodes that run on a device."""
-        # servers can migrate
+        # Servers are not cached, because failover moves them to other devices.
         servers = [self.nodes[id_] for id_ in self.servers if id_ in self.nodes]
         on_device = [server for server in servers if server.device == device]
         return [*self._workers_by_device.get(device, ()), *on_device]

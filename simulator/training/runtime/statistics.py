@@ -34,7 +34,7 @@ class Statistics:
     Attributes
     ----------
     estimate : Vector
-        Their lazy values, of shape (s,).
+        The values of the statistics, as a lazy vector of shape (s,).
     mass : float
         Their weight in a sum: the magnitude of the vector's coefficient.
     age : int
@@ -51,7 +51,7 @@ class Statistics:
 
 
 def combined(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> Statistics:
-    """Combine the running statistics in *inputs* with *function*; the result has weight 1."""
+    """Combine the running statistics in *inputs* with *function*, giving a result of weight 1."""
     estimates = [statistics.estimate for statistics in inputs]
     estimate = first = estimates[0]
     if any(other is not first for other in estimates):
@@ -60,7 +60,7 @@ def combined(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> S
 
 
 def pooled(inputs: Sequence[Statistics]) -> Statistics:
-    """Return the statistics of a sum of models, or of a sum of updates."""
+    """Return the running statistics of a sum of vectors, as the weighted mean of *inputs*."""
     masses = [statistics.mass for statistics in inputs]
     if not sum(masses):
         return inputs[0]
@@ -68,7 +68,10 @@ def pooled(inputs: Sequence[Statistics]) -> Statistics:
 
 
 def newer(first: Statistics, second: Statistics) -> Statistics:
-    """Return the statistics based on more batches (*first* on a tie), weighted like *first*."""
+    """Return whichever running statistics are based on more batches.
+
+    A tie goes to *first*. The result always has the weight of *first*.
+    """
     return replace(second, mass=first.mass) if second.age > first.age else first
 
 
@@ -83,7 +86,7 @@ def updated(model: Statistics, update: Statistics, *, is_gradient: bool) -> Stat
 def aggregated(
     rule: Choice, inputs: Sequence[Statistics], weights: Sequence[float] | Floats | None = None
 ) -> Statistics:
-    """Apply an aggregation rule to the estimates of the vectors that it aggregates.
+    """Aggregate the running statistics of several vectors with an aggregation rule.
 
     Unlike gradients, statistics are not centered at zero. A rule that does not guarantee
     translation equivariance, such as one that clips norms, is replaced by the coordinate-wise

@@ -1,4 +1,4 @@
-"""Values that a run collects for its summary."""
+"""Accumulate values for the summary of a run."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ __all__ = ['Summary']
 
 
 class Summary:
-    """Summary values and counters that several parts of the runtime contribute to."""
+    """Accumulates the values, means and counters that are reported in a run's summary."""
 
     def __init__(self) -> None:
         self.values: dict[str, Any] = {}
@@ -25,7 +25,7 @@ class Summary:
         self.pool(name, value, 1)
 
     def pool(self, name: str, total: float, count: int) -> None:
-        """Add *count* values with this *total* to the mean called *name*."""
+        """Add *count* values that sum to *total* to the mean called *name*."""
         if count:
             previous_total, previous_count = self.sums.get(name, (0.0, 0))
             self.sums[name] = previous_total + total, previous_count + count

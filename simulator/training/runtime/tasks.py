@@ -1,4 +1,4 @@
-"""Tasks that end with a reply or a loss notification, and queries for online nodes."""
+"""Assign tasks to nodes, detect lost tasks, and query which nodes are online."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ['Tasks']
 
 
 class Task:
-    """A request whose sender gets either the reply or a notice of loss, never both."""
+    """A request for which the sender gets either a reply or a loss notification, never both."""
 
     def __init__(self, open_tasks: dict[Task, None], on_loss: Callable[[], None]):
         self._open_tasks = open_tasks
@@ -27,12 +27,12 @@ class Task:
         open_tasks[self] = None
 
     def accept_reply(self) -> bool:
-        """Close the task; return False if it has been reported lost."""
+        """Close the task, and return False if it was already reported as lost."""
         self._open_tasks.pop(self, None)
         return not self._is_lost
 
     def lose(self, _: Any = None) -> None:
-        """Report the task as lost, unless it is closed."""
+        """Report the task as lost, unless it is already closed."""
         if self in self._open_tasks:
             del self._open_tasks[self]
             self._is_lost = True
@@ -56,7 +56,7 @@ class Tasks:
         return not self._cluster.has_crashed(device) and id_ not in self._roster.departed
 
     def online(self, ids: Sequence[int]) -> tuple[int, ...]:
-        """Return the given nodes that are online."""
+        """Return the nodes among *ids* that are online."""
         if not self._cluster.down and not self._roster.departed:
             return tuple(ids)
         return tuple(filter(self.is_online, ids))
@@ -70,7 +70,7 @@ class Tasks:
         return tuple(sorted(id_ for id_ in workers if not self.is_online(id_)))
 
     def wait_online(self, ids: Sequence[int]) -> Work:
-        """Return work that ends with the online nodes among *ids*, once there is one."""
+        """Return work that waits until any node in *ids* is online and yields the online nodes."""
         if online := self.online(ids):
             return finished('wait_online', online)
         work = Work('wait_online')
@@ -101,12 +101,12 @@ class Tasks:
             task.lose()
 
     def forget_all(self) -> None:
-        """Close all tasks without a notice, because all programs restart."""
+        """Close all open tasks without notifying their senders, before all programs restart."""
         for tasks in self._open.values():
             tasks.clear()
 
     def wake_watchers(self) -> None:
-        """Resume the programs that wait for a node which is now online."""
+        """Resume the programs that are waiting for a node that is now online."""
         watchers = self._watchers
         self._watchers = []
         for ids, work in watchers:
@@ -130,4 +130,4 @@ class Tasks:
         kind = kind or next(iter(content), '')
         task = Message({'source': node.id, 'number': node.number, 'kind': kind} | header | content)
         notice = {'source': assignee.id, 'number': assignee.number, 'kind': 'lost', 'task': task}
-        self._wire.hand_to_self(node, Message(notice | header | {'remarks': {'notice': True}}))
+        self._wire.deliver_locally(node, Message(notice | header | {'remarks': {'notice': True}}))

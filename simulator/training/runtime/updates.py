@@ -1,4 +1,4 @@
-"""Update the model that a node keeps."""
+"""Apply gradients and model changes to a node's model."""
 
 from __future__ import annotations
 
@@ -53,19 +53,24 @@ class ModelUpdates:
             value = self._graph.constant(value.astype(np.float32), weight=1.0, common=False)
         if not isinstance(value, Vector):
             reject_work(value)
-            raise AlgorithmError(f'node.{attribute} must be a vector, got {described_value(value)}')
+            raise AlgorithmError(
+                f'`node.{attribute}` must be a vector or an array, found {described_value(value)}.'
+            )
         if value.length != length:
-            raise AlgorithmError(f'node.{attribute} must have {length} values, got {value.length}')
+            raise AlgorithmError(
+                f'`node.{attribute}` must have {length} values, found {value.length}.'
+            )
         if not value.is_model():
             raise AlgorithmError(
-                f'node.{attribute} cannot be a {value.kind}: add it to a model, or call node.apply'
+                f'`node.{attribute}` must be a model, found a {value.kind}. Add the '
+                f'{value.kind} to a model, or call `node.apply`.'
             )
         return value
 
     def apply(
         self, node: NodeState, vector: Vector, optimizer: Optimizer | None, factor: float
     ) -> None:
-        """Apply a gradient or a change; see `Node.apply`."""
+        """Apply a gradient or a model change to the node's model, as described in `Node.apply`."""
         if optimizer is None:
             self._usage.applied.add('server_optimizer')
             optimizer = self._outer_optimizer
@@ -77,20 +82,21 @@ class ModelUpdates:
             factor *= self._experiment.rate_factor(node.done)
         elif vector.is_model():
             raise AlgorithmError(
-                'node.apply takes a gradient or a change; assign a model to node.model instead'
+                'node.apply: Expected a gradient or a model change, found a model. Assign it '
+                'to `node.model` instead.'
             )
         model = node.model
         if vector.length == model.length:
-            node.model = self._moved(node, model, vector, optimizer, factor, optimizer)
+            node.model = self._updated(node, model, vector, optimizer, factor, optimizer)
             return
         offset = vector.start - model.start
         part = slice(offset, offset + vector.length)
         operand(model[part], vector)  # rejects a vector that extends beyond the model
         state_key = (optimizer, part.start, part.stop)
-        moved = self._moved(node, model[part], vector, optimizer, factor, state_key)
+        moved = self._updated(node, model[part], vector, optimizer, factor, state_key)
         node.model = model.put(part, moved)
 
-    def _moved(
+    def _updated(
         self,
         node: NodeState,
         model: Vector,
@@ -119,6 +125,6 @@ class ModelUpdates:
 def keep_optimizer_state(states: dict[Any, Any], key: Any, state: Vector, summary: Summary) -> None:
     """Store an optimizer's state, and detect programs that recreate optimizers in a loop."""
     if key not in states and not summary.recreates_optimizers:
-        optimizers = sum(isinstance(known, Optimizer) for known in states)
+        optimizers = sum(isinstance(stored_key, Optimizer) for stored_key in states)
         summary.recreates_optimizers = optimizers >= MAX_OPTIMIZERS
     states[key] = state

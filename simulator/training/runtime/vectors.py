@@ -51,7 +51,7 @@ UNBOUND = 2  # the adversary has not decided its value yet
 
 @dataclass(eq=False, slots=True)
 class Contribution(GradientRequest):
-    """One gradient or one run of local steps by a worker, as the scoreboard counts it."""
+    """A record of one gradient computation or one sequence of local steps by a worker."""
 
     worker: int
     computed: Vector | None = None  # the pending result; None once the loss is known
@@ -66,7 +66,7 @@ def samples_of(contributions: Sequence[Contribution]) -> int:
 
 
 class LazyGraph(Protocol):
-    """The part of `Graph` that vectors need."""
+    """The subset of the `Graph` interface that `Vector` uses."""
 
     def derive(
         self,
@@ -115,14 +115,14 @@ class Vector:
 
     @property
     def value(self) -> Floats:
-        """The values as a read-only array of shape (d,). Reading it triggers evaluation."""
+        """The values as a read-only array of shape (d,), evaluated on first access."""
         if self.level:
             self.graph.settle((self,))
         return self.result  # type: ignore[no-any-return]
 
     @property
     def kind(self) -> str:
-        """``'model'``, ``'change'`` or ``'gradient'``."""
+        """The kind of vector: ``'model'``, ``'change'`` or ``'gradient'``."""
         return 'model' if self.is_model() else 'gradient' if self.is_gradient else 'change'
 
     def is_model(self) -> bool:
@@ -135,7 +135,10 @@ class Vector:
         return self.statistics is not None
 
     def with_statistics(self, source: Vector | None) -> Vector:
-        """Return the vector with the running statistics of *source*, or with none if it is None."""
+        """Return this vector with the running statistics of *source* attached.
+
+        If *source* is None, the result has no running statistics.
+        """
         statistics = None if source is None else checked('with_statistics', source).statistics
         if statistics is self.statistics:
             return self
@@ -152,7 +155,7 @@ class Vector:
         return values
 
     def compute(self) -> None:
-        """Evaluate the vector. Its operands must be evaluated."""
+        """Evaluate the vector from its operands, which must already be evaluated."""
         result = self.function(*self.take_arguments())
         self.result = frozen(result) if type(result) is np.ndarray else result
         self.function = None
@@ -163,7 +166,7 @@ class Vector:
         length = len(range(*part.indices(self.length)))
         if isinstance(new, Vector) or np.ndim(new):
             if len(new) != length:
-                raise AlgorithmError(f'put: expected {length} values, got {len(new)}')
+                raise AlgorithmError(f'vector.put: Expected {length} values, found {len(new)}.')
             if not isinstance(new, Vector):
                 new = np.array(new)  # the caller may modify its array before evaluation
         result = self.graph.derive(_put, self, (part.start, part.stop), new, like=self)
@@ -200,24 +203,25 @@ class Vector:
     def __getitem__(self, part: slice) -> Vector:
         if type(part) is not slice:
             raise AlgorithmError(
-                f'vector[{part!r}]: expected a slice. Use vector.value to read single elements'
+                f'A vector can only be indexed with a slice, found {part!r}. Use '
+                '`vector.value` to read single elements.'
             )
         if part.stop == self.length and not part.start and part.step is None:
             return self
         start, stop, step = part.indices(self.length)
         if step != 1:
-            raise AlgorithmError(f'vector[{part}]: slices with a step are not supported')
+            raise AlgorithmError(f'Vectors do not support slices with a step, found {part}.')
         if stop - start == self.length:
             return self
-        place = slice(start, stop)
+        bounds = slice(start, stop)
         length = max(0, stop - start)
-        piece = self.graph.derive(
-            operator.getitem, self, place, like=self, length=length, pure=False
+        sliced = self.graph.derive(
+            operator.getitem, self, bounds, like=self, length=length, pure=False
         )
-        piece.common = self.common
-        piece.start = self.start + start
-        piece.whole = (self, place)
-        return piece
+        sliced.common = self.common
+        sliced.start = self.start + start
+        sliced.whole = (self, bounds)
+        return sliced
 
     def __len__(self) -> int:
         return self.length
@@ -229,25 +233,25 @@ class Vector:
         return True
 
     def __iter__(self) -> Any:
-        raise AlgorithmError('a vector is not iterable: use vector.value for its elements')
+        raise AlgorithmError('A vector is not iterable. Use `vector.value` to access its elements.')
 
     def __repr__(self) -> str:
         return f'<{self.kind} of {self.length} numbers>'
 
 
 def checked(method: str, argument: Any) -> Vector:
-    """Return an argument of ``node.<method>`` after checking that it is a vector."""
+    """Check that an argument of ``node.<method>`` is a `Vector`, and return it."""
     if not isinstance(argument, Vector):
         reject_work(argument)
         raise AlgorithmError(
-            f'node.{method} expects a Vector, such as the result of node.gradient, got '
-            f'{described_value(argument)}'
+            f'node.{method}: Expected a Vector, such as the result of `node.gradient`, found '
+            f'{described_value(argument)}.'
         )
     return argument
 
 
 def reject_work(argument: Any) -> None:
-    """Raise an error if *argument* is work that the program forgot to yield."""
+    """Raise an error if *argument* is an operation that the program forgot to yield."""
     if isinstance(argument, Work):
         argument.reject_use()
 
@@ -303,17 +307,19 @@ def operand(vector: Vector, other: Any) -> Any:
     """
     size = other.length if isinstance(other, Vector) else getattr(other, 'shape', ())
     if size not in ((), vector.length, (vector.length,)):
-        raise AlgorithmError(f'lengths differ: {vector.length} and {size}')
+        raise AlgorithmError(
+            f'The operands must have the same length, found {vector.length} and {size}.'
+        )
     if isinstance(other, Vector):
         return other
     if isinstance(other, int | float | np.number | np.ndarray):
         return np.array(other, np.float32) if size else float(other)
     reject_work(other)
-    raise TypeError(f'expected a vector, a number or an array, got {type(other).__name__}')
+    raise TypeError(f'Expected a vector, a number or an array, found {type(other).__name__}.')
 
 
 def _combined(function: Callable[..., Any], left: Vector, right: Any) -> Vector:
-    """Apply an arithmetic operator to the values and to the weights."""
+    """Apply an arithmetic operator to a vector, and track whether the result is a model."""
     is_additive = function in (operator.add, operator.sub)
     if is_additive and isinstance(right, Vector):
         return summed((left, right), function)
@@ -329,7 +335,10 @@ def _combined(function: Callable[..., Any], left: Vector, right: Any) -> Vector:
 
 
 def trained_statistics(models: Sequence[Vector]) -> Floats | None:
-    """Return the running statistics (P, s) of the given models, or None if any has none yet."""
+    """Return the running statistics of P models as an array of shape (P, s).
+
+    Returns None if any of the models has no trained statistics yet.
+    """
     carried = statistics_of(models)
     if not carried or not all(statistics.age for statistics in carried):
         return None
@@ -361,7 +370,7 @@ def joint_statistics(
 
 
 def summed(vectors: Sequence[Vector], function: Any = operator.add) -> Vector:
-    """Return the sum (or difference) of vectors, merging their contributions only once."""
+    """Return the sum (or difference) of *vectors*, with their combined contributions."""
     total, *others = vectors
     for vector in others:
         left = total

@@ -57,7 +57,7 @@ class Wire:
             sent.append(send(source, device, size, message, kind, round_, is_reliable, inbox))
         return sent
 
-    def hand_to_self(self, node: NodeState, message: Message) -> None:
+    def deliver_locally(self, node: NodeState, message: Message) -> None:
         """Put a message into the node's own inbox, at no cost."""
         self._transport.hand_over(node.device, message, box=self.inboxes[node.id])
 
@@ -73,7 +73,7 @@ class Wire:
 def report_loss(
     nodes: Mapping[int, NodeState], channel: Channel, message: Message, target: NodeState
 ) -> None:
-    """Notify the sender of a message that it will never reach *target*."""
+    """Notify a message's sender that the message will never reach *target*."""
     sender = nodes[message.source]
     remarks = message.remarks
     for place, _ in remarks.get('places', ()):

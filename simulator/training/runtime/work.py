@@ -60,9 +60,10 @@ class Work:
             callback(self)
 
     def reject_use(self, *_: Any) -> NoReturn:
-        """Raise the error for a program that uses this object in place of its result."""
+        """Raise an error because the program used this operation without yielding it first."""
         raise AlgorithmError(
-            f'node.{self.name}(...) takes time: write `yield node.{self.name}(...)`'
+            f'`node.{self.name}(...)` takes simulated time, so it must be yielded. Use `yield '
+            f'node.{self.name}(...)` to get its result.'
         )
 
     __add__ = __radd__ = __sub__ = __rsub__ = __mul__ = __rmul__ = __truediv__ = reject_use
@@ -73,7 +74,7 @@ class Work:
 
 
 def finished(name: str, result: Any = None) -> Work:
-    """Return work that takes no time."""
+    """Return a `Work` object that has already finished with *result*."""
     work = Work(name, result)
     work.callbacks = None
     return work

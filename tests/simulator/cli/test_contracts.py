@@ -78,7 +78,7 @@ BOSPHORUS = {'training': {'thrice': thrice}}
 def test_it_is_told_how_an_algorithm_goes_past_an_option(tmp_path):
     found = checked(tmp_path / 'mine.py', PROGRAM)
     assert found.exit_code == 0
-    assert 'note    local steps: local_steps has had no effect: the programs set' in found.stdout
+    assert 'note    local steps: `local_steps` had no effect, because the programs' in found.stdout
     [works] = [line for line in found.stdout.splitlines() if 'It works with' in line]
     assert 'delays' in works
     assert 'crashes' in works

@@ -170,8 +170,8 @@ def test_compressing_costs_its_operations_on_the_device(make_experiment, train):
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ({'exchange': 'merge'}, 'Set compression'),
-        ({'exchange': 'merge', 'compression': ['qsgd']}, 'qsgd sends codes'),
+        ({'exchange': 'merge'}, 'Set `compression`'),
+        ({'exchange': 'merge', 'compression': ['qsgd']}, 'qsgd sends quantized codes'),
         ({'buckets': 2, 'compression': ['low_rank']}, 'Set `buckets: 1`'),
     ],
 )

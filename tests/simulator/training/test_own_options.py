@@ -52,14 +52,25 @@ def own(tmp_path):
 @pytest.mark.parametrize(
     ('option', 'called', 'said'),
     [
-        ('compression: int = 5', '', 'compression is an option that all algorithms share'),
-        ('shards: str = "a"', '', 'shards is an option that all algorithms share. Rename'),
-        ('steps: float = 3.0', '(worker=client)', 'differ in the type or default of steps'),
-        ('steps: int = 2', '(worker=client)', 'differ in the type or default of steps'),
+        (
+            'compression: int = 5',
+            '',
+            '`compression` is reserved for an option that all algorithms share',
+        ),
+        (
+            'shards: str = "a"',
+            '',
+            '`shards` is reserved for an option that all algorithms share. Rename',
+        ),
+        ('steps: float = 3.0', '(worker=client)', '`steps` with different types or defaults'),
+        ('steps: int = 2', '(worker=client)', '`steps` with different types or defaults'),
         (
             'pause: float = 1.0',
             '(client)',
-            '@algorithm(client) takes keyword arguments: write worker=client',
+            (
+                '`@algorithm` accepts only keyword arguments, found `@algorithm(client)`. Use '
+                '`@algorithm(worker=client)`.'
+            ),
         ),
     ],
 )
@@ -79,8 +90,17 @@ def test_steps_may_be_what_their_author_likes(own, tmp_path):
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ('exchange: merge', 'exchange: merge applies to compressed vectors only'),
-        ('exchange: merge, compression: [terngrad]', 'terngrad sends codes. Use gather'),
+        (
+            'exchange: merge',
+            (
+                'exchange: merge applies only to compressed vectors. Set `compression`, or remove '
+                '`exchange`'
+            ),
+        ),
+        (
+            'exchange: merge, compression: [terngrad]',
+            'terngrad sends quantized codes. Set `exchange: gather`',
+        ),
     ],
 )
 def test_ways_to_add_up_are_checked_as_of_shipped_algorithms(own, options, said):

@@ -1,1 +1,1 @@
-"""How the adversary acts on a run: on values, on timing, and inside collectives."""
+"""Apply the adversary's attacks to vector values, message timing and collectives."""

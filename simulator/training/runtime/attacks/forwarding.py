@@ -32,7 +32,7 @@ def attacking_ranks(members: Sequence[NodeState]) -> list[int]:
 
 
 class ForwardingAttacks:
-    """Corrupts the partial sums that Byzantine ranks forward, and measures the damage."""
+    """Corrupts the partial sums that Byzantine ranks forward, and measures the resulting error."""
 
     def __init__(self, adversary: Adversary, graph: Graph, board: Scoreboard, summary: Summary):
         self._adversary = adversary
@@ -43,9 +43,11 @@ class ForwardingAttacks:
     def corrupted_means(
         self, members: Sequence[NodeState], schedule: Schedule, start: int
     ) -> Callable[..., Floats]:
-        """Return ``(count, template, *vector per rank) -> the mean at each rank, (m, d)``.
+        """Return a function that computes each rank's result of an attacked all-reduce.
 
-        *count* is the number of vectors in the sum, and *start* their offset in the model.
+        The function takes ``(count, template, *vectors)``, with one vector per rank, and returns an
+        array of shape (m, d). *count* is the number of vectors in the sum, and *start* is their
+        offset in the model.
         """
         attackers = attacking_ranks(members)
         party = members[attackers[0]].byzantine
@@ -89,10 +91,10 @@ class ForwardingAttacks:
         results: list[Vector],
         unattacked: Sequence[Vector],
     ) -> None:
-        """Arrange for the first attacked aggregate of a robust rule to be measured.
+        """Record the error that an attack causes in the first aggregate of a robust rule.
 
-        *results* has one vector for all members, or one per member. That of the first honest
-        member is replaced by one that records the error when it is evaluated.
+        *results* holds either one vector for all members or one vector per member. The first honest
+        member's result is replaced by a vector that records the error when it is evaluated.
         """
         is_measured = 'lie_error' in self._summary.values
         if rule.name == 'mean' or is_measured or not attacking_ranks(members):
@@ -115,11 +117,11 @@ class ForwardingAttacks:
     def _measure(
         self, members: Sequence[NodeState], actual: Floats, expected: Callable[[], Floats]
     ) -> None:
-        """Record the errors of the first attacked round. *actual* is (m, d) or (1, d).
+        """Record the error of each rank's result in the first attacked round.
 
-        The metric `error of piece k` is a rank's relative error in piece k of the vector.
-        `lie_spread` is the fraction of wrong pieces at honest ranks, and `lie_error` their mean
-        error.
+        *actual* has shape (m, d) or (1, d). The metric `error of piece k` is a rank's relative
+        error in slice k of the vector. `lie_spread` is the fraction of corrupted slices at honest
+        ranks, and `lie_error` is the mean error at those ranks.
         """
         values = self._summary.values
         if 'lie_error' in values:
@@ -139,9 +141,10 @@ class ForwardingAttacks:
 
 
 def errors_by_piece(held: Floats, truth: Floats, pieces: int) -> Floats:
-    """Return the relative L2 error of each rank in each piece, shape (m, pieces).
+    """Split each rank's vector into *pieces* slices and return their relative L2 errors.
 
-    Both inputs have shape (m, d). The error is inf where a rank holds non-finite values.
+    Both inputs have shape (m, d), and the result has shape (m, pieces). The error is inf where a
+    rank holds non-finite values.
 
     Examples
     --------

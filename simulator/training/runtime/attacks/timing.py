@@ -1,4 +1,4 @@
-"""Attacks on timing: delayed, withheld and flooding messages."""
+"""Timing attacks: delaying messages, withholding them, and flooding the network."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MARGIN = 1e-6  # seconds before the deadline at which a delayed message arrives
 
 
 class TimingAttacks:
-    """Decides when, and how often, the messages of Byzantine nodes are sent."""
+    """Delays, withholds or multiplies the messages that Byzantine nodes send."""
 
     def __init__(self, experiment: Experiment, nodes: Mapping[int, NodeState], wire: Wire):
         self._experiment = experiment
@@ -32,7 +32,10 @@ class TimingAttacks:
         self._held: dict[int, list[tuple[NodeState, Callable[[], None]]]] = {}  # by receiver
 
     def send(self, node: NodeState, target: NodeState, message: Message, size: float) -> Any:
-        """Send a Byzantine node's message; return its arrival event if it leaves at once."""
+        """Send a Byzantine node's message, applying the node's active timing attacks.
+
+        Returns the arrival event if the message is sent immediately.
+        """
         event: Any = Work('send')
         timing = node.timing()
         if timing.silence and self._silence_rng.random() < timing.silence:
@@ -64,14 +67,15 @@ class TimingAttacks:
         return event
 
     def join_collective(self, node: NodeState, steps: Steps) -> Steps:
-        """Run a Byzantine member's part in a collective, after its delay and flooding."""
+        """Run a collective on a Byzantine node after applying its delay and flooding attacks."""
         timing = node.timing()
         party = node.byzantine
         if party is not None and (timing.silence or party.machines is not None):
             cause = 'withhold' if timing.silence else '`devices`'
             raise ScenarioError(
-                f'adversary.{party.role}: {cause} does not work with collectives, which need '
-                'every member, each on its own device. Remove it, or use another algorithm.'
+                f'adversary.{party.role}: {cause} cannot be used with collectives, which '
+                'require all members to take part, each on a separate device. Remove it, or '
+                'use another algorithm.'
             )
         if timing.copies:
             members = node.members
@@ -85,28 +89,29 @@ class TimingAttacks:
         return (yield from steps)
 
     def diagnosis(self) -> Iterator[str]:
-        """List the Byzantine devices that may have stalled the run."""
+        """Describe the timing attacks that may have stalled the run."""
         if self._silent_devices:
             devices = ', '.join(map(str, sorted(self._silent_devices)))
             yield (
-                f'Byzantine devices ({devices}) withhold messages, and others wait without a '
-                'timeout'
+                f'Byzantine devices ({devices}) withhold messages, and their receivers have '
+                'no timeout'
             )
         if delaying := {node.device for held in self._held.values() for node, _ in held}:
             yield (
-                f'Byzantine devices ({", ".join(map(str, sorted(delaying)))}) delay messages whose '
-                'receivers have no deadline; give the delay a length, such as {by: 100 ms}'
+                f'Byzantine devices ({", ".join(map(str, sorted(delaying)))}) delay messages '
+                'indefinitely, because their receivers have no deadline (specify the delay, '
+                'for example `by: 100 ms`)'
             )
 
     def _flood(self, node: NodeState, target: NodeState, size: float, round_: int) -> None:
-        """Send the junk messages of a flooding attack. No program reads them."""
+        """Send the junk messages of a flooding attack, which no program reads."""
         timing = node.timing()
         send = self._experiment.transport.send
         for _ in range(timing.copies if node.device != target.device else 0):
             send(node.device, target.device, timing.bytes or size, kind='flood', step=round_)
 
     def _release_if_awaited(self, target: NodeState) -> None:
-        """Release the messages held for a receiver once it waits for nothing else."""
+        """Release the delayed messages for *target* if they are the last ones it is waiting for."""
         held = self._held.get(target.id)
         inbox = self._wire.inboxes[target.id]
         if held and inbox.would_be_satisfied_by({node.id for node, _ in held}):

@@ -1,7 +1,8 @@
 """Attacks on the vectors that Byzantine nodes send.
 
-The value of an attacked vector is decided when a receiver first uses it. By then the adversary has
-seen the honest vectors of that kind and round, or else the latest one from each honest node.
+The value of an attacked vector is computed when a receiver first uses it. By then the adversary has
+seen the honest vectors of that kind and round. If there are none, it uses the latest vector from
+each honest node.
 """
 
 from __future__ import annotations
@@ -37,7 +38,10 @@ Vectors: TypeAlias = dict[int, Vector]  # by sender, or for one sender by round
 
 
 class Slot(NamedTuple):
-    """Identifies one send by key, round and target. A target of None means all receivers."""
+    """Identifies a transmitted vector by its key, round and receiver.
+
+    A *target* of None means all receivers.
+    """
 
     key: Key
     round: int
@@ -45,7 +49,7 @@ class Slot(NamedTuple):
 
 
 def sends_per_receiver(node: NodeState, targets: Sequence[NodeState]) -> bool:
-    """Return whether a node crafts a separate message for each receiver."""
+    """Return whether a node's attacks produce a separate message for each receiver."""
     if node.byzantine is None:
         return False
     attacks = [attack.properties for attack in node.byzantine.on('values')]
@@ -89,7 +93,10 @@ class ValueAttacks:
         self.names_sent: set[str] = set()
 
     def overhear(self, node: NodeState, kind: str, content: Mapping[str, Any]) -> None:
-        """Expose an honest node's vectors to the adversary. A slice exposes the full vector."""
+        """Record the vectors in an honest node's message, so that attacks can use them.
+
+        For a slice, the full vector is recorded.
+        """
         for name, value in content.items():
             if isinstance(value, Vector):
                 whole = value if value.whole is None else value.whole[0]
@@ -127,14 +134,21 @@ class ValueAttacks:
     def _global_model(
         self, node: NodeState, vector: Vector, target: NodeState | None
     ) -> Vector | None:
-        """Return the model that a vector will update: the receiver's, a server's or the node's."""
+        """Return the part of the global model that *vector* will update.
+
+        It is taken from the receiver if that holds a model, and otherwise from a server or the
+        sender.
+        """
         keepers = [self._nodes[server] for server in self._aggregation.keeping_servers]
         holders = [target] if target is not None and target.is_keeper else [*keepers, node]
         parts = (matching_part(holder.model, vector) for holder in holders)
         return next((part for part in parts if part is not None), None)
 
     def stand_in(self, node: NodeState, method: str, model: Vector) -> Vector:
-        """Return a rushing node's substitute result: the honest mean, or a zero update."""
+        """Return a substitute result for a computation that a rushing attacker skips.
+
+        The result is the mean of the honest vectors, or a zero update if none is visible.
+        """
         round_ = node.round
         sees_all = node.byzantine is not None and node.byzantine.knowledge == 'all'
 
@@ -156,7 +170,7 @@ class ValueAttacks:
         return result
 
     def _remember(self, node: NodeState, names: Key, vector: Vector, round_: int) -> Key:
-        """Record a node's unattacked vector and return its key."""
+        """Record the vector that a node would send without an attack, and return its key."""
         self._graph.bind((vector,))
         key = *names, vector.start, vector.length
         by_round = self._seen[key].setdefault(node.id, {})
@@ -166,10 +180,14 @@ class ValueAttacks:
         return key
 
     def _visible(self, slot: Slot) -> tuple[Vectors, Vectors]:
-        """Return all vectors known for a slot, and the honest vectors that an attack may use."""
+        """Return the vectors that the adversary can see for *slot*, by sender.
+
+        The first result has all vectors of the slot's round. The second has the honest vectors that
+        an attack may use.
+        """
         seen = self._seen[slot.key]
-        audible = None if slot.target is None else self._neighbors.heard_by(slot.target)
-        senders = [sender for sender in sorted(seen) if audible is None or sender in audible]
+        neighbors = None if slot.target is None else self._neighbors.heard_by(slot.target)
+        senders = [sender for sender in sorted(seen) if neighbors is None or sender in neighbors]
         current = {
             sender: seen[sender][slot.round] for sender in senders if slot.round in seen[sender]
         }
@@ -188,7 +206,7 @@ class ValueAttacks:
         receiver: Vector | None,
         model: Vector | None,
     ) -> Vector:
-        """Return this node's vector from the joint attack of all Byzantine nodes for *slot*."""
+        """Run the joint attack of all Byzantine nodes for *slot*, and return *node*'s vector."""
         originals, crafted = self._crafted.get(slot, ({}, own))
         if originals.get(node.id) is not own:
             current, honest = self._visible(slot)
@@ -210,7 +228,11 @@ class ValueAttacks:
     def _attack(
         self, party: Attackers, own: Vector, slot: Slot, byzantine: list[int], honest: list[int]
     ) -> Callable[..., Floats]:
-        """Return ``(receiver's model, global model, *Byzantine, *honest) -> attacks (b, d)``."""
+        """Return a function that computes the vectors of all Byzantine nodes for *slot*.
+
+        The function takes the receiver's model, the global model, the Byzantine nodes' original
+        vectors and the honest vectors. It returns an array of shape (b, d).
+        """
         kind = own.kind
         target = slot.target
         count = self._aggregation.last_count  # may differ in later rounds, e.g. with sampling
@@ -258,10 +280,11 @@ class ValueAttacks:
 
 
 def reject_receiver_attacks(party: Attackers) -> None:
-    """Raise an error if an attack needs the receiver's model where there is no single receiver."""
+    """Raise an error if any of the attacks requires the model of a single receiver."""
     for attack in party.on('values'):
         if attack.properties.needs_receiver:
             raise ScenarioError(
-                f"adversary.{party.role}: {attack.name} needs the receiver's own model, which a "
-                'collective does not have. Use another attack, or an algorithm that mixes.'
+                f"adversary.{party.role}: {attack.name} requires the receiver's local model, "
+                'but a collective has no single receiver. Use another attack, or a gossip '
+                'algorithm that calls `node.mix`.'
             )

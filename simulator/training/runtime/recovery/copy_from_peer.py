@@ -1,4 +1,4 @@
-"""Recovery for nodes that call no collectives: copy a peer's state and continue in its round."""
+"""Crash recovery for algorithms without collectives: copy the state of a live peer."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ __all__ = ['CopyFromPeer']
 
 
 class CopyFromPeer:
-    """Gives a returning node the model and memory of a live node with the same role.
+    """Restores a restarted node from the state of a live node with the same role.
 
-    It prefers an in-neighbor, then the node in the earliest round. No other node is interrupted.
+    The node continues in its peer's round. In-neighbors are preferred as the source, then the node
+    in the earliest round. No other node is interrupted.
     """
 
     def __init__(
@@ -27,8 +28,8 @@ class CopyFromPeer:
         self._transfer = transfer
 
     def recover(self, node: NodeState) -> None:
-        """Start sending a state to a restarted node."""
-        near = set(
+        """Choose a live peer and start sending its state to the restarted *node*."""
+        in_neighbors = set(
             self._neighbors.sources(node.number, node.round) if node.host == 'worker' else ()
         )
         peers = [
@@ -37,8 +38,8 @@ class CopyFromPeer:
             if peer.role == node.role and peer.is_keeper and peer.model is not None
         ]
         if not peers:
-            raise StalledError('no node holds a model any more')
-        source = min(peers, key=lambda peer: (peer.id not in near, peer.round, peer.id))
+            raise StalledError('The model is lost, because all nodes that held it have crashed.')
+        source = min(peers, key=lambda peer: (peer.id not in in_neighbors, peer.round, peer.id))
         self._transfer.send(source, node, None, self._arrived, self.recover)
 
     def _arrived(self, node: NodeState, snapshot: Snapshot) -> None:

@@ -1,4 +1,4 @@
-"""Recovery for servers that keep the model: a replica takes over."""
+"""Crash recovery for parameter servers: fail over to a replica."""
 
 from __future__ import annotations
 
@@ -17,12 +17,14 @@ __all__ = ['Failover']
 
 
 class Failover:
-    """Sends each server's state to other servers after every update, and promotes the newest copy.
+    """Replicates the state of each server and fails over to a replica after a crash.
+
+    The state is sent to other servers after every update, and the newest copy is promoted.
 
     Attributes
     ----------
     servers : list of NodeState
-        The nodes that recover this way.
+        The servers that recover by failover.
     """
 
     def __init__(
@@ -44,7 +46,7 @@ class Failover:
                 self._copies[device][node.id] = Snapshot.of(node)
 
     def replicate(self, node: NodeState) -> None:
-        """Send copies of a server's state in the background."""
+        """Send a server's state to its replicas in the background."""
         if node not in self.servers or self._experiment.scoreboard.ended:
             return
         snapshot = Snapshot.of(node)
@@ -56,7 +58,7 @@ class Failover:
                 )
 
     def put(self, envelope: Any) -> None:
-        """Accept a copy from the transport, unless a newer one has arrived."""
+        """Store a received copy of a server's state, unless a newer copy has already arrived."""
         server, snapshot = envelope.payload
         copies = self._copies[envelope.target]
         copies[server] = max(snapshot, copies.get(server, snapshot), key=attrgetter('round'))
@@ -66,7 +68,7 @@ class Failover:
         self._copies[device].clear()
 
     def crashed(self, node: NodeState) -> None:
-        """Schedule the takeover of a crashed server."""
+        """Schedule the failover of a crashed server."""
         _, snapshot = self._newest_copy(node)
         node.model = snapshot.model  # used for evaluation until the failover
         detection = self._cluster.clock.timeout(self._settings.failover)
@@ -85,10 +87,13 @@ class Failover:
         if not copies:
             remedy = ''
             if self._settings.sharded:  # other algorithms may lack the option
-                remedy = f'; set replicas: {self._settings.replicas + 1} and add as many servers'
+                remedy = (
+                    f' Set `replicas: {self._settings.replicas + 1}` and add enough servers '
+                    'to hold the replicas.'
+                )
             raise StalledError(
-                f'device {node.device} crashed while holding shard {node.number} of the '
-                f'model, and no copy is left at {self._cluster.clock.now:.6g} s{remedy}'
+                f'Device {node.device} crashed while holding shard {node.number} of the '
+                f'model, and no copy is left at {self._cluster.clock.now:.6g} s.{remedy}'
             )
         return max(copies, key=lambda copy: (copy[1].round, -copy[0]))
 

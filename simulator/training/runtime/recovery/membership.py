@@ -24,7 +24,7 @@ __all__ = ['Membership']
 
 
 class Membership:
-    """Updates the roster when nodes join or leave, and passes each crash to a recovery strategy."""
+    """Tracks which nodes take part in a run, and selects a recovery strategy for each crash."""
 
     def __init__(
         self,
@@ -80,14 +80,14 @@ class Membership:
         self._failover.drop_copies_on(device)
         for node in self._roster.on_device(device):
             restarts_round = self._restarts_rounds()
-            self._redelivery.crashed(node, self._may_wait_for(node))
+            self._redelivery.crashed(node, self._peers_to_notify(node))
             self._lifecycle.stop(node)
             node.lose_memory()
             self._roster.receiving_state.pop(node.id, None)
             if restarts_round:
                 self._restart_round.crashed(node)
             if node.returns == 'nothing':  # its pending requests are lost
-                for peer in self._may_wait_for(node):
+                for peer in self._peers_to_notify(node):
                     self._wire.inboxes[peer].stop_expecting(node.id)
             if node in self._failover.servers:
                 self._failover.crashed(node)
@@ -123,12 +123,15 @@ class Membership:
             self._rounds.exclude(peer)
 
     def main_returned(self, node: NodeState) -> None:
-        """Treat a main program that returns before the end of the run as leaving."""
+        """Remove a node from the run if its main program has returned early."""
         if self._board.wants(node.round):
             self.leave(node)
 
     def leave(self, node: NodeState) -> None:
-        """Remove a node permanently. Its messages in transit are still delivered."""
+        """Remove a node from the run permanently.
+
+        Messages that it has already sent are still delivered.
+        """
         if node.id in self._roster.departed:
             return
         restarts_round = self._usage.has('collectives')
@@ -147,8 +150,11 @@ class Membership:
         if restarts_round:
             self._cluster.clock.timeout(0).callbacks.append(lambda _: self._restart_without(node))
 
-    def _may_wait_for(self, node: NodeState) -> Iterable[int]:
-        """Return the nodes to notify of a crash. Clients are not notified about other clients."""
+    def _peers_to_notify(self, node: NodeState) -> Iterable[int]:
+        """Return the ids of the nodes to notify when *node* crashes.
+
+        Clients are not notified about other clients.
+        """
         if node.host == 'worker' and self._usage.workers_are_clients:
             return self._roster.servers
         return self._roster.nodes
@@ -166,13 +172,16 @@ class Membership:
             node.members = tuple(member for member in node.members if member != departed)
 
     def _restart_without(self, node: NodeState) -> None:
-        """Restart the round if a member's current round includes a node that has left."""
-        is_counted_on = self._restart_round.is_counted_on(node)
-        if is_counted_on and not self._roster.missing and self._restarts_rounds():
+        """Restart the round if the other members are still waiting for a node that has left."""
+        is_awaited = self._restart_round.is_awaited(node)
+        if is_awaited and not self._roster.missing and self._restarts_rounds():
             self._restart_round.restart()
 
     def _restarts_rounds(self) -> bool:
-        """Return whether recovery restarts the round; replay the run if snapshots are missing."""
+        """Return whether crash recovery restarts the current round.
+
+        If the required snapshots were not saved, the whole run is restarted instead.
+        """
         if not self._usage.has('collectives'):
             return False
         if self._board.rounds + 1 < self._first_saved_round:

@@ -1,4 +1,4 @@
-"""Handle lost messages, and resend those that a returning node still needs."""
+"""Handle lost messages, and resend those that a restarted node still requires."""
 
 from __future__ import annotations
 
@@ -69,7 +69,10 @@ class Redelivery:
             self._report_loss(message, target)
 
     def crashed(self, node: NodeState, peers: Iterable[int]) -> None:
-        """Keep the messages that a node may need again, and fail the requests of *peers* to it."""
+        """Save a crashed node's messages for redelivery, and fail the requests sent to it.
+
+        Only the pending requests of *peers* are failed.
+        """
         inboxes = self._wire.inboxes
         if node.returns == 'copy':
             for envelope in inboxes[node.id].needed_after_crash():
@@ -84,7 +87,7 @@ class Redelivery:
             request.give_up()
 
     def resend_to(self, node: NodeState) -> None:
-        """Resend the kept messages of the rounds that a returning node takes part in."""
+        """Resend the saved messages for the rounds that a restarted node takes part in."""
         first_round = self._roster.rejoined_in.get(node.id, node.round)
         kept = self._kept.pop(node.id, defaultdict(list))
         for had_arrived, source, kind in sorted(kept, key=itemgetter(0)):
@@ -97,7 +100,7 @@ class Redelivery:
                     self._report_loss(message, node)
 
     def recall_all(self) -> None:
-        """Discard every message that is kept or in transit."""
+        """Discard all messages that are saved for redelivery or in transit."""
         self._kept.clear()
         for envelope in self._wire.in_transit():
             envelope.callbacks = ()

@@ -1,4 +1,4 @@
-"""Recovery for workers that call collectives: all nodes restart the round."""
+"""Crash recovery for algorithms with collectives: all nodes restart the round."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from simulator.training.runtime.state import NodeState, Roster
 
 __all__ = ['RestartRound']
 
-KEPT_ROUNDS = 4  # snapshots per node, besides those of rounds that are not over yet
+KEPT_ROUNDS = 4  # snapshots kept per node, in addition to those of unfinished rounds
 
 
 class RestartRound:
@@ -52,7 +52,10 @@ class RestartRound:
         self._latest_round = 1
 
     def entered_round(self, node: NodeState) -> None:
-        """Store a node's snapshot, admit returning members, and update the node's member list."""
+        """Save a snapshot of a node that starts a new round.
+
+        This also admits restarted members and updates the node's member list.
+        """
         if self._board.ended:
             return
         snapshots = self._snapshots.setdefault(node.id, {})
@@ -71,7 +74,7 @@ class RestartRound:
             node.members = present if absent else roster.members
 
     def crashed(self, node: NodeState) -> None:
-        """Drop a node's snapshots. If it is a member, wait for it until the timeout."""
+        """Discard a crashed node's snapshots, and start the timeout if it is a group member."""
         roster = self._roster
         self._snapshots.pop(node.id, None)
         if node.id in roster.waiting:
@@ -102,13 +105,13 @@ class RestartRound:
         else:
             self._send_round_start(node)
 
-    def is_counted_on(self, node: NodeState) -> bool:
-        """Return whether a member's current round still includes a node that has left."""
+    def is_awaited(self, node: NodeState) -> bool:
+        """Return whether any member still expects the departed *node* in its current round."""
         members = [self._roster.nodes[member] for member in self._roster.members]
         return any(node.id in peer.members and peer.round >= node.round for peer in members)
 
     def restart(self) -> None:
-        """Make all present nodes repeat the first round that not all of them have finished."""
+        """Roll all live nodes back to the earliest unfinished round and restart them."""
         roster = self._roster
         candidates = dict.fromkeys((*roster.members, *roster.waiting, *self._lifecycle.running))
         absent = roster.excluded.union(roster.missing)
@@ -141,14 +144,17 @@ class RestartRound:
         rounds = [node.round for node in saved if node.is_keeper]
         if not rounds:
             raise StalledError(
-                f'all members of the all-reduce have crashed by {self._cluster.clock.now:.6g} s, '
-                'so the model is lost'
+                'The model is lost, because all members of the all-reduce had crashed by '
+                f'{self._cluster.clock.now:.6g} s.'
             )
         round_ = min(rounds)
         return [node for node in saved if round_ in self._snapshots[node.id]], round_
 
     def _admit(self, *, is_new_round: bool) -> None:
-        """Add waiting nodes to a new round. Each gets its state once its group reaches it."""
+        """Let restarted nodes rejoin the group at the start of a new round.
+
+        A node receives its state once its group has reached that round.
+        """
         roster = self._roster
         for id_ in [*roster.waiting]:
             if is_new_round and id_ not in roster.members:

@@ -1,4 +1,4 @@
-"""The state from which a node can resume."""
+"""Snapshots of node state, from which a node can resume after a crash."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ __all__ = ['Snapshot', 'elements_of']
 
 
 class Snapshot(NamedTuple):
-    """A node's round, model and memory, and its momentum and compressor state (*outgoing*)."""
+    """A copy of a node's state: its round, model and memory.
+
+    *outgoing* holds the worker momentum and the compressor state.
+    """
 
     round: int
     done: float
@@ -25,16 +28,19 @@ class Snapshot(NamedTuple):
 
     @classmethod
     def of(cls, node: NodeState) -> Snapshot:
-        """Return a node's current state."""
+        """Take a snapshot of a node's current state."""
         return cls(node.round, node.done, node.model, deepcopy(node.memory), dict(node.outgoing))
 
     @property
     def elements(self) -> int:
-        """The number of values that are sent to another node."""
+        """The number of values to transmit when the snapshot is sent to another node."""
         return len(self.model) + elements_of(self.memory)
 
     def restore(self, node: NodeState, *, is_own: bool = False) -> None:
-        """Load the state into *node*; restore momentum and compressor state only if *is_own*."""
+        """Load the snapshot into *node*.
+
+        The worker momentum and the compressor state are restored only if *is_own* is true.
+        """
         node.round = self.round
         node.done = self.done
         node.model = self.model

@@ -16,7 +16,7 @@ __all__ = ['StateTransfer', 'same_group']
 
 
 class StateTransfer:
-    """The steps that recovery strategies share: download a state, then resume from it."""
+    """Transfers a snapshot to a restarted node and resumes the node from it."""
 
     def __init__(
         self,
@@ -40,9 +40,10 @@ class StateTransfer:
         on_arrival: Callable[[NodeState, Snapshot], None],
         on_failure: Callable[[NodeState], None],
     ) -> None:
-        """Send *snapshot* to *node*; if it is None, use the state of *source* at arrival time.
+        """Send a snapshot from *source* to the restarted *node*.
 
-        A later transfer to the same node, or its next crash, cancels this one.
+        If *snapshot* is None, the state of *source* at the time of arrival is used. The transfer is
+        canceled by a later transfer to the same node, or if the node crashes again.
         """
         pending = self._roster.receiving_state
         round_ = None if snapshot is None else snapshot.round
@@ -80,6 +81,9 @@ class StateTransfer:
 
 
 def same_group(member: int, nodes: Sequence[NodeState]) -> Sequence[NodeState]:
-    """Return the nodes last grouped with *member*, falling back to ungrouped nodes, then to all."""
+    """Return the nodes whose last collective was in a group that included *member*.
+
+    If there are none, return the nodes that used no explicit group, or else all nodes.
+    """
     in_group = [node for node in nodes if member in node.last_group]
     return in_group or [node for node in nodes if not node.last_group] or nodes

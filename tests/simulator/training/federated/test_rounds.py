@@ -190,7 +190,7 @@ def test_the_cloud_continues_while_an_edge_server_is_down(simulate):
 def test_weighted_warns_if_all_workers_process_equally_many_samples(simulate, batch_size, warns):
     training = {'parameter_server': {'weighted': True, 'local_steps': 2}}
     result = simulate(training, learning={'batch_size': batch_size}, rounds=1)
-    assert ('weighted has had no effect' in result.warnings) == warns
+    assert ('`weighted` had no effect' in result.warnings) == warns
 
 
 def test_scaffold_sends_twice_as_much_as_fedavg(simulate):

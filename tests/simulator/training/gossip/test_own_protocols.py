@@ -18,7 +18,9 @@ def test_an_option_that_a_protocol_never_uses_is_a_warning(tmp_path):
         specs = load(OWN / 'my_protocol.yaml', sets=[USED, UNUSED, 'stop.rounds=2'])
         scenario = next(spec.scenario for spec in specs if 'my_protocol' in spec.yaml)
         [warning] = run(scenario, tmp_path / 'run')['doubts']
-    assert warning == 'server_optimizer has had no effect: the programs never called node.apply'
+    assert warning == (
+        '`server_optimizer` had no effect, because the programs never called `node.apply`.'
+    )
 
 
 def test_an_option_that_the_declared_calls_cannot_use_is_rejected(tmp_path):

@@ -193,7 +193,7 @@ def test_who_waits_for_a_member_that_never_comes_is_told(play, name, compressor)
     settings = {'compression': (COMPRESSORS.read(compressor),)} if compressor else {}
     with pytest.raises(StalledError) as found:
         play(program, workers=3, stop={'rounds': 1}, settings=settings)
-    assert found.match('device 1 waits for hint')
+    assert found.match('device 1 has been waiting for hint')
     for device in (0, 2):
         assert found.match(rf'device {device}\)? waits in {name} ')
 
@@ -215,7 +215,7 @@ def groups_of_three(node):
 
 
 def test_all_have_to_know_who_brings_nothing(play):
-    with pytest.raises(AlgorithmError, match='all must state how many vectors each'):
+    with pytest.raises(AlgorithmError, match=r'node\.all_reduce: `brought` must list'):
         collected(play, lambda node, own: node.all_reduce(own if node.id else None))
 
 
@@ -259,5 +259,5 @@ def test_low_rank_factors_are_added_up_in_two_phases(play):
 
 
 def test_members_that_bring_vectors_of_unlike_lengths_are_told_so(play):
-    with pytest.raises(StalledError, match=r'vectors of one length, got \[2, 3, 4\]'):
+    with pytest.raises(StalledError, match=r'vectors of different lengths, \[2, 3, 4\]'):
         collected(play, lambda node, own: node.all_reduce(own[: 2 + node.id]), workers=3)

@@ -38,7 +38,7 @@ def test_options_that_programs_go_past_are_told(play, name, value):
 
     assert told(as_asked) == []
     [text] = told(of_its_own)
-    assert text.startswith(f'{name} has had no effect: ')
+    assert text.startswith(f'`{name}` had no effect, because ')
 
 
 def test_a_rule_for_mixing_is_none_for_all_reduces(play):
@@ -52,7 +52,7 @@ def test_a_rule_for_mixing_is_none_for_all_reduces(play):
 
     assert play(now_and_then).warnings() == []
     [text] = play(now_and_then, settings={'mixing': MIXES.choice('median')}).warnings()
-    assert text.startswith('aggregation has had no effect outside node.mix: node.aggregate and')
+    assert text.startswith('`aggregation` had no effect outside `node.mix`. `node.aggregate` and')
 
 
 def test_nodes_that_agree_in_the_end_are_at_distance_0(play):
@@ -85,4 +85,4 @@ def test_an_optimizer_that_is_made_again_and_again_is_told(play, inner):
 
     assert play(once, stop={'rounds': 5}).warnings() == []
     [text] = play(each_time, stop={'rounds': 5}).warnings()
-    assert text.startswith('the programs create a new optimizer in every iteration')
+    assert text.startswith('The programs create a new optimizer in every iteration')

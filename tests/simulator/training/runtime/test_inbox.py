@@ -180,7 +180,7 @@ def test_messages_do_not_change(play):
         message = yield node.receive('a')
         other = message.replace(kind='b', more=3)
         log.append((message.kind, other.kind, other.more, other.source))
-        with pytest.raises(AlgorithmError, match=r'use message.replace\(kind=...\)'):
+        with pytest.raises(AlgorithmError, match=r'\. Use `message\.replace\(kind=\.'):
             message.kind = 'b'
 
     told(play, [(1, 2, 'a', 1)], read)
@@ -228,5 +228,5 @@ def test_who_collects_a_round_is_told_of_messages_of_the_one_before(play):
             node.apply((yield node.aggregate(gradients)))
             node.send(node.workers, model=node.model)
 
-    with pytest.raises(StalledError, match='has received gradient of round 1 instead of 2'):
+    with pytest.raises(StalledError, match=r'messages \(gradient of round 1 instead of 2'):
         play(server, worker=worker)

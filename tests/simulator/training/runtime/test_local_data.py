@@ -149,13 +149,13 @@ def test_only_the_named_layers_move_even_with_weight_decay(once):
 @pytest.mark.parametrize(
     ('call', 'problem'),
     [
-        (lambda node: node.train(node.model, 1, epochs=1), 'either steps or epochs'),
-        (lambda node: node.train(node.model, epochs=0), 'expected a positive number'),
-        (lambda node: node.train(node.model, proximal=-1), 'at least 0'),
-        (lambda node: node.train(node.model, layers=['head']), "unknown layer 'head'.*dense"),
-        (lambda node: node.gradient(node.model, 16), 'a batch from node.next_batch'),
+        (lambda node: node.train(node.model, 1, epochs=1), 'either `steps` or `epochs`'),
+        (lambda node: node.train(node.model, epochs=0), '`epochs` must be a positive number'),
+        (lambda node: node.train(node.model, proximal=-1), '`proximal` must be a non-negative'),
+        (lambda node: node.train(node.model, layers=['head']), "Unknown layer 'head'.*dense"),
+        (lambda node: node.gradient(node.model, 16), 'a batch from `node.next_batch'),
         (lambda node: node.gradient(node.model, [10**6]), 'sample indices from 0 to'),
-        (lambda node: node.evaluate(node.model), 'Set learning.client_test_fraction'),
+        (lambda node: node.evaluate(node.model), 'Set `learning.client_test_fraction'),
     ],
 )
 def test_a_wrong_call_names_the_remedy(play, call, problem):
@@ -213,7 +213,7 @@ def test_a_server_with_root_data_withstands_a_byzantine_majority(simulate):
 
 
 def test_a_server_without_data_is_told_how_to_get_some(simulate):
-    with pytest.raises(AlgorithmError, match=r'Set learning\.server_samples'):
+    with pytest.raises(AlgorithmError, match=r'Set `learning\.server_samples'):
         simulate(fltrust, servers=1)
 
 

@@ -428,7 +428,9 @@ def test_nothing_is_evaluated_once_nobody_holds_a_model(play, away, attack):
             yield node.sleep(1 + 9 * (node.id > 0))
 
     faults = away((0, 1.5, 99), (1, 2.5, 99), (2, 2.5, 99))
-    with pytest.raises(StalledError, match='no node holds a model any more'):
+    with pytest.raises(
+        StalledError, match=r'The model is lost, because all nodes that held it have crashed\.'
+    ):
         play(program, workers=3, faults=faults, attack=attack, stop={'rounds': 1})
 
 

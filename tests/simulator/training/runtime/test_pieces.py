@@ -73,5 +73,5 @@ def test_the_mean_is_the_same_and_the_first_part_is_ready_sooner(play):
 
 
 def test_what_is_not_the_gradient_itself_has_no_buckets(play):
-    with pytest.raises(AlgorithmError, match=r'pass the result of node\.contribution'):
+    with pytest.raises(AlgorithmError, match=r'the unmodified result of `node\.contribution`'):
         overlapped(play, lambda vector: vector * 2)

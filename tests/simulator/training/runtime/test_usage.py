@@ -167,7 +167,7 @@ def test_every_unused_option_gets_one_warning(simulate):
         'redraw_every': 2,
     }
     warnings = simulate(sleeps, options, servers=2).warnings
-    named = [warning.split()[0] for warning in warnings if 'has had no effect' in warning]
+    named = [warning.split('`')[1] for warning in warnings if 'had no effect' in warning]
     assert sorted(named) == sorted(options)
 
 
@@ -175,11 +175,12 @@ def test_a_gossip_rule_without_mixing_is_reported(simulate):
     [warning] = simulate(
         algorithm(with_function), {'aggregator': 'self_centered_clipping'}
     ).warnings
-    assert 'node.mix, which was never called' in warning
+    assert '`node.mix`, which was never called' in warning
 
 
 @pytest.mark.parametrize(
-    ('name', 'problem'), [('withhold', 'need every member'), ('dissensus', "receiver's own model")]
+    ('name', 'problem'),
+    [('withhold', 'require all members'), ('dissensus', "receiver's local model")],
 )
 def test_an_impossible_attack_ends_the_run_with_the_reason(simulate, name, problem):
     with pytest.raises(ScenarioError, match=problem):
@@ -189,8 +190,8 @@ def test_an_impossible_attack_ends_the_run_with_the_reason(simulate, name, probl
 @pytest.mark.parametrize(
     ('sections', 'problem'),
     [
-        (attack('delay'), 'delay may have had no effect'),
-        (attack('sign_flip', vectors=['typo']), 'never sent a vector called typo'),
+        (attack('delay'), 'may have had no effect. delay requires'),
+        (attack('sign_flip', vectors=['typo']), "never sent a vector named 'typo'"),
     ],
 )
 def test_an_attack_without_effect_is_reported(simulate, sections, problem):
@@ -202,10 +203,10 @@ def test_an_attack_without_effect_is_reported(simulate, sections, problem):
     ('declaration', 'problem'),
     [
         ({'uses': ['allreduce']}, "Did you mean 'all_reduce'"),
-        ({'uses': {'server': ['apply']}}, "no program runs on a 'server'"),
+        ({'uses': {'server': ['apply']}}, "has no program for 'server'."),
         ({'steps_option': 'steps'}, "no option 'steps'"),
-        ({'scored': 'cloud'}, "unknown role 'cloud'"),
-        ({'counts': {'worker': 2}}, 'expected a server role'),
+        ({'scored': 'cloud'}, "Unknown role 'cloud'"),
+        ({'counts': {'worker': 2}}, 'Expected a server role'),
     ],
 )
 def test_a_wrong_declaration_is_rejected(declaration, problem):

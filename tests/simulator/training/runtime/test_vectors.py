@@ -102,13 +102,22 @@ def test_parts_make_the_whole_and_can_be_put(length, parts, which):
 @pytest.mark.parametrize(
     ('wrong', 'said'),
     [
-        (lambda vector: vector + vector[:3], 'lengths differ: 9 and 3'),
-        (lambda vector: vector * vector[:3], 'lengths differ: 9 and 3'),
-        (lambda vector: np.ones(4) - vector, 'lengths differ: 9 and (4,)'),
-        (lambda vector: vector.put(slice(0, 2), vector), 'expected 2 values, got 9'),
-        (lambda vector: vector[3], 'vector[3]: expected a slice'),
-        (lambda vector: vector[::2], 'slices with a step are not supported'),
-        (list, 'a vector is not iterable: use vector.value'),
+        (
+            lambda vector: vector + vector[:3],
+            'The operands must have the same length, found 9 and 3.',
+        ),
+        (
+            lambda vector: vector * vector[:3],
+            'The operands must have the same length, found 9 and 3.',
+        ),
+        (
+            lambda vector: np.ones(4) - vector,
+            'The operands must have the same length, found 9 and (4,).',
+        ),
+        (lambda vector: vector.put(slice(0, 2), vector), 'Expected 2 values, found 9'),
+        (lambda vector: vector[3], 'a slice, found 3. Use `vector.value`'),
+        (lambda vector: vector[::2], 'do not support slices with a step,'),
+        (list, 'vector is not iterable. Use `vector.value`'),
     ],
 )
 def test_what_makes_no_sense_is_refused_in_its_line(model, wrong, said):

@@ -297,52 +297,88 @@ def evaluates_by_a_number(node):
 @pytest.mark.parametrize(
     ('program', 'said'),
     [
-        (evaluates_by_a_number, 'node.loss expects a batch from node.next_batch()'),
+        (evaluates_by_a_number, 'node.loss: Expected a batch from `node.next_batch()`'),
         (starts_what_is_not_called, 'the result of calling a function that contains `yield`'),
-        (sends_to_nobody, 'no program runs on node 99: use an id from node.workers, node.servers'),
-        (aggregates_numbers, "the message 'age' contains no vector: send one by name"),
+        (sends_to_nobody, 'program runs on node 99. Use an id from `node.workers`, `node.servers`'),
+        (
+            aggregates_numbers,
+            (
+                "The message 'age' contains no vector. Send a vector as a keyword argument, as in "
+                '`node.send(to, model=...)`.'
+            ),
+        ),
         (broadcasts_from_nobody, 'source 99 is not in the group [0, 1, 2, 3]'),
-        (all_reduces_a_number, 'node.all_reduce expects a Vector, such as the result of'),
+        (all_reduces_a_number, 'node.all_reduce: Expected a Vector, such as the result of'),
         (
             applies_an_array,
-            'node.apply expects a Vector, such as the result of node.gradient, got an',
+            'node.apply: Expected a Vector, such as the result of `node.gradient`, found an array',
         ),
-        (corrects_by_a_number, 'node.train(correction=...) expects a Vector'),
-        (trains_by_a_rate, 'expected an optimizer, such as'),
-        (computes_an_unknown_kind, "node.compute(kind='grad'): expected 'model', 'change' or"),
-        (event_as_vector, 'node.gradient(...) takes time: write `yield node.gradient(...)`'),
-        (never_yielded, 'node.train(...) was neither yielded nor started: write `yield node.'),
-        (never_yielded_at_the_end, 'node.gradient(...) was neither yielded nor started'),
-        (yields_a_number, '`yield` expects one operation that takes simulated time'),
-        (yields_two_at_once, '`yield` expects one operation that takes simulated time'),
-        (sleeps_for_a_text, "node.sleep expects a non-negative number of seconds, got '1 s'"),
-        (receives_anything, "needs at least one kind: node.receive('model')"),
-        (sends_without_a_name, '<model of 9 numbers> must be passed as a keyword argument'),
-        (measures_a_vector, 'node.metric takes a number, not <model of 9 numbers>'),
-        (mixes_lengths, 'lengths differ: 9 and 3'),
-        (applies_a_model, 'node.apply takes a gradient or a change; assign a model to node.model'),
-        (keeps_a_change, 'node.model cannot be a change: add it to a model, or call node.apply'),
-        (keeps_work, 'node.train(...) takes time: write `yield node.train(...)`'),
-        (misspells, "a node has no attribute 'modle'. Did you mean 'model'?"),
-        (keeps_a_part, 'node.model must have 9 values, got 3'),
-        (never_waits, 'at 0 s without waiting: its loop must yield something that takes time'),
-        (never_waits_for_long, 'the program continued 10,000 times at 0 s without waiting'),
-        (never_yields, 'never_yields never yields: write `yield` before each call that takes time'),
-        (trains_a_gradient, 'node.train expects a model, got <gradient of 9 numbers>'),
+        (corrects_by_a_number, 'node.train(correction=...): Expected a Vector'),
+        (trains_by_a_rate, 'Expected an optimizer, such as'),
+        (computes_an_unknown_kind, "node.compute: `kind` must be 'model', 'change' or"),
+        (
+            event_as_vector,
+            (
+                '`node.gradient(...)` takes simulated time, so it must be yielded. Use `yield '
+                'node.gradient(...)` to get its result.'
+            ),
+        ),
+        (never_yielded, '`node.train(...)` was neither yielded nor started. Use `yield node.train'),
+        (never_yielded_at_the_end, '`node.gradient(...)` was neither yielded nor started'),
+        (yields_a_number, '`yield` requires a single operation that takes simulated time'),
+        (yields_two_at_once, '`yield` requires a single operation that takes simulated time'),
+        (sleeps_for_a_text, "node.sleep: Expected a non-negative number of seconds, found '1 s'."),
+        (receives_anything, "at least one message kind, as in `node.receive('model')`"),
+        (sends_without_a_name, '<model of 9 numbers>. Pass the content as a keyword argument'),
+        (measures_a_vector, 'node.metric: Expected a number, found <model of 9 numbers>.'),
+        (mixes_lengths, 'The operands must have the same length, found 9 and 3.'),
+        (applies_a_model, 'node.apply: Expected a gradient or a model change, found a model.'),
+        (
+            keeps_a_change,
+            (
+                '`node.model` must be a model, found a change. Add the change to a model, or call '
+                '`node.apply`.'
+            ),
+        ),
+        (
+            keeps_work,
+            (
+                '`node.train(...)` takes simulated time, so it must be yielded. Use `yield '
+                'node.train(...)` to get its result.'
+            ),
+        ),
+        (misspells, "`Node` has no attribute 'modle'. Did you mean 'model'?"),
+        (keeps_a_part, '`node.model` must have 9 values, found 3.'),
+        (
+            never_waits,
+            'at 0 s without advancing the simulated time. Its loop must yield an operation',
+        ),
+        (never_waits_for_long, 'program resumed 10,000 times at 0 s without advancing'),
+        (
+            never_yields,
+            '`never_yields` never yields. Add `yield` before each call that takes simulated time',
+        ),
+        (trains_a_gradient, 'node.train: Expected a model, found <gradient of 9 numbers>.'),
         (
             asks_for_what_is_not_there,
-            "the message 'greeting' has no 'word'. Did you mean 'words'?",
+            "The message 'greeting' has no attribute 'word'. Did you mean 'words'?",
         ),
-        (says_no_size, "the size of 'words' is unknown: pass size=..."),
-        (sends_a_value, 'or send the vector instead of its value'),
-        (collects_what, "node.collect('model'): pass either count or senders"),
-        (gathers_without_a_name, 'as in node.all_gather(model=...)'),
-        (all_reduces_with_others, 'node 0 is not in the group [1]'),
-        (trains_no_steps, 'node.train(steps=0): expected a positive integer'),
-        (computes_a_part, 'returned an array of shape (3,), float32; it must return an array of'),
-        (gives_all_weight_away, 'the weights sum to 3, which leaves -2'),
-        (mixes_with_too_few_weights, 'node.mix: 3 vectors, but 1 weights'),
-        (aggregates_with_too_many_weights, 'node.aggregate: 3 vectors, but 4 weights'),
+        (says_no_size, "of 'words' is unknown. Pass `size` (in bytes)"),
+        (sends_a_value, 'send the vector instead of its `value`,'),
+        (collects_what, "node.collect('model'): Pass exactly one of `count` and `senders`."),
+        (gathers_without_a_name, 'as in `node.all_gather(model=...)`'),
+        (all_reduces_with_others, 'Node 0 called a collective, but it is not in the group [1]'),
+        (trains_no_steps, 'node.train: `steps` must be a positive integer, found 0'),
+        (computes_a_part, 'its first argument, but it returned an array of shape (3,), float32.'),
+        (gives_all_weight_away, 'weights sum to 3, which leaves -2'),
+        (
+            mixes_with_too_few_weights,
+            'node.mix: Expected one weight per vector, found 3 vectors and 1 weights.',
+        ),
+        (
+            aggregates_with_too_many_weights,
+            'node.aggregate: Expected one weight per vector, found 3 vectors and 4',
+        ),
     ],
 )
 def test_authors_are_told_what_to_write_and_where(play, program, said):
@@ -393,9 +429,8 @@ def test_a_stalled_program_is_told_its_line_and_what_it_has_not_read(play):
     with pytest.raises(StalledError) as stalled:
         play(receives_what_nobody_sends, workers=1)
     line = line_of(receives_what_nobody_sends, '# waits')
-    assert f'device 0 waits for change since 0 s ({line}), and has received hello' in str(
-        stalled.value
-    )
+    waiting = f'device 0 has been waiting for change since 0 s ({line})'
+    assert f'{waiting}, and has received unexpected messages (hello)' in str(stalled.value)
 
 
 def test_what_a_server_makes_of_messages_by_itself_is_scored(play):
@@ -462,7 +497,7 @@ def test_when_all_have_returned_the_run_is_stalled_and_says_so(play):
         node.model = yield node.train(node.model)
         node.finish()
 
-    with pytest.raises(StalledError, match=r'device 0 has left in round 2'):
+    with pytest.raises(StalledError, match='device 0 left in round 2'):
         play(program)
 
 
@@ -473,7 +508,7 @@ def trains_for_ever(node):
 
 @pytest.mark.parametrize('stop', [{'rounds': 3}, {'time': 30.0}])
 def test_a_program_whose_rounds_never_end_is_told_so(play, stop):
-    with pytest.raises(StalledError, match=r'no round has ended.*`for _ in node.rounds'):
+    with pytest.raises(StalledError, match=r'no round was completed.*`for _ in node.rounds'):
         play(trains_for_ever, workers=1, stop=stop)
 
 
@@ -485,7 +520,7 @@ def test_a_round_of_endless_training_is_told_too(play, monkeypatch):
             while node.running:
                 node.model = yield node.train(node.model)
 
-    with pytest.raises(AlgorithmError, match='worker 0 in round 1 has computed 100 times'):
+    with pytest.raises(AlgorithmError, match='The program on worker 0 in round 1 ran 100'):
         play(program, workers=1)
 
 
@@ -501,7 +536,9 @@ def test_who_trains_on_while_others_stand_still_is_told_who_waits_for_what(play,
         while node.running:
             model = yield node.train(model)
 
-    with pytest.raises(StalledError, match=r'sent nothing; .*device 1 waits for change'):
+    with pytest.raises(
+        StalledError, match=r'without sending a message\. .*device 1 has been waiting for change'
+    ):
         play(server, worker=worker, workers=1)
 
 
