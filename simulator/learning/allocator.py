@@ -1,4 +1,4 @@
-"""Let a run with large parameter vectors reuse freed memory instead of faulting in new pages."""
+"""Allocator tuning that lets runs with large parameter vectors reuse freed memory."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _in_use = Lock()
 
 @contextmanager
 def reusing_large_blocks(largest: int) -> Iterator[None]:
-    """Keep freed arrays of any size in the process, and return them to the system at the end.
+    """Make glibc reuse freed memory blocks of any size until the context exits.
 
     glibc unmaps every freed block above 32 MB, and the kernel then has to zero the pages of the
     next one. With 1e7 parameters that is about half of a run's time. This does nothing with

@@ -1,4 +1,4 @@
-"""Array types and helpers that the `learning` package shares."""
+"""Array types and helpers shared across the `learning` package."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def frozen(array: Values) -> Values:
     False
     """
     # passing `write` by keyword takes four times as long
-    array.setflags(False)  # type: ignore[call-arg] # it may be given by place
+    array.setflags(False)  # type: ignore[call-arg] # it is also positional
     return array
 
 

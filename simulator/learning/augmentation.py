@@ -44,7 +44,7 @@ class Augmentation(NamedTuple):
 def augmented(
     data: Dataset, shards: Shards, how: Augmentation, rng: np.random.Generator
 ) -> tuple[Dataset, Shards]:
-    """Add augmented copies of the training images to the workers that hold the originals.
+    """Extend each worker's shard with augmented copies of its training images.
 
     Each transformation is sampled independently and uniformly within the limits. Test and
     validation images are unchanged.
@@ -77,7 +77,7 @@ def augmented(
     """
     check_images(data)
     inputs, targets = data.train
-    more = [_varied(inputs, how, rng) for _ in range(how.copies)]
+    more = [_randomly_warped(inputs, how, rng) for _ in range(how.copies)]
     times = how.copies + 1
     train = Samples(
         frozen(np.concatenate([inputs, *more])), frozen(np.concatenate([targets] * times))
@@ -92,13 +92,13 @@ def check_images(data: Dataset) -> None:
     """Raise a `DataError` unless the samples are images."""
     if len(data.task.inputs) not in (2, 3):
         raise DataError(
-            f'augmentation: expected images, but the samples of {data.name} have shape '
-            f'{data.task.inputs}. Remove augmentation.'
+            f'augmentation: Expected images, but the samples of {data.name} have shape '
+            f'{data.task.inputs}. Remove `augmentation`.'
         )
     check_channels_last('augmentation', data.task.inputs)
 
 
-def _varied(images: Floats, how: Augmentation, rng: np.random.Generator) -> Floats:
+def _randomly_warped(images: Floats, how: Augmentation, rng: np.random.Generator) -> Floats:
     count, turn = len(images), np.deg2rad(how.rotate)
     angles = rng.uniform(-turn, turn, count)
     scales = 1 + rng.uniform(-how.resize, how.resize, count)
@@ -134,25 +134,27 @@ def warped(
     """
     height, width = images.shape[1:3]
     middle = np.array([height - 1, width - 1]) / 2
-    places = np.stack(np.meshgrid(np.arange(height), np.arange(width), indexing='ij'), axis=-1)
+    positions = np.stack(np.meshgrid(np.arange(height), np.arange(width), indexing='ij'), axis=-1)
     # the source position of each output pixel
-    away = places - middle - shifts[:, None, None]
+    offsets = positions - middle - shifts[:, None, None]
     cosine, sine = (function(angles)[:, None, None] for function in (np.cos, np.sin))
-    rows = (cosine * away[..., 0] + sine * away[..., 1]) / scales[:, None, None] + middle[0]
-    columns = (cosine * away[..., 1] - sine * away[..., 0]) / scales[:, None, None] + middle[1]
-    return _between(images, rows, columns)
+    rows = (cosine * offsets[..., 0] + sine * offsets[..., 1]) / scales[:, None, None] + middle[0]
+    columns = (cosine * offsets[..., 1] - sine * offsets[..., 0]) / scales[:, None, None] + middle[
+        1
+    ]
+    return _interpolate(images, rows, columns)
 
 
-def _between(images: Floats, rows: NDArray[np.float64], columns: NDArray[np.float64]) -> Floats:
+def _interpolate(images: Floats, rows: NDArray[np.float64], columns: NDArray[np.float64]) -> Floats:
     """Sample the images at fractional positions by bilinear interpolation."""
     height, width = images.shape[1:3]
-    number = np.arange(len(images))[:, None, None]
+    image_index = np.arange(len(images))[:, None, None]
     top, left = np.floor(rows).astype(int), np.floor(columns).astype(int)
     total = np.zeros(images.shape, np.float64)
     for row in (top, top + 1):
         for column in (left, left + 1):
             weight = (1 - abs(rows - row)) * (1 - abs(columns - column))
             weight *= (row >= 0) & (row < height) & (column >= 0) & (column < width)
-            there = images[number, row.clip(0, height - 1), column.clip(0, width - 1)]
-            total += weight.reshape(*weight.shape, *[1] * (there.ndim - 3)) * there
+            pixels = images[image_index, row.clip(0, height - 1), column.clip(0, width - 1)]
+            total += weight.reshape(*weight.shape, *[1] * (pixels.ndim - 3)) * pixels
     return total.astype(images.dtype)

@@ -14,7 +14,7 @@ MIN_PREFETCH, MAX_PREFETCH = 32, 128
 
 
 class Batches:
-    """An endless sequence of mini-batches, sampled with the worker's own random stream.
+    """An infinite iterator over one worker's mini-batches.
 
     The shard is reshuffled for each epoch, so an epoch uses each sample once. A batch may span two
     epochs, so all batches have the same size. A shard smaller than a batch is sampled with
@@ -27,7 +27,7 @@ class Batches:
     size : int or None
         The batch size. With None, every batch is the whole shard in its given order.
     rng : Generator, or a function that returns it
-        The worker's own stream. A function is called only when the first batch is sampled.
+        The worker's random stream. A function is called only when the first batch is sampled.
 
     Examples
     --------
@@ -75,7 +75,7 @@ class Batches:
         return self._batches[start:stop]
 
     def _draw(self, count: int) -> None:
-        """Prepare at least *count* batches, starting with the leftover samples."""
+        """Sample at least *count* batches, starting with any leftover samples."""
         size = self.size
         if self._whole:
             self._batches = np.broadcast_to(self._shard, (count + MAX_PREFETCH, size))

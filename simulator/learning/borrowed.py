@@ -16,9 +16,10 @@ __all__ = ['with_borrowers']
 def with_borrowers(
     data: Dataset, shards: Shards, borrowers: Collection[int], seeds: Seeds
 ) -> tuple[Dataset, Shards]:
-    """Give each worker in *borrowers* a mean-sized shard, sampled uniformly from all *shards*.
+    """Create shards for workers that were excluded from the partition.
 
-    *borrowers* are worker numbers. The other workers keep the given shards, in order.
+    Each worker index in *borrowers* gets a shard of average size, sampled uniformly from the union
+    of *shards*. The other workers keep the given shards, in order.
 
     Examples
     --------

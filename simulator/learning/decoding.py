@@ -26,9 +26,10 @@ def continued(
     count: int,
     unsaid: Sequence[int] = (),
 ) -> Tokens:
-    """Extend the *given* tokens (n,) by the *count* most likely ones, excluding *unsaid*.
+    """Extend a prompt by *count* tokens with greedy decoding.
 
-    The model sees its own output, up to the context length it was trained with.
+    The prompt *given* has shape (n,). Tokens in *unsaid* are never generated. The model sees its
+    own output, up to the context length it was trained with.
 
     Raises
     ------
@@ -45,16 +46,18 @@ def continued(
     [0, 1, 2, 0, 1]
     """
     if not (task.tokens and task.causal) or task.source:
-        raise DataError('this model does not predict next tokens. Use a model trained on text.')
+        raise DataError(
+            'This model does not predict next tokens. Use a model that was trained on text.'
+        )
     if not len(given):
-        raise DataError('the prompt is empty. Give at least one token.')
+        raise DataError('The prompt is empty. Pass at least one token.')
     tokens = list(given)
     for _ in range(count):
-        seen = tokens[-task.inputs[0] :]
+        context = tokens[-task.inputs[0] :]
         # the model is causal, so it ignores the padding
-        window = np.array(seen + [NONE] * (task.inputs[0] - len(seen)))
+        window = np.array(context + [NONE] * (task.inputs[0] - len(context)))
         outputs = model.outputs(parameters[None], window[None, None])[0, 0]
-        scores = outputs[len(seen) - 1].copy()
+        scores = outputs[len(context) - 1].copy()
         scores[list(unsaid)] = -np.inf
         tokens.append(int(scores.argmax()))
     return np.array(tokens)
@@ -83,7 +86,7 @@ def answers(model: Model, parameters: Floats, task: Task, inputs: Tokens) -> Tok
     """
     if not (task.tokens and task.source):
         raise DataError(
-            'decoding requires a sequence-to-sequence dataset of tokens, such as `copy`.'
+            'Decoding requires a sequence-to-sequence dataset of tokens, such as `copy`.'
         )
     inputs = inputs.copy()
     for step in range(task.steps):

@@ -32,7 +32,7 @@ def distilled(
     *,
     temperature: float = 2.0,
 ) -> tuple[Dataset, Model]:
-    """Return *data* with the teacher's outputs as training targets, and a matching student.
+    """Prepare a dataset and a student model for training on the teacher's outputs.
 
     Training labels are not used. For classification, the targets are softmax(outputs /
     temperature). The student's loss is the cross-entropy at the same temperature, times
@@ -63,7 +63,9 @@ def distilled(
        arXiv:1503.02531, 2015.
     """
     learner = copy(checked(data.task, student, teacher))
-    train = Samples(data.train.inputs, _said(data, teacher, parameters, statistics, temperature))
+    train = Samples(
+        data.train.inputs, _soft_targets(data, teacher, parameters, statistics, temperature)
+    )
     if data.task.labels:
         learner.training_loss = tempered(temperature)
     return data._replace(train=train), learner
@@ -83,21 +85,21 @@ def checked(task: Task, student: Model, teacher: Model) -> Network:
     >>> task = Task((4,), 2)
     >>> checked(task, linear(task), linear(task, loss='binary_cross_entropy'))
     Traceback (most recent call last):
-    simulator.errors.DataError: the teacher must have a softmax output. Use a model with \
+    simulator.errors.DataError: The teacher must have a softmax output. Use a model with \
 `loss: cross_entropy`.
     """
     if not isinstance(student, Network):
-        raise DataError('distillation needs a built-in neural network as the student.')
+        raise DataError('Distillation requires a built-in neural network as the student.')
     for role, loss in (('student', student.loss), ('teacher', getattr(teacher, 'loss', None))):
         if task.labels and loss not in (None, CROSS_ENTROPY):
             raise DataError(
-                f'the {role} must have a softmax output. Use a model with `loss: cross_entropy`.'
+                f'The {role} must have a softmax output. Use a model with `loss: cross_entropy`.'
             )
     return student
 
 
 def tempered(temperature: float) -> Loss:
-    """Return the cross-entropy with a teacher's probabilities, at a temperature.
+    """Return the distillation loss, a temperature-scaled cross-entropy with soft targets.
 
     Examples
     --------
@@ -118,21 +120,24 @@ def tempered(temperature: float) -> Loss:
 
 
 @DIVERGENCE
-def _said(
+def _soft_targets(
     data: Dataset,
     teacher: Model,
     parameters: Floats,
     statistics: Floats | None,
     temperature: float,
 ) -> NDArray[np.float32]:
-    """Return the teacher's targets for all training samples; nan at steps without a target."""
+    """Compute the teacher's soft targets for all training samples.
+
+    Time steps without a target are set to NaN.
+    """
     inputs, targets = data.train
     _check_size(data)
     parts = []
     for start in range(0, len(inputs), SAMPLES):
         batch = inputs[None, start : start + SAMPLES]
         outputs = teacher.outputs(parameters[None], batch, statistics)[0]
-        parts.append(_shares(outputs / temperature) if data.task.labels else outputs)
+        parts.append(_softmax(outputs / temperature) if data.task.labels else outputs)
     soft_targets = np.concatenate(parts).astype(np.float32)
     if data.task.steps and data.task.labels:
         soft_targets[targets == NONE] = np.nan
@@ -143,12 +148,13 @@ def _check_size(data: Dataset) -> None:
     size = len(data.train.inputs) * max(1, data.task.steps) * data.task.outputs
     if size > MAX_TEACHER_OUTPUTS:
         raise DataError(
-            f"distillation: the teacher's outputs would have {size:,} values; the limit is "
-            f'{MAX_TEACHER_OUTPUTS:,}. Use fewer samples or a smaller vocabulary.'
+            f"distillation: The teacher's outputs would contain {size:,} values, which "
+            f'exceeds the limit of {MAX_TEACHER_OUTPUTS:,}. Use fewer samples or a smaller '
+            'vocabulary.'
         )
 
 
-def _shares(outputs: Floats) -> Floats:
-    shares: Floats = np.exp(outputs - outputs.max(axis=-1, keepdims=True))
-    shares /= shares.sum(axis=-1, keepdims=True)
-    return shares
+def _softmax(outputs: Floats) -> Floats:
+    probabilities: Floats = np.exp(outputs - outputs.max(axis=-1, keepdims=True))
+    probabilities /= probabilities.sum(axis=-1, keepdims=True)
+    return probabilities

@@ -17,7 +17,7 @@ __all__ = ['hold_out']
 def hold_out(
     data: Dataset, shards: Shards, seeds: Seeds, server_samples: int, client_test_fraction: float
 ) -> tuple[Dataset, Shards]:
-    """Take server samples and client test splits out of the workers' shards.
+    """Move samples from the workers' shards to the server's dataset and to per-client test sets.
 
     Both are sampled uniformly, so the server's data follows the overall distribution and each test
     split follows its client's. Server samples stay in the training set, and test samples are
@@ -51,8 +51,8 @@ def _sample_for_server(shards: Shards, count: int, rng: np.random.Generator) -> 
     candidates = np.setdiff1d(np.concatenate(shards), protected)
     if count > len(candidates):
         raise DataError(
-            f'server_samples: expected at most {len(candidates)}, so that every worker keeps a '
-            f'sample, got {count}. Reduce it, or use more data.'
+            f'server_samples: Expected at most {len(candidates)} so that every worker keeps a '
+            f'sample, found {count}. Reduce `server_samples` or use more data.'
         )
     return np.sort(rng.choice(candidates, count, replace=False))
 
@@ -79,8 +79,9 @@ def _split_off_tests(
     for worker, shard in enumerate(train_shards):
         if not len(shard):
             raise DataError(
-                f'client_test_fraction: worker {worker} holds {len(shards[worker])} sample(s), '
-                'too few for a training and a test split. Use more data or fewer workers.'
+                f'client_test_fraction: Worker {worker} has too few samples '
+                f'({len(shards[worker])}) for a training and a test split. Use more data or '
+                'fewer workers.'
             )
     return data._replace(
         train=Samples(frozen(inputs[is_kept]), frozen(targets[is_kept])),

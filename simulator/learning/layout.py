@@ -1,4 +1,4 @@
-"""Checkpoints: a flat vector of parameters, and a layout that names the arrays in it."""
+"""Saving and loading of checkpoints as a flat parameter vector plus a layout of its arrays."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ __all__ = [
 
 
 def normalization_layers(model: Model) -> list[str]:
-    """Return the names of the layers that normalize and have parameters, such as batch norm.
+    """Return the names of the normalization layers that have parameters, such as batch norm.
 
     In a PyTorch module, any layer that holds only a scale and a shift is included, regardless of
     its name.
@@ -43,7 +43,10 @@ def normalization_layers(model: Model) -> list[str]:
 
 
 def checkpoint(model: Model, parameters: Floats) -> dict[str, NDArray[Any]]:
-    """Return the arrays that store *model* at *parameters* (d,), frozen parameters included."""
+    """Build the checkpoint arrays for *model* with the given trainable *parameters*.
+
+    The model's frozen parameters are included.
+    """
     fixed = [array.ravel() for array in _frozen_arrays(model).values()]
     values = np.concatenate([parameters, *fixed]) if fixed else parameters
     arrays: dict[str, NDArray[Any]] = {'parameters': values, 'layout': layout(model)}
@@ -53,7 +56,7 @@ def checkpoint(model: Model, parameters: Floats) -> dict[str, NDArray[Any]]:
 
 
 def restore(model: Model, held: Mapping[str, NDArray[Any]]) -> Floats:
-    """Load a checkpoint's frozen parameters into *model*, and return its trainable ones (d,).
+    """Load a checkpoint's frozen parameters into *model* and return the trainable parameters.
 
     Raises
     ------
@@ -68,7 +71,7 @@ def restore(model: Model, held: Mapping[str, NDArray[Any]]) -> Floats:
 
 
 def layout(model: Model) -> NDArray[np.str_]:
-    """Return layer, name and shape of each array: the trainable ones, then the frozen ones.
+    """Describe each parameter array by its layer, name and shape, trainable arrays first.
 
     Examples
     --------
@@ -81,41 +84,42 @@ def layout(model: Model) -> NDArray[np.str_]:
 
 
 def check_same(model: Model, held: Mapping[str, NDArray[Any]]) -> None:
-    """Check that a checkpoint belongs to this model.
+    """Check that a checkpoint matches the architecture of *model*.
 
     Raises
     ------
     DataError
         If it does not. The message names the first difference.
     """
-    parameters, wanted = held['parameters'], layout(model)
+    parameters, expected = held['parameters'], layout(model)
     size = model.dimension + sum(array.size for array in _frozen_arrays(model).values())
     if parameters.shape != (size,):
         raise DataError(
-            f'the checkpoint has {parameters.size} parameters, but the model has {size}; '
-            'start from a run of the same model, or use start_layers: fitting'
+            f'The checkpoint has {parameters.size} parameters, but the model has {size}. Use '
+            'a checkpoint of the same model, or set `start_layers: fitting`.'
         )
-    if 'layout' in held and held['layout'].tolist() != wanted.tolist():
-        known = dict(enumerate(held['layout'].tolist()))
-        pairs = ((known.get(n, 'nothing'), text) for n, text in enumerate(wanted.tolist()))
+    if 'layout' in held and held['layout'].tolist() != expected.tolist():
+        stored = dict(enumerate(held['layout'].tolist()))
+        pairs = ((stored.get(n, 'nothing'), text) for n, text in enumerate(expected.tolist()))
         theirs, ours = next(pair for pair in pairs if pair[0] != pair[1])
         raise DataError(
-            f'the checkpoint is from a different model: expected {ours}, found {theirs}; '
-            'start from a run of the same model, or use start_layers: fitting'
+            f'The checkpoint is from a different model: expected {ours}, found {theirs}. Use '
+            'a checkpoint of the same model, or set `start_layers: fitting`.'
         )
     statistics = held.get('statistics')
     if statistics is not None and statistics.shape != model.statistics.shape:
         raise DataError(
-            f'the checkpoint has {statistics.size} running statistics, but the model has '
-            f'{model.statistics.size}; start from a run of the same model'
+            f'The checkpoint has {statistics.size} running statistics, but the model has '
+            f'{model.statistics.size}. Use a checkpoint of the same model.'
         )
 
 
 def arranged(model: Model, held: Mapping[str, NDArray[Any]]) -> Mapping[str, NDArray[Any]]:
-    """Reorder a checkpoint's arrays to match the model, if it has all of them.
+    """Reorder a checkpoint's arrays to match the model's layout.
 
-    Other tools store arrays in their own order, and may store more than parameters. A module that
-    is a single layer has names without a layer prefix.
+    The checkpoint is returned unchanged if an array is missing. Other tools store arrays in a
+    different order, and may store more than parameters. A module that is a single layer has names
+    without a layer prefix.
     """
     if 'layout' not in held:
         return held
@@ -132,17 +136,18 @@ def check_vocabulary(known: tuple[str, ...], held: Mapping[str, NDArray[Any]]) -
     """Raise a `DataError` if the checkpoint was trained with another vocabulary."""
     if 'vocabulary' in held and tuple(held['vocabulary'].tolist()) != known:
         raise DataError(
-            'holds a model that was trained with another vocabulary. Use the same text and the '
-            'same dataset options `unit`, `vocabulary` and `lower`'
+            'The checkpoint was trained with a different vocabulary. Use the same text and '
+            'the same dataset options `unit`, `vocab_size` and `lower`.'
         )
 
 
 def fitted(
     model: Model, initial: Floats, held: Mapping[str, NDArray[Any]]
 ) -> tuple[Floats, list[str]]:
-    """Return *initial* (d,) with matching layers loaded from checkpoint *held*, and their names.
+    """Load the layers that match a checkpoint into a copy of the *initial* parameters.
 
-    Their frozen parameters are loaded into *model*.
+    Return the new parameters (d,) and the names of the loaded layers. Frozen parameters of these
+    layers are loaded into *model*.
 
     Raises
     ------
@@ -169,19 +174,23 @@ def common(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
         If there is none.
     """
     if 'layout' not in held:
-        raise DataError('holds no layout of its layers; run it again, or use start_layers: all')
+        raise DataError(
+            'The checkpoint does not store a layer layout. Rerun the scenario that saved it, '
+            'or set `start_layers: all`.'
+        )
     theirs, ours = set(_stored_layout(model, held)), layout(model).tolist()
     complete = set(map(_layer_of, ours)) - {_layer_of(text) for text in ours if text not in theirs}
     layers = [layer.name for layer in model.layers if layer.name in complete]
     if not layers:
         raise DataError(
-            'has no layer in common with this model; start from one with the same first layers'
+            'The checkpoint has no layer in common with this model. Use a checkpoint of a '
+            'model with the same first layers.'
         )
     return layers
 
 
 def _stored_layout(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
-    """Return a checkpoint's layout; PyTorch gives a module's own parameters no layer name."""
+    """Return a checkpoint's layout, adding the root layer name where PyTorch omits it."""
     root = model.root if isinstance(model, TorchModel) else ''
     return [root + text if text.startswith('/') else text for text in held['layout'].tolist()]
 

@@ -81,7 +81,7 @@ class Learning:
         self.model = model
         self.shards = shards
         self.held_out = data.held_out
-        self.server_batch_size = _each(batch, shards)[0] or len(data.held_out.server)
+        self.server_batch_size = _per_worker(batch, shards)[0] or len(data.held_out.server)
         self.initial = frozen(model.init(seeds.stream('initial')))
         if isinstance(model, TorchModel):
             model.init_frozen(seeds.stream('initial'))
@@ -90,14 +90,16 @@ class Learning:
         self.pool = GradientPool(
             regularization.model(model) if regularization else model, data.train
         )
-        self._stand_ins: dict[int, Indices] = {}  # per worker: index of each sample's poisoned copy
+        self._poisoned_index: dict[int, Indices] = {}  # per worker, original to copy
         self._origins = np.arange(len(self.pool.samples.inputs))  # original index of every sample
-        self._misled: set[int] = set()
+        self._attacked: set[int] = set()
         noisy = range(len(shards) if self.model.noise else 0)
         self._noise = [seeds.stream('noise', worker=worker) for worker in noisy]
         self._batches = [
             Batches(shard, size, partial(seeds.stream, 'batches', worker=worker))
-            for worker, (shard, size) in enumerate(zip(shards, _each(batch, shards), strict=True))
+            for worker, (shard, size) in enumerate(
+                zip(shards, _per_worker(batch, shards), strict=True)
+            )
         ]
 
     @classmethod
@@ -114,7 +116,7 @@ class Learning:
         augmentation: Augmentation | None = None,
         regularization: Regularization | None = None,
     ) -> Learning:
-        """Build the learning problem from components whose options are already bound.
+        """Build a `Learning` from dataset, partition and model factories.
 
         The dataset uses the random stream ``data`` and the shards use ``partition``. A fraction of
         the training samples is held out for *validation*, and images get *augmentation*.
@@ -182,7 +184,7 @@ class Learning:
         return 3.0 * self.model.forward_flops * self._batches[worker].size
 
     def request(self, worker: int, parameters: Floats) -> Pending:
-        """Request a worker's gradient at *parameters* (d,) on its next mini-batch."""
+        """Request a worker's gradient at *parameters* on its next mini-batch."""
         batches, noise = self.next_batches(worker, 1)
         return self.pool.request_steps(worker, parameters, batches, GRADIENT, (), noise=noise)
 
@@ -195,7 +197,7 @@ class Learning:
         state: State | None = None,
         factors: Floats | None = None,
     ) -> Pending:
-        """Request a worker's parameters after *steps* local steps from *parameters* (d,).
+        """Request a worker's parameters after *steps* local optimizer steps from *parameters*.
 
         See `GradientPool.request_steps` for *state* and *factors*.
         """
@@ -205,31 +207,31 @@ class Learning:
         )
 
     def next_batches(self, worker: int, steps: int) -> tuple[Indices, Floats | None]:
-        """Sample a worker's next batches (steps, B), and the model's noise for them.
+        """Sample a worker's next *steps* batches and the random numbers that the model requires.
 
-        Use this to sample before the parameters are known, and pass the results to
-        `GradientPool.request_steps`.
+        The batches have shape (steps, B). Use this to sample before the parameters are known, and
+        pass the results to `GradientPool.request_steps`.
         """
         batches = self._batches[worker].take(steps)
-        if worker in self._misled:  # use the poisoned copies
-            batches = self._stand_ins[worker][batches]
+        if worker in self._attacked:  # use the poisoned copies
+            batches = self._poisoned_index[worker][batches]
         if not self._noise:
             return batches, None
         shape = (*batches.shape, self.model.noise)
         return batches, self._noise[worker].random(shape, np.float32)
 
     def as_used(self, worker: int, batches: Indices) -> Indices:
-        """Return the samples that a worker trains on: poisoned copies during a data attack."""
-        if worker not in self._misled or worker not in self._stand_ins:
+        """Map sample indices to their poisoned copies if the worker is under a data attack."""
+        if worker not in self._attacked or worker not in self._poisoned_index:
             return batches
-        return self._stand_ins[worker][self.assigned(batches)]
+        return self._poisoned_index[worker][self.assigned(batches)]
 
     def assigned(self, batches: Indices) -> Indices:
         """Map indices of poisoned copies back to the original samples."""
         return self._origins[batches]
 
     def poison(self, samples: Mapping[int, Samples]) -> None:
-        """Replace the training samples of some workers, one for one.
+        """Replace the training samples of the given workers with poisoned copies.
 
         The workers sample the same mini-batches as before. The dataset itself is unchanged.
 
@@ -238,36 +240,38 @@ class Learning:
         samples : mapping of int to Samples
             The replacements per worker, in the order of its shard.
         """
-        have = self.pool.samples
+        existing = self.pool.samples
         self.pool.samples = Samples(
-            np.concatenate([have.inputs, *(poisoned.inputs for poisoned in samples.values())]),
-            np.concatenate([have.targets, *(poisoned.targets for poisoned in samples.values())]),
+            np.concatenate([existing.inputs, *(poisoned.inputs for poisoned in samples.values())]),
+            np.concatenate(
+                [existing.targets, *(poisoned.targets for poisoned in samples.values())]
+            ),
         )
-        known = len(have.inputs)
+        offset = len(existing.inputs)
         for worker, poisoned in samples.items():
-            stand_ins = np.arange(len(have.inputs))
-            stand_ins[self.shards[worker]] = known + np.arange(len(poisoned.inputs))
-            known += len(poisoned.inputs)
-            self._stand_ins[worker] = stand_ins
+            copy_indices = np.arange(len(existing.inputs))
+            copy_indices[self.shards[worker]] = offset + np.arange(len(poisoned.inputs))
+            offset += len(poisoned.inputs)
+            self._poisoned_index[worker] = copy_indices
             self._origins = np.concatenate([self._origins, self.shards[worker]])
             self.mislead(worker, on=True)
 
     def mislead(self, worker: int, *, on: bool) -> None:
         """Switch a poisoned worker between its poisoned and its original samples."""
-        (self._misled.add if on else self._misled.discard)(worker)
+        (self._attacked.add if on else self._attacked.discard)(worker)
 
     def statistics(self) -> Floats:
-        """Return the running statistics (s,) of the run's model.
+        """Return the running statistics of the global model, such as those of batch norm.
 
-        These are `model_statistics` if the training algorithm has set them, and otherwise the mean
-        over all workers.
+        The result has shape (s,). It is `model_statistics` if the training algorithm has set that,
+        and otherwise the mean over all workers.
         """
         if self.model_statistics is not None:
             return self.model_statistics
         return self.worker_statistics(range(len(self.shards)))
 
     def worker_statistics(self, workers: Sequence[int]) -> Floats:
-        """Return the running statistics (s,) averaged over *workers*."""
+        """Return the mean of the running statistics of *workers*."""
         if not self.model.statistics.size:
             return self.model.statistics
         running = np.stack([self.pool.running(worker) for worker in workers])
@@ -288,16 +292,17 @@ class Learning:
     def evaluate_on(
         self, samples: Samples, parameters: Floats, statistics: Floats | None = None
     ) -> Evaluation:
-        """Return the loss and accuracy of *parameters* (d,) or (P, d) on any samples.
+        """Evaluate one parameter vector, or a stack of them, on the given samples.
 
-        The running *statistics*, (s,) or (P, s), default to those of the run's model.
+        *parameters* has shape (d,) or (P, d). The running *statistics*, (s,) or (P, s), default to
+        those of the global model.
         """
         if statistics is None:
             return self._on(samples, parameters, None)
         return self.model.evaluate(parameters, *samples, statistics)
 
     def validation_loss(self, parameters: Floats) -> float:
-        """Return the loss of *parameters* (d,) on the validation set.
+        """Return the loss of *parameters* on the validation set.
 
         Raises
         ------
@@ -306,14 +311,14 @@ class Learning:
         """
         if self.data.validation is None:
             raise DataError(
-                'validation: there is no validation set. Set learning.validation.fraction.'
+                'validation: This run has no validation set. Set `learning.validation.fraction`.'
             )
         return float(self._on(self.data.validation, parameters, None).loss)
 
     def training_loss(
         self, parameters: Floats, workers: Sequence[int] | None = None
     ) -> NDArray[np.float64]:
-        """Return the loss on the whole training set; the arguments are those of `evaluate`."""
+        """Return the loss on the whole training set. See `evaluate` for the arguments."""
         return self._on(self.data.train, parameters, workers).loss
 
     def _on(
@@ -337,7 +342,7 @@ def deal(
     server_samples: int = 0,
     client_test_fraction: float = 0.0,
 ) -> tuple[Dataset, Shards]:
-    """Split off the validation set, partition the rest over the workers, and augment it.
+    """Partition a dataset among the workers, with optional validation split and augmentation.
 
     Parameters
     ----------
@@ -362,8 +367,8 @@ def deal(
     if validation is not None:
         data = with_validation(data, validation, seeds.stream('validation'))
     by_column = getattr(partition, 'name', None) in BY_COLUMN
-    known = data.columns if by_column else data.train.targets
-    shards = partition(seeds.stream('partition'), known, workers)
+    partition_keys = data.columns if by_column else data.train.targets
+    shards = partition(seeds.stream('partition'), partition_keys, workers)
     if isinstance(shards, SkewedShards):
         data = shards.apply(data, seeds.stream('feature skew'))
         shards = list(shards)
@@ -373,5 +378,5 @@ def deal(
     return augmented(data, shards, augmentation, seeds.stream('augmentation'))
 
 
-def _each(batch: int | Sequence[int | None] | None, shards: Shards) -> Sequence[int | None]:
+def _per_worker(batch: int | Sequence[int | None] | None, shards: Shards) -> Sequence[int | None]:
     return batch if isinstance(batch, Sequence) else [batch] * len(shards)

@@ -40,20 +40,20 @@ class Pending:
 
     @property
     def value(self) -> Floats:
-        """The gradient (d,), or the parameters (d,) after the last step; read-only."""
-        return self._looked_at().value
+        """The read-only gradient, or the parameters after the last local step."""
+        return self._resolve().value
 
     @property
     def loss(self) -> float:
         """The mean loss over the batch and over all steps."""
-        return self._looked_at().loss
+        return self._resolve().loss
 
     @property
     def state(self) -> State:
-        """State of the optimizer after the last step; () for a gradient."""
-        return self._looked_at().state
+        """The optimizer state after the last step, or an empty tuple for a gradient request."""
+        return self._resolve().state
 
-    def _looked_at(self) -> Result:
+    def _resolve(self) -> Result:
         pool = self._pool
         if pool is not None:
             self._pool = None
@@ -62,7 +62,7 @@ class Pending:
 
 
 class GradientPool:
-    """Collects gradient requests, and computes them together when the first result is read.
+    """A pool of gradient requests that are computed as a batch when the first result is read.
 
     Simulated time does not depend on values, so a gradient is needed only when it is read, and by
     then many are outstanding. Read-only parameters (`arrays.frozen`) are kept by reference, so a
@@ -105,16 +105,16 @@ class GradientPool:
         self.samples = samples
         self.statistics = model.statistics
         self._running: dict[int, Floats] = {}
-        self._asked: list[ref[Pending]] = []  # outstanding requests, oldest first
+        self._requested: list[ref[Pending]] = []  # outstanding requests, oldest first
 
     def __len__(self) -> int:
         """Return the number of outstanding requests that are still referenced."""
-        return len(self._wanted())
+        return len(self._outstanding())
 
     def request(
         self, worker: int, parameters: Floats, batch: Indices, noise: Floats | None = None
     ) -> Pending:
-        """Request the gradient at *parameters* (d,).
+        """Request a worker's gradient at *parameters* on the given batch.
 
         Parameters
         ----------
@@ -163,16 +163,16 @@ class GradientPool:
             factors,
         )
         pending = Pending(self, worker, request)
-        self._asked.append(ref(pending))
+        self._requested.append(ref(pending))
         return pending
 
     def compute(self) -> None:
         """Compute all outstanding requests that are still referenced."""
-        for group in _by_kind(self._wanted()):
+        for group in _by_kind(self._outstanding()):
             results = compute_batch(self.model, self.samples, [request for _, request in group])
             for (pending, _), result in zip(group, results, strict=True):
                 pending.result, pending.request = Result(*result), None
-        self._asked.clear()
+        self._requested.clear()
 
     def settle(self, pending: Pending) -> None:
         """Compute *pending* if necessary, and update its worker's running statistics."""
@@ -188,18 +188,18 @@ class GradientPool:
             self._running[worker] = remains * before + statistics
 
     def running(self, worker: int) -> Floats:
-        """Return the running statistics (s,) that a worker has measured so far."""
+        """Return a worker's current running statistics, such as batch norm means and variances."""
         return self._running.get(worker, self.statistics)
 
-    def _wanted(self) -> list[tuple[Pending, GradientRequest]]:
-        asked = [pending for reference in self._asked if (pending := reference()) is not None]
-        return [(pending, pending.request) for pending in asked if pending.request is not None]
+    def _outstanding(self) -> list[tuple[Pending, GradientRequest]]:
+        alive = [pending for reference in self._requested if (pending := reference()) is not None]
+        return [(pending, pending.request) for pending in alive if pending.request is not None]
 
 
 def _by_kind(
-    wanted: list[tuple[Pending, GradientRequest]],
+    outstanding: list[tuple[Pending, GradientRequest]],
 ) -> list[list[tuple[Pending, GradientRequest]]]:
     groups: defaultdict[object, list[tuple[Pending, GradientRequest]]] = defaultdict(list)
-    for item in wanted:
+    for item in outstanding:
         groups[item[1].kind].append(item)
     return list(groups.values())

@@ -21,7 +21,7 @@ SAMPLES = 256
 
 
 class Probe:
-    """Computes diagnostics of a model on a fixed subset of the training samples.
+    """Model diagnostics, computed on a fixed subset of the training samples.
 
     ``dead_units`` is the fraction of hidden units (or convolution channels) whose output is
     constant, such as a ReLU that never fires, overall and per layer (``dead_units/3-relu``).
@@ -70,7 +70,7 @@ class Probe:
             check_grams(model)
 
     def __call__(self, parameters: Floats) -> Iterator[tuple[str, float]]:
-        """Yield the name and value of each requested diagnostic at *parameters* (d,)."""
+        """Yield the name and value of each requested diagnostic for *parameters*."""
         if 'dead_units' in self._measures:
             yield from self._dead(parameters)
         if 'gradient_norms' in self._measures:
@@ -91,10 +91,10 @@ class Probe:
     def _grams(self, parameters: Floats) -> Iterator[tuple[str, float]]:
         model = check_grams(self._learning.model)
         yield 'grams', float((parameters > 0).sum())
-        shares = model.unseen(parameters, *self._learning.data.test)
-        for layer, share in zip(model.layers, shares, strict=True):
-            yield f'unseen_grams/{layer.name}', share
-        yield 'unseen_grams', shares[-1]
+        fractions = model.unseen(parameters, *self._learning.data.test)
+        for layer, fraction in zip(model.layers, fractions, strict=True):
+            yield f'unseen_grams/{layer.name}', fraction
+        yield 'unseen_grams', fractions[-1]
 
     @DIVERGENCE
     def _norms(self, parameters: Floats) -> Iterator[tuple[str, float]]:
@@ -112,7 +112,7 @@ class Probe:
 def check_grams(model: Model) -> Ngram:
     """Return *model* if it is an n-gram model; otherwise raise a `DataError`."""
     if not isinstance(model, Ngram):
-        raise DataError('grams: this model does not count n-grams. Use the model `ngram`.')
+        raise DataError('grams: This model does not count n-grams. Use the `ngram` model.')
     return model
 
 
@@ -120,4 +120,4 @@ def check_hidden(model: Model, data: Dataset) -> None:
     """Raise a `DataError` if the model has no hidden units."""
     start = np.zeros(model.dimension, np.float32)
     if not any(model.signals(start, data.train.inputs[:1])):
-        raise DataError('dead_units: this model has no hidden units. Use mlp or cnn.')
+        raise DataError('dead_units: This model has no hidden units. Use `mlp` or `cnn`.')

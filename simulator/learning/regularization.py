@@ -22,7 +22,7 @@ _CLIP_NORM = Alias(was='clip_norm')
 
 @accepts_aliases
 class Regularization(NamedTuple):
-    """The penalties and limits on weights and gradients; see `regularization`."""
+    """Settings for weight penalties and gradient clipping, created by `regularization`."""
 
     l1: float
     l2: float

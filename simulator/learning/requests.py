@@ -89,23 +89,23 @@ class Result(NamedTuple):
     remains: float
 
 
-Plain: TypeAlias = tuple[Floats, float, State, Floats, float]  # the parts of a `Result`
+ResultTuple: TypeAlias = tuple[Floats, float, State, Floats, float]  # the parts of a `Result`
 
 
 def compute_batch(
     model: Model, samples: Samples, requests: Sequence[GradientRequest]
-) -> Iterator[Plain]:
-    """Compute compatible requests in batches; results are bitwise identical to unbatched ones.
+) -> Iterator[ResultTuple]:
+    """Compute compatible gradient requests in batches.
 
-    Requests are batched as far as they fit the cache. If only one worker fits, workers run in
-    parallel threads. Results are plain tuples, which are six times faster to create than a
-    `Result`.
+    The results are bitwise identical to unbatched ones. Requests are batched as far as they fit the
+    cache. If only one worker fits, workers run in parallel threads. Results are plain tuples, which
+    are six times faster to create than a `Result`.
     """
     size = model.footprint(requests[0].batches.shape[1])
     parts = [requests[chunk] for chunk in chunks(len(requests), size)]
     alone = 1 < len(parts) == len(requests) and getattr(model, 'concurrent', False)
     threads = _threads() if alone else None
-    compute = partial(_together, model, samples)
+    compute = partial(_compute_chunk, model, samples)
     return chain.from_iterable((threads.map if threads else map)(compute, parts))
 
 
@@ -128,7 +128,9 @@ def _threads() -> ThreadPoolExecutor | None:
 
 
 @DIVERGENCE
-def _together(model: Model, samples: Samples, requests: Sequence[GradientRequest]) -> list[Plain]:
+def _compute_chunk(
+    model: Model, samples: Samples, requests: Sequence[GradientRequest]
+) -> list[ResultTuple]:
     parameters = _stacked([request.parameters for request in requests])
     state = _stacked_states([request.state for request in requests])
     losses, added = [], np.zeros((len(requests), model.statistics.size), parameters.dtype)
@@ -157,7 +159,10 @@ def _fused_step(
     batch: tuple[NDArray[Any], NDArray[Any]],
     factor: float | Floats,
 ) -> tuple[Floats, Floats] | None:
-    """Return losses and new parameters, if the model has a kernel for a whole step of *update*."""
+    """Run one optimizer step with a fused kernel, and return the losses and new parameters.
+
+    Return None if the model has no kernel for *update*.
+    """
     if isinstance(update, SgdUpdate) and not update.weight_decay and isinstance(model, Network):
         lr = learning_rate(update.lr, factor, parameters)
         return model.fused_sgd_step(parameters, *batch, lr)
@@ -180,7 +185,7 @@ def _step_by_step(
 
 
 def _rows(stack: Floats) -> list[Floats]:
-    """Return read-only copies of the rows of a stack."""
+    """Return a read-only copy of each row of *stack*."""
     if len(stack) == 1 or not stack.size:
         return [frozen(stack[0])] * len(stack)
     # a view would keep the whole stack alive

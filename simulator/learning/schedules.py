@@ -1,4 +1,4 @@
-"""Learning-rate schedules, as factors on the optimizer's learning rate."""
+"""Learning-rate schedules, expressed as multipliers of the optimizer's learning rate."""
 
 from __future__ import annotations
 
@@ -71,7 +71,9 @@ def cosine(
 
 
 def warmup(*, rounds: Annotated[float, Gt(0)]) -> Schedule:
-    """Increase the learning rate linearly from 1/rounds of its value, then keep it constant.
+    """Increase the learning rate linearly during warmup, then keep it constant.
+
+    The first step uses 1 / `rounds` of the full learning rate.
 
     Parameters
     ----------

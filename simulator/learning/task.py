@@ -55,7 +55,7 @@ class Task(NamedTuple):
 
 
 def check_plain(name: str, task: Task) -> None:
-    """Reject token inputs and per-step targets for a model that does not handle sequences.
+    """Check that a task has neither token inputs nor per-step targets.
 
     Raises
     ------
@@ -66,12 +66,15 @@ def check_plain(name: str, task: Task) -> None:
     --------
     >>> check_plain('mlp', Task((16,), 64, tokens=64, steps=16))
     Traceback (most recent call last):
-    simulator.errors.DataError: mlp: the dataset has sequences of tokens. Use rnn, lstm, gru or \
-transformer.
+    simulator.errors.DataError: mlp: This model does not support sequences of tokens. Use `rnn`, \
+`lstm`, `gru` or `transformer`.
     """
     if task.tokens or task.steps:
         what = 'sequences of tokens' if task.tokens else 'one target per time step'
-        raise DataError(f'{name}: the dataset has {what}. Use rnn, lstm, gru or transformer.')
+        raise DataError(
+            f'{name}: This model does not support {what}. Use `rnn`, `lstm`, `gru` or '
+            '`transformer`.'
+        )
 
 
 def looks_channels_first(shape: tuple[int, ...]) -> bool:
@@ -86,10 +89,10 @@ def looks_channels_first(shape: tuple[int, ...]) -> bool:
 
 
 def check_channels_last(user: str, shape: tuple[int, ...]) -> None:
-    """Reject square grayscale or color images that have their channels first."""
+    """Raise a `DataError` if *shape* is that of a square channels-first image."""
     if looks_channels_first(shape) and shape[0] in (1, 3) and shape[1] == shape[2]:
         raise DataError(
-            f'{user}: expected images of shape (height, width, channels), but {shape} has its '
-            'channels first. Set `layout: channels_first` on the npz dataset, or move the '
-            'channels last.'
+            f'{user}: Expected images of shape (height, width, channels), found the '
+            f'channels-first shape {shape}. Set `layout: channels_first` on the `npz` '
+            'dataset, or move the channels to the last axis.'
         )

@@ -14,7 +14,7 @@ from simulator.learning.models import Model
 
 __all__ = ['WordVectors']
 
-Found = list[tuple[str, float]]
+Neighbors = list[tuple[str, float]]
 
 
 class WordVectors:
@@ -41,7 +41,7 @@ class WordVectors:
 
     @classmethod
     def of(cls, model: Model, parameters: Floats, vocabulary: Sequence[str]) -> WordVectors:
-        """Return the vectors of a model's embedding.
+        """Extract the word vectors from a model's embedding layer.
 
         Raises
         ------
@@ -51,12 +51,13 @@ class WordVectors:
         embeddings = [layer for layer in model.layers if layer.name.endswith('-embedding')]
         if not embeddings or not vocabulary:
             raise DataError(
-                'this model has no word embeddings. Use lstm, transformer or window_mlp on text.'
+                'This model has no word embeddings. Use `lstm`, `transformer` or '
+                '`window_mlp` with a text dataset.'
             )
         place, shape = embeddings[0].arrays['vectors']
         return cls(vocabulary, parameters[place].reshape(shape))
 
-    def nearest(self, word: str, count: int = 10) -> Found:
+    def nearest(self, word: str, count: int = 10) -> Neighbors:
         """Return the words most similar to *word*, with their cosine similarities.
 
         Raises
@@ -66,7 +67,7 @@ class WordVectors:
         """
         return self._closest(self._vector(word), {word}, count)
 
-    def analogy(self, first: str, second: str, third: str, count: int = 10) -> Found:
+    def analogy(self, first: str, second: str, third: str, count: int = 10) -> Neighbors:
         """Return the words nearest to ``second - first + third``.
 
         References
@@ -91,8 +92,8 @@ class WordVectors:
         vector: NDArray[np.float64] = self._vectors[self._numbers[word]]
         return vector
 
-    def _closest(self, vector: NDArray[np.float64], known: set[str], count: int) -> Found:
+    def _closest(self, vector: NDArray[np.float64], excluded: set[str], count: int) -> Neighbors:
         cosines = self._vectors @ vector / max(float(np.linalg.norm(vector)), 1e-12)
         ordered = ((self._vocabulary[n], float(cosines[n])) for n in np.argsort(-cosines))
-        rest = [pair for pair in ordered if pair[0] not in known and pair[0] not in MARKS]
+        rest = [pair for pair in ordered if pair[0] not in excluded and pair[0] not in MARKS]
         return rest[:count]

@@ -89,7 +89,7 @@ def test_inputs_of_the_stored_runs_pass_all_checks(release):
 @pytest.mark.parametrize(
     ('name', 'warning'),
     [
-        ('embedding', 'embedding has no effect'),
+        ('embedding', '`embedding` has no effect'),
         ('key_liars', ''),
         ('key_mimic', ''),
         ('key_minimize', ''),

@@ -48,7 +48,7 @@ def test_an_archive_that_unpacks_to_more_than_memory_is_refused(monkeypatch, tmp
     assert len(raw) < 10**6
     monkeypatch.setattr(memory, 'free_memory', lambda: 1e8)
     monkeypatch.setattr('simulator.learning.data.archives.check_expansion', lambda *_: None)
-    with pytest.raises(DataError, match=r'zeros\.npz: does not fit .* 160 MB'):
+    with pytest.raises(DataError, match=r'zeros\.npz: .*160 MB .* Use a smaller file'):
         archive('zeros.npz', raw)
 
 

@@ -1,4 +1,4 @@
-"""Open NumPy archives (.npz) without decompressing more than is needed."""
+"""Lazy reader for NumPy archives (.npz)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 from numpy.lib import format as npy
 from numpy.typing import NDArray
 
-from simulator.errors import DataError
+from simulator.errors import DataError, as_sentence
 from simulator.files.compressed import check_expansion
 from simulator.memory import refuse_above
 
@@ -21,7 +21,9 @@ __all__ = ['Archive']
 
 
 class Archive(Mapping[str, NDArray[Any]]):
-    """The arrays of an .npz file by name. An array is decompressed only when it is accessed.
+    """A read-only mapping from names to the arrays of an .npz file.
+
+    An array is decompressed only when it is accessed.
 
     Attributes
     ----------
@@ -37,7 +39,10 @@ class Archive(Mapping[str, NDArray[Any]]):
     def __init__(self, path: str, raw: bytes):
         self._path = path
         if raw.startswith(npy.MAGIC_PREFIX):
-            raise DataError(f'{path}: no named arrays; save inputs and targets with numpy.savez.')
+            raise DataError(
+                f'{path}: The file contains no named arrays. Save the inputs and targets with '
+                '`numpy.savez`.'
+            )
         with self._reading():
             self._zip = zipfile.ZipFile(BytesIO(raw))
             members = [info for info in self._zip.infolist() if info.filename.endswith('.npy')]
@@ -49,7 +54,10 @@ class Archive(Mapping[str, NDArray[Any]]):
             refuse_above(size, 'the archive')
             self.shapes = {name: self._shape(info) for name, info in self._members.items()}
         if not members:
-            raise DataError(f'{path}: no named arrays; save inputs and targets with numpy.savez.')
+            raise DataError(
+                f'{path}: The file contains no named arrays. Save the inputs and targets with '
+                '`numpy.savez`.'
+            )
 
     def __getitem__(self, name: str) -> NDArray[Any]:
         member = self._members[name]
@@ -82,7 +90,7 @@ class Archive(Mapping[str, NDArray[Any]]):
             raise
         except MemoryError as error:
             raise DataError(
-                f'{self._path}: does not fit into memory ({error}); use a smaller file.'
+                f'{self._path}: {as_sentence(str(error))} Use a smaller file.'
             ) from None
         except (
             ValueError,
@@ -92,4 +100,6 @@ class Archive(Mapping[str, NDArray[Any]]):
             zipfile.BadZipFile,
             zlib.error,
         ) as error:
-            raise DataError(f'{self._path}: not a NumPy archive of numbers ({error}).') from None
+            raise DataError(
+                f'{self._path}: The file is not a valid NumPy archive of numeric arrays ({error}).'
+            ) from None

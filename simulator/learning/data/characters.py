@@ -1,4 +1,4 @@
-"""Short strings tokenized by character, for next-character prediction or classification."""
+"""Character-level datasets for next-character prediction and text classification."""
 
 from __future__ import annotations
 
@@ -33,14 +33,15 @@ def character_dataset(
     columns: Columns,
     clients: NDArray[Any] | None,
 ) -> Dataset:
-    """Return a dataset of strings with one target each.
+    """Build a character-level dataset from strings that have one target each.
 
-    Targets that are single characters are predicted over the vocabulary; others are classes.
+    If all targets are single characters, the task is next-character prediction. Otherwise, the
+    targets are class labels.
 
     Parameters
     ----------
     name : str
-        For messages.
+        The dataset name to use in error messages.
     arrays : sequence of two or four arrays, shape (N,)
         Training strings and targets, optionally followed by test strings and targets.
     sha256 : str, optional
@@ -69,10 +70,14 @@ def character_dataset(
         vocabulary = _tokenize(inputs)
     for tokens in inputs:
         if (empty := np.flatnonzero(tokens[:, 0] == NONE)).size:
-            raise DataError(f'{name}: the text of sample {empty[0]} is empty. Remove the sample.')
+            raise DataError(f'{name}: The text of sample {empty[0]} is empty. Remove the sample.')
     train, *tests = map(Samples, inputs, targets)
     if not tests:
-        is_test = _tails(clients, len(inputs[0])) if predicts_next else held_out(train.targets)
+        is_test = (
+            _last_fifth_per_client(clients, len(inputs[0]))
+            if predicts_next
+            else held_out(train.targets)
+        )
         train, *tests = (Samples(inputs[0][rows], targets[0][rows]) for rows in (~is_test, is_test))
         columns = {key: values[~is_test] for key, values in columns.items()}
     task = Task((width,), len(classes or vocabulary), tokens=len(vocabulary))
@@ -83,7 +88,7 @@ def character_dataset(
 
 
 def _code_points(texts: NDArray[np.str_], width: int) -> NDArray[np.int32]:
-    """Return a new array (N, width) of Unicode code points, padded with 0."""
+    """Convert strings to a zero-padded array of Unicode code points with shape (N, width)."""
     return texts.astype(f'U{width}').view(np.int32).reshape(len(texts), width)
 
 
@@ -104,8 +109,11 @@ def _tokenize(arrays: Sequence[NDArray[np.int32]]) -> tuple[str, ...]:
     return (*MARKS, *map(chr, np.flatnonzero(occurs)))
 
 
-def _tails(clients: NDArray[Any] | None, samples: int) -> NDArray[np.bool_]:
-    """Select the last fifth of each client's samples: at least one, but never the only one."""
+def _last_fifth_per_client(clients: NDArray[Any] | None, samples: int) -> NDArray[np.bool_]:
+    """Return a mask that selects the last fifth of each client's samples.
+
+    At least one sample per client is selected, unless the client has only one.
+    """
     keys = np.zeros(samples) if clients is None else clients
     _, groups, sizes = np.unique(keys, return_inverse=True, return_counts=True)
     from_end = np.empty(samples, np.intp)

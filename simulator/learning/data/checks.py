@@ -11,7 +11,7 @@ from simulator.errors import DataError
 
 
 def check(name: str, inputs: NDArray[Any], targets: NDArray[Any]) -> None:
-    """Reject non-numeric or mismatched training arrays, and labels that are not 0..c-1.
+    """Check that the training arrays are numeric, equally long and labeled 0..c-1.
 
     Raises
     ------
@@ -22,7 +22,7 @@ def check(name: str, inputs: NDArray[Any], targets: NDArray[Any]) -> None:
     --------
     >>> check('small', np.zeros((2, 3)), np.array([0, 2]))
     Traceback (most recent call last):
-    simulator.errors.DataError: small: classes must be numbered 0, 1, ...; found [0 2].
+    simulator.errors.DataError: small: Classes must be numbered 0, 1, ..., found [0 2].
     """
     _check_numbers(name, inputs, targets)
     if targets.ndim > 1:
@@ -30,11 +30,12 @@ def check(name: str, inputs: NDArray[Any], targets: NDArray[Any]) -> None:
     classes = np.unique(targets)
     if len(classes) < 2:
         raise DataError(
-            f'{name}: all targets are {classes}; classification needs at least two classes.'
+            f'{name}: Classification requires at least two classes, but all targets are '
+            f'{classes[0]}.'
         )
     if (classes != np.arange(len(classes))).any():
         shown = np.array2string(classes, threshold=10)
-        raise DataError(f'{name}: classes must be numbered 0, 1, ...; found {shown}.')
+        raise DataError(f'{name}: Classes must be numbered 0, 1, ..., found {shown}.')
 
 
 def check_test(
@@ -44,7 +45,7 @@ def check_test(
     test_inputs: NDArray[Any],
     test_targets: NDArray[Any],
 ) -> None:
-    """Reject a test set that does not match the training set.
+    """Check that the test set has the same sample shapes and classes as the training set.
 
     Raises
     ------
@@ -55,25 +56,28 @@ def check_test(
     for part, train, test in (('inputs', inputs, test_inputs), ('targets', targets, test_targets)):
         if train.shape[1:] != test.shape[1:]:
             raise DataError(
-                f'{name}: training {part} have shape {train.shape[1:]}, but test {part} have '
-                f'{test.shape[1:]}.'
+                f'{name}: The training {part} have shape {train.shape[1:]}, but the test '
+                f'{part} have shape {test.shape[1:]}.'
             )
     if targets.ndim == 1 and not np.isin(test_targets, targets).all():
         unseen = np.setdiff1d(test_targets, targets)
-        raise DataError(f'{name}: test classes {unseen} do not occur in the training set.')
+        raise DataError(f'{name}: The test classes {unseen} do not occur in the training set.')
 
 
 def _check_numbers(name: str, inputs: NDArray[Any], targets: NDArray[Any]) -> None:
     for part, array in (('inputs', inputs), ('targets', targets)):
         if array.dtype.kind not in 'iufb':
-            raise DataError(f'{name}: {part} are {array.dtype}, not numbers.')
+            raise DataError(f'{name}: The {part} must be numeric, found dtype {array.dtype}.')
         if not array.ndim or not array.size:
-            raise DataError(f'{name}: there are no {part}.')
+            raise DataError(f'{name}: The dataset contains no {part}.')
         if not np.isfinite(array).all():
             row = np.argwhere(~np.isfinite(array))[0][0]
             raise DataError(
-                f'{name}: {part} of sample {row} are NaN or infinite. Remove the sample or '
-                'fill in the values.'
+                f'{name}: The {part} of sample {row} contain NaN or infinite values. Remove '
+                'the sample or replace these values.'
             )
     if len(inputs) != len(targets):
-        raise DataError(f'{name}: found {len(inputs)} inputs but {len(targets)} targets.')
+        raise DataError(
+            f'{name}: Expected one target per input, found {len(inputs)} inputs and '
+            f'{len(targets)} targets.'
+        )

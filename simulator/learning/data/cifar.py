@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from simulator.errors import DataError
 from simulator.learning.data.dataset import Dataset
-from simulator.learning.data.files import InputFiles, digest, made, read_parts
+from simulator.learning.data.files import InputFiles, dataset_from_arrays, digest, read_parts
 
 __all__ = ['cifar']
 
@@ -53,18 +53,21 @@ def cifar(
         batches = [parse_batch(name, raw, labels) for name, raw in files]
         arrays += [np.concatenate(column) for column in zip(*batches, strict=True)]
     sha = digest(*(raw for files in parts for _, raw in files))
-    return made(parts[0][0][0], arrays, sha, kind='classes')
+    return dataset_from_arrays(parts[0][0][0], arrays, sha, kind='classes')
 
 
 def parse_batch(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Return the images (N, 32, 32, 3) and the classes (N,) of one file."""
+    """Parse a CIFAR batch file into images of shape (N, 32, 32, 3) and their labels."""
     pixels, classes = (_pickled if raw[:1] == b'\x80' else _binary)(path, raw, labels)
     images = pixels.reshape(-1, CHANNELS, SIDE, SIDE).transpose(0, 2, 3, 1)
     return images, classes
 
 
 def _binary(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Read binary records: one label, or a coarse and a fine label, followed by the pixels."""
+    """Parse a CIFAR batch in the binary format.
+
+    Each record holds one label, or a coarse and a fine label, followed by the pixels.
+    """
     for label_bytes in (1, 2):
         if raw and len(raw) % (label_bytes + PIXELS) == 0:
             records = np.frombuffer(raw, np.uint8).reshape(-1, label_bytes + PIXELS)
@@ -72,8 +75,8 @@ def _binary(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArra
                 :, 0 if labels == 'coarse' else label_bytes - 1
             ]
     raise DataError(
-        f'{path}: not a CIFAR batch: expected records of 3073 or 3074 bytes, found {len(raw)} '
-        'bytes in total.'
+        f'{path}: The file is not a CIFAR batch. Expected records of 3073 or 3074 bytes, '
+        f'found {len(raw)} bytes in total.'
     )
 
 
@@ -82,17 +85,20 @@ def _pickled(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArr
         loaded = _Unpickler(BytesIO(raw), encoding='bytes').load()
     except DataError as error:
         raise DataError(f'{path}: {error}') from None
-    except Exception as error:  # noqa: BLE001 - whatever a damaged pickle leads to
-        raise DataError(f'{path}: not a CIFAR pickle ({type(error).__name__}: {error}).') from None
+    except Exception as error:  # noqa: BLE001  # noqa: BLE001 - a damaged pickle can raise anything
+        raise DataError(
+            f'{path}: The file is not a valid CIFAR pickle ({type(error).__name__}: {error}).'
+        ) from None
     batch = {_text(key): value for key, value in loaded.items()} if isinstance(loaded, dict) else {}
     pixels = batch.get('data')
     classes = np.asarray(batch.get(f'{labels}_labels', batch.get('labels', [])))
     if not isinstance(pixels, np.ndarray) or pixels.dtype != np.uint8 or pixels.size % PIXELS:
         raise DataError(
-            f'{path}: not a CIFAR batch: expected `data` with {PIXELS} bytes per image.'
+            f'{path}: The file is not a CIFAR batch. Expected a `data` array with {PIXELS} '
+            'bytes per image.'
         )
     if classes.dtype.kind not in 'iu' or classes.shape != (pixels.size // PIXELS,):
-        raise DataError(f'{path}: not a CIFAR batch: expected one label per image.')
+        raise DataError(f'{path}: The file is not a CIFAR batch. Expected one label per image.')
     return pixels, classes
 
 
@@ -101,7 +107,7 @@ def _text(key: object) -> str:
 
 
 def _empty(*_: object) -> NDArray[Any]:
-    """Replace NumPy's array reconstructor; unpickling then sets the shape and the data."""
+    """Return an empty array for the unpickler to fill, in place of NumPy's `_reconstruct`."""
     return np.ndarray((0,), np.uint8)
 
 
@@ -119,9 +125,9 @@ _ALLOWED_GLOBALS: Mapping[tuple[str, str], Any] = {
 
 
 class _Unpickler(pickle.Unpickler):
-    """An unpickler that builds only plain data and arrays."""
+    """A restricted unpickler that only creates built-in containers and NumPy arrays."""
 
     def find_class(self, module: str, name: str) -> Any:
         if (module, name) not in _ALLOWED_GLOBALS:
-            raise DataError(f'the pickle calls {module}.{name}, which is not allowed.')
+            raise DataError(f'The pickle calls {module}.{name}, which is not allowed.')
         return _ALLOWED_GLOBALS[module, name]

@@ -1,4 +1,4 @@
-"""Columns of a data table: numeric or categorical, with their missing values."""
+"""Parsing of numeric and categorical table columns, including missing values."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ class Column(NamedTuple):
     ----------
     name : str
     position : int
-        Its index in the table.
+        The index of the column in the table.
     gaps : array of bool, shape (N,)
-        Which cells are missing.
+        Mask of the missing cells.
     numbers : array, shape (N,), optional
         The values of a numeric column, NaN where missing.
     cells : pyarrow.ChunkedArray of str, optional
@@ -44,7 +44,7 @@ class Column(NamedTuple):
     cells: Any = None
 
     def select(self, rows: NDArray[np.intp]) -> Column:
-        """Return the column with only these rows, which are distinct and in ascending order."""
+        """Return a copy of the column restricted to *rows*, which must be unique and sorted."""
         if len(rows) == len(self.gaps):
             return self
         if self.numbers is None:
@@ -52,7 +52,7 @@ class Column(NamedTuple):
         return self._replace(gaps=self.gaps[rows], numbers=self.numbers[rows])
 
     def categories(self) -> tuple[list[str], NDArray[np.intp]]:
-        """Return the distinct cells in sorted order, and each row's index among them."""
+        """Return the sorted category names and the category index of each row."""
         names, codes = _encode(self.cells)
         order = sorted(range(len(names)), key=names.__getitem__)
         return [names[index] for index in order], np.argsort(order)[codes]
@@ -76,7 +76,7 @@ class Column(NamedTuple):
 
 
 class TrainingCells(Mapping[str, NDArray[Any]]):
-    """The cells of the training rows by column name, converted only when they are used."""
+    """A lazy mapping from column names to the table's values in the training rows."""
 
     def __init__(self, table: Table, rows: NDArray[np.intp]):
         self._table = table
@@ -121,17 +121,21 @@ def parse_column(table: Table, index: int, *, categorical: bool) -> Column:
     is_none = np.array([cell.lower() == 'none' for cell in distinct])[codes]
     if (invalid := (is_text & ~is_none) | np.isinf(numbers)).any():
         row = int(invalid.argmax())
-        problem = 'not a number, unlike most of the column' if is_text[row] else 'infinite'
+        cell = cells[row].as_py()
+        problem = 'is not a number, unlike most of the column' if is_text[row] else 'is infinite'
         raise DataError(
-            f'{table.path}:{table.lines[row]}: column {name!r}: {cells[row].as_py()!r} is '
-            f'{problem}; correct the cell, empty it if it is missing, or list the column in '
+            f'{table.path}:{table.lines[row]}: The value {cell!r} in column {name!r} {problem}. '
+            'Correct the value, leave the cell empty if it is missing, or add the column to '
             '`categories`.'
         )
     return Column(name, index, gaps | is_none, numbers)
 
 
 def _plain_numbers(cells: Any, decimal: Decimal) -> NDArray[np.float64] | None:
-    """Convert a column without thousands separators in bulk; return None if that fails."""
+    """Convert a column to floats in one vectorized call, or return None if that fails.
+
+    Thousands separators are not supported.
+    """
     import pyarrow as pa
     import pyarrow.compute as pc
 
@@ -150,7 +154,7 @@ def _plain_numbers(cells: Any, decimal: Decimal) -> NDArray[np.float64] | None:
 
 
 def _encode(cells: Any) -> tuple[list[str], NDArray[np.int32]]:
-    """Return the distinct cells in order of appearance, and each row's index among them."""
+    """Return the unique values in order of appearance and the value index of each row."""
     encoded = cells.dictionary_encode().combine_chunks()
     return encoded.dictionary.to_pylist(), np.asarray(encoded.indices)
 

@@ -1,4 +1,4 @@
-"""Text corpora and their tokenization: the Python language reference, or a user's file."""
+"""Loading and tokenization of text corpora."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ class Corpus(NamedTuple):
     sha256: str
 
     def tokens(self, unit: Unit, *, lower: bool) -> Iterator[str]:
-        """Yield all tokens of all parts."""
+        """Yield the tokens of all sections in order."""
         for part in self.parts.values():
             yield from tokens_of(part, unit, lower)
 
 
 def reference() -> Corpus:
-    """Return Python's language reference, topic by topic, from the standard library.
+    """Load the Python language reference from the standard library, with one section per topic.
 
     Topics repeat each other's passages, which would leak training text into the test set, so only
     the first occurrence of a paragraph is kept. The text depends on the Python version; its hash
@@ -59,8 +59,8 @@ def reference() -> Corpus:
     return Corpus(parts, sha256(whole.encode()).hexdigest())
 
 
-def own(path: str) -> Corpus:
-    """Return the text of a file as a corpus with one part.
+def read_corpus(path: str) -> Corpus:
+    """Read a text file as a corpus with a single section.
 
     Raises
     ------
@@ -70,12 +70,14 @@ def own(path: str) -> Corpus:
     raw = read(path)
     text = decoded(path, raw, DataError)
     if not text.strip():
-        raise DataError(f'{path}: the file contains no text.')
+        raise DataError(f'{path}: The file contains no text.')
     return Corpus({path: text}, sha256(raw).hexdigest())
 
 
 def tokens_of(text: str, unit: Unit, lower: bool) -> Sequence[str]:
-    """Split a text into characters, with whitespace collapsed, or into words and punctuation.
+    """Split a text into character tokens, or into word and punctuation tokens.
+
+    For character tokens, consecutive whitespace is collapsed.
 
     Examples
     --------
@@ -87,7 +89,7 @@ def tokens_of(text: str, unit: Unit, lower: bool) -> Sequence[str]:
 
 
 def vocabulary_of(tokens: Iterable[str], most: int) -> tuple[str, ...]:
-    """Return the special tokens and the most frequent tokens, *most* in total.
+    """Build a vocabulary of at most *most* entries from the special and most frequent tokens.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""The dataset type: training and test samples, and the task that they define."""
+"""The `Dataset` type and functions that build it from arrays."""
 
 from __future__ import annotations
 
@@ -27,10 +27,11 @@ _BLOCK_VALUES = 2**18
 
 
 class Samples(NamedTuple):
-    """Inputs (N, ...) in float32, with class labels (N,) or regression targets (N, k).
+    """A set of inputs and their targets.
 
-    Token inputs (N, T) are integers. With one target per step, targets have the shape (N, steps) or
-    (N, steps, k).
+    Inputs are float32 with shape (N, ...), or integer tokens with shape (N, T). Targets are class
+    labels (N,) or regression targets (N, k). With one target per step, they have shape (N, steps)
+    or (N, steps, k).
     """
 
     inputs: NDArray[Any]
@@ -38,7 +39,7 @@ class Samples(NamedTuple):
 
 
 class HeldOut(NamedTuple):
-    """Held-out samples: server samples (as indices) and per-client test sets."""
+    """Samples withheld from the workers: the server's sample indices and per-client test sets."""
 
     server: NDArray[np.intp] = np.empty(0, np.intp)
     client_tests: tuple[Samples, ...] = ()
@@ -65,11 +66,11 @@ class Dataset(NamedTuple):
     classes : tuple of str
         The name of each class, if the source has names.
     notes : tuple of str
-        Remarks for the user on how the file was interpreted.
+        Messages for the user about how the file was interpreted.
     copies : int
-        Number of altered copies of the training set, stored one after another.
+        Number of augmented copies of the training set, stored consecutively.
     held_out : HeldOut
-        Set aside after partitioning.
+        The samples that were set aside after partitioning.
     """
 
     name: str
@@ -87,7 +88,7 @@ class Dataset(NamedTuple):
 
     @property
     def commonest(self) -> float | None:
-        """Fraction of test targets in the most frequent class: the majority-class accuracy.
+        """The accuracy of always predicting the most frequent class in the test set.
 
         Examples
         --------
@@ -152,8 +153,8 @@ def dataset(
         check_test(name, train.inputs, train.targets, *test)
     if not len(test.inputs):
         raise DataError(
-            f'{name}: {len(inputs)} samples are too few for a test split; a class needs at '
-            f'least {TEST_EVERY}.'
+            f'{name}: {len(inputs)} samples are too few for a test split. At least one class '
+            f'must have {TEST_EVERY} or more samples.'
         )
     labels = targets.ndim == 1
     task = Task(inputs.shape[1:], int(targets.max()) + 1 if labels else targets.shape[1], labels)
@@ -164,7 +165,9 @@ def dataset(
 
 
 def held_out(targets: NDArray[Any]) -> NDArray[np.bool_]:
-    """Return the mask of the default test split: a fifth of each class, independent of the seed.
+    """Return a mask of the default test samples, which are every fifth sample of each class.
+
+    The split does not depend on the seed.
 
     Examples
     --------
@@ -188,7 +191,10 @@ def _standardized(train: Samples, test: Samples) -> tuple[Samples, Samples]:
 
 
 def _z_scores(train: NDArray[Any], test: NDArray[Any]) -> list[NDArray[np.float32]]:
-    """Return both arrays standardized, working in blocks to avoid large float64 temporaries."""
+    """Standardize both arrays with the mean and standard deviation of *train*.
+
+    The arrays are processed in blocks to avoid large float64 temporaries.
+    """
     rows = max(1, _BLOCK_VALUES // train[0].size)
     blocks = [train[start : start + rows] for start in range(0, len(train), rows)]
     varies = np.logical_or.reduce([(block != train[0]).any(axis=0) for block in blocks])
@@ -226,6 +232,7 @@ def _converted(name: str, samples: Samples) -> Samples:
         if not np.isfinite(array).all():
             largest = float(np.abs(original).max())
             raise DataError(
-                f'{name}: values reach {largest:g}, which overflows float32. Rescale them.'
+                f'{name}: The data contain values as large as {largest:g}, which overflows '
+                'float32. Rescale the data.'
             )
     return Samples(*map(frozen, converted))

@@ -49,11 +49,11 @@ _ALLOWED: ContextVar[bool] = ContextVar('downloads_allowed', default=True)
 
 
 class NotDownloadedError(DataError):
-    """A dataset is not on this machine, and downloads are turned off."""
+    """Raised when a dataset is not available locally and downloads are disabled."""
 
 
 class Download(NamedTuple):
-    """A published file: its name, its mirrors, and its checksum as ``algorithm:digest``."""
+    """A downloadable file with its mirror URLs and its checksum (``algorithm:digest``)."""
 
     name: str
     urls: tuple[str, ...]
@@ -61,7 +61,7 @@ class Download(NamedTuple):
 
 
 class Source(NamedTuple):
-    """Where the files of a dataset come from.
+    """The download URLs and local folder names of a dataset.
 
     Attributes
     ----------
@@ -83,7 +83,7 @@ class Source(NamedTuple):
 
 @contextmanager
 def without_downloads() -> Iterator[None]:
-    """Raise `NotDownloadedError` inside the block instead of using the network."""
+    """Disable downloads inside the block, so that missing data raise `NotDownloadedError`."""
     token = _ALLOWED.set(False)
     try:
         yield
@@ -92,18 +92,18 @@ def without_downloads() -> Iterator[None]:
 
 
 def downloads_allowed() -> bool:
-    """Return False inside `without_downloads`."""
+    """Return whether downloads are allowed, which is the case outside `without_downloads`."""
     return _ALLOWED.get()
 
 
 def is_offline() -> bool:
-    """Return whether the user has turned downloads off in the environment."""
+    """Return whether the ``BOSPHORUS_OFFLINE`` environment variable disables downloads."""
     return os.environ.get(OFFLINE_VARIABLE, '').lower() not in ('', '0', 'false', 'no')
 
 
 @contextmanager
 def remembering_slow_failure(download: Hashable) -> Iterator[None]:
-    """Run a download, or re-raise the cached error of a recent slow failure."""
+    """Cache slow download failures, and re-raise them instead of retrying immediately."""
     started = time.monotonic()
     retry_at, message = _slow_failures.get(download, (started, ''))
     if started < retry_at:
@@ -138,20 +138,25 @@ def read_files(source: Source, names: Sequence[str], root: str | None) -> list[t
     DataError
         If a file is damaged, or the download fails.
     """
-    given = [*_subfolders(source, Path(root)), Path(root)] if root else []
-    for folder in [*given, *_default_folders(source)]:
+    user_folders = [*_subfolders(source, Path(root)), Path(root)] if root else []
+    for folder in [*user_folders, *_default_folders(source)]:
         if files := _read_folder(source, names, folder):
-            if root and folder not in given:
-                warn(f'{source.name}: the files are not in `root`; using another local copy')
+            if root and folder not in user_folders:
+                warn(
+                    f'{source.name}: The files were not found in `root`. Another local copy '
+                    'is used instead.'
+                )
             return files
     if not downloads_allowed():
         raise NotDownloadedError(
-            f'{source.name} is not on this machine; the first run downloads it ({source.size})'
+            f'{source.name} is not available locally and will be downloaded by the first run '
+            f'({source.size}).'
         )
     folder = cache_folder() / source.name
     if is_offline():
         raise DataError(
-            f'{source.name}: not found, and ${OFFLINE_VARIABLE} is set. {_remedy(source)}'
+            f'{source.name}: The dataset was not found locally, and ${OFFLINE_VARIABLE} '
+            f'disables downloads. {_remedy(source)}'
         )
     for download in source.downloads:
         with remembering_slow_failure(download):
@@ -164,7 +169,7 @@ def _subfolders(source: Source, root: Path) -> list[Path]:
 
 
 def _default_folders(source: Source) -> list[Path]:
-    """List the folders to search.
+    """Return the default folders to search for a dataset's files.
 
     The roots themselves are left out: MNIST and Fashion-MNIST have the same file names.
     """
@@ -182,7 +187,10 @@ def _is_file(path: Path) -> bool:
 
 
 def _read_folder(source: Source, names: Sequence[str], folder: Path) -> list[tuple[str, bytes]]:
-    """Return the named files from a folder or from the archive in it, or [] if any is missing."""
+    """Read the named files from a folder or from the dataset's archive in that folder.
+
+    Return an empty list if any file is missing.
+    """
     paths = [next(filter(_is_file, [folder / name, folder / f'{name}.gz']), None) for name in names]
     archive = folder / source.downloads[0].name
     if all(paths):
@@ -199,14 +207,14 @@ def _read_folder(source: Source, names: Sequence[str], folder: Path) -> list[tup
 
 def _read_archive(path: Path, names: Sequence[str]) -> list[tuple[str, bytes]]:
     """Read the named members of an archive without extracting anything to disk."""
-    remedy = 'Delete it to download it again.'
+    remedy = 'Delete the archive so that it is downloaded again.'
     try:
         members = dict(_members(path, names))
     except (OSError, EOFError, zlib.error, tarfile.TarError, zipfile.BadZipFile) as error:
         reason = str(error).partition(':\n')[0]  # tarfile lists every format that it tried
-        raise DataError(f'{path}: damaged archive ({reason}). {remedy}') from None
+        raise DataError(f'{path}: The archive is damaged ({reason}). {remedy}') from None
     if missing := [name for name in names if name not in members]:
-        raise DataError(f'{path}: the archive has no {", ".join(missing)}. {remedy}')
+        raise DataError(f'{path}: The archive does not contain {", ".join(missing)}. {remedy}')
     return [(f'{path}/{name}', members[name]) for name in names]
 
 
@@ -246,7 +254,9 @@ def _download(source: Source, download: Download, folder: Path) -> None:
             failures.append(f'{url}: {_reason(error)}')
         else:
             return
-    raise DataError(f'{source.name}: download failed ({"; ".join(failures)}). {_remedy(source)}')
+    raise DataError(
+        f'{source.name}: The download failed ({"; ".join(failures)}). {_remedy(source)}'
+    )
 
 
 def _remedy(source: Source) -> str:
@@ -276,7 +286,7 @@ def _reason(error: Exception) -> str:
 
 
 class _Bar:
-    """Adapts a Rich progress bar to the interface that pooch expects."""
+    """An adapter from a Rich progress bar to the interface that pooch expects."""
 
     def __init__(self, progress: Any, description: str):
         self.total = 0
@@ -295,7 +305,7 @@ class _Bar:
 
 @contextmanager
 def _progress_bar(description: str) -> Iterator[_Bar]:
-    """Show a progress bar on a terminal, and a single line elsewhere."""
+    """Show a progress bar if stderr is a terminal, and print a single line otherwise."""
     from rich.console import Console
     from rich.progress import BarColumn, DownloadColumn, Progress, TransferSpeedColumn
 

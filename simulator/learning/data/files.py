@@ -53,7 +53,10 @@ def read(path: str) -> bytes:
 
 
 def read_parts(*parts: InputFiles | None) -> list[list[tuple[str, bytes]]]:
-    """Return the names and contents of the files of each split that is not None."""
+    """Read the files of each split, skipping splits that are None.
+
+    Each split becomes a list of (path, contents) pairs.
+    """
     named = ([part] if isinstance(part, str) else part for part in parts if part is not None)
     return [[(name, read(name)) for name in names] for names in named]
 
@@ -106,7 +109,9 @@ def npz(
     """
     raw = read(path)
     if (test_inputs is None) != (test_targets is None):
-        raise DataError(f'{path}: set both test_inputs and test_targets, or neither.')
+        raise DataError(
+            f'{path}: `test_inputs` and `test_targets` must be set together. Set both or neither.'
+        )
     stored = Archive(path, raw)
     names = [inputs or 'inputs', targets or 'targets']
     if test_inputs is not None and test_targets is not None:
@@ -115,7 +120,7 @@ def npz(
         names = _names(stored) or names
     for name in names:
         if name not in stored:
-            raise DataError(f'{path}: no array {name!r}{did_you_mean(name, stored)}')
+            raise DataError(f'{path}: Unknown array {name!r}{did_you_mean(name, stored)}')
     arrays = [stored[name] for name in names]
     arrays[::2] = [_channels_last(path, images, layout) for images in arrays[::2]]
     columns = {
@@ -123,25 +128,29 @@ def npz(
         for name, shape in stored.shapes.items()
         if name != names[0] and shape == arrays[0].shape[:1]
     }
-    data = made(path, arrays, digest(raw), columns, kind, standardize=standardize)
+    data = dataset_from_arrays(path, arrays, digest(raw), columns, kind, standardize=standardize)
     if unused := ', '.join(sorted(stored.keys() - columns.keys() - {*names})):
-        data = data._replace(notes=(*data.notes, f'not used: {unused}'))
-        warn(f'{data.name}: arrays not used: {unused}')
+        data = data._replace(notes=(*data.notes, f'The following arrays are not used: {unused}.'))
+        warn(f'{data.name}: The following arrays are not used: {unused}.')
     return data
 
 
 def _channels_last(path: str, images: NDArray[Any], layout: str | None) -> NDArray[Any]:
-    """Convert images that are declared channels-first, and warn about undeclared ones."""
+    """Convert channels-first images to channels-last.
+
+    If *layout* is not set, warn about images that appear to be channels-first.
+    """
     if layout is None and looks_channels_first(images.shape[1:]):
         warn(
-            f'{Path(path).name}: samples of shape {images.shape[1:]} look channels-first and were '
-            'left as stored; built-in image models need `layout: channels_first`'
+            f'{Path(path).name}: Samples of shape {images.shape[1:]} appear to be '
+            'channels-first, but were not converted. Set `layout: channels_first` to use '
+            'them with the built-in image models.'
         )
     if layout != 'channels_first':
         return images
     if images.ndim != 4:
         raise DataError(
-            f'{path}: `layout: channels_first` expects shape (N, C, H, W), found {images.shape}.'
+            f'{path}: `layout: channels_first` requires shape (N, C, H, W), found {images.shape}.'
         )
     return np.ascontiguousarray(np.moveaxis(images, 1, -1))
 
@@ -174,14 +183,19 @@ def idx(
     .. [1] LeCun, Cortes & Burges, "The MNIST database of handwritten digits", 1998.
     """
     if (test_images is None) != (test_labels is None):
-        raise DataError(f'{images}: set both test_images and test_labels, or neither.')
+        raise DataError(
+            f'{images}: `test_images` and `test_labels` must be set together. Set both or neither.'
+        )
     paths = [path for path in (images, labels, test_images, test_labels) if path is not None]
     raw = [read(path) for path in paths]
     arrays = [parse_idx(path, part) for path, part in zip(paths, raw, strict=True)]
     for path, array in zip(paths[1::2], arrays[1::2], strict=True):
         if array.ndim != 1 or array.dtype.kind not in 'iu':
-            raise DataError(f'{path}: expected one integer label per sample.')
-    return made(images, arrays, digest(*raw), kind='classes')
+            raise DataError(
+                f'{path}: Expected one integer label per sample, found {array.dtype} values '
+                f'of shape {array.shape}.'
+            )
+    return dataset_from_arrays(images, arrays, digest(*raw), kind='classes')
 
 
 def archive(path: str, raw: bytes) -> dict[str, NDArray[Any]]:
@@ -195,7 +209,7 @@ def archive(path: str, raw: bytes) -> dict[str, NDArray[Any]]:
     return dict(Archive(path, raw))
 
 
-def made(
+def dataset_from_arrays(
     path: str,
     arrays: Sequence[NDArray[Any]],
     sha: str | None,
@@ -204,13 +218,14 @@ def made(
     *,
     standardize: bool = False,
 ) -> Dataset:
-    """Build a dataset from training inputs and targets, optionally followed by test ones.
+    """Build a dataset from the input and target arrays of a file.
 
     Parameters
     ----------
     path : str
         The source file.
     arrays : sequence of two or four arrays
+        Training inputs and targets, optionally followed by test inputs and targets.
     sha : str
         Hash of the file. With None, the arrays are hashed.
     columns : mapping of str to array, shape (N,)
@@ -223,7 +238,7 @@ def made(
     targets, classes = read_targets(path, arrays[1::2], kind)
     test = Samples(inputs[1], targets[1]) if len(arrays) > 2 else None
     name = Path(path).name
-    report_similar(f'{name}: labels', classes)
+    report_similar(f'{name}: Some labels', classes)
     for note in notes:
         warn(f'{name}: {note}')
     data = dataset(name, inputs[0], targets[0], test, sha, columns, standardize=standardize)
@@ -239,12 +254,14 @@ def _names(arrays: Mapping[str, Any]) -> list[str]:
 
 
 def _scaled(parts: Sequence[NDArray[Any]]) -> tuple[list[NDArray[Any]], tuple[str, ...]]:
-    """Scale bytes to 0..1, dividing by the largest value of the bit depth that they use."""
+    """Scale uint8 arrays to 0..1, using the smallest bit depth that fits their values."""
     if any(part.dtype != np.uint8 for part in parts):
         return list(parts), ()
     bits = max(int(part.max(initial=1)) for part in parts).bit_length()
     divisor = 2**bits - 1
-    return [part / np.float32(divisor) for part in parts], (f'bytes divided by {divisor}',)
+    return [part / np.float32(divisor) for part in parts], (
+        f'Byte values were divided by {divisor}.',
+    )
 
 
 def parse_idx(path: str, raw: bytes) -> NDArray[Any]:
@@ -253,18 +270,18 @@ def parse_idx(path: str, raw: bytes) -> NDArray[Any]:
         raw = gunzip(path, raw, DataError)
     if len(raw) < 4 or raw[:2] != b'\0\0' or raw[2] not in IDX_TYPES or not raw[3]:
         raise DataError(
-            f'{path}: not an IDX file (the format of MNIST): expected 00 00, a type and the '
-            f'number of axes, but it begins with {raw[:4].hex(" ")}.'
+            f'{path}: The file is not in the IDX format used by MNIST. Expected it to start '
+            f'with 00 00, a type code and the number of axes, found {raw[:4].hex(" ")}.'
         )
     start = 4 + 4 * raw[3]
     if len(raw) < start:
-        raise DataError(f'{path}: the file ends inside its header.')
+        raise DataError(f'{path}: The file is truncated inside its header.')
     shape = tuple(int(size) for size in np.frombuffer(raw[4:start], '>u4'))
     dtype = np.dtype(IDX_TYPES[raw[2]])
     expected = prod(shape) * dtype.itemsize
     if len(raw) - start != expected:
         raise DataError(
-            f'{path}: the header declares {expected} bytes of data, but the file has '
+            f'{path}: The header declares {expected} bytes of data, but the file contains '
             f'{len(raw) - start}.'
         )
     return np.frombuffer(raw, dtype, offset=start).reshape(shape)

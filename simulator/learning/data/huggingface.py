@@ -1,4 +1,4 @@
-"""Hugging Face datasets; requires the extra ``bosphorus[huggingface]``."""
+"""Loader for Hugging Face datasets (requires ``bosphorus[huggingface]``)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from simulator.aliases import Alias, accepts_aliases
 from simulator.errors import DataError, did_you_mean
 from simulator.learning.data.characters import character_dataset
 from simulator.learning.data.dataset import Dataset
-from simulator.learning.data.files import made
+from simulator.learning.data.files import dataset_from_arrays
 from simulator.learning.data.huggingface_columns import (
     choose_inputs,
     choose_target,
@@ -44,15 +44,20 @@ def _check(
     **_: object,
 ) -> None:
     if (name is None) == (path is None):
-        raise ValueError('needs either name (on the Hub) or path (on disk)')
+        raise ValueError(
+            'Specify either `name` (a dataset on the Hub) or `path` (a dataset on disk).'
+        )
     if revision is not None and name is None:
-        raise ValueError('revision applies to a dataset on the Hub; remove it')
+        raise ValueError('`revision` only applies to datasets on the Hub. Remove it.')
     if max_clients is not None and client is None:
-        raise ValueError('max_clients needs client, the column that names the clients')
+        raise ValueError(
+            '`max_clients` requires `client`. Set `client` to the column that identifies '
+            'each client.'
+        )
 
 
 def _resolve(*, name: str | None, **_: object) -> dict[str, str | None]:
-    """Turn a name that is a local path into `path`, so that its files count as the run's inputs."""
+    """Move `name` to `path` if it is a local path, so that its files are tracked as inputs."""
     if name and (Path(name).is_absolute() or name.startswith('.') or Path(name).exists()):
         return {'name': None, 'path': str(Path(name).resolve())}
     return {}
@@ -82,7 +87,7 @@ def huggingface(
     client: Annotated[str | None, CLIENT] = None,
     max_clients: Annotated[int, Gt(0)] | None = None,
 ) -> Dataset:
-    """Dataset from the Hugging Face Hub, or one that the `datasets` library reads from disk.
+    """Dataset from the Hugging Face Hub or from disk, loaded with the `datasets` library.
 
     Inputs are images (scaled to 0..1), numbers, or text (tokenized by character). Text whose target
     is a single character trains next-character prediction.
@@ -113,8 +118,8 @@ def huggingface(
         Whether targets are ``classes`` or regression ``values``. By default, strings and integers
         are classes.
     client : str
-        Column that names each row's client. Unless the scenario names a partition, each worker then
-        gets whole clients.
+        Column that identifies each row's client. Unless the scenario specifies a partition, all
+        rows of a client go to the same worker.
     max_clients : int
         Keep only this many clients, to save memory and time. They are sampled at random, the same
         for every seed.
@@ -134,15 +139,20 @@ def huggingface(
     for rows in splits:
         if not len(rows):
             raise DataError(
-                f'{title}: a split has no rows. Check split, test_split and max_clients.'
+                f'{title}: The training or test split is empty. Check `split`, `test_split` '
+                'and `max_clients`.'
             )
         names = [require(rows.features, 'inputs', column) for column in input_names]
         arrays += [read_inputs(rows, names), _read_target(title, rows, target)]
     columns = {client: read_column(splits[0], client)} if client else {}
     if arrays[0].dtype.kind != 'U':
-        data = made(title, arrays, None, columns, kind or _declared_kind(features[target]))
+        data = dataset_from_arrays(
+            title, arrays, None, columns, kind or _declared_kind(features[target])
+        )
     elif kind == 'values':
-        raise DataError(f'{title}: text inputs need class targets. Remove `kind`.')
+        raise DataError(
+            f'{title}: Text inputs require class targets, but `kind` is `values`. Remove `kind`.'
+        )
     else:
         data = character_dataset(title, arrays, None, columns, columns[client] if client else None)
     if class_names := getattr(features[target], 'names', None):
@@ -157,16 +167,19 @@ def _choose_splits(
     if test_split is None:
         test_split = next((key for key in TEST_SPLITS if key in available and key != split), None)
         if test_split not in (None, 'test'):
-            warn(f'{title}: there is no test split; testing on {test_split!r}')
+            warn(f'{title}: The dataset has no test split, so {test_split!r} is used for testing.')
     names = [split] if test_split is None else [split, test_split]
     for name in names:
         if name not in available:
-            raise DataError(f'{title}: no split {name!r}{did_you_mean(name, available)}')
+            raise DataError(f'{title}: Unknown split {name!r}{did_you_mean(name, available)}')
     return [available[name] for name in names]
 
 
 def _keep_clients(splits: list[Any], client: str, count: int) -> list[Any]:
-    """Keep a fixed random subset of the training clients. Test-only clients are all kept."""
+    """Keep the rows of *count* training clients, chosen at random with a fixed seed.
+
+    Clients that appear only in the test split are all kept.
+    """
     clients = np.unique(read_column(splits[0], client))
     dropped = np.random.default_rng(0).permutation(clients)[count:]
     return [
@@ -183,7 +196,8 @@ def _read_target(title: str, rows: Any, target: str) -> NDArray[Any]:
     targets = read_column(rows, require(rows.features, 'target', target))
     if _declared_kind(rows.features[target]) and (targets < 0).any():
         raise DataError(
-            f'{title}: a split has unlabeled rows (label -1). Set `test_split` to a labeled split.'
+            f'{title}: A split contains unlabeled rows (label -1). Set `test_split` to a '
+            'labeled split.'
         )
     return targets
 

@@ -23,10 +23,10 @@ MAX_CHARACTERS = 1000
 
 
 def require(features: Features, option: str, column: str) -> str:
-    """Return *column* if it exists; otherwise raise a `DataError` that names *option*."""
+    """Return *column*, or raise a `DataError` about *option* if the column does not exist."""
     if column not in features:
         raise DataError(
-            f'huggingface: {option}: no column {column!r}{did_you_mean(column, features)}'
+            f'huggingface: Unknown column {column!r} in `{option}`{did_you_mean(column, features)}'
         )
     return column
 
@@ -37,16 +37,23 @@ def _is_scalar(feature: Any) -> bool:
 
 
 def choose_target(features: Features, client: str | None) -> str:
-    """Return the only column that has a usual target name, or else the only class column."""
+    """Infer the target column from conventional names, falling back to the only class column."""
     named = [name for name in features if name in TARGET_NAMES]
     classes = [name for name in _of_type(features, 'ClassLabel') if name != client]
     if len(named or classes) != 1:
-        raise DataError(f'huggingface: set `target` to one of {preview(list(features), 20)}.')
+        raise DataError(
+            'huggingface: The target column could not be inferred. Set `target` to one of '
+            f'{preview(list(features), 20)}.'
+        )
     return (named or classes)[0]
 
 
 def choose_inputs(features: Features, taken: Sequence[str | None]) -> list[str]:
-    """Return the only image column, a column with a usual input name, or all other columns."""
+    """Infer the input columns of a dataset.
+
+    The only image column is preferred, then a column with a conventional input name, then all
+    columns that are not *taken*.
+    """
     free = {name: feature for name, feature in features.items() if name not in taken}
     for candidates in (_of_type(free, 'Image'), [name for name in free if name in INPUT_NAMES]):
         # If the columns are scalars, x is an ordinary feature.
@@ -54,7 +61,10 @@ def choose_inputs(features: Features, taken: Sequence[str | None]) -> list[str]:
             return candidates
     if len(free) == 1 or (free and all(map(_is_number, free.values()))):
         return list(free)
-    raise DataError(f'huggingface: set `inputs` to one or more of {preview(list(features), 20)}.')
+    raise DataError(
+        'huggingface: The input columns could not be inferred. Set `inputs` to one or more '
+        f'of {preview(list(features), 20)}.'
+    )
 
 
 def read_inputs(split: Any, names: Sequence[str]) -> NDArray[Any]:
@@ -66,23 +76,30 @@ def read_inputs(split: Any, names: Sequence[str]) -> NDArray[Any]:
         return columns[0]
     for name, values in zip(names, columns, strict=True):
         if values.dtype.kind == 'U':
-            raise DataError(f'huggingface: the text column {name!r} must be the only input.')
+            raise DataError(
+                f'huggingface: The text column {name!r} cannot be combined with other inputs. '
+                'Set `inputs` to this column alone, or remove it from `inputs`.'
+            )
     return np.concatenate([values.reshape(len(values), -1) for values in columns], axis=1)
 
 
 def read_column(split: Any, name: str) -> NDArray[Any]:
-    """Return a column of numbers, strings or equally shaped arrays."""
+    """Convert a column of numbers, strings or equally shaped arrays to a NumPy array."""
     import pyarrow as pa
     import pyarrow.compute as pc
 
     column = split.select_columns([name]).with_format('arrow')[:].column(name)
     if column.null_count:
         raise DataError(
-            f'huggingface: {name!r} has {column.null_count} missing values. Remove those rows.'
+            f'huggingface: Column {name!r} has {column.null_count} missing values. Remove '
+            'those rows.'
         )
     if pa.types.is_string(column.type) or pa.types.is_large_string(column.type):
         if (pc.max(pc.utf8_length(column)).as_py() or 0) > MAX_CHARACTERS:
-            warn(f'huggingface: truncated the texts in {name!r} to {MAX_CHARACTERS} characters')
+            warn(
+                f'huggingface: The texts in column {name!r} were truncated to '
+                f'{MAX_CHARACTERS} characters.'
+            )
             column = pc.utf8_slice_codeunits(column, 0, MAX_CHARACTERS)
         return np.array(column.to_pylist(), str)
     if _is_scalar(split.features[name]):
@@ -91,25 +108,28 @@ def read_column(split: Any, name: str) -> NDArray[Any]:
         values = np.asarray(split.select_columns([name]).with_format('numpy')[:][name])
     if values.dtype.kind not in 'biuf':
         raise DataError(
-            f'huggingface: column {name!r} must hold numbers, text, or arrays of one shape; found '
-            f'{split.features[name]}.'
+            f'huggingface: Column {name!r} must contain numbers, text or equally shaped '
+            f'arrays, found {split.features[name]}.'
         )
     return values
 
 
 def _read_images(split: Any, name: str) -> NDArray[np.float32]:
-    """Decode images as RGB, or as grayscale if all of them are."""
+    """Decode an image column as RGB, or as grayscale if every image is grayscale."""
     images = []
     try:
         for batch in split.select_columns([name]).with_format(None).iter(1000):
             images += [_pixels(image) for image in batch[name]]
             refuse_above(4 * len(split) * images[0].size, 'the image column')
     except (OSError, ValueError, AttributeError) as error:
-        raise DataError(f'huggingface: cannot decode an image in {name!r} ({error}).') from None
+        raise DataError(
+            f'huggingface: An image in column {name!r} could not be decoded ({error}).'
+        ) from None
     if len(sizes := {image.shape[:2] for image in images}) > 1:
         raise DataError(
-            f'huggingface: the images in {name!r} have different sizes, such as {min(sizes)} and '
-            f'{max(sizes)}. Resize them with Dataset.map, and load the result with `path`.'
+            f'huggingface: The images in column {name!r} have different sizes, such as '
+            f'{min(sizes)} and {max(sizes)}. Resize them with `Dataset.map` and load the '
+            'result with `path`.'
         )
     if any(image.ndim == 3 for image in images):
         images = [image if image.ndim == 3 else np.dstack([image] * 3) for image in images]

@@ -30,7 +30,7 @@ BUILDERS = {
 
 
 def dataset_files(folder: Path) -> list[Path]:
-    """Return the files of a dataset folder, or [] if it is not one.
+    """Return the files of a dataset folder, or an empty list for any other folder.
 
     A dataset folder was written by `save_to_disk`, or has a training split in Parquet files.
     """
@@ -50,14 +50,14 @@ def open_path(path: Path, config: str | None) -> Splits:
     """Return the splits of a local file or folder, without using the network."""
     library = _library()
     if not path.exists():
-        raise DataError(f'{path}: no such file or folder.')
+        raise DataError(f'{path}: No such file or folder.')
     if not (path.suffix in BUILDERS if path.is_file() else dataset_files(path)):
         raise DataError(
-            f'{path}: expected a folder written by save_to_disk, one with train*.parquet, or a '
-            f'file that ends in {", ".join(BUILDERS)}.'
+            f'{path}: Expected a folder written by `save_to_disk`, a folder that contains '
+            f'train*.parquet, or a file with one of the extensions {", ".join(BUILDERS)}.'
         )
     if config is not None and (path.is_file() or _is_saved(path)):
-        raise DataError(f'{path}: this dataset has no configurations. Remove `config`.')
+        raise DataError(f'{path}: This dataset has no configurations. Remove `config`.')
     try:
         with _network(library, allowed=False):
             if path.is_file():
@@ -66,13 +66,13 @@ def open_path(path: Path, config: str | None) -> Splits:
                 loaded = library.load_from_disk(str(path))
             else:
                 loaded = library.load_dataset(str(path), config)
-    except Exception as error:  # noqa: BLE001 - each file format has errors of its own
-        raise DataError(f'{path}: cannot be read ({_reason(error)}).') from None
+    except Exception as error:  # noqa: BLE001 - each file format raises different errors
+        raise DataError(f'{path}: The dataset could not be read ({_reason(error)}).') from None
     return loaded if isinstance(loaded, Mapping) else {'train': loaded}
 
 
 def open_hub(name: str, config: str | None, revision: str | None) -> Splits:
-    """Return the splits of a Hub dataset, from the library's cache if downloads are off."""
+    """Load the splits of a Hub dataset, using only the local cache if downloads are disabled."""
     library = _library()
     if not downloads_allowed() or is_offline():
         return _load_hub(library, name, config, revision, online=False)
@@ -89,12 +89,12 @@ def _load_hub(
     except Exception as error:  # noqa: BLE001 - network, authentication and format errors
         if not downloads_allowed():
             raise NotDownloadedError(
-                f'{name} is not in the Hugging Face cache; the first run downloads it'
+                f'{name} is not in the Hugging Face cache and will be downloaded by the first run.'
             ) from None
         raise DataError(
-            f'huggingface: cannot load {name!r} ({_reason(error)}). Without a network, run '
-            f'datasets.load_dataset({name!r}).save_to_disk(FOLDER) on another machine, copy the '
-            'folder, and write `path: FOLDER` instead of `name`.'
+            f'huggingface: The dataset {name!r} could not be loaded ({_reason(error)}). To '
+            f'work offline, run datasets.load_dataset({name!r}).save_to_disk(FOLDER) on '
+            'another machine, copy the folder, and set `path: FOLDER` instead of `name`.'
         ) from None
     return splits
 
@@ -104,7 +104,8 @@ def _library() -> Any:
         import datasets
     except ImportError:
         raise DataError(
-            'huggingface: `datasets` is not installed. Install it with: pip install datasets pillow'
+            'huggingface: The `datasets` package is not installed. Install it with `pip '
+            'install datasets pillow`.'
         ) from None
     return datasets
 
@@ -120,7 +121,10 @@ def _reason(error: BaseException) -> str:
 
 @contextmanager
 def _network(library: Any, *, allowed: bool) -> Iterator[None]:
-    """Switch the libraries to offline mode. They read their environment variable only on import."""
+    """Put the Hugging Face libraries in offline mode inside the block, unless *allowed*.
+
+    The flag is set directly, because they read their environment variable only on import.
+    """
     from huggingface_hub import constants
 
     settings: list[Any] = [] if allowed else [library.config, constants]

@@ -17,7 +17,7 @@ from simulator.errors import DataError
 from simulator.files import check_nesting, decoded
 from simulator.learning.data.characters import are_characters, character_dataset
 from simulator.learning.data.dataset import Dataset
-from simulator.learning.data.files import InputFiles, digest, made, read_parts
+from simulator.learning.data.files import InputFiles, dataset_from_arrays, digest, read_parts
 from simulator.registry import DataProperties
 
 __all__ = ['leaf']
@@ -63,7 +63,10 @@ def leaf(
         [user for name, raw in files for user in _read_users(name, raw)] for files in parts
     )
     if len({user.inputs.dtype.kind for users in (train, *tests) for user in users}) > 1:
-        raise DataError(f'{first_path}: some users have text as `x`, and others have numbers.')
+        raise DataError(
+            f'{first_path}: `x` contains text for some users and numbers for others. Use the '
+            'same type for all users.'
+        )
     arrays = [
         array
         for files, users in zip(parts, (train, *tests), strict=True)
@@ -75,7 +78,7 @@ def leaf(
         arrays[::2] = [_reshape(first_path, inputs, shape) for inputs in arrays[::2]]
     if arrays[0].dtype.kind == 'U':
         return character_dataset(Path(first_path).name, arrays, sha256, {'user': names}, names)
-    return made(first_path, arrays, sha256, {'user': names}, 'classes')
+    return dataset_from_arrays(first_path, arrays, sha256, {'user': names}, 'classes')
 
 
 def _concatenate(path: str, users: list[_User]) -> tuple[NDArray[Any], NDArray[Any]]:
@@ -84,33 +87,39 @@ def _concatenate(path: str, users: list[_User]) -> tuple[NDArray[Any], NDArray[A
         return inputs, np.concatenate([user.targets for user in users])
     except ValueError as error:
         raise DataError(
-            f'{path}: the file has no samples, or sample shapes differ between users ({error}).'
+            f'{path}: The file has no samples, or the sample shapes differ between users ({error}).'
         ) from None
 
 
 def _reshape(path: str, inputs: NDArray[Any], shape: list[int]) -> NDArray[Any]:
     if inputs.dtype.kind == 'U':
-        raise DataError(f'{path}: `shape` applies to numbers, but the samples are text. Remove it.')
+        raise DataError(
+            f'{path}: `shape` only applies to numeric samples, but the samples are text. '
+            'Remove `shape`.'
+        )
     if prod(shape) != inputs[0].size:
         raise DataError(
-            f'{path}: shape {shape} has {prod(shape)} values, but a sample has {inputs[0].size}.'
+            f'{path}: `shape: {shape}` requires {prod(shape)} values per sample, found '
+            f'{inputs[0].size}.'
         )
     return inputs.reshape(len(inputs), *shape)
 
 
 def _read_users(path: str, raw: bytes) -> Iterator[_User]:
-    """Yield the users of a file that have samples."""
+    """Parse a LEAF file and yield each user that has at least one sample."""
     check_nesting(path, BytesIO(raw), DataError)
     try:
         users = json.loads(decoded(path, raw, DataError))['user_data'].items()
     except json.JSONDecodeError as error:
         raise DataError(
-            f'{path}:{error.lineno}:{error.colno}: invalid JSON: {error.msg}.'
+            f'{path}:{error.lineno}:{error.colno}: Invalid JSON: {error.msg}.'
         ) from None
     except (ValueError, RecursionError, KeyError, TypeError, AttributeError) as error:
         if isinstance(error, DataError):
             raise
-        raise DataError(f'{path}: not a LEAF file: it has no `user_data`.') from None
+        raise DataError(
+            f'{path}: The file is not in LEAF format. Expected a `user_data` object.'
+        ) from None
     for name, samples in users:
         try:
             targets = np.asarray(samples['y'])
@@ -119,12 +128,13 @@ def _read_users(path: str, raw: bytes) -> Iterator[_User]:
             counts = len(inputs), len(targets)
         except (ValueError, KeyError, TypeError):
             raise DataError(
-                f'{path}: user {name!r} has no `x` of numbers or of text. Expected equally long '
-                'rows of numbers with a class in `y`, or strings with their next character in `y`.'
+                f'{path}: The samples of user {name!r} are invalid. Expected `x` to contain '
+                'numeric rows of equal length with their classes in `y`, or strings with '
+                'their next characters in `y`.'
             ) from None
         if counts[0] != counts[1]:
             raise DataError(
-                f'{path}: user {name!r} has {counts[0]} inputs (`x`) but {counts[1]} targets (`y`).'
+                f'{path}: User {name!r} has {counts[0]} inputs (`x`) but {counts[1]} targets (`y`).'
             )
         if len(inputs):
             yield _User(name, inputs, targets)

@@ -141,7 +141,9 @@ def parity(
     ([1, 1, 1, -1], np.int64(1))
     """
     if shortest is not None and shortest > length:
-        raise DataError(f'parity: `shortest` ({shortest}) must not exceed `length` ({length}).')
+        raise DataError(
+            f'parity: `shortest` must be at most `length` ({length}), found {shortest}.'
+        )
     bits = rng.integers(0, 2, (samples, length))
     lengths = rng.integers(shortest or length, length + 1, samples)
     is_present = np.arange(length) < lengths[:, None]

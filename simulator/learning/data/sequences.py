@@ -60,10 +60,10 @@ def sequences(
     Examples
     --------
     >>> task = Task((3,), 2, tokens=4)
-    >>> some = Samples(np.array([[3, 1, -1], [4, 0, 2]]), np.array([0, 1]))
-    >>> sequences('mine', task, some, some)
+    >>> samples = Samples(np.array([[3, 1, -1], [4, 0, 2]]), np.array([0, 1]))
+    >>> sequences('mine', task, samples, samples)
     Traceback (most recent call last):
-    simulator.errors.DataError: mine: sequence 1 holds the token 4; tokens are numbered 0 to 3.
+    simulator.errors.DataError: mine: Token ids must be between 0 and 3, found 4 in sequence 1.
     """
     for samples in (train, test):
         _check(name, task, samples)
@@ -75,7 +75,7 @@ def sequences(
 
 
 def split(inputs: NDArray[Any], targets: NDArray[Any]) -> tuple[Samples, Samples]:
-    """Split synthetic samples into a training set and a test set, which is the last fifth."""
+    """Split synthetic samples into training and test sets, using the last fifth for testing."""
     count = len(inputs) - max(1, len(inputs) // 5)
     return (
         Samples(inputs[:count], targets[:count]),
@@ -95,7 +95,9 @@ def _converted(task: Task, samples: Samples) -> Samples:
 def _check(name: str, task: Task, samples: Samples) -> None:
     inputs, targets = samples
     if not len(inputs):
-        raise DataError(f'{name}: the training or test set has no sequences. Use a longer text.')
+        raise DataError(
+            f'{name}: The training or test set contains no sequences. Use a longer text.'
+        )
     if task.tokens:
         check_tokens(name, inputs, task.tokens)
     if task.labels:
@@ -103,12 +105,12 @@ def _check(name: str, task: Task, samples: Samples) -> None:
         if len(invalid):
             row = invalid[0][0]
             raise DataError(
-                f'{name}: sequence {row} has a target that is not a valid class or token.'
+                f'{name}: Sequence {row} has a target that is not a valid class or token.'
             )
 
 
 def check_tokens(name: str, inputs: NDArray[Any], tokens: int) -> None:
-    """Reject out-of-vocabulary tokens, empty sequences, and padding inside a sequence.
+    """Check that each sequence is non-empty, uses valid token ids and is padded only at the end.
 
     Raises
     ------
@@ -120,13 +122,13 @@ def check_tokens(name: str, inputs: NDArray[Any], tokens: int) -> None:
         row = invalid[0][0]
         token = inputs[tuple(invalid[0])]
         raise DataError(
-            f'{name}: sequence {row} holds the token {token}; '
-            f'tokens are numbered 0 to {tokens - 1}.'
+            f'{name}: Token ids must be between 0 and {tokens - 1}, found {token} in sequence '
+            f'{row}.'
         )
     is_present = inputs != NONE
     broken = ~is_present[:, 0] | (is_present[:, 1:] & ~is_present[:, :-1]).any(axis=1)
     if broken.any():
         raise DataError(
-            f'{name}: sequence {broken.argmax()} is empty or has a gap; the padding value '
+            f'{name}: Sequence {broken.argmax()} is empty or has a gap. The padding value '
             f'{NONE} may only follow the last token.'
         )

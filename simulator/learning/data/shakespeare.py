@@ -95,15 +95,15 @@ def _read_speeches(path: str, raw: bytes) -> Speeches:
             ]
     except (OSError, KeyError, ValueError, TypeError, AttributeError) as error:
         raise DataError(
-            f'{path}: expected an HDF5 file with UTF-8 text in examples/ROLE/snippets ({error}). '
-            'For a plain text file, use `text`.'
+            f'{path}: Expected an HDF5 file with UTF-8 text in examples/ROLE/snippets '
+            f'({error}). For a plain text file, use the `text` dataset.'
         ) from None
 
 
 def _windows(
     speeches: Speeches, vocabulary: tuple[str, ...], length: int
 ) -> tuple[Samples, NDArray[np.str_]]:
-    """Return the windows of all passages, and the role of each window."""
+    """Split passages into fixed-length token windows, and return them with their speaking roles."""
     token_ids = {token: index for index, token in enumerate(vocabulary)}
     inputs, targets, roles = list[int](), list[int](), list[str]()
     for role, passage in speeches:

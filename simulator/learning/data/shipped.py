@@ -46,7 +46,7 @@ def digits(rng: np.random.Generator | None = None, *, shuffled: bool = False) ->
 
 
 def iris(_rng: np.random.Generator | None = None) -> Dataset:
-    """150 irises of 3 species, with 4 standardized measurements each.
+    """Iris: 150 flowers of 3 species, with 4 standardized measurements each.
 
     References
     ----------
@@ -57,7 +57,7 @@ def iris(_rng: np.random.Generator | None = None) -> Dataset:
 
 
 def wine(_rng: np.random.Generator | None = None) -> Dataset:
-    """178 wines of 3 cultivars, 13 chemical measurements, standardized.
+    """Wine: 178 wines of 3 cultivars, with 13 standardized chemical measurements each.
 
     References
     ----------
@@ -68,7 +68,7 @@ def wine(_rng: np.random.Generator | None = None) -> Dataset:
 
 
 def breast_cancer(_rng: np.random.Generator | None = None) -> Dataset:
-    """569 malignant or benign tumors, with 30 standardized features of their cell nuclei.
+    """Breast Cancer Wisconsin: 569 malignant or benign tumors, with 30 standardized features.
 
     References
     ----------
@@ -79,9 +79,10 @@ def breast_cancer(_rng: np.random.Generator | None = None) -> Dataset:
 
 
 def diabetes(_rng: np.random.Generator | None = None) -> Dataset:
-    """442 patients with 10 standardized measurements, and their disease progression after a year.
+    """Diabetes: predict disease progression after a year from 10 measurements of 442 patients.
 
-    This is a regression dataset: it has no accuracy, and partitions by class reject it.
+    The measurements are standardized. This is a regression dataset, so it has no accuracy and
+    cannot be partitioned by class.
 
     References
     ----------

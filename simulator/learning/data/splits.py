@@ -43,8 +43,8 @@ def with_validation(data: Dataset, share: float, rng: np.random.Generator) -> Da
         is_validation[members[: int(share * len(members))]] = True
     if not is_validation.any():
         raise DataError(
-            f'validation: a fraction of {share:g} of each class is less than one sample. '
-            'Increase it.'
+            f'validation: A fraction of {share:g} selects less than one sample per class. '
+            'Increase `fraction`.'
         )
     is_validation = np.tile(is_validation, data.copies)
     train, validation = (

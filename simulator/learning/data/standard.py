@@ -1,4 +1,4 @@
-"""Standard image datasets by name. URLs and checksums are those of torchvision."""
+"""Loaders for the MNIST and CIFAR dataset families, with torchvision's URLs and checksums."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ _FIRST_LABELS = {
     'mnist': [5, 0, 4, 1, 9, 2, 1, 3, 1, 4],
     'fashion_mnist': [9, 0, 0, 3, 0, 2, 7, 2, 5, 5],
 }
-"""The first training labels. They tell apart two datasets whose files have the same names."""
+"""The first training labels, used to distinguish datasets whose files have the same names."""
 
 _GARMENTS = 'T-shirt/top,Trouser,Pullover,Dress,Coat,Sandal,Shirt,Sneaker,Bag,Ankle boot'
 _CIFAR10_CLASSES = 'airplane,automobile,bird,cat,deer,dog,frog,horse,ship,truck'
@@ -260,13 +260,13 @@ def _read_idx(
     for (path, _), array, axes in zip(files, arrays, (3, 1, 3, 1), strict=True):
         if array.ndim != axes or array.dtype != np.uint8:
             raise DataError(
-                f'{path}: expected a {axes}-dimensional array of bytes, found {array.dtype} of '
-                f'shape {array.shape}. Use `idx` for other data.'
+                f'{path}: Expected a {axes}-dimensional array of bytes, found {array.dtype} '
+                f'of shape {array.shape}. Use the `idx` dataset for other data.'
             )
     for other, labels in _FIRST_LABELS.items():
         if name in _FIRST_LABELS and other != name and arrays[1][:10].tolist() == labels:
             raise DataError(
-                f'{files[1][0]}: expected {name} files, but found {other} files. Use the '
+                f'{files[1][0]}: Expected {name} files, found {other} files. Use the '
                 f'`{other}` dataset, or set `root` to another folder.'
             )
     return arrays, digest(*(raw for _, raw in files))
@@ -290,12 +290,12 @@ def _images(
     published_samples: int,
     normalize: bool,
 ) -> Dataset:
-    """Build a dataset from training images and labels, followed by test images and labels."""
+    """Build an image dataset from the training images and labels and the test images and labels."""
     refuse_above(4 * (arrays[0].size + arrays[2].size), name)
     if len(arrays[0]) != published_samples:
         warn(
-            f'{name}: the files hold {len(arrays[0]):,} training samples, but the published '
-            f'dataset has {published_samples:,}'
+            f'{name}: The files contain {len(arrays[0]):,} training samples, but the '
+            f'published dataset has {published_samples:,}.'
         )
     train, test = (np.divide(images, np.float32(255), order='C') for images in arrays[::2])
     if normalize:
@@ -305,7 +305,10 @@ def _images(
 
 
 def normalize_channels(train: NDArray[np.float32], test: NDArray[np.float32]) -> None:
-    """Standardize images (N, H, W) or (N, H, W, C) in place, per channel of the training set."""
+    """Standardize images in place with the per-channel mean and deviation of the training set.
+
+    The images have shape (N, H, W) or (N, H, W, C).
+    """
     mean = train.mean(axis=(0, 1, 2), dtype=np.float64).astype(np.float32)
     train -= mean
     test -= mean

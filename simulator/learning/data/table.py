@@ -9,7 +9,7 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.errors import DataError, did_you_mean
+from simulator.errors import DataError, as_sentence, did_you_mean
 from simulator.files import Decimal, Table, read_table, report_similar
 from simulator.files.numbers import is_number
 from simulator.files.text import opened
@@ -40,7 +40,7 @@ def csv(
     header: bool | None = None,
     standardize: bool = True,
 ) -> Dataset:
-    """Dataset from a table (.csv, .tsv); text columns are one-hot encoded.
+    """Dataset from a CSV or TSV file, with text columns one-hot encoded.
 
     Parameters
     ----------
@@ -82,34 +82,36 @@ def csv(
             convert_numbers=True,
         )
         if not len(table):
-            raise DataError(f'{path}: has no data; expected a header and at least one row.')
+            raise DataError(
+                f'{path}: The table contains no data. Expected a header and at least one row.'
+            )
         if header is None:
             _report_header(table)
-        features, goal = _used_columns(table, target, drop, categories)
-        rows = _complete_rows(table, features, goal, missing)
+        features, target_column = _used_columns(table, target, drop, categories)
+        rows = _complete_rows(table, features, target_column, missing)
         features = [column.select(rows) for column in features]
         inputs, encodings = _inputs(table, features)
-        targets, classes = _targets(table, goal.select(rows), kind)
+        targets, classes = _targets(table, target_column.select(rows), kind)
     with opened(path, DataError) as file:
         sha256 = file_digest(file, 'sha256').hexdigest()  # type: ignore[arg-type]
     data = dataset(table.name, inputs, targets, sha256=sha256, standardize=standardize)
     if table.decimal == ',':
-        encodings.append('the decimal separator is a comma')
+        encodings.append('The decimal separator is a comma.')
     cells = TrainingCells(table, rows[~held_out(targets)])
     return data._replace(classes=classes, columns=cells, notes=(*encodings, *warnings))
 
 
 def _report_header(table: Table) -> None:
-    """Report whether the first row was treated as a header, unless it clearly is one."""
+    """Warn if the table has no header, or if its detected header might be a data row."""
     if not table.header_line:
         warn(
-            f'{table.name}: no header; columns are numbered from 1 to {len(table.header)} '
-            '(set `header: true` if the first row holds names)'
+            f'{table.name}: No header was detected, so the columns are numbered from 1 to '
+            f'{len(table.header)}. Set `header: true` if the first row contains column names.'
         )
     elif 2 * sum(map(is_number, table.header)) >= len(table.header):
         warn(
-            f'{table.name}: took the numbers on line {table.header_line} as column names '
-            '(set `header: false` if they are data)'
+            f'{table.name}: The numbers on line {table.header_line} were read as column '
+            'names. Set `header: false` if they are data.'
         )
 
 
@@ -122,15 +124,18 @@ def _index(table: Table, column: str | int) -> int:
         return position - 1 if position > 0 else width + position
     hint = did_you_mean(column, table.header)
     if not table.header_line:
-        hint = f'; the file has no header, so give a position from 1 to {width}, or -1 for the last'
-    raise DataError(f'{table.path}: no column {column!r}{hint}')
+        hint = (
+            f'. The file has no header, so specify a position from 1 to {width}, or -1 for '
+            'the last column.'
+        )
+    raise DataError(f'{table.path}: Unknown column {column!r}{hint}')
 
 
 def _used_columns(
     table: Table, target: str | int, drop: Sequence[str | int], categories: Sequence[str | int]
 ) -> tuple[list[Column], Column]:
     """Return the parsed feature columns and the target column."""
-    goal = _index(table, target)
+    target_index = _index(table, target)
     dropped = {_index(table, column) for column in drop}
     categorical = {_index(table, column) for column in categories}
     if len(set(table.header)) < len(table.header):
@@ -138,54 +143,61 @@ def _used_columns(
             table.find(name)  # rejects a duplicate
     features = []
     for index in range(len(table.header)):
-        if index == goal or index in dropped:
+        if index == target_index or index in dropped:
             continue
         column = parse_column(table, index, categorical=index in categorical)
         if not table.header[index] and column.gaps.all():
             continue  # an empty, unnamed spacer column
         if not table.header[index] and column.counts_rows():
-            warn(f'{table.name}: dropped unnamed column {index + 1}, which numbers the rows')
+            warn(
+                f'{table.name}: Unnamed column {index + 1} was dropped because it contains '
+                'row numbers.'
+            )
         else:
             features.append(column)
     if not features:
-        raise DataError(f'{table.path}: no feature column is left besides the target {target!r}.')
+        raise DataError(f'{table.path}: No feature columns remain besides the target {target!r}.')
     if identifiers := [column.name for column in features if column.looks_like_id()]:
         warn(
-            f'{table.name}: columns that look like ids are used as features '
-            f'({preview(identifiers)}); list them in `drop` to exclude them'
+            f'{table.name}: Columns that look like ids are used as features '
+            f'({preview(identifiers)}). Add them to `drop` to exclude them.'
         )
-    return features, parse_column(table, goal, categorical=goal in categorical)
+    return features, parse_column(table, target_index, categorical=target_index in categorical)
 
 
 def _complete_rows(
-    table: Table, features: Sequence[Column], goal: Column, missing: Missing
+    table: Table, features: Sequence[Column], target_column: Column, missing: Missing
 ) -> NDArray[np.intp]:
-    """Return the rows to keep, and report how many are dropped or filled in."""
-    with_gaps = [column for column in (*features, goal) if column.gaps.any()]
+    """Apply the missing-value policy and return the indices of the rows to keep.
+
+    A warning reports how many rows are dropped or filled in.
+    """
+    with_gaps = [column for column in (*features, target_column) if column.gaps.any()]
     if not with_gaps:
         return np.arange(len(table))
     if missing == 'refuse':
         column = with_gaps[0]
         row = int(column.gaps.argmax())
         raise DataError(
-            f'{table.path}:{table.lines[row]}: column {column.name!r} has a missing value '
-            f'({table.cells(column.position)[row].as_py()!r}); set `missing` to drop or mean.'
+            f'{table.path}:{table.lines[row]}: Column {column.name!r} has a missing value '
+            f'({table.cells(column.position)[row].as_py()!r}). Set `missing` to `drop` or '
+            '`mean`.'
         )
     incomplete = np.logical_or.reduce([column.gaps for column in with_gaps])
-    dropped = incomplete if missing == 'drop' else goal.gaps
+    dropped = incomplete if missing == 'drop' else target_column.gaps
     if dropped.all():
         emptiest = max(with_gaps, key=lambda column: column.gaps.sum())
         raise DataError(
-            f'{table.path}: no row is complete; column {emptiest.name!r} has the most missing '
-            'values. List it in `drop`, or set `missing: mean`.'
+            f'{table.path}: Every row has missing values, most often in column '
+            f'{emptiest.name!r}. Add that column to `drop`, or set `missing: mean`.'
         )
     for verb, rows in (('dropped', dropped), ('filled in', incomplete & ~dropped)):
         if rows.any():
-            causes = [goal] if missing == 'mean' and rows is dropped else with_gaps
+            causes = [target_column] if missing == 'mean' and rows is dropped else with_gaps
             names = [column.name for column in causes if (column.gaps & rows).any()]
             warn(
-                f'{table.name}: {verb} {int(rows.sum()):,} of {plural(len(table), "row")} '
-                f'with missing values in {preview(names)}'
+                f'{table.name}: {verb.capitalize()} {int(rows.sum()):,} of '
+                f'{plural(len(table), "row")} with missing values in {preview(names)}.'
             )
     return np.flatnonzero(~dropped)
 
@@ -199,9 +211,11 @@ def _inputs(table: Table, features: Sequence[Column]) -> tuple[NDArray[np.float6
             names, codes = _categories(table, column)
             parts += [codes == code for code in range(len(names))]
             if len(names) > 1:
-                notes.append(f'{column.name}: {len(names)} categories')
+                notes.append(
+                    f'Column {column.name!r} is one-hot encoded with {len(names)} categories.'
+                )
         elif column.gaps.all():
-            raise DataError(f'{table.path}: column {column.name!r} is empty; list it in `drop`.')
+            raise DataError(f'{table.path}: Column {column.name!r} is empty. Add it to `drop`.')
         elif column.gaps.any():
             parts.append(np.where(column.gaps, np.nanmean(column.numbers), column.numbers))
         else:
@@ -210,7 +224,9 @@ def _inputs(table: Table, features: Sequence[Column]) -> tuple[NDArray[np.float6
     try:
         refuse_above(8 * count * len(parts), 'the feature matrix')
     except MemoryError as error:
-        raise DataError(f'{table.path}: {error}; use fewer rows or columns.') from None
+        raise DataError(
+            f'{table.path}: {as_sentence(str(error))} Use fewer rows or columns.'
+        ) from None
     inputs = np.empty((count, len(parts)))
     for start in range(0, count, _BLOCK_ROWS):  # transposing block by block stays in the cache
         block = slice(start, start + _BLOCK_ROWS)
@@ -221,12 +237,12 @@ def _inputs(table: Table, features: Sequence[Column]) -> tuple[NDArray[np.float6
 def _categories(table: Table, column: Column) -> tuple[list[str], NDArray[np.intp]]:
     names, codes = column.categories()
     if len(names) > MAX_CATEGORIES:
-        cause = ', so it looks like an id' if len(names) == len(codes) else ''
+        cause = ' and looks like an id' if len(names) == len(codes) else ''
         raise DataError(
-            f'{table.path}: column {column.name!r} has {len(names)} distinct strings{cause}; '
-            f'at most {MAX_CATEGORIES} categories are supported. List it in `drop`.'
+            f'{table.path}: Column {column.name!r} has {len(names)} distinct strings{cause}, '
+            f'but at most {MAX_CATEGORIES} categories are supported. Add it to `drop`.'
         )
-    report_similar(f'{table.name}: categories in column {column.name!r}', names)
+    report_similar(f'{table.name}: Some categories in column {column.name!r}', names)
     return names, codes
 
 
@@ -238,8 +254,11 @@ def _targets(
         [values], classes = read_targets(source, [column.numbers], kind)
         return values, classes
     if kind == 'values':
-        raise DataError(f'{source} holds text; `kind: values` needs numbers.')
+        raise DataError(
+            f'{table.path}: `kind: values` requires a numeric target, but column '
+            f'{column.name!r} contains text.'
+        )
     names, targets = column.categories()
     _, classes = read_targets(source, [np.array(names)], 'classes')
-    report_similar(f'{table.name}: labels in column {column.name!r}', classes)
+    report_similar(f'{table.name}: Some labels in column {column.name!r}', classes)
     return targets, classes

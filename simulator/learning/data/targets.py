@@ -1,4 +1,4 @@
-"""Interpret a file's targets as class labels (numbers, names or one-hot) or regression targets."""
+"""Conversion of raw targets to class labels or regression targets."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Kind = Literal['classes', 'values']
 def read_targets(
     name: str, parts: Sequence[NDArray[Any]], kind: Kind | None = None
 ) -> tuple[list[NDArray[Any]], tuple[str, ...]]:
-    """Return targets as class labels 0..c-1, or as regression targets.
+    """Convert raw targets to class labels 0..c-1 or to regression targets.
 
     Unless *kind* is given, strings, integers and one-hot rows are classes. Classes are numbered in
     sorted order.
@@ -57,21 +57,23 @@ def read_targets(
         return [values.reshape(len(values), -1) if values.ndim else values for values in flat], ()
     if any(values.ndim != 1 for values in flat):
         raise DataError(
-            f'{name}: expected one class per sample, or one-hot rows. For regression, set '
-            'kind: values.'
+            f'{name}: Expected one class label or one-hot row per sample. For regression, set '
+            '`kind: values`.'
         )
     classes = np.unique(flat[0])
     for test_targets in flat[1:]:
         if len(unseen := np.setdiff1d(test_targets, classes)):
-            raise DataError(f'{name}: test classes {unseen} do not occur in the training set.')
+            raise DataError(f'{name}: The test classes {unseen} do not occur in the training set.')
     if len(classes) == 1:
         raise DataError(
-            f'{name}: all targets are {classes[0]}; at least two different targets are needed.'
+            f'{name}: At least two different targets are required, but all targets are '
+            f'{classes[0]}.'
         )
     if kind is None and classes.dtype.kind in 'iuf' and len(flat[0]) < TEST_EVERY * len(classes):
         raise DataError(
-            f'{name}: {len(flat[0])} samples have {len(classes)} different integer targets. Set '
-            'kind: values for regression, or kind: classes.'
+            f'{name}: The task is ambiguous, because {len(flat[0])} samples have '
+            f'{len(classes)} different integer targets. Set `kind: values` for regression or '
+            '`kind: classes` for classification.'
         )
     names = tuple(
         f'{values:g}' if isinstance(values, float) else str(values) for values in classes.tolist()

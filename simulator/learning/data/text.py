@@ -19,7 +19,7 @@ from simulator.learning.data.corpus import (
     Corpus,
     Unit,
     numbers_of,
-    own,
+    read_corpus,
     reference,
     tokens_of,
     vocabulary_of,
@@ -35,12 +35,12 @@ PARTS = 100
 """Number of consecutive text segments in the column `part`."""
 
 
-MUCH = 20.0
+MAX_UNKNOWN_PERCENT = 20.0
 """Percentage of unknown target tokens above which `check` shows a note."""
 
 
 class _Window(NamedTuple):
-    """Consecutive tokens of one topic."""
+    """A window of consecutive tokens and the topic that it belongs to."""
 
     tokens: Sequence[str]
     topic: str
@@ -122,9 +122,10 @@ def text(
     ):  # fmt: skip
         if ask != required_task and value != default:
             raise DataError(
-                f'{name}: {option}(={value}) applies only to ask: {required_task}. Remove it.'
+                f'{name}: `{option}: {value}` only applies to `ask: {required_task}`. Remove '
+                f'`{option}`.'
             )
-    corpus = reference() if path is None else own(path)
+    corpus = reference() if path is None else read_corpus(path)
     # Built from the whole text, so that token ids do not depend on the task.
     vocabulary = vocabulary_of(corpus.tokens(unit, lower=lower), vocab_size)
     if ask == 'topic':
@@ -133,8 +134,8 @@ def text(
     windows = _subsample(list(_windows(corpus, unit, lower, length, size)), samples)
     if len(windows) < 2 * TEST_EVERY:
         raise DataError(
-            f'{name}: {len(windows)} windows of {length} {unit} are too few for a training '
-            f'and a test set. Use a longer text, or a length below {length}.'
+            f'{name}: The text yields only {len(windows)} windows of {length} {unit}, too few '
+            'for a training and a test set. Use a longer text or reduce `length`.'
         )
     is_test = np.arange(len(windows)) % TEST_EVERY == TEST_EVERY - 1
     token_ids = _padded(numbers_of((window.tokens for window in windows), vocabulary), size)
@@ -162,7 +163,7 @@ def text(
 
 
 def unknown(data: Dataset) -> list[str]:
-    """Return a note if many targets are `<unknown>`, which inflates the model's scores.
+    """Return a warning if many target tokens are `<unknown>`, which inflates the model's scores.
 
     Examples
     --------
@@ -174,14 +175,17 @@ def unknown(data: Dataset) -> list[str]:
     if not (data.task.steps and data.vocabulary[:1] == MARKS[:1]):
         return []
     percentage = 100 * float((targets[targets >= 0] == UNKNOWN).mean())
-    note = f'{percentage:.0f} % of the tokens to predict are <unknown>'
-    return [f'{note}: raise vocab_size(={len(data.vocabulary)})'] if percentage > MUCH else []
+    note = (
+        f'{percentage:.0f}% of the tokens to predict are <unknown>. Increase `vocab_size` '
+        f'(currently {len(data.vocabulary)}).'
+    )
+    return [note] if percentage > MAX_UNKNOWN_PERCENT else []
 
 
 def _task_samples(
     ask: Ask, token_ids: NDArray[Any], topics: NDArray[Any], tokens: int
 ) -> tuple[tuple[NDArray[Any], NDArray[Any]], Task]:
-    """Return inputs and targets of all windows, and their task."""
+    """Build the inputs, targets and `Task` for the prediction task that *ask* selects."""
     if ask == 'topic':
         classes, labels = np.unique(topics, return_inverse=True)
         return (token_ids, labels), Task(token_ids.shape[1:], len(classes), tokens=tokens)
@@ -196,8 +200,8 @@ def _task_samples(
 def _largest(name: str, corpus: Corpus, topics: int) -> Corpus:
     if len(corpus.parts) < topics:
         raise DataError(
-            f'{name}: expected {topics} topics, found {len(corpus.parts)}. Only the language '
-            'reference has topics.'
+            f'{name}: Expected at least {topics} topics, found {len(corpus.parts)}. Only the '
+            'Python language reference is divided into topics.'
         )
     titles = sorted(corpus.parts, key=lambda title: -len(corpus.parts[title]))[:topics]
     return corpus._replace(parts={title: corpus.parts[title] for title in sorted(titles)})
@@ -223,7 +227,7 @@ def _padded(rows: list[list[int]], size: int) -> NDArray[np.int_]:
 def _mask(
     token_ids: NDArray[Any], fraction: float, tokens: int, rng: np.random.Generator
 ) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Return the masked windows, and targets that hold only the selected tokens."""
+    """Apply BERT-style masking, and return the masked inputs and the tokens to predict."""
     is_present = token_ids != NONE
     chosen = (rng.random(token_ids.shape) < fraction) & is_present
     # Every window has at least one target.

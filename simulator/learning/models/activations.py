@@ -20,7 +20,7 @@ from simulator.learning.models.splits import UnitWise
 _Name = Literal['relu', 'tanh', 'sigmoid', 'leaky_relu', 'rrelu', 'prelu', 'elu', 'step']
 ACTIVATION_ALIASES = ValueAliases({'logistic': 'sigmoid'})
 ActivationName = Annotated[_Name, ACTIVATION_ALIASES]
-"""An activation function as an option, in any spelling."""
+"""The name of an activation function, including its aliases."""
 
 ACTIVATIONS = frozenset(get_args(_Name))
 """Names of the activation functions."""

@@ -106,13 +106,13 @@ def cnn(
 
 
 def unflattened(shape: Shape) -> Shape:
-    """Return the image shape of a flat MNIST-sized row, and any other shape unchanged."""
+    """Return (28, 28) for a flattened MNIST shape, and any other shape unchanged."""
     return (28, 28) if shape == (784,) else shape
 
 
 def _image(shape: Shape) -> Shape:
     shape = unflattened(shape)
     if len(shape) not in (2, 3):
-        raise DataError(f'cnn: expected images, but the samples have shape {shape}. Use mlp.')
+        raise DataError(f'cnn: Expected images, found samples of shape {shape}. Use `mlp`.')
     check_channels_last('cnn', shape)
     return (*shape, 1) if len(shape) == 2 else shape

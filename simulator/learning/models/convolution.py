@@ -47,8 +47,8 @@ def axis(length: int, size: int, stride: int, padding: Padding) -> Axis:
     if padding == 'valid':
         if size > length:
             raise DataError(
-                f'cnn: a window of {size} does not fit into {length} pixels. Use fewer '
-                "layers, smaller windows, or padding 'same'."
+                f'cnn: A window of size {size} does not fit into {length} pixels. Use fewer '
+                'layers, smaller windows or `padding: same`.'
             )
         return Axis(size, stride, 0, 0, (length - size) // stride + 1)
     places = -(-length // stride)
@@ -80,22 +80,24 @@ def convolution(
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
         workers, batch = samples.shape[:2]
         matrix = weights[0].reshape(workers, window, maps)
-        images = _turned(samples)
+        images = _swap_batch_and_channels(samples)
         patches = _patches(images, down, across).reshape(workers, window, -1)
         result = np.matmul(matrix.swapaxes(1, 2), patches)
         result += weights[1][..., None]
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-            above = np.ascontiguousarray(_turned(upstream)).reshape(workers, maps, -1)
+            above = np.ascontiguousarray(_swap_batch_and_channels(upstream)).reshape(
+                workers, maps, -1
+            )
             matrix_gradient = gradients[0].reshape(workers, window, maps)
             np.matmul(patches, above.swapaxes(1, 2), out=matrix_gradient)
             gradients[1][...] = summed(above.swapaxes(1, 2))
             if not wanted:
                 return None
             below = np.matmul(matrix, above)
-            return _turned(_gathered(below, images.shape, down, across))
+            return _swap_batch_and_channels(_col2im(below, images.shape, down, across))
 
-        return _turned(result.reshape(workers, maps, *outputs[:2], batch)), vjp
+        return _swap_batch_and_channels(result.reshape(workers, maps, *outputs[:2], batch)), vjp
 
     fans = Fans(window, kernel * kernel * maps)
     matrix = Weight('weights', (kernel, kernel, inputs[2], maps), drawing(init, fans))
@@ -111,7 +113,9 @@ def convolution(
 
 @recorded('forward')
 def pool(inputs: Shape, size: int, kind: Pooling) -> Layer:
-    """Return a max or mean pooling layer with *size* x *size* windows; a remainder is dropped.
+    """Return a max or mean pooling layer with square windows.
+
+    Pixels that do not fill a whole window are dropped.
 
     Examples
     --------
@@ -123,7 +127,7 @@ def pool(inputs: Shape, size: int, kind: Pooling) -> Layer:
     """
     down, across = (axis(length, size, size, 'valid') for length in inputs[:2])
     outputs = (down.places, across.places, inputs[2])
-    apply = _largest if kind == 'max' else _mean
+    apply = _max_pool if kind == 'max' else _mean_pool
 
     def reduce(samples: Floats) -> tuple[Floats, Callable[[Floats], Floats]]:
         return apply(samples, down, across)
@@ -131,12 +135,13 @@ def pool(inputs: Shape, size: int, kind: Pooling) -> Layer:
     return fixed(f'{kind}_pool', outputs, reduce, flops=float(size * size * prod(outputs)))
 
 
-def _turned(samples: Floats) -> Floats:
-    """Return a view of (W, B, height, width, maps) as (W, maps, height, width, B), or the reverse.
+def _swap_batch_and_channels(samples: Floats) -> Floats:
+    """Swap the batch and channel axes of a stack of images, without copying.
 
-    With the batch axis innermost in memory, windows are copied in long rows, and the products come
-    out in the same order. Other layers are unaffected: they see the first shape, and NumPy's
-    element-wise functions preserve the memory order.
+    This converts (W, B, height, width, maps) to (W, maps, height, width, B) and back. With the
+    batch axis innermost in memory, windows are copied in long rows, and the products come out in
+    the same order. Other layers are unaffected: they see the first shape, and NumPy's element-wise
+    functions preserve the memory order.
     """
     return samples.swapaxes(1, 4)
 
@@ -149,7 +154,10 @@ def _windows(down: Axis, across: Axis) -> Iterator[tuple[int, int, tuple[slice, 
 
 
 def _patches(images: Floats, down: Axis, across: Axis) -> Floats:
-    """Return the im2col patches, (W, down.size, across.size, maps, places, places, B)."""
+    """Extract the sliding-window patches of the images (im2col).
+
+    The result has shape (W, down.size, across.size, maps, places, places, B).
+    """
     padded = _padded(images, down, across)
     workers, maps, batch = images.shape[0], images.shape[1], images.shape[4]
     shape = (workers, down.size, across.size, maps, down.places, across.places, batch)
@@ -179,8 +187,11 @@ def _inside(padded: Floats, shape: Shape, down: Axis, across: Axis) -> Floats:
     return padded[:, :, rows, across.before : across.before + width]
 
 
-def _gathered(patches: Floats, shape: Shape, down: Axis, across: Axis) -> Floats:
-    """Sum patch gradients into image gradients (W, maps, height, width, B), as col2im does."""
+def _col2im(patches: Floats, shape: Shape, down: Axis, across: Axis) -> Floats:
+    """Accumulate patch gradients into image gradients (col2im).
+
+    The result has shape (W, maps, height, width, B).
+    """
     padded = _margin(shape, down, across, patches.dtype)
     workers, maps, batch = shape[0], shape[1], shape[4]
     places = (workers, down.size, across.size, maps, down.places, across.places, batch)
@@ -190,10 +201,10 @@ def _gathered(patches: Floats, shape: Shape, down: Axis, across: Axis) -> Floats
     return _inside(padded, shape, down, across)
 
 
-def _largest(
+def _max_pool(
     samples: Floats, down: Axis, across: Axis
 ) -> tuple[Floats, Callable[[Floats], Floats]]:
-    views = [view for view, _ in _seen(samples, samples, down, across)]
+    views = [view for view, _ in _window_views(samples, samples, down, across)]
     largest = views[0].copy(order='K')
     for view in views[1:]:
         np.maximum(largest, view, out=largest)
@@ -202,7 +213,7 @@ def _largest(
         above = _laid_like(largest, upstream)
         below = np.zeros_like(samples)
         free = np.ones_like(largest, bool)
-        for view, result in _seen(samples, below, down, across):
+        for view, result in _window_views(samples, below, down, across):
             # in a tie, the first maximum gets the whole gradient
             chosen = view == largest
             chosen &= free
@@ -213,8 +224,10 @@ def _largest(
     return largest, back
 
 
-def _mean(samples: Floats, down: Axis, across: Axis) -> tuple[Floats, Callable[[Floats], Floats]]:
-    views = [view for view, _ in _seen(samples, samples, down, across)]
+def _mean_pool(
+    samples: Floats, down: Axis, across: Axis
+) -> tuple[Floats, Callable[[Floats], Floats]]:
+    views = [view for view, _ in _window_views(samples, samples, down, across)]
     mean = views[0].copy(order='K')
     for view in views[1:]:
         mean += view
@@ -224,17 +237,20 @@ def _mean(samples: Floats, down: Axis, across: Axis) -> tuple[Floats, Callable[[
         share = _laid_like(mean, upstream)
         share /= len(views)
         below = np.zeros_like(samples)
-        for _, result in _seen(samples, below, down, across):
+        for _, result in _window_views(samples, below, down, across):
             result[...] = share
         return below
 
     return mean, back
 
 
-def _seen(
+def _window_views(
     samples: Floats, results: Floats, down: Axis, across: Axis
 ) -> Iterator[tuple[Floats, Floats]]:
-    """Yield the pixels at each window offset, for two arrays (W, B, height, width, maps)."""
+    """Yield matching views of *samples* and *results* for each offset in the pooling window.
+
+    Both arrays have shape (W, B, height, width, maps).
+    """
     for _, _, (rows, columns) in _windows(down, across):
         yield samples[:, :, rows, columns], results[:, :, rows, columns]
 

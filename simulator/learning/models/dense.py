@@ -47,7 +47,7 @@ def dense(inputs: int, units: int, init: Initialization) -> Layer:
 
 
 def summed(rows: Floats) -> Floats:
-    """Return the sum (W, k) over the rows (W, B, k) of each worker.
+    """Sum an array of shape (W, B, k) over its batch axis.
 
     Multiplying by ones is three times faster than `sum`, and adds in the same order for any shape.
 

@@ -45,11 +45,11 @@ def embedding(tokens: int, steps: int, width: int, scale: float = 1.0) -> Layer:
         from simulator.learning import compiled
 
         rows = _rows(samples, tokens)
-        there = samples >= 0
+        is_present = samples >= 0
         table = weights[0].reshape(-1, width)
         outputs = table.take(rows, axis=0)
-        if not there.all():
-            outputs *= there[..., None]
+        if not is_present.all():
+            outputs *= is_present[..., None]
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             above = np.ascontiguousarray(upstream.reshape(len(samples), -1, width))
@@ -101,13 +101,13 @@ def positional_encoding(steps: int, width: int, start: int = 0) -> Layer:
 
 @lru_cache(maxsize=64)
 def waves(length: int, width: int, start: int, dtype: np.dtype[Any]) -> Floats:
-    """Return the encoding for *length* time steps, of which the first *start* are the source."""
-    places = np.arange(length) - np.where(np.arange(length) < start, 0, start)
-    return frozen(wave_table(int(places.max()) + 1, width)[places].astype(dtype))
+    """Return the positional encoding of a sequence, restarting at position 0 at step *start*."""
+    positions = np.arange(length) - np.where(np.arange(length) < start, 0, start)
+    return frozen(wave_table(int(positions.max()) + 1, width)[positions].astype(dtype))
 
 
 def wave_table(steps: int, width: int) -> Floats:
-    """Return the sinusoidal encoding (steps, width), with the sines in the even columns."""
+    """Return the sinusoidal position table, with sines in even and cosines in odd columns."""
     wave = np.arange(width) // 2
     angles = np.arange(steps)[:, None] / 10000 ** (2 * wave / width)
     table: Floats = np.where(np.arange(width) % 2, np.cos(angles), np.sin(angles))
@@ -115,7 +115,7 @@ def wave_table(steps: int, width: int) -> Floats:
 
 
 def scaled(width: int) -> float:
-    """Return the standard deviation that gives a vector of *width* an expected norm of 1."""
+    """Return the initial standard deviation that gives embeddings an expected norm of 1."""
     return 1 / sqrt(width)
 
 

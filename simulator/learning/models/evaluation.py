@@ -14,7 +14,7 @@ Counts = NDArray[Any]
 
 
 def loss_gradient(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
-    """Return each worker's mean loss (W,), and its gradient with respect to the outputs.
+    """Return each worker's mean loss and its gradient with respect to the outputs.
 
     Time steps without a target (`NONE`) are ignored.
 
@@ -59,7 +59,7 @@ def evaluate(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Counts, Cou
 
 
 def _in_rows(outputs: Floats, targets: Targets) -> tuple[Floats, Targets]:
-    """Flatten time steps into samples; return outputs (W, n, units) and their targets."""
+    """Merge the time axis of outputs and targets into the batch axis."""
     if outputs.ndim == 3:
         return outputs, targets
     workers, batch, steps, units = outputs.shape

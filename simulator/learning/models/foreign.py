@@ -1,4 +1,4 @@
-"""PyTorch modules as models; requires the extra ``bosphorus[torch]``.
+"""Support for PyTorch modules as models (requires ``bosphorus[torch]``).
 
 A plug-in registers a `torch.nn.Module` subclass, or a function that returns a module::
 
@@ -6,7 +6,7 @@ A plug-in registers a `torch.nn.Module` subclass, or a function that returns a m
 
 
     def my_net(task, *, width: int = 32):
-        '''Say in one sentence what it is.'''
+        '''MLP with one hidden layer.'''
         return torch.nn.Sequential(
             torch.nn.Flatten(),
             torch.nn.LazyLinear(width),
@@ -52,16 +52,16 @@ _NUMPY: Any = np.random
 
 def modelled(call: Callable[[], Any], task: Task) -> Any:
     """Return the result of *call*, wrapped in a `TorchModel` if it is a PyTorch module."""
-    found = call()
-    module = found[0] if isinstance(found, tuple) and found else found
+    result = call()
+    module = result[0] if isinstance(result, tuple) and result else result
     torch = sys.modules.get('torch')  # torch is already imported if a module exists
     if torch is None or not isinstance(module, torch.nn.Module):
-        return found
+        return result
     return TorchModel(call, task)
 
 
 class TorchModel:
-    """A `torch.nn.Module` with a flat parameter vector and a worker axis.
+    """An adapter that exposes a `torch.nn.Module` through the `Model` interface.
 
     The vector holds the trainable parameters only. Frozen parameters (``requires_grad=False``)
     stay in the module, so no optimizer, attack or compressor changes them and they are never sent.
@@ -105,9 +105,9 @@ class TorchModel:
             # One number from the worker's stream seeds everything that the module samples.
             self.noise = int(self._is_random())
         self.root: str = type(self._module).__name__
-        own = getattr(self._loss, '__name__', type(self._loss).__name__)
-        usual = 'cross_entropy' if task.labels else 'squared_error'
-        self.loss_name = usual if self._loss == self._usual_loss else own
+        custom_name = getattr(self._loss, '__name__', type(self._loss).__name__)
+        default_name = 'cross_entropy' if task.labels else 'squared_error'
+        self.loss_name = default_name if self._loss == self._default_loss else custom_name
         trainable = _parameters(self._module, trainable=True)
         self._arrays = list(_placed([(name, tuple(p.shape)) for name, p in trainable.items()]))
         self.dimension: int = self._arrays[-1][1].place.stop
@@ -123,7 +123,7 @@ class TorchModel:
         self._gradients = torch.func.vmap(torch.func.grad_and_value(self._batch_loss))
 
     def init(self, rng: np.random.Generator) -> Floats:
-        """Return trainable parameters (d,) as the module initializes them, seeded by *rng*."""
+        """Return the trainable parameters of a newly initialized module, seeded from *rng*."""
         trainable = _parameters(self._initialized(rng), trainable=True)
         return np.concatenate([tensor.numpy().ravel() for tensor in trainable.values()])
 
@@ -140,7 +140,7 @@ class TorchModel:
         return {self._key(name): tensor.cpu().numpy() for name, tensor in frozen.items()}
 
     def load_frozen(self, arrays: Mapping[str, Floats]) -> None:
-        """Overwrite the frozen parameters that *arrays* holds, keyed as in `frozen_arrays`."""
+        """Overwrite frozen parameters with *arrays*, which is keyed like `frozen_arrays`."""
         for name, tensor in _parameters(self._module, trainable=False).items():
             if (values := arrays.get(self._key(name))) is not None:
                 tensor.copy_(self._tensor(values).reshape(tensor.shape))
@@ -154,9 +154,9 @@ class TorchModel:
     def outputs(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
-        """Return the outputs of a stack of models (W, d) for their inputs (W, B, ...)."""
+        """Run the forward pass for parameters of shape (W, d) and inputs of shape (W, B, ...)."""
         pairs = zip(parameters, inputs, strict=True)
-        return np.stack([self._answers(*pair).cpu().numpy() for pair in pairs])
+        return np.stack([self._predict(*pair).cpu().numpy() for pair in pairs])
 
     def losses_and_gradients(
         self,
@@ -165,14 +165,14 @@ class TorchModel:
         targets: NDArray[Any],
         noise: Floats | None = None,
     ) -> Gradients:
-        """Return each worker's loss (W,) and gradient (W, d)."""
+        """Return each worker's loss and gradient, with shapes (W,) and (W, d)."""
         stacks = [self._tensor(array) for array in (parameters, inputs, targets)]
         self._module.train()
         if self.noise:
             gradients, losses = self._seeded_gradients(stacks, noise)
         else:
             gradients, losses = self._gradients(*stacks)
-        losses, gradients = (each.detach().cpu().numpy() for each in (losses, gradients))
+        losses, gradients = (tensor.detach().cpu().numpy() for tensor in (losses, gradients))
         return Gradients(losses, gradients, np.empty((len(parameters), 0), np.float32))
 
     def evaluate(
@@ -182,19 +182,19 @@ class TorchModel:
         targets: NDArray[Any],
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return loss and accuracy of one vector (d,), or of each of many (W, d)."""
+        """Return the loss and accuracy of one parameter vector or a stack of them."""
         stack = parameters.reshape(-1, self.dimension)
-        sums = np.array([self._evaluate(each, inputs, targets) for each in stack])
-        losses, hits, asked = sums.T.reshape(3, *parameters.shape[:-1])
-        losses = losses / asked
+        sums = np.array([self._evaluate(vector, inputs, targets) for vector in stack])
+        losses, hits, counts = sums.T.reshape(3, *parameters.shape[:-1])
+        losses = losses / counts
         return Evaluation(
             losses,
-            hits / asked if self._task.labels else np.full_like(hits, np.nan),
+            hits / counts if self._task.labels else np.full_like(hits, np.nan),
             np.exp(losses) if self._task.tokens and self._task.steps else np.float64(np.nan),
         )
 
     def footprint(self, batch: int) -> float:
-        """Return a worker's memory footprint, scaled so that a chunk of workers fits the budget."""
+        """Return a worker's memory footprint, scaled down to allow larger chunks of workers."""
         return (8.0 * self.dimension + self._kept * batch) * (CACHE / AT_ONCE)
 
     def _seeded_gradients(self, stacks: list[Any], noise: Floats | None) -> tuple[Any, Any]:
@@ -226,7 +226,7 @@ class TorchModel:
             _NUMPY.set_state(numpy_state)
 
     def _is_random(self) -> bool:
-        """Return whether a training pass advances a global generator."""
+        """Return whether a training pass samples from a global random generator."""
 
         def states() -> tuple[object, ...]:
             _, key, *position = _NUMPY.get_state()
@@ -245,27 +245,27 @@ class TorchModel:
             return self._built()[0]
 
     def _key(self, name: str) -> str:
-        owner, _, own = name.rpartition('.')
-        return f'{owner or self.root}/{own}'
+        owner, _, attribute = name.rpartition('.')
+        return f'{owner or self.root}/{attribute}'
 
     def _built(self) -> tuple[Any, Any]:
-        found = self._build()
-        module, loss = found if isinstance(found, tuple) else (found, self._usual_loss)
+        result = self._build()
+        module, loss = result if isinstance(result, tuple) else (result, self._default_loss)
         module.float().eval()
         with self._torch.no_grad():
             module(self._sample(2))  # initializes lazy layers
         return module, loss
 
-    def _usual_loss(self, outputs: Any, wanted: Any) -> Any:
+    def _default_loss(self, outputs: Any, targets: Any) -> Any:
         """Return the default loss: mean cross-entropy, or half the squared error for regression."""
         functional, task = self._torch.nn.functional, self._task
         if not task.labels:
-            return (outputs - wanted).square().sum(dim=-1).mean() / 2
+            return (outputs - targets).square().sum(dim=-1).mean() / 2
         if outputs.shape[-1] == 1:
-            return functional.binary_cross_entropy_with_logits(outputs[..., 0], wanted.float())
+            return functional.binary_cross_entropy_with_logits(outputs[..., 0], targets.float())
         # some time steps may have no target
         flat = outputs.reshape(-1, outputs.shape[-1])
-        return functional.cross_entropy(flat, wanted.reshape(-1), ignore_index=-1)
+        return functional.cross_entropy(flat, targets.reshape(-1), ignore_index=-1)
 
     def _kept_bytes(self) -> float:
         """Return the bytes per sample saved for the backward pass, excluding parameters."""
@@ -275,11 +275,15 @@ class TorchModel:
             sizes[tensor.untyped_storage().data_ptr()] = tensor.untyped_storage().nbytes()
             return tensor
 
-        own = {each.untyped_storage().data_ptr() for each in self._module.parameters()}
+        parameter_addresses = {
+            parameter.untyped_storage().data_ptr() for parameter in self._module.parameters()
+        }
         with self._torch.autograd.graph.saved_tensors_hooks(keep, lambda tensor: tensor):
             kept = self._module(self._sample(2))
         del kept
-        return sum(size for place, size in sizes.items() if place not in own) / 2
+        return (
+            sum(size for address, size in sizes.items() if address not in parameter_addresses) / 2
+        )
 
     def _sample(self, count: int) -> Any:
         """Return *count* random inputs for a trial forward pass."""
@@ -289,23 +293,23 @@ class TorchModel:
         return self._torch.rand(shape)
 
     def _check_buffers(self) -> None:
-        before = {name: each.clone() for name, each in self._module.named_buffers()}
+        before = {name: buffer.clone() for name, buffer in self._module.named_buffers()}
         self._module.train()
         with self._torch.no_grad():
             self._module(self._sample(2))
         after = dict(self._module.named_buffers())
-        changed = [name for name, each in before.items() if not each.equal(after[name])]
+        changed = [name for name, buffer in before.items() if not buffer.equal(after[name])]
         if changed:
             raise DataError(
-                'torch: the module updates buffers during training '
+                'torch: The module updates buffers during training '
                 f'({", ".join(changed[:3])}), but per-worker buffers are not supported. '
-                'Replace batch normalization with LayerNorm or GroupNorm, or set '
-                'track_running_stats=False.'
+                'Replace batch normalization with `LayerNorm` or `GroupNorm`, or set '
+                '`track_running_stats=False`.'
             )
         if not _parameters(self._module, trainable=True):
             raise DataError(
-                'torch: the module has no parameters to learn. Give it at least one parameter '
-                'with requires_grad=True.'
+                'torch: The module has no trainable parameters. Add at least one parameter '
+                'with `requires_grad=True`.'
             )
 
     def _batch_loss(self, parameters: Any, inputs: Any, targets: Any) -> Any:
@@ -315,7 +319,7 @@ class TorchModel:
         views = {name: parameters[at.place].reshape(at.shape) for name, at in self._arrays}
         return self._torch.func.functional_call(self._module, views, (inputs,))
 
-    def _answers(self, parameters: Floats, inputs: NDArray[Any]) -> Any:
+    def _predict(self, parameters: Floats, inputs: NDArray[Any]) -> Any:
         self._module.eval()
         # Some modules sample in evaluation too, such as F.dropout without training=False.
         with self._torch.no_grad(), self._seeded(0) if self.noise else nullcontext():
@@ -325,29 +329,32 @@ class TorchModel:
         self, parameters: Floats, inputs: NDArray[Any], targets: NDArray[Any]
     ) -> tuple[float, float, float]:
         """Return the summed loss, the number of correct predictions and the number of targets."""
-        loss = hits = asked = 0.0
+        loss = hits = total = 0.0
         for start in range(0, len(inputs), SAMPLES):
-            some = slice(start, start + SAMPLES)
-            outputs, wanted = self._answers(parameters, inputs[some]), self._tensor(targets[some])
+            batch = slice(start, start + SAMPLES)
+            outputs, expected = (
+                self._predict(parameters, inputs[batch]),
+                self._tensor(targets[batch]),
+            )
             # some time steps may have no target
-            count = int((wanted >= 0).sum()) if self._task.labels else len(wanted)
-            loss += float(self._loss(outputs, wanted)) * count
-            asked += count
+            count = int((expected >= 0).sum()) if self._task.labels else len(expected)
+            loss += float(self._loss(outputs, expected)) * count
+            total += count
             if self._task.labels:
-                hits += _right(outputs, wanted)
-        return loss, hits, asked
+                hits += _count_correct(outputs, expected)
+        return loss, hits, total
 
     def _tensor(self, array: NDArray[Any]) -> Any:
-        wanted = np.float32 if array.dtype.kind == 'f' else np.int64
-        return self._on.tensor(array.astype(wanted, copy=False))
+        dtype = np.float32 if array.dtype.kind == 'f' else np.int64
+        return self._on.tensor(array.astype(dtype, copy=False))
 
     def _parts(self) -> Iterator[Part]:
         layers: dict[str, dict[str, Array]] = {
             name.rpartition('.')[0]: {} for name, _ in self._module.named_parameters()
         }
         for name, array in self._arrays:
-            owner, _, own = name.rpartition('.')
-            layers[owner][own] = array
+            owner, _, attribute = name.rpartition('.')
+            layers[owner][attribute] = array
         flops = flops_per_sample(self._module, list(layers), self._sample)
         start = 0
         for owner, arrays in layers.items():
@@ -357,7 +364,7 @@ class TorchModel:
 
 
 def _parameters(module: Any, *, trainable: bool) -> dict[str, Any]:
-    """Return the trainable or the frozen parameters by name; they share the module's memory."""
+    """Return the module's trainable or frozen parameters by name, without copying them."""
     return {
         name: parameter.detach()
         for name, parameter in module.named_parameters()
@@ -370,11 +377,11 @@ def _seed(noise: Floats) -> int:
     return int.from_bytes(digest, 'little')
 
 
-def _right(outputs: Any, wanted: Any) -> int:
+def _count_correct(outputs: Any, targets: Any) -> int:
     """Return the number of correct predictions; non-finite outputs count as incorrect."""
-    lone = outputs.shape[-1] == 1
-    chosen = (outputs[..., 0] >= 0).long() if lone else outputs.argmax(dim=-1)
-    return int(((chosen == wanted) & outputs.isfinite().all(dim=-1)).sum())
+    single_output = outputs.shape[-1] == 1
+    predicted = (outputs[..., 0] >= 0).long() if single_output else outputs.argmax(dim=-1)
+    return int(((predicted == targets) & outputs.isfinite().all(dim=-1)).sum())
 
 
 def _placed(held: list[tuple[str, tuple[int, ...]]]) -> Iterator[tuple[str, Array]]:

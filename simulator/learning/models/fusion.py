@@ -36,7 +36,7 @@ MLP_BATCH_SIZES = range(6, 129)
 
 
 def mlp_sizes(chain: Sequence[Layer]) -> tuple[int, ...]:
-    """Return the inputs and units of a ReLU MLP that suits the MLP kernel, else ``()``.
+    """Return the layer sizes of a ReLU MLP that the fused kernel supports, or an empty tuple.
 
     Examples
     --------
@@ -57,7 +57,7 @@ def mlp_sizes(chain: Sequence[Layer]) -> tuple[int, ...]:
 
 
 def fused(chain: Sequence[Layer]) -> list[Layer]:
-    """Return an equivalent chain that uses the direct kernel wherever it is faster.
+    """Replace convolutions with the direct convolution kernel wherever that is faster.
 
     Names, weights and costs are unchanged. A pooling layer that is fused into its convolution
     becomes the identity. Fusion depends only on the layers, not on the batch or the workers.
@@ -87,7 +87,10 @@ def _options(layer: Layer, constructor: str) -> Mapping[str, Any]:
 
 
 def _max_pooling(chain: Sequence[Layer], convolution: int) -> int | None:
-    """Return the index of the max pooling after a convolution and its monotone activations."""
+    """Return the index of the max-pooling layer that can be fused with a convolution, or None.
+
+    Only monotone activations may lie between the two.
+    """
     for index in range(convolution + 1, len(chain)):
         if _options(chain[index], 'pool').get('kind') == 'max':
             return index
@@ -97,7 +100,7 @@ def _max_pooling(chain: Sequence[Layer], convolution: int) -> int | None:
 
 
 def _direct(layers: Sequence[Layer], options: Mapping[str, Any], pool_size: int) -> Layer:
-    """Return a convolution that also does the pooling in *layers*, if there is one."""
+    """Return a layer that runs a convolution and optional max pooling in one compiled kernel."""
     reference = sequence(layers)
 
     @cache

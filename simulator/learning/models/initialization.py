@@ -25,7 +25,7 @@ class Fans(NamedTuple):
 
 
 def variance(name: Initialization, fans: Fans) -> float:
-    """Return the variance of one weight.
+    """Return the variance of the initial weights under the named initialization scheme.
 
     He initialization preserves the variance of activations through ReLU layers. Glorot
     initialization preserves, on average, that of activations and gradients through layers that are
@@ -46,7 +46,7 @@ def variance(name: Initialization, fans: Fans) -> float:
     """
     if name not in get_args(Initialization):  # plug-ins call layers without a schema
         raise DataError(
-            f'unknown initialization {name!r}{did_you_mean(name, get_args(Initialization))}'
+            f'Unknown initialization {name!r}{did_you_mean(name, get_args(Initialization))}'
         )
     if name == 'zeros':
         return 0.0
@@ -56,7 +56,7 @@ def variance(name: Initialization, fans: Fans) -> float:
 
 
 def drawing(name: Initialization, fans: Fans) -> Draw:
-    """Return the initializer ``(rng, shape) -> weights`` called *name*.
+    """Return the weight initializer ``(rng, shape) -> weights`` for the named scheme.
 
     A uniform distribution on [-a, a] has variance a^2/3, so a is chosen to match the normal one.
     """
@@ -70,7 +70,10 @@ def drawing(name: Initialization, fans: Fans) -> Draw:
 
 
 def biases(name: Initialization, fans: Fans) -> Draw:
-    """Return the bias initializer: zeros, or for ``torch`` the same as for the weights."""
+    """Return the bias initializer for the named scheme.
+
+    Biases start at zero, except with ``torch``, which initializes them like the weights.
+    """
     return drawing(name, fans) if name == 'torch' else zeros
 
 

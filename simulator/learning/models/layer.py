@@ -66,7 +66,7 @@ class Weight(NamedTuple):
 
 
 class Layer(NamedTuple):
-    """One differentiable layer of a network. It holds no parameter values.
+    """A stateless, differentiable network layer whose weights are passed to `forward`.
 
     Weights are passed as views (W, *weight.shape) of a stack of flat vectors, one per worker. A
     layer must not modify its inputs or the upstream gradient. It must not mix workers: with one
@@ -156,7 +156,7 @@ def flatten(inputs: Shape) -> Layer:
 
 
 class Share(NamedTuple):
-    """The slices of a sequence's weights, noise and statistics that belong to one layer."""
+    """The slices of a sequential layer's weights, noise and statistics used by one sublayer."""
 
     weights: slice
     noise: slice
@@ -183,14 +183,14 @@ def sequence(layers: Sequence[Layer], name: str = 'sequence') -> Layer:
             except ValueError as error:
                 shape = signal.shape[2:]  # per sample and worker
                 raise DataError(
-                    f'layer {number}-{layer.name} cannot take inputs of shape {shape}: {error}'
+                    f'Layer {number}-{layer.name} does not accept inputs of shape {shape}: {error}'
                 ) from error
             vjps.append(vjp)
 
         def back(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             for number in range(len(layers) - 1, -1 if wanted else first_learner - 1, -1):
-                mine = gradients[places[number].weights]
-                passed = vjps[number](upstream, mine, wanted or number > first_learner)
+                layer_gradients = gradients[places[number].weights]
+                passed = vjps[number](upstream, layer_gradients, wanted or number > first_learner)
                 if passed is None:
                     return None
                 upstream = passed
@@ -212,7 +212,7 @@ def sequence(layers: Sequence[Layer], name: str = 'sequence') -> Layer:
 
 
 def shares(layers: Sequence[Layer]) -> list[Share]:
-    """Return the `Share` of each layer in a sequence."""
+    """Return the slices of the combined weights, noise and statistics that each layer uses."""
     slices, weight, draw, statistic = [], 0, 0, 0
     for layer in layers:
         ends = weight + len(layer.weights), draw + layer.noise, statistic + len(layer.statistics)

@@ -18,10 +18,10 @@ Targets = NDArray[Any]
 
 
 class Loss(NamedTuple):
-    """A loss per sample, from outputs (W, B, units) and targets.
+    """A per-sample loss function and its gradient.
 
-    Targets are integer labels (W, B), or values with the shape of the outputs. For cross-entropy,
-    such values are a teacher's class probabilities.
+    Outputs have shape (W, B, units). Targets are integer labels (W, B), or values with the shape of
+    the outputs. For cross-entropy, such values are a teacher's class probabilities.
 
     Attributes
     ----------
@@ -42,7 +42,7 @@ def are_labels(targets: Targets) -> bool:
 
 
 def places(outputs: Floats, labels: Targets) -> NDArray[np.intp]:
-    """Return the index of each sample's true class in the flattened outputs, (W, B)."""
+    """Return the index of each sample's true class in the flattened outputs."""
     return np.arange(0, outputs.size, outputs.shape[-1]).reshape(labels.shape) + labels
 
 
@@ -60,13 +60,13 @@ def goals(outputs: Floats, targets: Targets) -> Floats:
         return targets.astype(outputs.dtype)
     if outputs.shape[-1] == 1:
         return targets[..., None].astype(outputs.dtype)
-    wanted = np.zeros_like(outputs)
-    wanted.reshape(-1)[places(outputs, targets)] = 1
-    return wanted
+    one_hot = np.zeros_like(outputs)
+    one_hot.reshape(-1)[places(outputs, targets)] = 1
+    return one_hot
 
 
 def hits(outputs: Floats, targets: Targets) -> Floats:
-    """Return 1 for each correct prediction and otherwise 0; nan for regression.
+    """Return 1 for each correct prediction and 0 for each wrong one, or NaN for regression.
 
     A single output predicts the second class if it is at least 0. Outputs with inf or nan count as
     wrong.
@@ -91,12 +91,12 @@ def _exponentials(outputs: Floats, targets: Targets) -> tuple[Floats, Floats, Fl
     # relative to the largest output, so that nothing overflows
     shifted: Floats = compiled.subtract_row_max(np.ascontiguousarray(outputs))
     if are_labels(targets):
-        own = shifted.take(places(outputs, targets))
+        target_logits = shifted.take(places(outputs, targets))
     else:
-        own = _over_units(shifted * targets.astype(shifted.dtype))
+        target_logits = _over_units(shifted * targets.astype(shifted.dtype))
     np.exp(shifted, out=shifted)
     totals = _over_units(shifted)
-    values: Floats = np.log(totals) - own
+    values: Floats = np.log(totals) - target_logits
     return shifted, totals, values
 
 
@@ -125,10 +125,10 @@ def _squared_error_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Fl
 
 
 def _binary_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
-    wanted = goals(outputs, targets)
+    one_hot = goals(outputs, targets)
     # log(1 + exp(x)) without overflow
     softplus = np.maximum(outputs, 0) + np.log1p(np.exp(-np.abs(outputs)))
-    return _over_units(softplus - wanted * outputs), logistic(outputs) - wanted
+    return _over_units(softplus - one_hot * outputs), logistic(outputs) - one_hot
 
 
 def _perceptron_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
@@ -161,7 +161,7 @@ LOSSES: dict[LossName, Loss] = {
 
 
 def name_of(loss: Loss, units: int) -> str:
-    """Return the canonical name of a loss; losses with comparable values share a name.
+    """Return the canonical name of a loss, which is shared by losses with comparable values.
 
     For two classes, one sigmoid output has the same loss as two softmax outputs.
 
@@ -183,9 +183,10 @@ class Head(NamedTuple):
 
 
 def head(name: LossName | None, task: Task) -> Head:
-    """Return the output layer's size and the loss; by default the loss follows from the task.
+    """Choose the output size and the loss function for a task.
 
-    With binary_cross_entropy, two classes need only one output.
+    By default, the loss follows from the task. With binary_cross_entropy, two classes need only one
+    output.
 
     Raises
     ------
@@ -199,8 +200,9 @@ def head(name: LossName | None, task: Task) -> Head:
     """
     if not task.labels and name not in (None, 'squared_error'):
         raise DataError(
-            f'loss: {name} needs class labels, but the targets are continuous. Use squared_error.'
+            f'loss: `{name}` requires class labels, but the dataset has regression targets. '
+            'Use `squared_error`.'
         )
     chosen = name or ('cross_entropy' if task.labels else 'squared_error')
-    alone = chosen == 'binary_cross_entropy' and task.outputs == 2
-    return Head(1 if alone else task.outputs, LOSSES[chosen])
+    single_output = chosen == 'binary_cross_entropy' and task.outputs == 2
+    return Head(1 if single_output else task.outputs, LOSSES[chosen])

@@ -61,10 +61,10 @@ def account(model: Model) -> dict[str, Any]:
     --------
     >>> from simulator.learning.models import Task
     >>> from simulator.learning.models.linear import linear
-    >>> told = account(linear(Task((8, 8), 10)))
-    >>> told['parameters'], told['bytes'], told['flops']
+    >>> costs = account(linear(Task((8, 8), 10)))
+    >>> costs['parameters'], costs['bytes'], costs['flops']
     (650, 2600, 1280.0)
-    >>> told['layers'][1]
+    >>> costs['layers'][1]
     {'name': '2-dense', 'parameters': 650, 'bytes': 2600, 'flops': 1280.0}
     """
     size = model.bytes // model.dimension
@@ -154,13 +154,13 @@ class Model(Protocol):
     statistics: Floats
 
     def init(self, rng: np.random.Generator) -> Floats:
-        """Sample initial parameters (d,) in float32."""
+        """Sample an initial float32 parameter vector."""
         ...
 
     def outputs(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
-        """Return the outputs of a stack of models (W, d) for their inputs (W, B, ...)."""
+        """Run the forward pass for parameters of shape (W, d) and inputs of shape (W, B, ...)."""
         ...
 
     def signals(
@@ -209,7 +209,7 @@ class Model(Protocol):
         targets: NDArray[Any],
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return loss and accuracy for one parameter vector (d,) or a stack of them (W, d).
+        """Return the loss and accuracy of one parameter vector or a stack of them.
 
         Parameters
         ----------
@@ -223,5 +223,5 @@ class Model(Protocol):
         ...
 
     def footprint(self, batch: int) -> float:
-        """Estimate the bytes that one worker's gradient on *batch* samples touches."""
+        """Estimate the memory in bytes that one worker uses for a gradient on *batch* samples."""
         ...

@@ -80,46 +80,47 @@ class Network:
         self.dimension = _size(self._body.weights)
         if self.dimension > MAX_PARAMETERS:
             raise DataError(
-                f'model: has {self.dimension:,} parameters; the limit is {MAX_PARAMETERS:,}. '
-                'Train a small model, and name the large one in learning.simulate_as.'
+                f'model: The model has {self.dimension:,} parameters, which exceeds the limit '
+                f'of {MAX_PARAMETERS:,}. Train a smaller model, and specify the large one in '
+                '`learning.simulate_as`.'
             )
         self.bytes = 4 * self.dimension
         self.forward_flops = self._body.flops
         self.noise = self._body.noise
         # the initial statistics are constants, so the seed is irrelevant
-        self.statistics = _drawn(self._body.statistics, np.random.default_rng(0))
+        self.statistics = _initial_values(self._body.statistics, np.random.default_rng(0))
         self._kept_per_sample = sum(prod(layer.outputs) + layer.scratch for layer in chain)
         ends = chain[-1].outputs
         self._predicts_tokens = len(ends) > 1 and loss is CROSS_ENTROPY
         self._at_once = max(1, SAMPLES // ends[0]) if len(ends) > 1 else SAMPLES
 
     def init(self, rng: np.random.Generator) -> Floats:
-        """Sample initial parameters (d,), layer by layer."""
-        return _drawn(self._body.weights, rng)
+        """Sample an initial parameter vector, layer by layer."""
+        return _initial_values(self._body.weights, rng)
 
     @DIVERGENCE
     def outputs(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
-        """Return the outputs of a stack of models (W, d) for their inputs (W, B, ...)."""
+        """Run the forward pass for parameters of shape (W, d) and inputs of shape (W, B, ...)."""
         parameters = _rows(parameters)
         running = self._running(len(parameters), statistics)
-        return self._answers(parameters, _samples(parameters, inputs), running)
+        return self._predict(parameters, _samples(parameters, inputs), running)
 
     @DIVERGENCE
     def signals(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Iterator[tuple[str, Floats]]:
-        """Yield the name and output (N, ..., units) of each activation layer."""
+        """Yield the name and output of each activation layer."""
         stack = _rows(parameters[None])
         weights = iter(_views(stack, self._weights))
         running = iter(_views(self._running(1, statistics), self._statistics))
         signal: Floats = _samples(stack, inputs[None])
         for layer, part in zip(self.chain, self.layers, strict=True):
-            mine = list(islice(weights, len(layer.weights)))
-            known = list(islice(running, len(layer.statistics)))
-            context = Context(False, statistics=known, present=present(inputs[None]))
-            signal = layer.forward(mine, signal, context)[0]
+            layer_weights = list(islice(weights, len(layer.weights)))
+            layer_statistics = list(islice(running, len(layer.statistics)))
+            context = Context(False, statistics=layer_statistics, present=present(inputs[None]))
+            signal = layer.forward(layer_weights, signal, context)[0]
             if layer.name in ACTIVATIONS:
                 yield part.name, signal[0]
 
@@ -131,9 +132,9 @@ class Network:
         targets: NDArray[Any],
         noise: Floats | None = None,
     ) -> Gradients:
-        """Return each worker's loss (W,) and gradient (W, d), in cache-sized chunks."""
+        """Compute each worker's loss and gradient, processing the workers in cache-sized chunks."""
         if self.noise != (0 if noise is None else noise.shape[-1]):
-            raise ValueError(f'noise: expected {self.noise} random numbers per sample in training.')
+            raise ValueError(f'noise: Expected {self.noise} random numbers per sample in training.')
         parameters = _rows(parameters)
         inputs = _samples(parameters, inputs)
         workers, dtype = len(parameters), parameters.dtype
@@ -156,7 +157,7 @@ class Network:
         targets: NDArray[Any],
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return loss and accuracy for one parameter vector (d,) or a stack of them (W, d)."""
+        """Return the loss and accuracy of one parameter vector or a stack of them."""
         stack = _rows(parameters.reshape(-1, self.dimension))
         running = self._running(len(stack), statistics)
         inputs = _samples(stack, inputs)
@@ -175,10 +176,11 @@ class Network:
     def fused_sgd_step(
         self, parameters: Floats, inputs: NDArray[Any], targets: NDArray[Any], lr: Floats
     ) -> tuple[Floats, Floats] | None:
-        """Return losses (W,) and parameters (W, d) after an SGD step, or None if no kernel fits.
+        """Run one SGD step with the fused MLP kernel, and return the losses and new parameters.
 
-        The result is bitwise ``parameters - lr * gradients``, but the gradients are never stored.
-        Writable *parameters* are updated in place.
+        Return None if the kernel does not support this network or batch. The result is bitwise
+        ``parameters - lr * gradients``, but the gradients are never stored. Writable *parameters*
+        are updated in place.
         """
         if not self._suits_mlp_kernel(parameters, targets):
             return None
@@ -194,10 +196,10 @@ class Network:
         return 8.0 * (self.dimension + batch * self._kept_per_sample)
 
     def _running(self, workers: int, statistics: Floats | None) -> Floats:
-        known = self.statistics if statistics is None else statistics
-        return np.broadcast_to(known, (workers, self.statistics.size))
+        values = self.statistics if statistics is None else statistics
+        return np.broadcast_to(values, (workers, self.statistics.size))
 
-    def _answers(self, parameters: Floats, samples: NDArray[Any], running: Floats) -> Floats:
+    def _predict(self, parameters: Floats, samples: NDArray[Any], running: Floats) -> Floats:
         statistics = _views(running, self._statistics)
         context = Context(training=False, statistics=statistics, present=present(samples))
         return self._body.forward(_views(parameters, self._weights), samples, context)[0]
@@ -237,7 +239,7 @@ class Network:
     ) -> tuple[NDArray[Any], NDArray[Any], NDArray[Any]]:
         workers = len(parameters)
         samples = np.broadcast_to(inputs, (workers, *inputs.shape))
-        outputs = self._answers(parameters, samples, running)
+        outputs = self._predict(parameters, samples, running)
         shared = np.broadcast_to(targets, (workers, *targets.shape))
         return evaluate(self.loss, outputs, shared)
 
@@ -264,9 +266,9 @@ def _parts(chain: Sequence[Layer]) -> Iterator[Part]:
         start = stop
 
 
-def _drawn(weights: Sequence[Weight], rng: np.random.Generator) -> Floats:
-    drawn = [weight.draw(rng, weight.shape).ravel() for weight in weights]
-    return np.concatenate([*drawn, np.empty(0)]).astype(np.float32)
+def _initial_values(weights: Sequence[Weight], rng: np.random.Generator) -> Floats:
+    arrays = [weight.draw(rng, weight.shape).ravel() for weight in weights]
+    return np.concatenate([*arrays, np.empty(0)]).astype(np.float32)
 
 
 def _views(stack: Floats, places: Sequence[Array]) -> Views:
@@ -287,7 +289,7 @@ def _samples(parameters: Floats, inputs: NDArray[Any]) -> NDArray[Any]:
 
 
 def present(samples: NDArray[Any]) -> NDArray[np.bool_] | None:
-    """Return a mask of the tokens that are not padding; None if there is no padding."""
+    """Return a mask of the non-padding tokens, or None if there is no padding."""
     if samples.dtype.kind not in 'iu' or not (samples < 0).any():
         return None
     return samples >= 0

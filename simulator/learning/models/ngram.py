@@ -21,7 +21,11 @@ from simulator.learning.task import Task
 Smoothing = Literal['witten_bell', 'interpolated', 'additive']
 Tokens = NDArray[np.integer[Any]]
 
-USUAL: dict[Smoothing, float | None] = {'witten_bell': None, 'interpolated': 0.3, 'additive': 0.1}
+DEFAULT_AMOUNTS: dict[Smoothing, float | None] = {
+    'witten_bell': None,
+    'interpolated': 0.3,
+    'additive': 0.1,
+}
 TOKENS = 4096
 """Tokens per evaluation batch."""
 
@@ -81,20 +85,25 @@ def ngram(
     """
     if not (task.tokens and task.causal and task.steps == task.inputs[0]):
         raise DataError(
-            'ngram: needs a next-token prediction task. Use a dataset such as text (ask: next).'
+            'ngram: This model requires a next-token prediction task. Use a dataset such as '
+            '`text` with `ask: next`.'
         )
     if n > task.steps + 1:
         raise DataError(
-            f'ngram: n(={n}) is too large for windows of {task.steps} tokens plus the target. '
-            f'Use n: {task.steps + 1}, or longer windows.'
+            f'ngram: `n` must be at most {task.steps + 1} for windows of {task.steps} tokens, '
+            f'found {n}. Reduce `n` or use longer windows.'
         )
-    if amount is not None and USUAL[smoothing] is None:
+    if amount is not None and DEFAULT_AMOUNTS[smoothing] is None:
         raise DataError(
             f'ngram: `amount` does not apply to {smoothing} smoothing. Remove `amount`.'
         )
     if smoothing == 'interpolated' and amount is not None and amount >= 1:
-        raise DataError(f'ngram: `amount` ({amount:g}) must be below 1 for interpolated smoothing.')
-    return Ngram(task, n, smoothing, amount if amount is not None else USUAL[smoothing] or 0.0)
+        raise DataError(
+            f'ngram: `amount` must be less than 1 for interpolated smoothing, found {amount:g}.'
+        )
+    return Ngram(
+        task, n, smoothing, amount if amount is not None else DEFAULT_AMOUNTS[smoothing] or 0.0
+    )
 
 
 class Ngram:
@@ -108,8 +117,9 @@ class Ngram:
         self.dimension = sum(task.tokens**k for k in range(1, n + 1))
         if self.dimension > MAX_PARAMETERS:
             raise DataError(
-                f'ngram: the tables would have {self.dimension:,} entries, over the limit of '
-                f'{MAX_PARAMETERS:,}. Use a smaller n(={n}) or vocabulary(={task.tokens}).'
+                f'ngram: With `n: {n}` and a vocabulary of {task.tokens} tokens, the count '
+                f'tables would have {self.dimension:,} entries, which exceeds the limit of '
+                f'{MAX_PARAMETERS:,}. Reduce `n` or the vocabulary size.'
             )
         self._steps = task.steps
         self.layers = tuple(self._parts(task.steps))
@@ -119,23 +129,25 @@ class Ngram:
         self.statistics = np.empty(0, np.float32)
 
     def init(self, rng: np.random.Generator) -> Floats:
-        """Return zero counts."""
+        """Return the initial parameters, which are all-zero counts."""
         return np.zeros(self.dimension, np.float32)
 
     @DIVERGENCE
     def outputs(
         self, parameters: Floats, inputs: Tokens, statistics: Floats | None = None
     ) -> Floats:
-        """Return the log-probabilities of all tokens at each time step, (W, B, T, V)."""
-        shares = np.full((*inputs.shape, self.tokens), 1 / self.tokens, parameters.dtype)
+        """Return the next-token log-probabilities at each time step, with shape (W, B, T, V)."""
+        probabilities = np.full((*inputs.shape, self.tokens), 1 / self.tokens, parameters.dtype)
         for order in range(1, self.n + 1):
-            contexts, whole = contexts_of(inputs, order, self.tokens)
+            contexts, complete = contexts_of(inputs, order, self.tokens)
             counts = self._rows(parameters, contexts, order)
             totals = counts.sum(axis=-1, keepdims=True)
             # written so that nan counts propagate to the output
-            known = ~(totals <= 0) & whole[..., None]
-            shares = np.where(known, self._smoothed(counts, totals, shares), shares)
-        logs: Floats = np.log(shares)
+            observed = ~(totals <= 0) & complete[..., None]
+            probabilities = np.where(
+                observed, self._smoothed(counts, totals, probabilities), probabilities
+            )
+        logs: Floats = np.log(probabilities)
         return logs
 
     def signals(
@@ -152,11 +164,11 @@ class Ngram:
         targets: Tokens,
         noise: Floats | None = None,
     ) -> Gradients:
-        """Return each worker's cross-entropy (W,) and negated n-gram counts (W, d)."""
+        """Return each worker's cross-entropy, and its negated n-gram counts as the gradient."""
         if noise is not None and noise.shape[-1]:
-            raise ValueError('noise: the n-gram model is deterministic and does not accept noise.')
+            raise ValueError('noise: The n-gram model is deterministic and does not accept noise.')
         losses = np.empty(len(parameters), parameters.dtype)
-        for chunk in chunks(len(parameters), self._room(inputs[0].size)):
+        for chunk in chunks(len(parameters), self._output_bytes(inputs[0].size)):
             outputs = self.outputs(parameters[chunk], inputs[chunk])
             sums, _, counts = evaluate(CROSS_ENTROPY, outputs, targets[chunk])
             losses[chunk] = sums / np.maximum(1, counts)
@@ -164,7 +176,7 @@ class Ngram:
         return Gradients(losses, gradients, np.empty((len(parameters), 0), parameters.dtype))
 
     def counts(self, inputs: Tokens, targets: Tokens) -> Floats:
-        """Return the n-gram counts (W, d) of samples (W, B, T)."""
+        """Count the n-grams in each worker's samples, and return an array of shape (W, d)."""
         table = np.zeros((len(inputs), self.dimension))
         starts = self.dimension * np.arange(len(inputs))[:, None, None]
         for order in range(1, self.n + 1):
@@ -181,7 +193,7 @@ class Ngram:
         targets: Tokens,
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return loss, accuracy and perplexity for a parameter vector (d,) or a stack (W, d)."""
+        """Return the loss, accuracy and perplexity of one parameter vector or a stack of them."""
         stack, totals = parameters.reshape(-1, self.dimension), []
         size = max(1, TOKENS // inputs.shape[1])
         for row in stack:
@@ -196,21 +208,21 @@ class Ngram:
         return Evaluation(loss, right / counts, np.exp(loss))
 
     def unseen(self, parameters: Floats, inputs: Tokens, targets: Tokens) -> list[float]:
-        """Return, per order, the fraction of n-grams in samples (N, T) that were never counted."""
-        shares = []
+        """Return the fraction of the samples' n-grams that have a zero count, for each order."""
+        fractions = []
         for order in range(1, self.n + 1):
-            contexts, whole = contexts_of(inputs, order, self.tokens)
-            asked = whole & (targets >= 0)
-            places = self._start(order) + (contexts * self.tokens + targets)[asked]
-            shares.append(float((parameters[places] <= 0).mean()))
-        return shares
+            contexts, complete = contexts_of(inputs, order, self.tokens)
+            valid = complete & (targets >= 0)
+            indices = self._start(order) + (contexts * self.tokens + targets)[valid]
+            fractions.append(float((parameters[indices] <= 0).mean()))
+        return fractions
 
     def footprint(self, batch: int) -> float:
-        """Estimate the bytes that one worker's gradient on *batch* samples touches."""
+        """Estimate the memory in bytes that one worker uses for a gradient on *batch* samples."""
         counts: float = 16.0 * self.dimension
-        return counts + self._room(batch * self._steps)
+        return counts + self._output_bytes(batch * self._steps)
 
-    def _room(self, tokens: int) -> float:
+    def _output_bytes(self, tokens: int) -> float:
         return 16.0 * tokens * self.tokens
 
     def _start(self, order: int) -> int:
@@ -218,7 +230,7 @@ class Ngram:
         return start
 
     def _rows(self, parameters: Floats, contexts: Tokens, order: int) -> Floats:
-        """Return the non-negative next-token counts for each context, (W, B, T, V)."""
+        """Look up the next-token counts for each context, clipped at zero."""
         place, _ = self.layers[order - 1].arrays['counts']
         tables = parameters[:, place].reshape(len(parameters), -1, self.tokens)
         workers = np.arange(len(parameters))[:, None, None]
@@ -232,8 +244,8 @@ class Ngram:
             mixed: Floats = (1 - self._amount) * counts / totals + self._amount * shorter
             return mixed
         types = (counts > 0).sum(axis=-1, keepdims=True).astype(counts.dtype)
-        shares: Floats = (counts + types * shorter) / (totals + types)
-        return shares
+        probabilities: Floats = (counts + types * shorter) / (totals + types)
+        return probabilities
 
     def _parts(self, steps: int) -> Iterator[Part]:
         start = 0
@@ -259,22 +271,22 @@ def check_counting(optimizer: Optimizer) -> None:
     >>> from simulator.learning.optimizers.adaptive import adam
     >>> check_counting(adam())
     Traceback (most recent call last):
-    simulator.errors.DataError: normalizes its steps, so it cannot accumulate n-gram counts. \
-Use sgd, with the number of workers as its learning rate.
+    simulator.errors.DataError: This optimizer normalizes its steps, so it cannot accumulate \
+n-gram counts. Use `sgd` with `lr` set to the number of workers.
     """
     parameters, counts = np.zeros(2, np.float32), np.array([1, 10], np.float32)
     moved, _ = optimizer.update(-counts, optimizer.init(parameters), parameters)
     if not np.allclose(moved, moved[0] * counts, rtol=0.01):
         raise DataError(
-            'normalizes its steps, so it cannot accumulate n-gram counts. Use sgd, with the '
-            'number of workers as its learning rate.'
+            'This optimizer normalizes its steps, so it cannot accumulate n-gram counts. Use '
+            '`sgd` with `lr` set to the number of workers.'
         )
 
 
 def contexts_of(
     inputs: Tokens, order: int, tokens: int
 ) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
-    """Return the index of the context (order - 1 tokens) that ends at each position.
+    """Encode the context of ``order - 1`` tokens that ends at each position as an integer.
 
     Parameters
     ----------

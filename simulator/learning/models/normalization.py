@@ -45,7 +45,7 @@ def batch_norm(inputs: Shape) -> Layer:
         rows = samples.reshape(len(samples), -1, units)
         if not context.training:
             outputs = _by_running_statistics(rows, context.statistics, weights)
-            return outputs.reshape(samples.shape), _no_way_back
+            return outputs.reshape(samples.shape), _no_backward
         outputs, back = _by_the_batch(rows, context.statistics, weights)
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
@@ -116,7 +116,7 @@ def dropout(inputs: Shape, share: Share) -> Layer:
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
         if context.noise is None:
-            return samples, _no_way_back
+            return samples, _no_backward
         scale = samples.dtype.type(1 / (1 - share))
         kept = (context.noise >= share).astype(samples.dtype).reshape(samples.shape) * scale
 
@@ -135,5 +135,5 @@ def dropout(inputs: Shape, share: Share) -> Layer:
     )
 
 
-def _no_way_back(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-    raise NotImplementedError('there is no backward pass in evaluation mode')
+def _no_backward(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
+    raise NotImplementedError('There is no backward pass in evaluation mode.')

@@ -56,7 +56,9 @@ def perceptron(
     """
     check_plain('perceptron', task)
     if not task.labels:
-        raise DataError('perceptron: needs class labels. Use linear or mlp for regression.')
+        raise DataError(
+            'perceptron: This model requires class labels. Use `linear` or `mlp` for regression.'
+        )
     units = 1 if task.outputs == 2 else task.outputs
     chain = [flatten(task.inputs), dense(prod(task.inputs), units, init)]
     return Network(chain, PERCEPTRON if rule == 'threshold' else BINARY_CROSS_ENTROPY)

@@ -38,14 +38,14 @@ def lenet(task: Task) -> Network:
     padding: Padding = 'valid'
     if min(unflattened(task.inputs)[:2]) < LENET_MIN_SIDE:
         padding = 'same'
-        warn('lenet: the images are smaller than 16x16, so the convolutions use `same` padding')
+        warn('lenet: The images are smaller than 16x16, so the convolutions use `same` padding.')
     return cnn(
         task, channels=[6, 16], kernel_size=5, padding=padding, hidden=[120, 84], init='torch'
     )
 
 
 def fedavg_mlp(task: Task) -> Network:
-    """Two hidden layers of 200 ReLU units, the "2NN" of the FedAvg paper.
+    """MLP with two hidden layers of 200 ReLU units, the "2NN" of the FedAvg paper.
 
     References
     ----------
@@ -86,7 +86,7 @@ def _check_images(name: str, task: Task) -> None:
     shape = unflattened(task.inputs)
     if len(shape) not in (2, 3) or min(shape[:2]) < 4:
         raise DataError(
-            f'{name}: expected images of at least 4x4 pixels, found samples of shape '
+            f'{name}: Expected images of at least 4x4 pixels, found samples of shape '
             f'{task.inputs}. Use `mlp` or `fedavg_mlp`.'
         )
     check_channels_last(name, task.inputs)

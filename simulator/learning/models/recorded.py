@@ -37,7 +37,9 @@ class Recorded:
 
 
 def recorded(part: str) -> Callable[[Callable[Options, Made]], Callable[Options, Made]]:
-    """Decorate a constructor so that the field *part* of its result is `Recorded`.
+    """Decorate a layer constructor so that its result remembers the constructor's arguments.
+
+    The field *part* of the result is wrapped in `Recorded`.
 
     Examples
     --------
@@ -48,16 +50,16 @@ def recorded(part: str) -> Callable[[Callable[Options, Made]], Callable[Options,
     """
 
     def decorate(constructor: Callable[Options, Made]) -> Callable[Options, Made]:
-        known = signature(constructor)
+        constructor_signature = signature(constructor)
 
         @wraps(constructor)
-        def construct(*given: Options.args, **named: Options.kwargs) -> Made:
-            made: Any = constructor(*given, **named)
-            options = known.bind(*given, **named)
+        def construct(*args: Options.args, **kwargs: Options.kwargs) -> Made:
+            built: Any = constructor(*args, **kwargs)
+            options = constructor_signature.bind(*args, **kwargs)
             options.apply_defaults()
-            function = getattr(made, part)
+            function = getattr(built, part)
             record = Recorded(function, constructor.__name__, options.arguments)
-            result: Made = made._replace(**{part: record})
+            result: Made = built._replace(**{part: record})
             return result
 
         return construct

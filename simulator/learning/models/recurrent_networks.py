@@ -1,4 +1,4 @@
-"""Recurrent networks: plain RNN, LSTM and GRU."""
+"""Recurrent networks: Elman RNN, LSTM and GRU."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def rnn(
     dropout: Share = 0.0,
     loss: LossName | None = None,
 ) -> Network:
-    """Plain recurrent network: h_t = activation(W x_t + U h_{t-1} + b).
+    """Elman recurrent network: h_t = activation(W x_t + U h_{t-1} + b).
 
     It is trained by backpropagation through time. The dataset determines the setup: sequence to one
     (from the last state), one to sequence (the input is repeated at each step), or sequence to
@@ -95,7 +95,7 @@ def rnn(
     >>> model.dimension, [layer.name for layer in model.layers]
     (1642, ['1-rnn', '2-last_step', '3-dense'])
     """
-    cell = rnn_cell(activation, _drawer(init))
+    cell = rnn_cell(activation, _recurrent_initializer(init))
     return _network('rnn', task, cell, hidden, embedding, arrangement, init, dropout, loss)
 
 
@@ -158,7 +158,7 @@ def lstm(
     """
     if forget_bias is None:
         forget_bias = 0.0 if init == 'torch' else 1.0
-    cell = lstm_cell(forget_bias, _drawer(init))
+    cell = lstm_cell(forget_bias, _recurrent_initializer(init))
     return _network('lstm', task, cell, hidden, embedding, arrangement, init, dropout, loss)
 
 
@@ -216,12 +216,12 @@ def gru(
     >>> gru(Task((8, 8), 10)).dimension < lstm(Task((8, 8), 10)).dimension
     True
     """
-    cell = gru_cell(form, _drawer(init))
+    cell = gru_cell(form, _recurrent_initializer(init))
     return _network('gru', task, cell, hidden, embedding, arrangement, init, dropout, loss)
 
 
 def sequence_inputs(name: str, task: Task, width: int) -> list[Layer]:
-    """Return the layers that turn a sample into a sequence of vectors (steps, k).
+    """Return the layers that convert a sample to a sequence of feature vectors.
 
     Raises
     ------
@@ -234,14 +234,14 @@ def sequence_inputs(name: str, task: Task, width: int) -> list[Layer]:
         return [repeat(task.steps, task.inputs[0])]
     if len(task.inputs) < 2:
         raise DataError(
-            f'{name}: expected sequences, but the samples have shape {task.inputs}. Use mlp, '
-            'or data of shape (steps, features).'
+            f'{name}: Expected sequences, found samples of shape {task.inputs}. Use `mlp`, or '
+            'a dataset with samples of shape (steps, features).'
         )
     return [] if len(task.inputs) == 2 else [_rows(task.inputs)]
 
 
 def embedded_inputs(name: str, task: Task, width: int | None) -> list[Layer]:
-    """Return the input layers with embeddings of size *width*, which only tokens need.
+    """Return a sequence model's input layers, with embeddings of size *width* for token inputs.
 
     Raises
     ------
@@ -249,7 +249,10 @@ def embedded_inputs(name: str, task: Task, width: int | None) -> list[Layer]:
         If the samples are not sequences.
     """
     if width is not None and not task.tokens:
-        warn(f'{name}: embedding has no effect because the samples are numbers, not tokens')
+        warn(
+            f'{name}: `embedding` has no effect because the inputs are numeric features, not '
+            'tokens.'
+        )
     return sequence_inputs(name, task, width or 32)
 
 
@@ -261,14 +264,14 @@ def _network(
     width: int | None,
     arrangement: Way,
     init: Initialization,
-    silenced: float,
+    dropout_rate: float,
     loss: LossName | None,
 ) -> Network:
     if not hidden:
-        raise DataError(f'{name}: hidden is empty. Give the width of at least one layer.')
+        raise DataError(f'{name}: `hidden` is empty. Specify the width of at least one layer.')
     chain = embedded_inputs(name, task, width)
     shape = chain[-1].outputs if chain else task.inputs
-    chain += _stack(name, task, shape, cell, hidden, arrangement, init, silenced)
+    chain += _stack(name, task, shape, cell, hidden, arrangement, init, dropout_rate)
     steps, units = chain[-1].outputs
     end = head(loss, task)
     out = dense(units, end.units, init)
@@ -287,13 +290,14 @@ def _stack(
     hidden: list[Units],
     arrangement: Way,
     init: Initialization,
-    silenced: float,
+    dropout_rate: float,
 ) -> Iterator[Layer]:
     steps, inputs = shape
     pairs = arrangement == 'encoder_decoder'
     if pairs and not task.source:
         raise DataError(
-            f'{name}: encoder_decoder needs a sequence-to-sequence dataset. Use one_network.'
+            f'{name}: `arrangement: encoder_decoder` requires a sequence-to-sequence dataset. '
+            'Use `one_network`.'
         )
     for units in hidden:
         draw = drawing(init, Fans(inputs, units))
@@ -302,18 +306,21 @@ def _stack(
         else:
             layer = recurrent(cell, steps, inputs, units, draw)
         yield _as_torch(layer, units) if init == 'torch' else layer
-        if silenced:
-            yield dropout((steps, units), silenced)
+        if dropout_rate:
+            yield dropout((steps, units), dropout_rate)
         inputs = units
 
 
-def _drawer(init: Initialization) -> Callable[[int, int], Draw]:
+def _recurrent_initializer(init: Initialization) -> Callable[[int, int], Draw]:
     # each gate has a separate matrix
     return lambda inputs, _: drawing(init, Fans(inputs, inputs))
 
 
 def _as_torch(layer: Layer, units: int) -> Layer:
-    """Initialize as PyTorch does; each gate's bias here is the sum of PyTorch's two."""
+    """Return *layer* with PyTorch's default initialization for recurrent layers.
+
+    PyTorch has two biases per gate. Each bias here is initialized as their sum.
+    """
     draw = drawing('torch', Fans(units, units))
     apart = any(array.name.endswith('reset_bias') for array in layer.weights)
 

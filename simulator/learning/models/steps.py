@@ -70,7 +70,7 @@ def last_step(units: int) -> Layer:
 
 @recorded('forward')
 def last_steps(source: int, steps: int, units: int) -> Layer:
-    """Keep only the time steps after the *source*."""
+    """Drop the first *source* time steps and keep the rest."""
 
     def keep(samples: Floats) -> tuple[Floats, Back]:
         def back(upstream: Floats) -> Floats:
@@ -97,8 +97,8 @@ def average(steps: int, units: int) -> Layer:
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
         share = np.full((*samples.shape[:2], 1, samples.shape[2]), 1 / samples.shape[2])
         if context.present is not None:
-            there = context.present[:, :, None]
-            share = there / np.maximum(1, there.sum(axis=3, keepdims=True))
+            is_present = context.present[:, :, None]
+            share = is_present / np.maximum(1, is_present.sum(axis=3, keepdims=True))
         share = share.astype(samples.dtype)
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:

@@ -16,11 +16,12 @@ Shape = Sequence[int]
 def flops_per_sample(
     module: Any, layers: Sequence[str], sample: Callable[[int], Any]
 ) -> dict[str, float]:
-    """Return the FLOPs that one more sample adds to a training forward pass, per layer.
+    """Measure the forward-pass FLOPs per sample of each layer of a PyTorch module.
 
-    Matrix products, convolutions and attention count two FLOPs per multiply-add. Each operation
-    is counted once, for the innermost of *layers* that runs it. An operation in a container
-    without parameters counts for the layer that ran last.
+    The result is the cost that one more sample adds to a training pass. Matrix products,
+    convolutions and attention count two FLOPs per multiply-add. Each operation is counted once, for
+    the innermost of *layers* that runs it. An operation in a container without parameters counts
+    for the layer that ran last.
 
     Parameters
     ----------
@@ -56,7 +57,7 @@ def _count(module: Any, layers: Sequence[str], inputs: Any) -> dict[str, int]:
 
 
 class _Ledger:
-    """Assigns the growth of a running FLOP total to layers as modules are entered and left."""
+    """Forward hooks that attribute FLOPs to the layer that is currently running."""
 
     def __init__(self, layers: Collection[str], total: Callable[[], int]):
         self.flops = dict.fromkeys(layers, 0)
@@ -83,7 +84,7 @@ class _Ledger:
 
 @contextmanager
 def _unfused_recurrence(torch: Any) -> Iterator[None]:
-    """Run `nn.LSTM` as matrix products rather than as one oneDNN call, which has no formula."""
+    """Disable oneDNN, so that `nn.LSTM` runs as matrix products whose FLOPs can be counted."""
     enabled = torch.backends.mkldnn.enabled
     torch.backends.mkldnn.enabled = False
     try:

@@ -1,4 +1,4 @@
-"""Transformers: encoders, causal decoders, and both together."""
+"""Encoder-only, decoder-only and encoder-decoder transformers."""
 
 from __future__ import annotations
 
@@ -109,7 +109,8 @@ def transformer(
     """
     if hidden_size % num_heads:
         raise DataError(
-            f'transformer: hidden_size={hidden_size} must be a multiple of num_heads={num_heads}.'
+            f'transformer: `hidden_size` ({hidden_size}) must be a multiple of `num_heads` '
+            f'({num_heads}).'
         )
     form = _form(task, form)
     chain = sequence_inputs('transformer', task, hidden_size)
@@ -143,7 +144,7 @@ class _Plan(NamedTuple):
     init: Initialization
     dropout: Share
 
-    def around(self, layer: Layer, region: Region) -> Layer:
+    def with_residual(self, layer: Layer, region: Region) -> Layer:
         """Wrap a layer in dropout, a residual connection and normalization."""
         shape = (region.last - region.first, self.width)
         name = layer.name
@@ -152,7 +153,7 @@ class _Plan(NamedTuple):
         norm = layer_norm(shape)
         return residual(layer, norm, self.norm, region, self.steps)._replace(name=name)
 
-    def fed(self, region: Region) -> Layer:
+    def feed_forward_layer(self, region: Region) -> Layer:
         """Return the feed-forward layer of a block."""
         between = (self.feed_forward,)
         inner = [
@@ -162,20 +163,22 @@ class _Plan(NamedTuple):
         ]
         steps = region.last - region.first
         layer = each_step(sequence(_named(inner), 'feed_forward'), steps)
-        return self.around(layer, region._replace(sees_source=False))
+        return self.with_residual(layer, region._replace(sees_source=False))
 
-    def looking(self, region: Region, *, causal: bool) -> Layer:
+    def self_attention_layer(self, region: Region, *, causal: bool) -> Layer:
         """Return the self-attention layer of a block."""
         steps = region.last - region.first
-        return self.around(attention(steps, self.width, self.heads, causal, self.init), region)
+        return self.with_residual(
+            attention(steps, self.width, self.heads, causal, self.init), region
+        )
 
-    def crossing(self, region: Region) -> Layer:
+    def cross_attention_layer(self, region: Region) -> Layer:
         """Return the cross-attention layer of a block."""
         steps = region.last - region.first
         layer = cross_attention(region.first, steps, self.width, self.heads, self.init)
-        return self.around(layer, region._replace(sees_source=True))
+        return self.with_residual(layer, region._replace(sees_source=True))
 
-    def closing(self, region: Region) -> Iterator[Layer]:
+    def final_norm(self, region: Region) -> Iterator[Layer]:
         """Yield the final normalization of a pre-norm stack."""
         if self.norm == 'before':
             yield on_region(
@@ -188,11 +191,13 @@ def _form(task: Task, form: Form | None) -> Form:
         return 'encoder_decoder' if task.source else 'decoder' if task.causal else 'encoder'
     if form == 'encoder_decoder' and not task.source:
         raise DataError(
-            'transformer: encoder_decoder needs a sequence-to-sequence dataset. Remove form.'
+            'transformer: `form: encoder_decoder` requires a sequence-to-sequence dataset. '
+            'Remove `form`.'
         )
     if form == 'encoder' and task.causal:
         raise DataError(
-            'transformer: an encoder would see the tokens that it must predict. Use decoder.'
+            'transformer: With `form: encoder`, the model would see the tokens that it must '
+            'predict. Set `form: decoder`.'
         )
     return form
 
@@ -202,23 +207,23 @@ def _body(plan: _Plan, form: Form, blocks: int, source: int) -> Iterator[Layer]:
     first, second = Region(0, source), Region(source, plan.steps)
     if form != 'encoder_decoder':
         for _ in range(blocks):
-            yield plan.looking(whole, causal=form == 'decoder')
-            yield plan.fed(whole)
-        yield from plan.closing(whole)
+            yield plan.self_attention_layer(whole, causal=form == 'decoder')
+            yield plan.feed_forward_layer(whole)
+        yield from plan.final_norm(whole)
         return
     for _ in range(blocks):
-        yield plan.looking(first, causal=False)
-        yield plan.fed(first)
-    yield from plan.closing(first)
+        yield plan.self_attention_layer(first, causal=False)
+        yield plan.feed_forward_layer(first)
+    yield from plan.final_norm(first)
     for _ in range(blocks):
-        yield plan.looking(second, causal=True)
-        yield plan.crossing(second)
-        yield plan.fed(second)
-    yield from plan.closing(second)
+        yield plan.self_attention_layer(second, causal=True)
+        yield plan.cross_attention_layer(second)
+        yield plan.feed_forward_layer(second)
+    yield from plan.final_norm(second)
 
 
 def _named(layers: list[Layer]) -> list[Layer]:
-    """Return *layers* with the weight names of the two dense layers prefixed."""
+    """Prefix the weight names of a feed-forward block with ``hidden`` and ``output``."""
     first, curve, second = layers
     parts = []
     for name, layer in (('hidden', first), ('', curve), ('output', second)):

@@ -33,7 +33,7 @@ def window_mlp(
     init: Initialization = 'glorot_uniform',
     loss: LossName | None = None,
 ) -> Network:
-    """Multi-layer perceptron that predicts the next token from the last few.
+    """Multi-layer perceptron that predicts the next token from a window of preceding tokens.
 
     The embeddings in the window are concatenated (with zeros before the start of the sequence), and
     the same network is applied at each position. It also works on feature sequences.
@@ -76,8 +76,10 @@ def window_mlp(
     [('1-embedding', 0.0), ('2-window', 0.0), ('3-perceptron', 394240.0)]
     """
     if not task.causal:
-        other = 'lstm or transformer' if task.tokens else 'mlp'
-        raise DataError(f'window_mlp: needs a next-step prediction task. Use {other}.')
+        other = '`lstm` or `transformer`' if task.tokens else '`mlp`'
+        raise DataError(
+            f'window_mlp: This model requires a next-step prediction task. Use {other}.'
+        )
     chain = embedded_inputs('window_mlp', task, embedding)
     steps, width = chain[-1].outputs if chain else task.inputs
     chain.append(windows(steps, width, window))

@@ -18,7 +18,7 @@ Betas = Annotated[tuple[Decay, Decay], Strict(strict=False), Alias(parts=('beta1
 
 
 class SquaresState(NamedTuple):
-    """The sum, or a moving average, of squared gradients."""
+    """Optimizer state with the sum or moving average of the squared gradients."""
 
     squares: Floats
 
@@ -58,7 +58,7 @@ def adagrad(*, lr: LearningRate = 0.01, eps: Epsilon = 1e-10) -> Optimizer:
         step = gradient / (np.sqrt(squares) + eps)
         return parameters - learning_rate(lr, factor, parameters) * step, SquaresState(squares)
 
-    return Optimizer(_no_squares, update)
+    return Optimizer(_zero_squares, update)
 
 
 @accepts_aliases
@@ -106,7 +106,7 @@ def rmsprop(
         step = gradient / (np.sqrt(squares) + eps)
         return parameters - learning_rate(lr, factor, parameters) * step, SquaresState(squares)
 
-    return Optimizer(_no_squares, update)
+    return Optimizer(_zero_squares, update)
 
 
 class MomentsState(NamedTuple):
@@ -213,7 +213,7 @@ def adamw(
 
 
 class YogiState(NamedTuple):
-    """The first and the second moment of the gradients."""
+    """Yogi's optimizer state: the first and second moments of the gradient."""
 
     mean: Floats
     squares: Floats
@@ -284,23 +284,23 @@ def _adam(lr: float, betas: tuple[float, float], eps: float, weight_decay: float
         means, squares = (array.reshape(shape) for array in moments)
         return moved.reshape(shape), MomentsState(means, squares, *weights)
 
-    return Optimizer(_no_moments, update)
+    return Optimizer(_zero_moments, update)
 
 
 def _average(old: Floats, new: Floats | float, decay: float) -> Floats:
     return decay * old + (1 - decay) * new
 
 
-def _no_squares(parameters: Floats) -> SquaresState:
+def _zero_squares(parameters: Floats) -> SquaresState:
     return SquaresState(np.zeros_like(parameters))
 
 
-def _no_moments(parameters: Floats) -> MomentsState:
+def _zero_moments(parameters: Floats) -> MomentsState:
     weight = np.zeros((*parameters.shape[:-1], 1), parameters.dtype)
     return MomentsState(np.zeros_like(parameters), np.zeros_like(parameters), weight, weight)
 
 
 def _uncorrected(parameters: Floats) -> MomentsState:
     # weights that start at 1 stay at 1, which disables the correction
-    state = _no_moments(parameters)
+    state = _zero_moments(parameters)
     return state._replace(mean_weight=state.mean_weight + 1, squares_weight=state.mean_weight + 1)

@@ -31,7 +31,10 @@ class MomentumState(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class SgdUpdate:
-    """The update of SGD without momentum; a class, so that a model can recognize and fuse it."""
+    """The update function of SGD without momentum.
+
+    It is a class so that a model can recognize it and use a fused kernel.
+    """
 
     lr: float
     weight_decay: float
@@ -47,7 +50,10 @@ class SgdUpdate:
 
 def _validate_sgd(*, momentum: float, nesterov: bool, **_: Any) -> None:
     if nesterov and not momentum:
-        raise ValueError('nesterov: true requires a momentum above 0. Add momentum: 0.9')
+        raise ValueError(
+            '`nesterov: true` requires `momentum` to be greater than 0. Set `momentum`, for '
+            'example to 0.9.'
+        )
 
 
 @Properties(valid=_validate_sgd)
@@ -169,7 +175,10 @@ def nesterov(*, lr: LearningRate = 0.1, momentum: Momentum = 0.9) -> Optimizer:
 
 
 def _add_scaled(base: Floats, factor: float | Floats, term: Floats) -> Floats:
-    """Return ``base + factor * term``; the compiled and the NumPy path give the same bits."""
+    """Return ``base + factor * term``, using a compiled kernel for large arrays.
+
+    The kernel and NumPy give bitwise identical results.
+    """
     alike = base.shape == term.shape and base.dtype == term.dtype
     if not alike:
         return base + factor * term

@@ -1,4 +1,4 @@
-"""The optimizer interface: two pure functions, and a state that the caller keeps."""
+"""The functional optimizer interface, in which the caller holds the state."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LearningRate = Annotated[float, Gt(0), Alias('learning_rate', was='rate')]
 
 
 class Update(Protocol):
-    """One step: ``(gradient, state, parameters, factor) -> (parameters, state)``.
+    """An optimizer step: ``(gradient, state, parameters, factor) -> (parameters, state)``.
 
     The learning rate is multiplied by *factor*, which comes from a schedule or from the gradient's
     staleness; it is a scalar, or has shape (W, 1) with one value per worker. The inputs are not
@@ -38,10 +38,11 @@ class Update(Protocol):
 
 
 class Optimizer(NamedTuple):
-    """A pair of pure functions on arrays (d,), or (W, d) for a stack of workers.
+    """An optimizer, defined by the pure functions `init` and `update`.
 
-    Updates are element-wise. A stack gives bitwise the same results as its rows alone, and a
-    server's shard the same as that slice of the whole model.
+    Both take arrays of shape (d,), or (W, d) for a stack of workers. Updates are element-wise. A
+    stack gives bitwise the same results as its rows alone, and a server's shard the same as that
+    slice of the whole model.
 
     Attributes
     ----------
@@ -67,8 +68,10 @@ def watched(call: Callable[[], Any]) -> Any:
         gradient: Floats, state: State, parameters: Floats, factor: float | Floats = 1.0
     ) -> tuple[Floats, State]:
         result = step(gradient, state, parameters, factor)
-        if isinstance(result, tuple) and (strange := not_finite(result[0], gradient, parameters)):
-            doubt(f'{defined_at(step)}{name} (optimizer)', f'parameters of which {strange}')
+        if isinstance(result, tuple) and (
+            non_finite := not_finite(result[0], gradient, parameters)
+        ):
+            doubt(f'{defined_at(step)}{name} (optimizer)', f'parameters of which {non_finite}')
         return result
 
     return Optimizer(optimizer.init, update)

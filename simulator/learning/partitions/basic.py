@@ -119,14 +119,15 @@ def column(
     """
     if name not in columns:
         raise DataError(
-            f'column: the dataset has no column {name!r}{did_you_mean(name, columns)}; columns '
-            'come from CSV files, .npz arrays with one value per sample, and federated datasets.'
+            f'column: The dataset has no column {name!r}{did_you_mean(name, columns)} Columns '
+            'are available for CSV files, .npz arrays with one value per sample, and '
+            'federated datasets.'
         )
     values, groups, sizes = np.unique(columns[name], return_inverse=True, return_counts=True)
     if len(values) < workers:
         raise DataError(
-            f'column: {name!r} holds {len(values)} values, not enough for {workers} workers. '
-            f'Use at most {len(values)} workers, or another column.'
+            f'column: Column {name!r} has only {len(values)} distinct values for {workers} '
+            f'workers. Use at most {len(values)} workers, or another column.'
         )
     loads = [(0, worker) for worker in range(workers)]  # a heap
     group_owners = np.empty(len(values), np.intp)

@@ -31,7 +31,9 @@ class SkewedShards(Shards):
         self.radians = radians
 
     def apply(self, data: Dataset, rng: np.random.Generator) -> Dataset:
-        """Apply each worker's skew to its samples, and a random worker's to held-out samples.
+        """Apply each worker's noise and rotation to its training samples.
+
+        Each test and validation sample gets the noise and rotation of a random worker.
 
         Raises
         ------
@@ -53,12 +55,14 @@ class SkewedShards(Shards):
 
     def _check(self, data: Dataset) -> None:
         if data.task.tokens:
-            raise DataError('feature_skew: expected numeric features, found tokens. Use `iid`.')
+            raise DataError(
+                'feature_skew: Expected numeric features, found tokens. Use the `iid` partition.'
+            )
         if self.radians.any():
             if len(data.task.inputs) not in (2, 3):
                 raise DataError(
-                    f'feature_skew: `rotation` needs images, found samples of shape '
-                    f'{data.task.inputs}. Use `noise`.'
+                    'feature_skew: `rotation` requires images, found samples of shape '
+                    f'{data.task.inputs}. Use `noise` instead.'
                 )
             check_channels_last('feature_skew', data.task.inputs)
 
@@ -79,7 +83,9 @@ class SkewedShards(Shards):
 
 def _check_skew(*, noise: float, rotation: float) -> None:
     if not noise and not rotation:
-        raise ValueError('needs noise or rotation above 0, such as {noise: 0.1}')
+        raise ValueError(
+            '`noise` or `rotation` must be greater than 0. For example, set `noise: 0.1`.'
+        )
 
 
 @Properties(valid=_check_skew, example={'noise': 0.1})
@@ -91,7 +97,7 @@ def feature_skew(
     noise: Annotated[float, Ge(0), Le(1e6)] = 0.0,
     rotation: Annotated[float, Ge(0), Le(360)] = 0.0,
 ) -> Shards:
-    """Feature skew: equal IID parts, with different noise or rotation on each worker.
+    """Feature skew: split the samples IID, then add different noise or rotation per worker.
 
     Worker i of n gets the fraction i / (n - 1) of the noise and of the rotation. Samples are
     altered once, before training. The test set becomes a mixture of all workers' distributions.

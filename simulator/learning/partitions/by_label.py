@@ -103,8 +103,8 @@ def labels_per_worker(
     minimum = -(-len(classes) // workers)
     if not minimum <= k <= len(classes):
         raise DataError(
-            f'labels_per_worker: expected k from {minimum} to {len(classes)}, so that {workers} '
-            f'workers cover all {len(classes)} classes, got {k}.'
+            f'labels_per_worker: `k` must be between {minimum} and {len(classes)} for '
+            f'{workers} workers to cover all {len(classes)} classes, found {k}.'
         )
     chosen = _choose_classes(rng, workers, len(classes), k)
     owners = np.empty(len(labels), np.intp)
@@ -112,15 +112,18 @@ def labels_per_worker(
         holders = np.flatnonzero((chosen == index).any(axis=1))
         if len(holders) > len(members):
             raise DataError(
-                f'labels_per_worker: class {labels[members[0]]} has {len(members)} samples for '
-                f'{len(holders)} workers. Use fewer workers or a smaller k.'
+                f'labels_per_worker: Class {labels[members[0]]} has only {len(members)} '
+                f'samples for {len(holders)} workers. Use fewer workers or reduce `k`.'
             )
         owners[rng.permutation(members)] = holders[equal_owners(len(members), len(holders))]
     return shards_of_owners(owners, workers)
 
 
 def _choose_classes(rng: np.random.Generator, workers: int, classes: int, k: int) -> Indices:
-    """Return k distinct classes per worker, shape (workers, k), that cover all classes."""
+    """Choose *k* distinct classes per worker so that every class is covered.
+
+    The result has shape (workers, k).
+    """
     priorities = rng.random((workers, classes), np.float32)
     turns = np.arange(max(workers, classes))
     priorities[turns % workers, turns % classes] = -1
@@ -135,7 +138,7 @@ def gamma_similarity(
     gamma: Annotated[float, Ge(0), Le(1)],
     groups: Annotated[int, Gt(0)] | None = None,
 ) -> Shards:
-    """Split a fraction of the samples IID; sort the rest by class and cut it into equal parts.
+    """Split a fraction `gamma` of the samples IID, and the rest in order of class.
 
     Parameters
     ----------
@@ -167,7 +170,8 @@ def gamma_similarity(
     groups = groups or workers
     if groups > workers:
         raise DataError(
-            f'gamma_similarity: expected at most one group per worker ({workers}), got {groups}.'
+            f'gamma_similarity: `groups` must be at most the number of workers ({workers}), '
+            f'found {groups}.'
         )
     shuffled = rng.permutation(len(labels))
     mixed, rest = np.split(shuffled, [round(gamma * len(labels))])

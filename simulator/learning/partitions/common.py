@@ -18,7 +18,7 @@ Shards = list[Indices]
 
 
 def check_enough(labels: Labels, parts: int) -> None:
-    """Reject a partition into more parts than there are samples."""
+    """Check that there are at least as many samples as parts."""
     if len(labels) < parts:
         raise DataError(
             f'partition: {len(labels)} training samples cannot be split into {parts} parts. '
@@ -27,24 +27,30 @@ def check_enough(labels: Labels, parts: int) -> None:
 
 
 def class_members(name: str, labels: Labels) -> list[Indices]:
-    """Return the sample indices of each class; *name* identifies the partition in errors."""
+    """Return the sample indices of each class.
+
+    *name* identifies the partition in error messages.
+    """
     if labels.ndim != 1 or labels.dtype.kind not in 'iu':
         targets = 'a label per step' if labels.dtype.kind in 'iu' else 'regression targets'
         raise DataError(
-            f'{name}: this partition needs one class label per sample, but the dataset has '
+            f'{name}: This partition requires one class label per sample, but the dataset has '
             f'{targets}. Use `iid`.'
         )
     return [np.flatnonzero(labels == label) for label in np.unique(labels)]
 
 
 def rounded_counts(fractions: NDArray[np.float64], total: int) -> Indices:
-    """Split *total* into integers in the given fractions. The last one absorbs the rounding."""
+    """Split *total* into integer counts that are proportional to *fractions*.
+
+    The last count absorbs the rounding error.
+    """
     cuts = np.rint(np.cumsum(fractions[:-1]) * total).astype(np.intp)
     return np.diff(cuts, prepend=0, append=total)
 
 
 def shards_of_owners(owners: Indices, workers: int) -> Shards:
-    """Return the shards, given the worker that owns each sample.
+    """Group the sample indices by the worker that owns them.
 
     Examples
     --------
@@ -67,5 +73,5 @@ def equal_counts(total: int, parts: int) -> Indices:
 
 
 def sorted_shards(parts: Sequence[Indices]) -> Shards:
-    """Return the parts with their indices in ascending order."""
+    """Sort the sample indices within each shard."""
     return [np.sort(part) for part in parts]

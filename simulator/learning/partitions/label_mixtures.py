@@ -25,7 +25,7 @@ from simulator.notices import plural, warn
 REDRAWS = 100
 """How often `dirichlet` resamples a partition in which some worker has too few samples."""
 
-HOPELESS = 40
+MAX_UNDERSIZED = 40
 """Number of undersized workers in one attempt at which resampling is abandoned."""
 
 MAX_EMPTY_FRACTION = 0.2
@@ -36,7 +36,10 @@ def _check_sizes(
     *, min_size: int | None, equal_sizes: bool, self_balancing: bool, **_: object
 ) -> None:
     if equal_sizes and (self_balancing or min_size is not None):
-        raise ValueError('equal_sizes fixes every size; remove min_size and self_balancing')
+        raise ValueError(
+            '`equal_sizes` cannot be combined with `min_size` or `self_balancing`. Remove '
+            'those options.'
+        )
 
 
 @Properties(valid=_check_sizes)
@@ -97,25 +100,26 @@ def dirichlet(
     minimum = min_size or 1
     if minimum * workers > len(labels):
         raise DataError(
-            f'dirichlet: expected a min_size of at most {len(labels) // workers} for '
-            f'{len(labels)} samples and {workers} workers, got {minimum}.'
+            f'dirichlet: `min_size` must be at most {len(labels) // workers} for '
+            f'{len(labels)} samples and {workers} workers, found {minimum}.'
         )
     for _ in range(1 + REDRAWS):
         owners = _split_classes(rng, classes, workers, alpha, self_balancing)
         undersized = int((np.bincount(owners, minlength=workers) < minimum).sum())
         if not undersized:
             return shards_of_owners(owners, workers)
-        if undersized >= HOPELESS:
+        if undersized >= MAX_UNDERSIZED:
             break
     if min_size is None and undersized > max(1, MAX_EMPTY_FRACTION * workers):
         raise DataError(
-            f'dirichlet: alpha(={alpha:g}) leaves {undersized} of {workers} workers without '
-            'samples. Set `equal_sizes: true` or `min_size`, raise alpha, or use fewer workers.'
+            f'dirichlet: `alpha: {alpha:g}` leaves {undersized} of {workers} workers without '
+            'samples. Set `equal_sizes: true` or `min_size`, increase `alpha`, or use fewer '
+            'workers.'
         )
     moved = _fill_undersized(rng, owners, workers, minimum)
     warn(
-        f'dirichlet: moved {plural(moved, "sample")} from the largest workers so that every worker '
-        f'has at least {minimum}; `equal_sizes: true` avoids this'
+        f'dirichlet: Moved {plural(moved, "sample")} from the largest workers so that every '
+        f'worker has at least {minimum}. Set `equal_sizes: true` to avoid this.'
     )
     return shards_of_owners(owners, workers)
 
@@ -123,7 +127,7 @@ def dirichlet(
 def _split_classes(
     rng: np.random.Generator, classes: list[Indices], workers: int, alpha: float, balance: bool
 ) -> Indices:
-    """Return the owner of each sample, with one Dirichlet sample over the workers per class."""
+    """Assign samples to workers by splitting each class in Dirichlet-distributed proportions."""
     owners = np.empty(sum(map(len, classes)), np.intp)
     sizes = np.zeros(workers, np.intp)
     for members in classes:
@@ -135,7 +139,10 @@ def _split_classes(
 
 
 def _fill_undersized(rng: np.random.Generator, owners: Indices, workers: int, minimum: int) -> int:
-    """Reassign samples of the largest workers in place, and return how many were moved."""
+    """Move samples from the largest workers to those below *minimum*, and return their count.
+
+    *owners* is modified in place.
+    """
     shuffled = rng.permutation(len(owners))
     by_owner = shuffled[np.argsort(owners[shuffled], kind='stable')]
     sizes = np.bincount(owners, minlength=workers)
@@ -150,7 +157,7 @@ def _fill_undersized(rng: np.random.Generator, owners: Indices, workers: int, mi
 def _equal_size_owners(
     rng: np.random.Generator, classes: list[Indices], workers: int, alpha: float
 ) -> Indices:
-    """Return the owner of each sample, with one Dirichlet sample over the classes per worker.
+    """Assign equally many samples to each worker, with Dirichlet-distributed class proportions.
 
     Workers request their missing samples from the classes that are left. An oversubscribed class
     grants a random subset of its requests, so every pass exhausts a class or is the last.

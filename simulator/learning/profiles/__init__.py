@@ -1,4 +1,4 @@
-"""Layer-by-layer cost profiles of the large models that `simulate_as` can name."""
+"""Per-layer cost profiles of the large models that are available to `simulate_as`."""
 
 from simulator.learning.profiles.profile import LayerProfile, Operator, Profile, profile_of
 

@@ -9,7 +9,7 @@ __all__ = ['Architecture']
 
 @dataclass(frozen=True)
 class Architecture:
-    """The dimensions of a decoder-only transformer, named as in `transformer`.
+    """The dimensions of a decoder-only transformer, with the option names of `transformer`.
 
     Attributes
     ----------
@@ -35,23 +35,23 @@ class Architecture:
 
     @property
     def kv_size(self) -> int:
-        """Width of the keys, and of the values, of one token."""
+        """The size of one token's key vector, which equals that of its value vector."""
         return self.hidden_size // self.num_heads * self.num_kv_heads
 
     @property
     def layer_parameters(self) -> int:
-        """Matrix parameters per layer. Biases and norms are not counted."""
+        """The number of weights per layer, excluding biases and normalization parameters."""
         attention = 2 * self.hidden_size + 2 * self.kv_size
         return self.hidden_size * (attention + (2 + self.gated) * self.ffn_size)
 
     @property
     def parameters(self) -> int:
-        """Matrix parameters of the whole model, including the embeddings."""
+        """The number of weights in the model, including embeddings but not biases or norms."""
         embeddings = (2 - self.tied_embeddings) * self.vocab_size * self.hidden_size
         return self.num_layers * self.layer_parameters + embeddings
 
     @property
     def flops_per_token(self) -> float:
-        """Model FLOPs of a forward and backward pass, as used for MFU: no recomputation."""
+        """The FLOPs per token of a forward and backward pass, excluding recomputation (for MFU)."""
         matrices = self.num_layers * self.layer_parameters + self.vocab_size * self.hidden_size
         return 6.0 * matrices + 12.0 * self.num_layers * self.hidden_size * self.seq_length

@@ -67,11 +67,14 @@ def huggingface(
     for name in ('num_layers', 'hidden_size', 'num_heads', 'vocab_size'):
         if sizes[name] is None:
             raise DataError(
-                f'{path}: the key {_KEYS[name][0]!r} is missing; expected the config.json of a '
-                'decoder-only transformer. Otherwise describe the model with `transformer`'
+                f'{path}: The key {_KEYS[name][0]!r} is missing. Use the config.json of a '
+                'decoder-only transformer, or describe the model with `transformer`.'
             )
     if (sizes['num_layers'] or 0) > MAX_LAYERS:
-        raise DataError(f'{path}: has {sizes["num_layers"]:,} layers; the limit is {MAX_LAYERS:,}')
+        raise DataError(
+            f'{path}: The model has {sizes["num_layers"]:,} layers, which exceeds the limit '
+            f'of {MAX_LAYERS:,}.'
+        )
     if config.get('multi_query') and not config.get('new_decoder_architecture'):
         sizes['num_kv_heads'] = 1
     sizes['seq_length'] = seq_length or _default_sequence(path, sizes['seq_length'])
@@ -86,25 +89,28 @@ def huggingface(
 
 
 def _language_model(path: str) -> Mapping[str, Any]:
-    """Return the part of the file that describes the language model."""
+    """Read a `config.json` and return the settings of its language model."""
     if Path(path).is_dir():
-        raise DataError(f'{path}: is a folder; give the path of its config.json')
+        raise DataError(
+            f'{path}: Expected a file, found a folder. Set `path` to the config.json in that '
+            'folder.'
+        )
     config = read_json(path, DataError)
     if not isinstance(config, dict):
-        raise DataError(f'{path}: expected a JSON object, found a {type(config).__name__}')
+        raise DataError(f'{path}: Expected a JSON object, found a {type(config).__name__}.')
     if isinstance(config.get('text_config'), dict):
-        warn(f'{Path(path).name}: only the language model (text_config) is counted')
+        warn(f'{Path(path).name}: Only the language model (`text_config`) is counted.')
         config = config | config['text_config']
     classes = str(config.get('architectures'))
     if config.get('is_encoder_decoder') or 'MaskedLM' in classes:
         raise DataError(
-            f'{path}: describes an encoder or encoder-decoder model, but only decoder-only models '
-            'are supported. Use a preset such as bert_base, or `size`'
+            f'{path}: The file describes an encoder or encoder-decoder model, but only '
+            'decoder-only models are supported. Use a preset such as `bert_base`, or `size`.'
         )
     if (experts := _integer(path, config, _EXPERTS, minimum=0) or 0) > 1:
         raise DataError(
-            f'{path}: describes a mixture of {experts} experts, but only dense models are '
-            'supported. Describe a dense approximation with `transformer`'
+            f'{path}: The file describes a mixture of {experts} experts, but only dense '
+            'models are supported. Describe a dense approximation with `transformer`.'
         )
     return dict(config)
 
@@ -112,25 +118,25 @@ def _language_model(path: str) -> Mapping[str, Any]:
 def _integer(
     path: str, config: Mapping[str, Any], keys: tuple[str, ...], minimum: int = 1
 ) -> int | None:
-    """Return the value of the first of *keys* that is set."""
+    """Return the integer value of the first of *keys* that is set in *config*, or None."""
     key = next((key for key in keys if config.get(key) is not None), None)
     if key is None:
         return None
     value = config[key]
     if type(value) not in (int, float) or not minimum <= value <= 2**40 or value != int(value):
-        raise DataError(f'{path}: {key} must be a positive integer, found {value!r:.40}')
+        raise DataError(f'{path}: `{key}` must be a positive integer, found {value!r:.40}.')
     if value > MAX_SIZE and keys != _KEYS['seq_length']:
-        raise DataError(f'{path}: {key} is {value:,}; the limit is {MAX_SIZE:,}')
+        raise DataError(f'{path}: `{key}` must be at most {MAX_SIZE:,}, found {value:,}.')
     return int(value)
 
 
 def _default_sequence(path: str, context: int | None) -> int:
     if context is None:
-        raise DataError(f'{path}: does not state a context length; set `seq_length`')
+        raise DataError(f'{path}: The file does not specify a context length. Set `seq_length`.')
     if context > DEFAULT_MAX_SEQUENCE:
         warn(
-            f'{Path(path).name}: the context length is {context:,}; assuming training sequences '
-            f'of {DEFAULT_MAX_SEQUENCE:,} tokens. Set `seq_length` to choose'
+            f'{Path(path).name}: The context length is {context:,}, but training sequences of '
+            f'{DEFAULT_MAX_SEQUENCE:,} tokens are assumed. Set `seq_length` to override this.'
         )
     return min(context, DEFAULT_MAX_SEQUENCE)
 
@@ -138,13 +144,13 @@ def _default_sequence(path: str, context: int | None) -> int:
 def _warn_of_head_size(path: str, config: Mapping[str, Any], assumed: int) -> None:
     if (stated := _integer(path, config, ('head_dim',))) not in (None, assumed):
         warn(
-            f'{Path(path).name}: head_dim is {stated}, but attention is counted with '
-            f'hidden_size / num_attention_heads = {assumed}'
+            f'{Path(path).name}: `head_dim` is {stated}, but attention costs are computed '
+            f'with hidden_size / num_attention_heads = {assumed}.'
         )
 
 
 def _features(path: str, config: Mapping[str, Any]) -> dict[str, bool]:
-    """Return the options of `transformer` that are not sizes."""
+    """Infer the boolean options of `transformer`, such as `gated`, from the model family."""
     family = str(config.get('model_type'))
     if family in _FAMILIES:
         features = dict(_FAMILIES[family])
@@ -152,10 +158,11 @@ def _features(path: str, config: Mapping[str, Any]) -> dict[str, bool]:
         gated = config.get('hidden_act') in ('silu', 'swish', 'swiglu')
         features = {'gated': gated, 'tied_embeddings': True}
         warn(
-            f'{Path(path).name}: unknown model_type {family!r:.40}; assuming a decoder-only '
-            f'transformer with {"a gated" if gated else "an ungated"} feed-forward layer'
+            f'{Path(path).name}: Unknown `model_type` {family!r:.40}. A decoder-only '
+            f'transformer with {"a gated" if gated else "an ungated"} feed-forward layer is '
+            'assumed.'
         )
     tied = config.get('tie_word_embeddings', features.get('tied_embeddings', False))
     if not isinstance(tied, bool):
-        raise DataError(f'{path}: tie_word_embeddings must be true or false, found {tied!r:.40}')
+        raise DataError(f'{path}: `tie_word_embeddings` must be true or false, found {tied!r:.40}.')
     return features | {'tied_embeddings': tied}

@@ -27,10 +27,10 @@ def size(
     precision: Precision = 'float32',
     profile: Annotated[Choice, PROFILES] | None = None,
 ) -> Profile:
-    """Describe a model by its size alone; the name `size` may be left out.
+    """Describe a model by its parameter and FLOP counts only.
 
-    This is enough when every device holds the whole model. Splitting a model and estimating its
-    activation memory require its layers.
+    The name `size` may be omitted. This is enough when every device holds the whole model.
+    Splitting a model and estimating its activation memory require its layers.
 
     Parameters
     ----------
@@ -41,12 +41,12 @@ def size(
     precision : {'float32', 'bfloat16', 'float16'}
         Number format of parameters and gradients.
     profile : Choice, optional
-        A known model that supplies `parameters` or `flops` when they are left out.
+        A model profile that supplies `parameters` or `flops` when they are omitted.
     """
     if profile is not None:
-        known = profile()
-        parameters = parameters or known.parameters
-        flops = flops or known.flops
+        reference = profile()
+        parameters = parameters or reference.parameters
+        flops = flops or reference.flops
     return Profile((), precision=precision, given=(parameters, flops))
 
 
@@ -77,7 +77,7 @@ def mlp(
 def _published(
     doc: str, source: str, layers: Callable[[], Sequence[LayerProfile]]
 ) -> Callable[..., Profile]:
-    """Return the registry component for a published model."""
+    """Create the registered profile function for a published vision model."""
 
     def entry(*, precision: Precision = 'float32') -> Profile:
         return Profile(tuple(layers()), PIXELS, precision)
@@ -97,18 +97,23 @@ def _published(
 
 
 def _convolution(maps: int, units: int, kernel: int, size: int, *, norm: bool = False) -> Operator:
-    """Return a convolution with size x size outputs; *norm* replaces its bias by batch norm."""
-    weights, made = ((units, maps * kernel**2),), units * size**2
+    """Return the cost of a convolution whose output has *size* x *size* pixels.
+
+    With *norm*, batch normalization replaces the bias.
+    """
+    weights, outputs = ((units, maps * kernel**2),), units * size**2
     bias = (2 if norm else 1) * units
-    flops = 2.0 * maps * kernel**2 * made
+    flops = 2.0 * maps * kernel**2 * outputs
     # both the input and the output of the normalization or activation are stored
-    return Operator('indivisible', weights, bias, flops, outputs=made, kept=made, scratch=made)
+    return Operator(
+        'indivisible', weights, bias, flops, outputs=outputs, kept=outputs, scratch=outputs
+    )
 
 
 def _chain(units: Sequence[int]) -> Iterator[LayerProfile]:
-    """Yield dense layers, all but the last with an activation."""
+    """Yield the profiles of an MLP's dense layers, with an activation after each hidden layer."""
     for number, (inputs, outputs) in enumerate(pairwise(units), start=1):
-        weigh = Operator(
+        linear = Operator(
             'product',
             ((inputs, outputs),),
             outputs,
@@ -121,7 +126,7 @@ def _chain(units: Sequence[int]) -> Iterator[LayerProfile]:
         )
         activation = Operator('unit_wise', flops=float(outputs), outputs=outputs, kept=outputs)
         last = number == len(units) - 1
-        yield LayerProfile(f'dense {number}', (weigh,) if last else (weigh, activation), outputs)
+        yield LayerProfile(f'dense {number}', (linear,) if last else (linear, activation), outputs)
 
 
 def _stage(name: str, operators: Sequence[Operator], outputs: int) -> LayerProfile:
@@ -152,9 +157,9 @@ def _resnet(blocks: Sequence[int]) -> Iterator[LayerProfile]:
     maps = 64
     for depth, count in enumerate(blocks):
         inner, size = 64 * 2**depth, 56 // 2**depth
-        made = list(_bottlenecks(maps, inner, count, size, first=depth == 0))
+        operators = list(_bottlenecks(maps, inner, count, size, first=depth == 0))
         maps = 4 * inner
-        yield _stage(f'stage {depth + 1}', made, maps * size**2 if depth < 3 else maps)
+        yield _stage(f'stage {depth + 1}', operators, maps * size**2 if depth < 3 else maps)
     yield from _chain([maps, 1000])
 
 
@@ -175,17 +180,17 @@ def _vit(width: int, blocks: int, patch: int) -> Iterator[LayerProfile]:
     patches, pixels = (224 // patch) ** 2, 3 * patch**2
     heads = 16 if width > 768 else 12
     shape = Shape(width, heads, heads, 4 * width, 1 + patches, biased=True)
-    numbers = shape.tokens * width
-    weigh = Shape(width, heads, heads, 0, patches, biased=True).product(pixels, width)
-    places = Operator('whole', ((2 + patches, width),), outputs=numbers, kept=numbers)
-    yield _stage('patches', [weigh._replace(kept=0), places], numbers)
+    elements = shape.tokens * width
+    projection = Shape(width, heads, heads, 0, patches, biased=True).product(pixels, width)
+    positions = Operator('whole', ((2 + patches, width),), outputs=elements, kept=elements)
+    yield _stage('patches', [projection._replace(kept=0), positions], elements)
     yield from shape.blocks(blocks)
-    [answer] = _chain([width, 1000])  # applied to the class token only
-    yield _stage('output', [shape.norm(), *answer.operators], 1000)
+    [classifier] = _chain([width, 1000])  # applied to the class token only
+    yield _stage('output', [shape.norm(), *classifier.operators], 1000)
 
 
 alexnet = _published(
-    'AlexNet in one column: five convolutions and three dense layers',
+    'AlexNet (single-column variant): five convolutions and three dense layers',
     'Krizhevsky, "One weird trick for parallelizing convolutional neural networks", 2014.',
     lambda: list(_alexnet()),
 )

@@ -1,4 +1,4 @@
-"""The parameters, FLOPs and activation sizes of a model, layer by layer, without its values."""
+"""Per-layer cost profiles: parameter counts, FLOPs and activation sizes."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class Operator(NamedTuple):
         return sum(map(prod, self.arrays))
 
     def times(self, count: int) -> Operator:
-        """Return the operator applied *count* times per sample."""
+        """Return a copy whose costs are those of applying the operator *count* times per sample."""
         if count == 1:
             return self
         sizes = {
@@ -78,7 +78,7 @@ class Operator(NamedTuple):
 
 @dataclass(frozen=True)
 class LayerProfile:
-    """One layer of a model: the unit of pipeline partitioning and of gradient bucketing.
+    """The cost of one layer, the smallest unit of pipeline stages and gradient buckets.
 
     Attributes
     ----------
@@ -104,7 +104,7 @@ class LayerProfile:
 
     @cached_property
     def kept(self) -> int:
-        """Elements per sample stored for the backward pass, including the outputs."""
+        """The number of activations per sample saved for the backward pass, including outputs."""
         return sum(operator.kept + operator.scratch for operator in self.operators)
 
 
@@ -149,7 +149,7 @@ class Profile:
 
     @property
     def kept(self) -> int:
-        """Activation elements per sample that one device stores for the backward pass."""
+        """The number of activations per sample that the model saves for the backward pass."""
         if not self.layers:
             return 0
         return (
@@ -202,7 +202,7 @@ def _operators(layer: Layer) -> Iterator[Operator]:
     """Yield the operators of a layer in order."""
     split, outputs = layer.split, prod(layer.outputs)
     if isinstance(split, Composite):
-        yield from _within(layer, split)
+        yield from _composite_operators(layer, split)
         return
     arrays = tuple(weight.shape for weight in layer.weights)
     operator = Operator(
@@ -225,18 +225,18 @@ def _operators(layer: Layer) -> Iterator[Operator]:
         yield operator._replace(kind='indivisible' if layer.flops and matrices else 'whole')
 
 
-def _within(layer: Layer, made: Composite) -> Iterator[Operator]:
-    """Yield the operators of a composite layer, including its own work before and after."""
-    inner = [op.times(made.times) for part in made.layers for op in _operators(part)]
+def _composite_operators(layer: Layer, composite: Composite) -> Iterator[Operator]:
+    """Yield the operators of a composite layer's sublayers and of the operations around them."""
+    inner = [op.times(composite.times) for part in composite.layers for op in _operators(part)]
     inner[-1] = inner[-1]._replace(kept=0)  # the enclosing layer stores this output
-    yield Operator('whole', flops=made.before)
+    yield Operator('whole', flops=composite.before)
     yield from inner
-    own = tuple(weight.shape for weight in layer.weights[_arrays(made.layers) :])
+    own_shapes = tuple(weight.shape for weight in layer.weights[_arrays(composite.layers) :])
     outputs = prod(layer.outputs)
     yield Operator(
         'whole',
-        own,
-        flops=layer.flops - made.before - sum(part.flops for part in inner),
+        own_shapes,
+        flops=layer.flops - composite.before - sum(part.flops for part in inner),
         outputs=outputs,
         kept=outputs,
         scratch=layer.scratch - sum(part.kept + part.scratch for part in inner),

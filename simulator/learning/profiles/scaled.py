@@ -1,4 +1,4 @@
-"""Scale a small model's layers to the size of a model whose layers are unknown."""
+"""Approximate the layers of a large model by scaling up those of a small model."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ __all__ = ['scaled_profile']
 
 
 def scaled_profile(small: Profile, large: Profile) -> Profile:
-    """Return the layers of *small* with the parameter count, FLOPs and precision of *large*.
+    """Scale the layers of *small* to the parameter count, FLOPs and precision of *large*.
 
     Every layer keeps its fraction of the parameters and FLOPs. Activations keep their size,
     because nothing is known about those of the large model.

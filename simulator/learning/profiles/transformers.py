@@ -44,28 +44,28 @@ class Shape:
     biased: bool = False
 
     def norm(self) -> Operator:
-        """Return a layer normalization."""
+        """Return the cost of a layer normalization."""
         size, arrays = self.tokens * self.width, ((self.width,),) * (1 + self.biased)
         return Operator('whole', arrays, inputs=size, outputs=size, kept=size)
 
     def product(self, inputs: int, units: int, count: int = 1) -> Operator:
-        """Return *count* linear layers applied to each token."""
+        """Return the cost of applying *count* linear layers to each token."""
         arrays = ((inputs, units),) * count
-        made = self.tokens * units
+        outputs = self.tokens * units
         return Operator(
             'product',
             arrays,
             units * count * self.biased,
-            2.0 * count * inputs * made,
+            2.0 * count * inputs * outputs,
             rows=inputs,
             columns=units,
             inputs=self.tokens * inputs,
-            outputs=made,
-            kept=count * made,
+            outputs=outputs,
+            kept=count * outputs,
         )
 
     def attention(self) -> Operator:
-        """Return self-attention, which stores the queries, keys, values and head outputs."""
+        """Return the cost of self-attention, which saves queries, keys, values and head outputs."""
         width, size = self.width, self.tokens * self.width
         kv_size = width // self.heads * self.groups  # width of the keys, and of the values
         matrices = ((width, width), (width, kv_size), (width, kv_size))
@@ -84,7 +84,7 @@ class Shape:
         )
 
     def block(self, name: str) -> LayerProfile:
-        """Return a block: attention and a feed-forward layer, each with its norm."""
+        """Return the profile of one transformer block, with attention and a feed-forward layer."""
         between = Operator('unit_wise', outputs=self.tokens * self.hidden)
         operators = (
             self.norm(),
@@ -97,7 +97,7 @@ class Shape:
         return LayerProfile(name, operators, self.tokens * self.width)
 
     def blocks(self, count: int) -> Iterator[LayerProfile]:
-        """Yield *count* blocks."""
+        """Yield the profiles of *count* transformer blocks."""
         return (self.block(f'block {number}') for number in range(1, count + 1))
 
 
@@ -166,8 +166,8 @@ def transformer(
     groups = num_kv_heads or num_heads
     if hidden_size % num_heads or num_heads % groups:
         raise ValueError(
-            f'hidden_size={hidden_size} must be a multiple of num_heads={num_heads}, which must be '
-            f'a multiple of num_kv_heads={groups}'
+            f'`hidden_size` ({hidden_size}) must be a multiple of `num_heads` ({num_heads}), '
+            f'which must be a multiple of `num_kv_heads` ({groups}).'
         )
     hidden = ffn_size or 4 * hidden_size
     shape = Shape(hidden_size, num_heads, groups, hidden, seq_length, gated, biases)
@@ -210,7 +210,7 @@ def transformer(
 def _language(
     name: str, source: str, sequence: int, precision: Precision, **shape: Any
 ) -> Callable[..., Profile]:
-    """Return the registry component for a published language model."""
+    """Create the registered profile function for a published language model."""
     tokens, usual = sequence, precision
 
     @accepts_aliases
@@ -320,8 +320,8 @@ def _bert(name: str, width: int, blocks: int) -> Callable[..., Profile]:
         shape = Shape(width, heads, heads, 4 * width, tokens, biased=True)
         numbers = tokens * width
         words = Operator('embedding', ((30_522, width),), rows=30_522, outputs=numbers)
-        places = Operator('whole', ((tokens, width), (2, width)))  # and segments
-        first = LayerProfile('embeddings', (words, places, shape.norm()), numbers)
+        positions = Operator('whole', ((tokens, width), (2, width)))  # and segments
+        first = LayerProfile('embeddings', (words, positions, shape.norm()), numbers)
         pooler = LayerProfile('pooler', (shape.product(width, width),), numbers)
         return Profile((first, *shape.blocks(blocks), pooler), tokens, precision)
 

@@ -1,4 +1,4 @@
-"""The built-in networks computed with PyTorch, on a GPU if there is one.
+"""PyTorch backend for the built-in networks, which uses a GPU if one is available.
 
 Each layer constructor in `simulator.learning.models` has an equivalent of the same name here. It
 implements the forward pass, and autograd provides the gradient. Parameters, random numbers, losses

@@ -1,4 +1,4 @@
-"""PyTorch versions of composite layers, and the table of all layer equivalents."""
+"""PyTorch versions of composite layers, and the translation from NumPy layers."""
 
 from __future__ import annotations
 
@@ -25,10 +25,13 @@ def translated(layer: Layer) -> Forward:
     DataError
         If the layer has no PyTorch equivalent.
     """
-    known = layer.forward
-    if not isinstance(known, Recorded) or known.constructor not in EQUIVALENTS:
-        raise DataError(f'backend: torch has no equivalent of the layer {layer.name}. Use numpy.')
-    return EQUIVALENTS[known.constructor](**known.options)
+    record = layer.forward
+    if not isinstance(record, Recorded) or record.constructor not in EQUIVALENTS:
+        raise DataError(
+            f'backend: The `torch` backend does not support the layer `{layer.name}`. Set '
+            '`backend: numpy`.'
+        )
+    return EQUIVALENTS[record.constructor](**record.options)
 
 
 def sequence(*, layers: Sequence[Layer], **_: object) -> Forward:
@@ -59,8 +62,8 @@ def on_region(*, layer: Layer, region: Region, **_: object) -> Forward:
     inner = translated(layer)
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
-        before, mine, after = _cut(inputs, region)
-        return _joined(before, inner(weights, mine, Context(context.training)), after)
+        before, inside, after = _cut(inputs, region)
+        return _joined(before, inner(weights, inside, Context(context.training)), after)
 
     return forward
 
@@ -68,16 +71,16 @@ def on_region(*, layer: Layer, region: Region, **_: object) -> Forward:
 def residual(*, layer: Layer, norm: Layer, order: Order, region: Region, **_: object) -> Forward:
     """Add a residual connection around a layer, with pre- or post-normalization."""
     inner, normed, split = translated(layer), translated(norm), len(layer.weights)
-    seen = slice(0 if region.sees_source else region.first, region.last)
+    visible = slice(0 if region.sees_source else region.first, region.last)
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
-        before, mine, after = _cut(inputs, region)
-        own, rest = weights[split:], Context(context.training)
-        normalized = normed(own, mine, rest) if order == 'before' else mine
-        shown = _joined(before[:, :, seen], normalized)
-        present = None if context.present is None else context.present[:, :, seen]
-        outputs = mine + inner(weights[:split], shown, context._replace(present=present))
-        outputs = normed(own, outputs, rest) if order == 'after' else outputs
+        before, inside, after = _cut(inputs, region)
+        norm_weights, rest = weights[split:], Context(context.training)
+        normalized = normed(norm_weights, inside, rest) if order == 'before' else inside
+        shown = _joined(before[:, :, visible], normalized)
+        present = None if context.present is None else context.present[:, :, visible]
+        outputs = inside + inner(weights[:split], shown, context._replace(present=present))
+        outputs = normed(norm_weights, outputs, rest) if order == 'after' else outputs
         return _joined(before, outputs, after)
 
     return forward
@@ -97,8 +100,8 @@ def _joined(*parts: Tensor) -> Tensor:
 
 
 EQUIVALENTS: dict[str, Callable[..., Forward]] = {
-    each.__name__: each
-    for each in (
+    function.__name__: function
+    for function in (
         plain.dense, plain.activation, plain.convolution, plain.pool, plain.reshape,
         plain.embedding, plain.positional_encoding, plain.dropout, plain.batch_norm,
         plain.layer_norm,

@@ -1,4 +1,4 @@
-"""The lazily imported PyTorch module, and the device that it computes on."""
+"""Lazy import of PyTorch and selection of the compute device."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ AT_ONCE = 1024**3
 
 
 class Device:
-    """A GPU if there is one, and otherwise one CPU thread.
+    """The PyTorch compute device: a GPU if one is available, otherwise one CPU thread.
 
     Attributes
     ----------
@@ -40,7 +40,9 @@ class Device:
         try:
             import torch
         except ImportError:
-            raise DataError('torch is not installed; run pip install torch.') from None
+            raise DataError(
+                'PyTorch is not installed. Install it with `pip install torch`.'
+            ) from None
         self.torch: Any = torch
         self.is_gpu: bool = torch.cuda.is_available()
         self.place = torch.device('cuda' if self.is_gpu else 'cpu')

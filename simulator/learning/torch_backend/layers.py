@@ -21,8 +21,11 @@ Views = Sequence[Tensor]
 Forward = Callable[[Views, Tensor, Context], Tensor]
 
 
-def weighed(weights: Views, inputs: Tensor) -> Tensor:
-    """Return inputs (W, ..., k) times a matrix (W, k, u), plus a bias (W, u)."""
+def batched_linear(weights: Views, inputs: Tensor) -> Tensor:
+    """Apply each worker's linear layer to its inputs.
+
+    The inputs have shape (W, ..., k), the matrix (W, k, u) and the bias (W, u).
+    """
     import torch
 
     rows = inputs.reshape(len(inputs), -1, inputs.shape[-1])
@@ -32,7 +35,7 @@ def weighed(weights: Views, inputs: Tensor) -> Tensor:
 
 def dense(**_: object) -> Forward:
     """Apply a fully connected layer."""
-    return lambda weights, inputs, context: weighed(weights, inputs)
+    return lambda weights, inputs, context: batched_linear(weights, inputs)
 
 
 def curve(name: ActivationName) -> Callable[[Tensor], Tensor]:
@@ -53,19 +56,19 @@ def curve(name: ActivationName) -> Callable[[Tensor], Tensor]:
 def activation(name: ActivationName, **_: object) -> Forward:
     """Apply an activation function, including those with a random or learned slope."""
     if name in {'rrelu', 'prelu'}:
-        return _drawn_leaks if name == 'rrelu' else _learned_leaks
+        return _rrelu if name == 'rrelu' else _prelu
     activated = curve(name)
     return lambda weights, inputs, context: activated(inputs)
 
 
-def _drawn_leaks(weights: Views, inputs: Tensor, context: Context) -> Tensor:
+def _rrelu(weights: Views, inputs: Tensor, context: Context) -> Tensor:
     low, high = LEAKS
     noise: Tensor = context.noise
     leaks = (low + high) / 2 if noise is None else low + (high - low) * noise.view(inputs.shape)
     return inputs.where(inputs > 0, inputs * leaks)
 
 
-def _learned_leaks(weights: Views, inputs: Tensor, context: Context) -> Tensor:
+def _prelu(weights: Views, inputs: Tensor, context: Context) -> Tensor:
     rows = inputs.reshape(len(inputs), -1, inputs.shape[-1])
     return rows.where(rows > 0, rows * weights[0][:, None]).view(inputs.shape)
 
@@ -108,7 +111,7 @@ def reshape(*, outputs: Shape, **_: object) -> Forward:
 
 
 def embedding(*, tokens: int, **_: object) -> Forward:
-    """Look up each token's embedding; padding maps to 0."""
+    """Look up the embedding of each token, with zeros for padding."""
     import torch
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
@@ -143,7 +146,7 @@ def dropout(*, share: float, **_: object) -> Forward:
 
 
 def batch_norm(**_: object) -> Forward:
-    """Normalize each unit over the batch, or by the running statistics."""
+    """Apply batch normalization, using the running statistics in evaluation mode."""
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         rows = inputs.reshape(len(inputs), -1, inputs.shape[-1])

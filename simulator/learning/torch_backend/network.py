@@ -1,4 +1,4 @@
-"""A built-in network computed with PyTorch."""
+"""The PyTorch implementation of `Network`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ __all__ = ['TorchNetwork', 'by_torch']
 
 
 def by_torch(model: Model) -> Model:
-    """Return *model* with PyTorch as its backend. A PyTorch module is returned as it is.
+    """Convert a built-in model to the PyTorch backend. PyTorch modules are returned unchanged.
 
     Raises
     ------
@@ -34,8 +34,8 @@ def by_torch(model: Model) -> Model:
         return model
     if not isinstance(model, Network):
         raise DataError(
-            f'backend: torch supports only networks of layers, not {type(model).__name__}. '
-            'Use numpy.'
+            'backend: The `torch` backend only supports neural networks, found '
+            f'{type(model).__name__}. Set `backend: numpy`.'
         )
     return TorchNetwork(model)
 
@@ -67,15 +67,15 @@ class TorchNetwork(Network):
         self.concurrent = not self._on.is_gpu
 
     def footprint(self, batch: int) -> float:
-        """Return a worker's footprint, scaled so that a chunk of workers fills the cache or GPU."""
+        """Return a worker's memory footprint, scaled down on a GPU to allow larger chunks."""
         return super().footprint(batch) * (CACHE / AT_ONCE if self._on.is_gpu else 1)
 
-    def _answers(self, parameters: Floats, samples: NDArray[Any], running: Floats) -> Floats:
+    def _predict(self, parameters: Floats, samples: NDArray[Any], running: Floats) -> Floats:
         with self._on.torch.no_grad():
-            known = _views(self._on.tensor(running), self._statistics)
-            context = Context(False, statistics=known)
-            said = self._said(self._on.tensor(parameters), samples, context)
-        outputs: Floats = said.cpu().numpy()
+            statistics = _views(self._on.tensor(running), self._statistics)
+            context = Context(False, statistics=statistics)
+            predictions = self._run_forward(self._on.tensor(parameters), samples, context)
+        outputs: Floats = predictions.cpu().numpy()
         return outputs
 
     def _fill(
@@ -90,16 +90,16 @@ class TorchNetwork(Network):
         weights = self._on.tensor(parameters).requires_grad_()
         measured = _views(torch.from_numpy(result.statistics), self._statistics)
         draws = None if noise is None else self._on.tensor(noise)
-        said = self._said(weights, samples, Context(True, draws, measured))
-        outputs = said.detach().cpu().numpy()
+        predictions = self._run_forward(weights, samples, Context(True, draws, measured))
+        outputs = predictions.detach().cpu().numpy()
         result.losses[...], upstream = loss_gradient(self.training_loss, outputs, targets)
-        [gradients] = torch.autograd.grad(said, weights, self._on.tensor(upstream))
+        [gradients] = torch.autograd.grad(predictions, weights, self._on.tensor(upstream))
         torch.from_numpy(result.gradients).copy_(gradients)
 
-    def _said(self, parameters: Tensor, samples: NDArray[Any], context: Context) -> Tensor:
-        there = present(samples)
-        if there is not None:
-            context = context._replace(present=self._on.tensor(there))
+    def _run_forward(self, parameters: Tensor, samples: NDArray[Any], context: Context) -> Tensor:
+        mask = present(samples)
+        if mask is not None:
+            context = context._replace(present=self._on.tensor(mask))
         return self._forward(_views(parameters, self._weights), self._on.tensor(samples), context)
 
 

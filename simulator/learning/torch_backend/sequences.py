@@ -11,7 +11,7 @@ from simulator.learning.models.layer import Context
 from simulator.learning.models.recorded import Recorded
 from simulator.learning.models.recurrent import Cell
 from simulator.learning.torch_backend.device import Tensor
-from simulator.learning.torch_backend.layers import Forward, Views, curve, weighed
+from simulator.learning.torch_backend.layers import Forward, Views, batched_linear, curve
 
 States: TypeAlias = Sequence[Tensor]
 Step = Callable[[Tensor, States, Views], States]
@@ -24,7 +24,7 @@ def last_step(**_: object) -> Forward:
 
 
 def last_steps(*, source: int, **_: object) -> Forward:
-    """Keep only the time steps after the source."""
+    """Drop the first *source* time steps and keep the rest."""
     return lambda weights, inputs, context: inputs[:, :, source:]
 
 
@@ -39,8 +39,8 @@ def average(**_: object) -> Forward:
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         if context.present is None:
             return inputs.mean(2)
-        there = context.present[..., None]
-        return (inputs * there).sum(2) / there.sum(2).clamp(min=1)
+        is_present = context.present[..., None]
+        return (inputs * is_present).sum(2) / is_present.sum(2).clamp(min=1)
 
     return forward
 
@@ -60,9 +60,9 @@ def attention(*, heads: int, causal: bool, **_: object) -> Forward:
     """Apply multi-head self-attention, optionally causal."""
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
-        inner = weighed(weights, inputs).unflatten(3, (3, heads, -1))
-        return weighed(
-            weights[2:], _looked(*inner.unbind(3), present=context.present, causal=causal)
+        inner = batched_linear(weights, inputs).unflatten(3, (3, heads, -1))
+        return batched_linear(
+            weights[2:], _attend(*inner.unbind(3), present=context.present, causal=causal)
         )
 
     return forward
@@ -72,15 +72,15 @@ def cross_attention(*, source: int, heads: int, **_: object) -> Forward:
     """Apply cross-attention from the target steps to the source."""
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
-        queries = weighed(weights, inputs[:, :, source:]).unflatten(3, (heads, -1))
-        pairs = weighed(weights[2:], inputs[:, :, :source]).unflatten(3, (2, heads, -1))
-        there = None if context.present is None else context.present[:, :, :source]
-        return weighed(weights[4:], _looked(queries, *pairs.unbind(3), present=there))
+        queries = batched_linear(weights, inputs[:, :, source:]).unflatten(3, (heads, -1))
+        pairs = batched_linear(weights[2:], inputs[:, :, :source]).unflatten(3, (2, heads, -1))
+        present = None if context.present is None else context.present[:, :, :source]
+        return batched_linear(weights[4:], _attend(queries, *pairs.unbind(3), present=present))
 
     return forward
 
 
-def _looked(
+def _attend(
     queries: Tensor, keys: Tensor, values: Tensor, *, present: Tensor | None, causal: bool = False
 ) -> Tensor:
     """Apply attention to inputs (W, B, steps, heads, units), and concatenate the heads."""
@@ -104,61 +104,66 @@ def recurrent(*, cell: Cell, units: int, **_: object) -> Forward:
     step = _step(cell)
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
-        start = _silence(cell, inputs, units)
+        start = _zero_states(cell, inputs, units)
         return _unrolled(step, weights, inputs, start, context.present)[0]
 
     return forward
 
 
 def encoder_decoder(*, cell: Cell, source: int, units: int, **_: object) -> Forward:
-    """Encode the source with one cell, and decode with another that starts from its final state."""
+    """Apply a recurrent encoder to the source, then a decoder that starts from its final state."""
     import torch
 
     step = _step(cell)
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         split = len(weights) // 2
-        there: Tensor = context.present
-        early, late = (None, None) if there is None else there.tensor_split([source], 2)
+        present: Tensor = context.present
+        early, late = (None, None) if present is None else present.tensor_split([source], 2)
         read, target = inputs.tensor_split([source], 2)
-        start = _silence(cell, inputs, units)
-        first, known = _unrolled(step, weights[:split], read, start, early)
-        second, _ = _unrolled(step, weights[split:], target, known, late)
+        start = _zero_states(cell, inputs, units)
+        first, encoder_states = _unrolled(step, weights[:split], read, start, early)
+        second, _ = _unrolled(step, weights[split:], target, encoder_states, late)
         return torch.cat([first, second], 2)
 
     return forward
 
 
-def _silence(cell: Cell, inputs: Tensor, units: int) -> States:
+def _zero_states(cell: Cell, inputs: Tensor, units: int) -> States:
     return [inputs.new_zeros(*inputs.shape[:2], units)] * cell.remembers
 
 
 def _unrolled(
     step: Step, weights: Views, inputs: Tensor, states: States, present: Tensor | None
 ) -> tuple[Tensor, States]:
-    """Return the hidden state at each time step (W, B, T, H), and all final states."""
+    """Unroll a cell over time, and return the hidden state at each step and the final states."""
     import torch
 
     outputs = []
-    for time, sums in enumerate(weighed(weights, inputs).unbind(2)):
+    for time, sums in enumerate(batched_linear(weights, inputs).unbind(2)):
         new = step(sums, states, weights[2:])
         if present is not None:
-            there = present[:, :, time, None]
-            new = [after.where(there, before) for after, before in zip(new, states, strict=True)]
+            is_present = present[:, :, time, None]
+            new = [
+                after.where(is_present, before) for after, before in zip(new, states, strict=True)
+            ]
         states = new
         outputs.append(states[0])
     return torch.stack(outputs, 2), states
 
 
 def _step(cell: Cell) -> Step:
-    known = cell.unroll
-    if not isinstance(known, Recorded) or known.constructor not in CELLS:
-        raise DataError(f'backend: torch has no equivalent of the cell {cell.name}. Use numpy.')
-    return CELLS[known.constructor](**known.options)
+    record = cell.unroll
+    if not isinstance(record, Recorded) or record.constructor not in CELLS:
+        raise DataError(
+            f'backend: The `torch` backend does not support the cell `{cell.name}`. Set '
+            '`backend: numpy`.'
+        )
+    return CELLS[record.constructor](**record.options)
 
 
 def rnn_cell(*, activation: ActivationName, **_: object) -> Step:
-    """Return the step of a plain recurrent cell."""
+    """Return the step function of an Elman RNN cell."""
     activated = curve(activation)
     return lambda sums, states, weights: [activated(sums.baddbmm(states[0], weights[0]))]
 
@@ -170,15 +175,15 @@ def lstm_cell(**_: object) -> Step:
         before, memory = states
         gates = sums.baddbmm(before, weights[0])
         units = memory.shape[-1]
-        take, forget, say = gates[..., : 3 * units].sigmoid().chunk(3, -1)
-        memory = forget * memory + take * gates[..., 3 * units :].tanh()
-        return [say * memory.tanh(), memory]
+        input_gate, forget, output_gate = gates[..., : 3 * units].sigmoid().chunk(3, -1)
+        memory = forget * memory + input_gate * gates[..., 3 * units :].tanh()
+        return [output_gate * memory.tanh(), memory]
 
     return step
 
 
 def gru_cell(*, form: str, **_: object) -> Step:
-    """Return the step of a gated recurrent unit, in one of two forms."""
+    """Return the step function of a GRU cell."""
 
     def step(sums: Tensor, states: States, weights: Views) -> States:
         [before] = states
@@ -197,6 +202,6 @@ def gru_cell(*, form: str, **_: object) -> Step:
 
 
 CELLS: dict[str, Callable[..., Step]] = {
-    each.__name__: each for each in (rnn_cell, lstm_cell, gru_cell)
+    function.__name__: function for function in (rnn_cell, lstm_cell, gru_cell)
 }
 """The cells, by the name of their constructor."""

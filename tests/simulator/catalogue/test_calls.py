@@ -90,7 +90,7 @@ USES = {
             'models',
             'task',
             'from simulator.plugin import dense; return dense(4, 3, "he")',
-            "mine.py:5: mine (model): unknown initialization 'he'. Valid names: glorot_normal, ",
+            "mine.py:5: mine (model): Unknown initialization 'he'. Valid names: glorot_normal, ",
         ),
         ('attacks', 'view', 'return view.own[:, :2]', 'an array of shape (2, 3), or (3,) for all'),
         (
@@ -180,7 +180,7 @@ def test_layers_that_do_not_fit_are_named():
     task = Task((4,), 3)
     layers = [dense(4, 8, 'he_normal'), dense(16, 3, 'he_normal')]
     model = Network(layers, head(None, task).loss)
-    with pytest.raises(DataError, match=r'^layer 2-dense cannot take inputs of shape \(8,\)'):
+    with pytest.raises(DataError, match=r'^Layer 2-dense does not accept inputs of shape \(8,\):'):
         model.outputs(model.init(np.random.default_rng(0))[None], np.ones((1, 5, 4), np.float32))
 
 

@@ -52,13 +52,13 @@ def test_none_is_a_category_and_a_class(write, warnings, missing):
 @pytest.mark.parametrize(
     ('missing', 'rows', 'expected'),
     [
-        ('drop', 20, ["t.csv: dropped 3 of 23 rows with missing values in 'x', 'y'"]),
+        ('drop', 20, ["t.csv: Dropped 3 of 23 rows with missing values in 'x', 'y'."]),
         (
             'mean',
             22,
             [
-                "t.csv: dropped 1 of 23 rows with missing values in 'y'",
-                "t.csv: filled in 2 of 23 rows with missing values in 'x'",
+                "t.csv: Dropped 1 of 23 rows with missing values in 'y'.",
+                "t.csv: Filled in 2 of 23 rows with missing values in 'x'.",
             ],
         ),
     ],
@@ -73,7 +73,7 @@ def test_ids_are_named_and_a_saved_index_is_dropped(write, warnings):
     rows = [(n, n * 7 % 20, 100 + n, f'p{n}', n / 3, n % 2) for n in range(20)]
     data = DATA['csv'](path=write(lines(',PatientId,number,code,valid,y', rows)), target='y')
     assert data.task.inputs == (23,)
-    assert 'dropped unnamed column 1' in warnings[0]
+    assert 'column 1 was dropped' in warnings[0]
     assert "look like ids are used as features ('PatientId', 'number', 'code')" in warnings[1]
 
 
@@ -106,7 +106,7 @@ def test_a_numeric_header_can_be_declared(write):
     path = write(lines('2019,2020', [(n / 3, n % 2) for n in range(20)]))
     assert size(DATA['csv'](path=path, target=-1, header=True)) == 20
     assert size(DATA['csv'](path=path, target='2020')) == 20
-    with pytest.raises(DataError, match='has no header, so give a position from 1 to 2'):
+    with pytest.raises(DataError, match='has no header, so specify a position from 1 to 2'):
         DATA['csv'](path=path, target='label')
 
 
@@ -118,7 +118,7 @@ def test_channels_first_images_are_converted_or_rejected(tmp_path, warnings):
     np.testing.assert_array_equal(converted.train.inputs[0], images[0].transpose(1, 2, 0))
     assert warnings == []
     stored = DATA['npz'](path=path)
-    assert 'look channels-first' in warnings[0]
+    assert 'appear to be channels-first' in warnings[0]
     for task in (stored.task, Task((1, 28, 28), 2)):
         with pytest.raises(DataError, match='Set `layout: channels_first`'):
             MODELS['cnn'](task, pool_size=1)

@@ -60,7 +60,7 @@ def test_copies_go_to_who_has_the_originals():
 
 
 def test_what_is_no_image_is_refused():
-    with pytest.raises(DataError, match='augmentation: expected images'):
+    with pytest.raises(DataError, match='augmentation: Expected images'):
         Learning.draw(
             blobs, iid, linear, workers=2, seeds=Seeds(1), augmentation=Augmentation(shift=1)
         )

@@ -82,7 +82,7 @@ def test_steps_without_a_target_stay_without(tmp_path):
 def test_counts_have_no_teacher():
     data = DATA['text'](RNG, samples=50, vocabulary=20)
     model = ngram(data.task, n=1)
-    with pytest.raises(DataError, match='needs a built-in neural network'):
+    with pytest.raises(DataError, match='requires a built-in neural network'):
         distilled(data, model, model, model.init(RNG))
 
 
@@ -125,7 +125,7 @@ def test_a_model_without_a_common_layer_is_refused():
 def test_words_keep_their_numbers():
     check_vocabulary(('a', 'b'), {'vocabulary': np.array(['a', 'b'])})
     check_vocabulary(('a', 'b'), {})
-    with pytest.raises(DataError, match='another vocabulary'):
+    with pytest.raises(DataError, match='different vocabulary'):
         check_vocabulary(('a', 'b'), {'vocabulary': np.array(['b', 'a'])})
 
 

@@ -59,8 +59,8 @@ def test_options_take_precedence_over_the_file(read):
         ({'num_local_experts': 8}, 'mixture of 8 experts'),
         ({'is_encoder_decoder': True}, 'only decoder-only'),
         ({'hidden_size': None}, "'hidden_size' is missing"),
-        ({'hidden_size': '4k'}, "hidden_size must be a positive integer, found '4k'"),
-        ({'num_key_value_heads': 5}, 'multiple of num_kv_heads=5'),
+        ({'hidden_size': '4k'}, "`hidden_size` must be a positive integer, found '4k'"),
+        ({'num_key_value_heads': 5}, r'multiple of `num_kv_heads` \(5\)'),
     ],
 )
 def test_unsupported_configs_are_rejected(read, change, message):

@@ -56,7 +56,7 @@ def test_dirichlet_redraws_rather_than_leave_a_worker_empty():
 
 
 def test_dirichlet_gives_up_with_advice():
-    with pytest.raises(DataError, match=r'alpha\(=0.01\) .* 90 workers .* raise alpha'):
+    with pytest.raises(DataError, match=r'`alpha: 0.01` .* 90 workers .* increase `alpha`'):
         dirichlet(np.random.default_rng(0), LABELS, 90, alpha=0.01)
 
 
@@ -93,7 +93,7 @@ def test_groups_share_what_is_sorted():
     assert (seen[:3] == [True] * 5 + [False] * 5).all()
     assert (seen[3:] == [False] * 5 + [True] * 5).all()
     assert np.array_equal(np.sort(np.concatenate(parts)), np.arange(len(LABELS)))
-    with pytest.raises(DataError, match=r'one group per worker \(5\), got 6'):
+    with pytest.raises(DataError, match=r'number of workers \(5\), found 6\.'):
         gamma_similarity(np.random.default_rng(0), LABELS, 5, gamma=0.0, groups=6)
 
 
@@ -172,9 +172,9 @@ def test_self_balancing_gives_no_more_classes_to_a_worker_of_average_size():
 
 
 def test_impossible_sizes_are_rejected():
-    with pytest.raises(DataError, match='min_size of at most 100'):
+    with pytest.raises(DataError, match='`min_size` must be at most 100'):
         dirichlet(np.random.default_rng(0), LABELS, 10, alpha=1.0, min_size=101)
-    with pytest.raises(ValueError, match='equal_sizes fixes every size'):
+    with pytest.raises(ValueError, match='`equal_sizes` cannot be combined'):
         PARTITIONS.read({'dirichlet': {'alpha': 1.0, 'equal_sizes': True, 'min_size': 3}})
 
 
@@ -189,7 +189,11 @@ def test_each_worker_holds_exactly_k_labels(workers, k):
 
 @pytest.mark.parametrize(
     ('workers', 'k', 'message'),
-    [(4, 2, 'k from 3 to 10'), (4, 11, 'k from 3 to 10'), (900, 2, 'has 100 samples for')],
+    [
+        (4, 2, '`k` must be between 3 and 10'),
+        (4, 11, '`k` must be between 3 and 10'),
+        (900, 2, 'has only 100 samples for'),
+    ],
 )
 def test_k_labels_must_fit_the_data(workers, k, message):
     with pytest.raises(DataError, match=message):
@@ -218,9 +222,9 @@ def test_rotation_grows_with_the_worker():
 
 
 def test_feature_skew_rejects_what_it_cannot_alter():
-    with pytest.raises(DataError, match='needs images'):
+    with pytest.raises(DataError, match='`rotation` requires images'):
         skewed(iris(), rotation=10)
     with pytest.raises(DataError, match='found tokens'):
         skewed(DATA['parity'](np.random.default_rng(0)), noise=0.1)
-    with pytest.raises(ValueError, match='needs noise or rotation'):
+    with pytest.raises(ValueError, match='`noise` or `rotation`'):
         skewed(iris())

@@ -87,11 +87,13 @@ def test_without_torch_a_scenario_is_refused_with_the_remedy(monkeypatch):
     monkeypatch.setitem(sys.modules, 'torch', None)  # as if it were not installed
     found = CliRunner().invoke(main, ['check', 'quickstart', '--set', 'learning.backend=torch'])
     assert found.exit_code == 2
-    assert 'learning.backend: torch is not installed; run pip install torch' in (found.output)
+    assert 'learning.backend: PyTorch is not installed. Install it with `pip install torch`.' in (
+        found.output
+    )
 
 
 def test_what_counts_is_no_network():
-    with pytest.raises(DataError, match='only networks of layers, not Ngram'):
+    with pytest.raises(DataError, match='only supports neural networks, found Ngram'):
         by_torch(MODELS.choice('ngram')(NEXT))
 
 
@@ -130,10 +132,10 @@ def test_a_teacher_s_loss_stays():
 @pytest.mark.torch
 def test_a_layer_of_one_s_own_is_refused_by_name():
     own = fixed('doubled', (4,), lambda x: (2 * x, lambda upstream: 2 * upstream))
-    with pytest.raises(DataError, match=r'no equivalent of the layer doubled\. Use numpy\.'):
+    with pytest.raises(DataError, match=r'the layer `doubled`\. Set `backend: numpy`\.'):
         by_torch(Network([flatten((4,)), own], SQUARED_ERROR))
     changed = flatten((4,))._replace(forward=own.forward)
-    with pytest.raises(DataError, match='no equivalent of the layer flatten'):
+    with pytest.raises(DataError, match='does not support the layer `flatten`'):
         by_torch(Network([changed], SQUARED_ERROR))
 
 

@@ -80,7 +80,7 @@ def test_an_answer_is_told_its_own_words(options):
 
 def test_what_can_not_be_decoded_is_refused():
     model = ngram(NEXT)
-    with pytest.raises(DataError, match='the prompt is empty'):
+    with pytest.raises(DataError, match='The prompt is empty'):
         continued(model, model.init(None), NEXT, np.array([], int), 3)
     with pytest.raises(DataError, match='sequence-to-sequence'):
         answers(model, model.init(None), NEXT, np.zeros((1, 6), int))

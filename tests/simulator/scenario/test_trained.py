@@ -71,7 +71,9 @@ def test_a_run_begins_with_the_layers_that_fit(tmp_path):
 
 def test_a_run_of_another_model_is_refused(tmp_path):
     first = done(tmp_path / 'first', spec_of())
-    with pytest.raises(DataError, match=r'learning\.start: the checkpoint has 4030 parameters'):
+    with pytest.raises(
+        DataError, match=r'learning\.start: The checkpoint has 4030 parameters, but the model'
+    ):
         execute(spec_of(model='lstm', start=str(first)), done(tmp_path / 'other', spec_of()))
 
 
@@ -126,7 +128,7 @@ def test_who_gives_no_probabilities_is_no_teacher_and_no_student(tmp_path):
         spec = spec_of(data=two, model=model, distillation=teacher)
         [fault] = check(spec.scenario)
         assert fault.place == ('learning', 'distillation', 'teacher')
-        assert fault.message.startswith(f'the {role} must have a softmax output')
+        assert fault.message.startswith(f'The {role} must have a softmax output')
 
 
 @pytest.mark.parametrize(('rate', 'whole'), [(2, True), (0.1, False)])

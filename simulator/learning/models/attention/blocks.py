@@ -16,7 +16,7 @@ Order = Literal['after', 'before']
 
 
 class Region(NamedTuple):
-    """The range of time steps that a layer changes; the others pass through.
+    """The range of time steps that a layer transforms, leaving the other steps unchanged.
 
     Attributes
     ----------
@@ -52,34 +52,38 @@ def residual(layer: Layer, norm: Layer, order: Order, region: Region, steps: int
     .. [1] He et al., "Deep Residual Learning for Image Recognition", CVPR 2016.
     .. [2] Xiong et al., "On Layer Normalization in the Transformer Architecture", ICML 2020.
     """
-    mine = slice(region.first, region.last)
-    seen = slice(0 if region.sees_source else region.first, region.last)
+    span = slice(region.first, region.last)
+    visible = slice(0 if region.sees_source else region.first, region.last)
     split = len(layer.weights)
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        way = _Way(weights[:split], _seen(context, seen), layer, region.first - seen.start)
-        own, rest = weights[split:], Context(context.training)
-        signal = samples[:, :, mine]
-        before = samples[:, :, seen.start : region.first]
+        inner_pass = _InnerPass(
+            weights[:split], _slice_context(context, visible), layer, region.first - visible.start
+        )
+        norm_weights, rest = weights[split:], Context(context.training)
+        signal = samples[:, :, span]
+        before = samples[:, :, visible.start : region.first]
         if order == 'before':
-            normed, norm_vjp = norm.forward(own, signal, rest)
-            outputs: Floats = signal + way.forward(before, normed)
+            normed, norm_vjp = norm.forward(norm_weights, signal, rest)
+            outputs: Floats = signal + inner_pass.forward(before, normed)
         else:
-            outputs, norm_vjp = norm.forward(own, signal + way.forward(before, signal), rest)
+            outputs, norm_vjp = norm.forward(
+                norm_weights, signal + inner_pass.forward(before, signal), rest
+            )
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-            above = upstream[:, :, mine]
+            above = upstream[:, :, span]
             inner, last = gradients[:split], gradients[split:]
             if order == 'before':
-                early, late = way.back(above, inner)
-                below = above + _wanted(norm_vjp(late, last, True))
+                early, late = inner_pass.back(above, inner)
+                below = above + _required(norm_vjp(late, last, True))
             else:
-                past = _wanted(norm_vjp(above, last, True))
-                early, late = way.back(past, inner)
+                past = _required(norm_vjp(above, last, True))
+                early, late = inner_pass.back(past, inner)
                 below = late + past
             return _put_back(upstream, below, early, region)
 
-        return _put(samples, outputs, mine), vjp
+        return _put(samples, outputs, span), vjp
 
     width = norm.outputs[-1]
     return layer._replace(
@@ -92,7 +96,7 @@ def residual(layer: Layer, norm: Layer, order: Order, region: Region, steps: int
     )
 
 
-class _Way:
+class _InnerPass:
     """The forward and backward pass of a layer that also receives preceding time steps."""
 
     def __init__(self, weights: Views, context: Context, layer: Layer, shown: int):
@@ -105,30 +109,33 @@ class _Way:
         return outputs
 
     def back(self, upstream: Floats, gradients: Views) -> tuple[Floats | None, Floats]:
-        """Return the gradients with respect to the preceding (or None) and current steps."""
-        assert self._vjp is not None  # noqa: S101  # noqa: S101 - set by the forward pass
-        below = _wanted(self._vjp(upstream, gradients, True))
+        """Return the gradients with respect to the preceding steps and the region's steps.
+
+        The first is None if the layer does not receive the preceding steps.
+        """
+        assert self._vjp is not None  # noqa: S101 - set by the forward pass
+        below = _required(self._vjp(upstream, gradients, True))
         if not self._shown:
             return None, below
         return below[:, :, : self._shown], below[:, :, self._shown :]
 
 
-def _wanted(below: Floats | None) -> Floats:
-    assert below is not None  # noqa: S101  # noqa: S101 - the gradient was requested
+def _required(below: Floats | None) -> Floats:
+    assert below is not None  # noqa: S101 - the gradient was requested
     return below
 
 
-def _seen(context: Context, seen: slice) -> Context:
-    there = context.present
-    return context if there is None else context._replace(present=there[:, :, seen])
+def _slice_context(context: Context, visible: slice) -> Context:
+    present = context.present
+    return context if present is None else context._replace(present=present[:, :, visible])
 
 
-def _put(samples: Floats, outputs: Floats, mine: slice) -> Floats:
-    """Return *samples* with the time steps *mine* replaced by *outputs*."""
+def _put(samples: Floats, outputs: Floats, span: slice) -> Floats:
+    """Return *samples* with the time steps in *span* replaced by *outputs*."""
     if outputs.shape == samples.shape:
         return outputs
     signal = samples.copy()
-    signal[:, :, mine] = outputs
+    signal[:, :, span] = outputs
     return signal
 
 
@@ -145,15 +152,15 @@ def _put_back(upstream: Floats, below: Floats, early: Floats | None, region: Reg
 @recorded('forward')
 def on_region(layer: Layer, region: Region, steps: int) -> Layer:
     """Apply *layer* to the time steps of a region only."""
-    mine = slice(region.first, region.last)
+    span = slice(region.first, region.last)
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        outputs, back = layer.forward(weights, samples[:, :, mine], Context(context.training))
+        outputs, back = layer.forward(weights, samples[:, :, span], Context(context.training))
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-            below = _wanted(back(upstream[:, :, mine], gradients, True))
-            return _put(upstream, below, mine)
+            below = _required(back(upstream[:, :, span], gradients, True))
+            return _put(upstream, below, span)
 
-        return _put(samples, outputs, mine), vjp
+        return _put(samples, outputs, span), vjp
 
     return layer._replace(outputs=(steps, layer.outputs[-1]), forward=forward)

@@ -49,12 +49,12 @@ def attention(steps: int, width: int, heads: int, causal: bool, init: Initializa
         inner = inner.reshape(workers, batch, length, 3, heads, -1)
         queries, keys, values = _parts(inner)
         attention_weights = AttentionWeights.of(queries, keys, values, causal, context.present)
-        outputs, out_vjp = _weigh_out(attention_weights.said, weights[2:])
+        outputs, out_vjp = _project_output(attention_weights.attended, weights[2:])
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             below = np.empty_like(inner)
             attention_weights.back(out_vjp(upstream, gradients[2:]), *_parts(below))
-            return _weigh_back(below, rows, weights[0], gradients, samples, wanted)
+            return _projection_backward(below, rows, weights[0], gradients, samples, wanted)
 
         return outputs, vjp
 
@@ -90,25 +90,27 @@ def cross_attention(source: int, steps: int, width: int, heads: int, init: Initi
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
         workers, batch = samples.shape[:2]
-        memory, asking = samples[:, :, :source], samples[:, :, source:]
-        seen, rows = (part.reshape(workers, -1, width) for part in (memory, asking))
+        memory, target = samples[:, :, :source], samples[:, :, source:]
+        source_rows, rows = (part.reshape(workers, -1, width) for part in (memory, target))
         queries = (np.matmul(rows, weights[0]) + weights[1][:, None]).reshape(
             workers, batch, -1, heads, width // heads
         )
-        pairs = (np.matmul(seen, weights[2]) + weights[3][:, None]).reshape(
+        pairs = (np.matmul(source_rows, weights[2]) + weights[3][:, None]).reshape(
             workers, batch, source, 2, heads, -1
         )
-        there = None if context.present is None else context.present[:, :, :source]
+        present = None if context.present is None else context.present[:, :, :source]
         keys, values = _parts(pairs)
-        attention_weights = AttentionWeights.of(queries, keys, values, False, there)
-        outputs, out_vjp = _weigh_out(attention_weights.said, weights[4:])
+        attention_weights = AttentionWeights.of(queries, keys, values, False, present)
+        outputs, out_vjp = _project_output(attention_weights.attended, weights[4:])
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             by_queries, by_pairs = np.empty_like(queries), np.empty_like(pairs)
             above = out_vjp(upstream, gradients[4:])
             attention_weights.back(above, by_queries, *_parts(by_pairs))
-            late = _weigh_back(by_queries, rows, weights[0], gradients, asking, wanted)
-            early = _weigh_back(by_pairs, seen, weights[2], gradients[2:], memory, wanted)
+            late = _projection_backward(by_queries, rows, weights[0], gradients, target, wanted)
+            early = _projection_backward(
+                by_pairs, source_rows, weights[2], gradients[2:], memory, wanted
+            )
             return None if early is None or late is None else np.concatenate([early, late], axis=2)
 
         return outputs, vjp
@@ -147,30 +149,30 @@ def global_attention(source: int, steps: int, width: int, draw: Draw) -> Layer:
     """
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        matrix, asking = weights[0], samples[:, :, source:]
-        rows = asking.reshape(len(samples), -1, width)
-        queries = np.matmul(rows, matrix).reshape(asking.shape)[:, :, :, None]  # per head
+        matrix, target = weights[0], samples[:, :, source:]
+        rows = target.reshape(len(samples), -1, width)
+        queries = np.matmul(rows, matrix).reshape(target.shape)[:, :, :, None]  # per head
         memory = samples[:, :, :source, None]
-        there = None if context.present is None else context.present[:, :, :source]
-        attention_weights = AttentionWeights.of(queries, memory, memory, False, there)
+        present = None if context.present is None else context.present[:, :, :source]
+        attention_weights = AttentionWeights.of(queries, memory, memory, False, present)
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             below = [np.empty_like(array) for array in (queries, memory, memory)]
             attention_weights.back(upstream[..., width:], *below)
             by_queries = below[0].reshape(rows.shape)
             np.matmul(rows.swapaxes(1, 2), by_queries, out=gradients[0])
-            late = np.matmul(by_queries, matrix.swapaxes(1, 2)).reshape(asking.shape)
+            late = np.matmul(by_queries, matrix.swapaxes(1, 2)).reshape(target.shape)
             late += upstream[..., :width]
             return np.concatenate([(below[1] + below[2])[:, :, :, 0], late], axis=2)
 
-        return np.concatenate([asking, attention_weights.said], axis=3), vjp
+        return np.concatenate([target, attention_weights.attended], axis=3), vjp
 
     return Layer(
         'global_attention',
         (steps, 2 * width),
         forward,
         (Weight('scores', (width, width), draw),),
-        flops=2.0 * steps * width * width + _looking(steps, source, width),
+        flops=2.0 * steps * width * width + _attention_flops(steps, source, width),
         scratch=steps * width,
     )
 
@@ -184,38 +186,40 @@ class AttentionWeights(NamedTuple):
         Views.
     weights : array, shape (W, B, heads, keys, queries)
         The softmax weights; those of one query sum to 1.
-    said : array, shape (W, B, queries, heads * units)
+    attended : array, shape (W, B, queries, heads * units)
     """
 
     queries: Floats
     keys: Floats
     values: Floats
     weights: Floats
-    said: Floats
+    attended: Floats
 
     @classmethod
     def of(
         cls, queries: Floats, keys: Floats, values: Floats, causal: bool, present: Mask
     ) -> AttentionWeights:
-        """Compute attention for queries, keys and values (W, B, steps, heads, units)."""
+        """Compute scaled dot-product attention for inputs of shape (W, B, steps, heads, units)."""
         from simulator.learning import compiled
 
-        said = np.empty(queries.shape, queries.dtype)
+        attended = np.empty(queries.shape, queries.dtype)
         head_queries, head_keys, head_values, out = (
-            array.swapaxes(2, 3) for array in (queries, keys, values, said)
+            array.swapaxes(2, 3) for array in (queries, keys, values, attended)
         )
         weights = np.matmul(head_keys, head_queries.swapaxes(3, 4))
         if present is not None:
-            there = present[:, :, None, :, None]
-            weights = np.where(there, weights, weights.dtype.type(-np.inf))
+            is_present = present[:, :, None, :, None]
+            weights = np.where(is_present, weights, weights.dtype.type(-np.inf))
         rows = weights.reshape(-1, *weights.shape[3:])
         compiled.subtract_max(rows, 1 / sqrt(queries.shape[-1]), causal)
         compiled.normalize_weights(np.exp(rows, out=rows))
         np.matmul(weights.swapaxes(3, 4), head_values, out=out)
-        return cls(head_queries, head_keys, head_values, weights, said.reshape(*said.shape[:3], -1))
+        return cls(
+            head_queries, head_keys, head_values, weights, attended.reshape(*attended.shape[:3], -1)
+        )
 
     def back(self, upstream: Floats, queries: Floats, keys: Floats, values: Floats) -> None:
-        """Fill in the gradients with respect to queries, keys and values."""
+        """Write the query, key and value gradients into the given arrays."""
         from simulator.learning import compiled
 
         workers, batch, heads, steps, units = self.queries.shape
@@ -229,14 +233,17 @@ class AttentionWeights(NamedTuple):
 
 
 def _parts(inner: Floats) -> tuple[Floats, ...]:
-    """Return views on queries, keys and values of (W, B, steps, parts, heads, units)."""
+    """Split a packed projection into views of its queries, keys and values.
+
+    *inner* has shape (W, B, steps, parts, heads, units).
+    """
     return tuple(inner[:, :, :, part] for part in range(inner.shape[3]))
 
 
-def _weigh_out(said: Floats, weights: Views) -> tuple[Floats, OutVjp]:
+def _project_output(attended: Floats, weights: Views) -> tuple[Floats, OutVjp]:
     """Apply the output projection to the concatenated heads."""
-    workers, matrix = len(said), weights[0]
-    rows = said.reshape(workers, -1, said.shape[-1])
+    workers, matrix = len(attended), weights[0]
+    rows = attended.reshape(workers, -1, attended.shape[-1])
     outputs = np.matmul(rows, matrix)
     outputs += weights[1][:, None]
 
@@ -244,16 +251,19 @@ def _weigh_out(said: Floats, weights: Views) -> tuple[Floats, OutVjp]:
         above = upstream.reshape(workers, -1, matrix.shape[-1])
         np.matmul(rows.swapaxes(1, 2), above, out=gradients[0])
         gradients[1][...] = summed(above)
-        below: Floats = np.matmul(above, matrix.swapaxes(1, 2)).reshape(said.shape)
+        below: Floats = np.matmul(above, matrix.swapaxes(1, 2)).reshape(attended.shape)
         return below
 
-    return outputs.reshape(*said.shape[:-1], -1), vjp
+    return outputs.reshape(*attended.shape[:-1], -1), vjp
 
 
-def _weigh_back(
+def _projection_backward(
     below: Floats, rows: Floats, matrix: Floats, gradients: Views, samples: Floats, wanted: bool
 ) -> Floats | None:
-    """Backpropagate through a linear layer, whose gradients are the first two of *gradients*."""
+    """Backpropagate through a linear projection and return the input gradient, if wanted.
+
+    The weight and bias gradients are written to the first two arrays of *gradients*.
+    """
     above = below.reshape(len(below), rows.shape[1], -1)
     np.matmul(rows.swapaxes(1, 2), above, out=gradients[0])
     gradients[1][...] = summed(above)
@@ -274,9 +284,12 @@ def _linear(name: str, width: int, parts: int, init: Initialization) -> tuple[We
 
 def _flops(queries: int, keys: int, width: int, rows: int) -> float:
     """Return the FLOP count of the projections (2 per weight) and of the attention itself."""
-    return 2.0 * (rows + queries) * width * width + _looking(queries, keys, width)
+    return 2.0 * (rows + queries) * width * width + _attention_flops(queries, keys, width)
 
 
-def _looking(queries: int, keys: int, width: int) -> float:
-    """Return the FLOP count of scores, weighted values and softmax (about 5 per score)."""
+def _attention_flops(queries: int, keys: int, width: int) -> float:
+    """Return the FLOP count of the attention scores, their softmax and the weighted sum.
+
+    The softmax counts as 5 FLOPs per score.
+    """
     return queries * keys * (4.0 * width + 5.0)

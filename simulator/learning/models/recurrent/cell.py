@@ -82,7 +82,10 @@ class Cell(NamedTuple):
 
 
 def room(incoming: Floats, gates: int) -> tuple[int, Floats]:
-    """Return the number of units H, and an empty array (W, 1 + T, H, B) for the states."""
+    """Allocate the hidden states of an unrolled cell, and return the hidden size and the array.
+
+    The array is uninitialized and has shape (W, 1 + T, H, B).
+    """
     workers, steps, width, batch = incoming.shape
     units = width // gates
     return units, np.empty((workers, steps + 1, units, batch), incoming.dtype)
@@ -112,16 +115,19 @@ def sigmoid_of_tanh(gates: Floats) -> None:
 def keep_absent(present: Present, step: int, states: Floats) -> None:
     """Carry the previous state through a time step that is padding."""
     if present is not None:
-        there = present[:, step]
-        states[:, step + 1] = np.where(there, states[:, step + 1], states[:, step])
+        is_present = present[:, step]
+        states[:, step + 1] = np.where(is_present, states[:, step + 1], states[:, step])
 
 
 def part_absent(present: Present, step: int, upstream: Floats) -> tuple[Floats, Floats | None]:
-    """Split a gradient into its unpadded and padded parts; the latter is None without padding."""
+    """Split a gradient into the parts for real and for padded time steps.
+
+    The second part is None if there is no padding.
+    """
     if present is None:
         return upstream, None
-    there = present[:, step]
-    return upstream * there, upstream * ~there
+    is_present = present[:, step]
+    return upstream * is_present, upstream * ~is_present
 
 
 def plus(below: Floats, past: Floats | None) -> Floats:

@@ -1,4 +1,4 @@
-"""The gated recurrent unit, in two forms."""
+"""The gated recurrent unit (GRU) cell."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ def _common(incoming: Floats, weights: Views, start: Views, present: Present) ->
 
 
 def _parts(rows: Floats, units: int) -> tuple[Floats, Floats]:
-    """Return the two gates f, r of one step, and the candidate, as views."""
+    """Split one time step's rows into views of the two gates and of the candidate state."""
     return rows[:, : 2 * units], rows[:, 2 * units :]
 
 
@@ -151,7 +151,10 @@ def _mix(kept: _Steps, step: int, present: Present) -> None:
 
 
 def _unmix(kept: _Steps, step: int, into: Floats, slopes: Floats) -> None:
-    """Fill in the gradients of the update gate's output and of the candidate's pre-activation."""
+    """Backpropagate through the GRU state update to the update gate and the candidate.
+
+    The gradients refer to the gate's output and to the candidate's pre-activation.
+    """
     units = kept.states.shape[2]
     gates, candidate = _parts(kept.gates[:, step], units)
     above, below = _parts(slopes[:, step], units)

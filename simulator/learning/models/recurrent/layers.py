@@ -1,4 +1,4 @@
-"""Recurrent layers: a plain one, and an encoder-decoder pair."""
+"""Recurrent layers and encoder-decoder layers built from a cell."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ def recurrent(cell: Cell, steps: int, inputs: int, units: int, draw: Draw) -> La
     """
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        start = _silence(cell, samples, units)
-        run = _run(cell, weights, samples, start, _steps_there(context.present))
+        start = _zero_states(cell, samples, units)
+        run = _run(cell, weights, samples, start, _time_major_mask(context.present))
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-            below, _ = run.back(upstream, _nothing(run.final), gradients, wanted)
+            below, _ = run.back(upstream, _zero_gradients(run.final), gradients, wanted)
             return below
 
         return run.outputs, vjp
@@ -77,16 +77,20 @@ def encoder_decoder(
     split = len(half)
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        there = _steps_there(context.present)
-        first, second = (None, None) if there is None else (there[:, :source], there[:, source:])
-        start = _silence(cell, samples, units)
+        present = _time_major_mask(context.present)
+        first, second = (
+            (None, None) if present is None else (present[:, :source], present[:, source:])
+        )
+        start = _zero_states(cell, samples, units)
         encoder = _run(cell, weights[:split], samples[:, :, :source], start, first)
         decoder_inputs = samples[:, :, source:]
         decoder = _run(cell, weights[split:], decoder_inputs, encoder.final, second)
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-            last, mine = upstream[:, :, source:], gradients[split:]
-            late, between = decoder.back(last, _nothing(decoder.final), mine, wanted)
+            last, decoder_gradients = upstream[:, :, source:], gradients[split:]
+            late, between = decoder.back(
+                last, _zero_gradients(decoder.final), decoder_gradients, wanted
+            )
             early, _ = encoder.back(upstream[:, :, :source], between, gradients[:split], wanted)
             return None if early is None or late is None else np.concatenate([early, late], axis=2)
 
@@ -103,7 +107,7 @@ def encoder_decoder(
 def _run(
     cell: Cell, weights: Views, samples: Floats, start: Views, present: Present
 ) -> _Run | CompiledLstm:
-    """Run *cell* over a batch: with the compiled kernel for a float32 LSTM, else with NumPy."""
+    """Run *cell* over a batch, using the compiled kernel if it is a float32 LSTM."""
     is_lstm = isinstance(cell.unroll, Recorded) and cell.unroll.constructor == 'lstm_cell'
     stacked = samples.size and len(weights[0]) == len(samples)  # the kernel does not broadcast
     if is_lstm and stacked and weights[0].dtype == np.float32:
@@ -114,7 +118,7 @@ def _run(
 
 
 class _Run:
-    """The forward pass of a cell over a batch (W, B, T, k), with its backward pass."""
+    """The NumPy forward pass of a recurrent cell over a batch, and its backward pass."""
 
     def __init__(self, cell: Cell, weights: Views, samples: Floats, start: Views, present: Present):
         matrix, bias = weights[:2]
@@ -159,14 +163,14 @@ def _layer(
     return Layer(name, outputs, forward, weights, flops, scratch=steps * width)
 
 
-def _silence(cell: Cell, samples: Floats, units: int) -> list[Floats]:
+def _zero_states(cell: Cell, samples: Floats, units: int) -> list[Floats]:
     shape = (len(samples), units, samples.shape[1])
     return [np.zeros(shape, samples.dtype) for _ in range(cell.remembers)]
 
 
-def _nothing(final: Views) -> list[Floats]:
+def _zero_gradients(final: Views) -> list[Floats]:
     return [np.zeros_like(state) for state in final]
 
 
-def _steps_there(present: Present) -> Present:
+def _time_major_mask(present: Present) -> Present:
     return None if present is None else present.transpose(0, 2, 1)[:, :, None]

@@ -26,7 +26,7 @@ from simulator.learning.models.recurrent.cell import (
 
 
 class _Gates(NamedTuple):
-    """Views on the rows (W, H, B) of one step."""
+    """Views of the four LSTM gates at one time step, each of shape (W, H, B)."""
 
     input: Floats
     forget: Floats
@@ -79,7 +79,7 @@ def _unroll(incoming: Floats, weights: Views, start: Views, present: Present) ->
         for step in range(incoming.shape[1] - 1, -1, -1):
             by_state += upstream[:, step]
             into, past = part_absent(present, step, by_state)
-            kept, beside = part_absent(present, step, by_memory)
+            kept, skipped = part_absent(present, step, by_memory)
             gates = _gates(incoming[:, step], units)
             kept += into * gates.output * (1 - activated[:, step] * activated[:, step])
             above = _gates(slopes[:, step], units)
@@ -88,7 +88,7 @@ def _unroll(incoming: Floats, weights: Views, start: Views, present: Present) ->
             np.multiply(into, activated[:, step], out=above.output)
             np.multiply(kept, gates.input, out=above.candidate)
             _activation_vjp(slopes[:, step], incoming[:, step], units)
-            by_memory = plus(kept * gates.forget, beside)
+            by_memory = plus(kept * gates.forget, skipped)
             by_state = plus(np.matmul(matrix, slopes[:, step]), past)
         product(by_units(states[:, :-1]), by_units(slopes), gradients[0])
         return slopes, [by_state, by_memory]

@@ -1,4 +1,4 @@
-"""The plain recurrent cell."""
+"""The Elman RNN cell."""
 
 from __future__ import annotations
 

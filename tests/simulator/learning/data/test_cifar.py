@@ -62,7 +62,7 @@ class Harmful:
 def test_no_code_is_run(write, tmp_path):
     path = write('evil', pickle.dumps({b'data': Harmful(str(tmp_path / 'made'))}, protocol=2))
     with pytest.raises(
-        DataError, match=r'evil: the pickle calls posix\.mkdir, which is not allowed\.'
+        DataError, match=r'evil: The pickle calls posix\.mkdir, which is not allowed\.'
     ):
         DATA['cifar'](path=path)
     assert not (tmp_path / 'made').exists()
@@ -73,11 +73,11 @@ def test_no_code_is_run(write, tmp_path):
     [
         (b'', 'bytes, found 0 bytes in'),
         (b'x' * 3075, 'bytes, found 3075 bytes in'),
-        (pickled(labels=[1], data=PIXELS)[:-9], 'not a CIFAR pickle'),
-        (pickle.dumps([1], protocol=2), 'expected `data`'),
-        (pickled(labels=[0] * 20, data=PIXELS.astype(float)), 'expected `data`'),
-        (pickled(labels=[1], data=PIXELS), 'expected one label per image'),
-        (pickled(data=PIXELS), 'expected one label per image'),
+        (pickled(labels=[1], data=PIXELS)[:-9], 'not a valid CIFAR pickle'),
+        (pickle.dumps([1], protocol=2), 'a `data` array'),
+        (pickled(labels=[0] * 20, data=PIXELS.astype(float)), 'a `data` array'),
+        (pickled(labels=[1], data=PIXELS), 'Expected one label per image'),
+        (pickled(data=PIXELS), 'Expected one label per image'),
     ],
 )
 def test_what_is_no_batch_is_refused(write, content, said):

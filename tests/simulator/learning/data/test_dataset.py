@@ -51,13 +51,17 @@ def test_seconds_since_1970_and_huge_numbers_are_standardized_before_they_are_ro
 @pytest.mark.parametrize(
     ('inputs', 'targets', 'message'),
     [
-        (INPUTS, LABELS[:-1], 'found 30 inputs but 29 targets.'),
-        (np.where(INPUTS == 6, np.nan, INPUTS), LABELS, 'inputs of sample 3 are NaN or infinite'),
-        (INPUTS * 1e40, LABELS, r'values reach 5\.3e\+41, which overflows float32\.'),
-        (INPUTS, LABELS * 0, 'at least two classes.'),
-        (INPUTS, LABELS + 1, r'be numbered 0, 1, \.\.\.; found \[1 2 3\]\.'),
+        (INPUTS, LABELS[:-1], 'found 30 inputs and 29 targets.'),
+        (
+            np.where(INPUTS == 6, np.nan, INPUTS),
+            LABELS,
+            'inputs of sample 3 contain NaN or infinite',
+        ),
+        (INPUTS * 1e40, LABELS, r'values as large as 5\.3e\+41, which overflows float32'),
+        (INPUTS, LABELS * 0, 'at least two classes'),
+        (INPUTS, LABELS + 1, r'be numbered 0, 1, \.\.\., found \[1 2 3\]\.'),
         (INPUTS, LABELS * 2, r'found \[0 2 4\]'),
-        (INPUTS.astype(str), LABELS, 'not numbers'),
+        (INPUTS.astype(str), LABELS, 'inputs must be numeric'),
         (INPUTS[:0], LABELS[:0], 'no inputs'),
         (INPUTS[:3], LABELS[:3], 'too few for a test split'),
     ],
@@ -70,9 +74,9 @@ def test_what_is_no_data_set_is_refused(inputs, targets, message):
 @pytest.mark.parametrize(
     ('inputs', 'targets', 'message'),
     [
-        (INPUTS[:, :1], LABELS, r'have shape \(2,\), but test inputs have \(1,\)\.'),
+        (INPUTS[:, :1], LABELS, r'have shape \(2,\), but the test inputs have shape \(1,\)\.'),
         (INPUTS, LABELS + 2, r'classes \[3 4\] do not occur in the training'),
-        (np.full((30, 2), np.inf), LABELS, r'some \(test\): inputs of sample'),
+        (np.full((30, 2), np.inf), LABELS, r'some \(test\): The inputs of sample'),
     ],
 )
 def test_tests_must_be_like_the_training(inputs, targets, message):

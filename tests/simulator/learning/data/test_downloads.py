@@ -145,7 +145,7 @@ def test_check_never_downloads_but_run_does(server, tmp_path):
     for flags in ([], ['--json']):
         checked = CliRunner().invoke(main, ['check', 'a.yaml', *flags])
         assert checked.exit_code == 0, checked.output
-        assert 'the first run downloads it (12 MB)' in checked.output
+        assert 'downloaded by the first run (12 MB).' in checked.output
     assert server.requests == []
     from simulator.scenario import load
 
@@ -181,7 +181,7 @@ def test_folders_are_searched_in_order(tmp_path, monkeypatch):
         with collect_warnings() as warnings:
             data = DATA['fashion_mnist'](root='root')
         assert data.train.targets.tolist() == labels[:20].tolist()
-        assert any('not in `root`' in text for text in warnings) != folder.startswith('root')
+        assert any('not found in `root`' in text for text in warnings) != folder.startswith('root')
 
 
 def test_compression_does_not_change_the_data_or_its_hash(tmp_path):
@@ -191,13 +191,13 @@ def test_compression_does_not_change_the_data_or_its_hash(tmp_path):
     assert data.sha256 == DATA['mnist'](root=write(tmp_path / 'gz', PUBLISHED['mnist'])).sha256
     assert np.array_equal(data.train.inputs, GRAY[:20] / np.float32(255))
     assert warnings == [
-        'mnist: the files hold 20 training samples, but the published dataset has 60,000'
+        'mnist: The files contain 20 training samples, but the published dataset has 60,000.'
     ]
 
 
 def test_fashion_mnist_is_not_mistaken_for_mnist(tmp_path):
     labels = np.array([9, 0, 0, 3, 0, 2, 7, 2, 5, 5] * 3, np.uint8)
-    with pytest.raises(DataError, match='expected mnist files, but found fashion_mnist'):
+    with pytest.raises(DataError, match=': Expected mnist files, found fashion_mnist'):
         DATA['mnist'](root=write(tmp_path / 'root', mnist_files(labels)))
 
 
@@ -223,7 +223,7 @@ def test_cifar_in_the_layout_of_torchvision(tmp_path):
 @pytest.mark.parametrize('name', ['cifar10', 'emnist', 'shakespeare'])
 def test_a_truncated_archive_is_reported(name, tmp_path):
     halves = {file: raw[: len(raw) // 2] for file, raw in PUBLISHED[name].items()}
-    with pytest.raises(DataError, match=r'damaged archive .* Delete it'):
+    with pytest.raises(DataError, match=r'archive is damaged .* Delete the archive'):
         DATA[name](root=write(tmp_path / 'root', halves))
 
 

@@ -55,12 +55,12 @@ def test_idx_files_may_hold_real_numbers(write):
 @pytest.mark.parametrize(
     ('images', 'message'),
     [
-        (b'\x89PNG and so on', 'of axes, but it begins with 89 50 4e 47'),
-        (b'', 'not an IDX file'),
-        (as_idx(INPUTS)[:9], 'ends inside its header.'),
-        (as_idx(INPUTS)[:-1], 'header declares 240 bytes of data, but the file has 239'),
+        (b'\x89PNG and so on', 'the number of axes, found 89 50 4e 47.'),
+        (b'', 'not in the IDX format'),
+        (as_idx(INPUTS)[:9], 'truncated inside its header'),
+        (as_idx(INPUTS)[:-1], 'header declares 240 bytes of data, but the file contains 239'),
         (gzip.compress(as_idx(INPUTS), mtime=0)[:-9], 'damaged gzip file'),
-        (as_idx(INPUTS[:19]), 'found 19 inputs but 20 targets.'),
+        (as_idx(INPUTS[:19]), 'found 19 inputs and 20 targets.'),
     ],
 )
 def test_what_is_no_idx_file_is_refused(write, images, message):
@@ -69,7 +69,7 @@ def test_what_is_no_idx_file_is_refused(write, images, message):
 
 
 def test_idx_labels_must_be_labels(write):
-    with pytest.raises(DataError, match=r'one integer label per sample\.'):
+    with pytest.raises(DataError, match='one integer label per sample'):
         DATA['idx'](images=write('i', as_idx(INPUTS)), labels=write('l', as_idx(INPUTS)))
 
 
@@ -92,12 +92,15 @@ def test_real_targets_are_values(archive, shape):
 @pytest.mark.parametrize(
     ('arrays', 'message'),
     [
-        ({'inputs': INPUTS}, "^[^(]*: no array 'targets'"),
-        ({'input': INPUTS, 'targets': LABELS}, "no array 'inputs'. Did you mean 'input'"),
-        ({'inputs': np.array([{}]), 'targets': LABELS}, 'not a NumPy archive of numbers'),
-        ({'inputs': INPUTS.astype('U3'), 'targets': LABELS}, 'not numbers'),
-        ({'inputs': INPUTS, 'targets': np.where(LABELS, np.inf, 0.0)}, 'targets of sample 1 are'),
-        ({'inputs': INPUTS, 'targets': np.arange(20)}, '20 different integer targets. Set kind'),
+        ({'inputs': INPUTS}, "^[^(]*: Unknown array 'targets'"),
+        ({'input': INPUTS, 'targets': LABELS}, "Unknown array 'inputs'. Did you mean 'input'"),
+        ({'inputs': np.array([{}]), 'targets': LABELS}, 'not a valid NumPy archive'),
+        ({'inputs': INPUTS.astype('U3'), 'targets': LABELS}, 'inputs must be numeric'),
+        (
+            {'inputs': INPUTS, 'targets': np.where(LABELS, np.inf, 0.0)},
+            'targets of sample 1 contain NaN',
+        ),
+        ({'inputs': INPUTS, 'targets': np.arange(20)}, '20 different integer targets. Set `kind'),
         (
             {'x_train': INPUTS, 'y_train': LABELS, 'x_test': INPUTS, 'y_test': LABELS + 1},
             r'classes \[2\] do not occur in the training',
@@ -113,7 +116,7 @@ def test_bytes_are_scaled_alike_whatever_they_come_in(archive, write):
     one = DATA['idx'](images=write('i', as_idx(INPUTS)), labels=write('l', as_idx(LABELS)))
     other = DATA['npz'](path=archive(inputs=INPUTS, targets=LABELS))
     assert (one.train.inputs == other.train.inputs).all()
-    assert other.notes == ('bytes divided by 255',)
+    assert other.notes == ('Byte values were divided by 255.',)
 
 
 @pytest.mark.parametrize(('most', 'divisor'), [(1, 1), (16, 31), (200, 255)])
@@ -135,7 +138,7 @@ def test_usual_names_are_known_tests_included(archive, names):
     arrays = dict(zip(names, (INPUTS, LABELS[:, None], INPUTS[:6], LABELS[:6]), strict=True))
     data = DATA['npz'](path=archive(**arrays, val_images=INPUTS[:3]))
     assert (len(data.train.inputs), len(data.test.inputs)) == (20, 6)
-    assert data.notes[-1] == 'not used: val_images'
+    assert data.notes[-1] == 'The following arrays are not used: val_images.'
 
 
 @pytest.mark.parametrize(
@@ -160,7 +163,7 @@ def test_classes_come_by_name_in_a_column_or_one_hot(archive, targets, classes):
 
 
 def test_files_that_are_not_what_they_should_be_are_refused(write, tmp_path):
-    with pytest.raises(DataError, match='not a NumPy archive'):
+    with pytest.raises(DataError, match='not a valid NumPy archive'):
         DATA['npz'](path=write('a.npz', b'a,b\n1,2\n'))
     with pytest.raises(DataError, match='No such file'):
         DATA['npz'](path=str(tmp_path / 'missing.npz'))
@@ -170,7 +173,7 @@ def test_files_that_are_not_what_they_should_be_are_refused(write, tmp_path):
 
 
 def test_tests_come_with_their_targets(archive, write):
-    with pytest.raises(DataError, match='set both test_'):
+    with pytest.raises(DataError, match='must be set together'):
         DATA['npz'](path=archive(inputs=INPUTS), test_inputs='inputs')
-    with pytest.raises(DataError, match='set both test_'):
+    with pytest.raises(DataError, match='must be set together'):
         DATA['idx'](images='i', labels='l', test_labels='t')

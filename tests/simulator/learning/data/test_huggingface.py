@@ -69,10 +69,10 @@ def test_without_the_library_the_error_says_what_to_install(monkeypatch):
 @pytest.mark.parametrize(
     ('options', 'message'),
     [
-        ({}, 'either name'),
-        ({'name': 'a/b', 'path': 'c'}, 'either name'),
-        ({'path': 'c', 'revision': 'main'}, 'revision applies'),
-        ({'name': 'a/b', 'max_clients': 3}, 'needs client'),
+        ({}, 'either `name`'),
+        ({'name': 'a/b', 'path': 'c'}, 'either `name`'),
+        ({'path': 'c', 'revision': 'main'}, '`revision` only applies'),
+        ({'name': 'a/b', 'max_clients': 3}, 'requires `client`'),
     ],
 )
 def test_contradictory_options_are_rejected(options, message):
@@ -142,13 +142,13 @@ def test_tables_arrays_and_text(datasets):
 @pytest.mark.parametrize(
     ('columns', 'options', 'message'),
     [
-        ({'a': LABELS, 'b': LABELS}, {}, "set `target` to one of 'a', 'b'"),
-        ({'a': LABELS, 'who': WRITERS, 'y': LABELS}, {}, 'set `inputs`'),
-        ({'a': LABELS, 'y': LABELS}, {'client': 'who'}, "client: no column 'who'"),
+        ({'a': LABELS, 'b': LABELS}, {}, "Set `target` to one of 'a', 'b'"),
+        ({'a': LABELS, 'who': WRITERS, 'y': LABELS}, {}, 'Set `inputs`'),
+        ({'a': LABELS, 'y': LABELS}, {'client': 'who'}, "Unknown column 'who' in `client`"),
         ({'a': LABELS, 'y': LABELS}, {'split': 'trian'}, "Did you mean 'train'"),
         ({'a': LABELS, 'y': LABELS}, {'config': 'x'}, 'no configurations'),
         ({'a': [None, 1.0] * 20, 'y': LABELS}, {}, '20 missing values'),
-        ({'a': [[1], [1, 2]] * 20, 'y': LABELS}, {}, 'arrays of one shape'),
+        ({'a': [[1], [1, 2]] * 20, 'y': LABELS}, {}, 'equally shaped arrays'),
         ({'text': ['', 'a'] * 20, 'y': LABELS}, {}, 'sample 0 is empty'),
     ],
 )

@@ -55,11 +55,11 @@ def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, mon
 @pytest.mark.parametrize(
     ('users', 'said'),
     [
-        ({'a': {'x': ['some text'], 'y': [1]}}, "user 'a' has no `x` of numbers"),
-        ({'a': {'x': [[1], [1, 2]], 'y': [1, 2]}}, "user 'a' has no `x` of numbers"),
-        ({'a': {'x': [[1]], 'y': [1, 2]}}, "user 'a' has 1 inputs .* but 2 targets"),
+        ({'a': {'x': ['some text'], 'y': [1]}}, "samples of user 'a' are invalid"),
+        ({'a': {'x': [[1], [1, 2]], 'y': [1, 2]}}, "samples of user 'a' are invalid"),
+        ({'a': {'x': [[1]], 'y': [1, 2]}}, "User 'a' has 1 inputs .* but 2 targets"),
         ({'a': {'x': [[1]], 'y': [1]}, 'b': {'x': [[1, 2]], 'y': [1]}}, 'sample shapes differ'),
-        ([], 'it has no `user_data`'),
+        ([], 'a `user_data` object.'),
         ({}, 'sample shapes differ'),
     ],
 )
@@ -79,7 +79,7 @@ def test_flat_images_train_a_cnn_with_or_without_a_shape(write):
         parameters = model.init(np.random.default_rng(0)).astype(float)
         losses.append(model.evaluate(parameters, *data.test).loss)
     assert losses[0] == losses[1]
-    with pytest.raises(DataError, match='has 729 values, but a sample has 784'):
+    with pytest.raises(DataError, match=r'729 values per sample, found 784\.'):
         DATA['leaf'](path=path, shape=[27, 27])
 
 
@@ -119,5 +119,5 @@ def test_an_lstm_learns_the_next_character(write, tmp_path):
 
 def test_invalid_json_is_reported_with_its_position(tmp_path):
     (tmp_path / 'a.json').write_text('{"user_data":\n  oops}')
-    with pytest.raises(DataError, match=r'a.json:2:3: invalid JSON'):
+    with pytest.raises(DataError, match=r'a\.json:2:3: Invalid JSON'):
         DATA['leaf'](path=str(tmp_path / 'a.json'))

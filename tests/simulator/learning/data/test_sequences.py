@@ -83,11 +83,11 @@ def test_a_wave_may_be_asked_for_by_its_frequency_and_phase():
 @pytest.mark.parametrize(
     ('rows', 'message'),
     [
-        ([[0, 1, 5]], 'sequence 0 holds the token 5; tokens are numbered 0 to 4'),
-        ([[0, 1, 2], [0, -2, 1]], 'sequence 1 holds the token -2'),
+        ([[0, 1, 5]], 'between 0 and 4, found 5 in sequence 0'),
+        ([[0, 1, 2], [0, -2, 1]], 'found -2 in sequence 1'),
         ([[0, -1, 2]], 'has a gap'),
         ([[-1, -1, -1]], 'is empty'),
-        (np.empty((0, 3), int), 'set has no sequences.'),
+        (np.empty((0, 3), int), 'set contains no sequences'),
     ],
 )
 def test_what_is_no_sequence_of_tokens_is_refused(rows, message):
@@ -97,5 +97,5 @@ def test_what_is_no_sequence_of_tokens_is_refused(rows, message):
 
 
 def test_a_shortest_length_over_the_longest_is_refused():
-    with pytest.raises(DataError, match=r'`shortest` \(9\) must not exceed `length` \(4\)'):
+    with pytest.raises(DataError, match=r'`shortest` must be at most `length` \(4\), found 9'):
         parity(rng(), length=4, shortest=9)

@@ -79,7 +79,7 @@ def test_a_stray_or_infinite_cell_is_named_and_no_category(load, cell):
     cells = [*map(str, range(30)), cell]
     with pytest.raises(
         DataError,
-        match=rf"table.csv:32: column 'size': '{cell}' is (not a number|infinite).* correct",
+        match=rf"table.csv:32: .*'{cell}' in column 'size' is (not a number|infinite).* Correct",
     ):
         load(numbers(cells))
     assert load(numbers(cells), categories=['size']).task.inputs == (31,)
@@ -88,7 +88,7 @@ def test_a_stray_or_infinite_cell_is_named_and_no_category(load, cell):
 def test_codes_may_be_categories(load):
     data = load(numbers([10 * (row % 3) for row in range(30)]), categories=['size'])
     assert data.task.inputs == (3,)
-    assert data.notes == ('size: 3 categories',)
+    assert data.notes == ("Column 'size' is one-hot encoded with 3 categories.",)
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
     head, rows = 'x;y;kind\n', [f'{n},5;1,25{n};{n % 2}' for n in range(20)]
     data = load(head + '\n'.join(rows))
     assert data.train.inputs[1].tolist() == [1.5, np.float32(1.251)]
-    assert data.notes == ('the decimal separator is a comma',)
+    assert data.notes == ('The decimal separator is a comma.',)
     data = load((head + '\n'.join(rows)).replace(',', '.'))
     assert data.train.inputs[1].tolist() == [1.5, np.float32(1.251)]
 
@@ -123,28 +123,28 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
         (
             HEADER + ROWS + '?, red, cat\n',
             {},
-            r":22: column 'size' has a missing value .*; set `missing`",
+            r":22: Column 'size' has a missing value .* Set `missing`",
         ),
-        (HEADER + ROWS, {'target': 'knid'}, "no column 'knid'. Did you mean 'kind'"),
-        (HEADER + ROWS, {'drop': ['weight']}, "no column 'weight'"),
-        (HEADER + ROWS, {'drop': ['size', 'colour']}, 'no feature column is left'),
-        (HEADER + ROWS, {'kind': 'values'}, "'kind' holds text; `kind: values` needs"),
-        (HEADER, {}, 'expected a header and at least one row'),
-        ('', {}, 'expected a header and at least one row'),
+        (HEADER + ROWS, {'target': 'knid'}, "Unknown column 'knid'. Did you mean 'kind'"),
+        (HEADER + ROWS, {'drop': ['weight']}, "Unknown column 'weight'"),
+        (HEADER + ROWS, {'drop': ['size', 'colour']}, 'No feature columns remain'),
+        (HEADER + ROWS, {'kind': 'values'}, "column 'kind' contains text"),
+        (HEADER, {}, 'Expected a header and at least one row'),
+        ('', {}, 'Expected a header and at least one row'),
         ('a,a,kind\n1,2,3\n', {}, r"the column 'a' appears 2 times"),
         (b'kind\n\xe9\n\xc3\xa9', {}, r'table.csv:2: cannot decode byte 5 \(0xe9\); save'),
-        (HEADER + ROWS.replace('cat', 'dog'), {}, 'at least two different targets'),
+        (HEADER + ROWS.replace('cat', 'dog'), {}, 'At least two different targets'),
         (
             'x,kind\n' + ''.join(f't{n},{n % 2}\n' for n in range(200)),
             {},
-            '200 distinct strings, so it looks like an id',
+            '200 distinct strings and looks like an id',
         ),
         (
             'x,kind\n' + '?,1\n' * 9 + '?,0\n' * 9,
             {'missing': 'mean'},
-            "'x' is empty; list it in `drop`",
+            "'x' is empty. Add it to `drop`.",
         ),
-        ('x,kind\n?,1\n?,0\n', {'missing': 'drop'}, 'no row is complete'),
+        ('x,kind\n?,1\n?,0\n', {'missing': 'drop'}, 'Every row has missing values'),
     ],
 )
 def test_what_is_no_table_is_refused(load, text, options, message):

@@ -48,8 +48,8 @@ def test_rare_tokens_are_unknown(fable):
     assert data.vocabulary == ('<unknown>', '<mask>', 'the', '.', 'fox')
     assert (data.train.inputs == 0).mean() > 0.3
     share = (data.test.targets == 0).sum() / (data.test.targets >= 0).sum()
-    told = f'{100 * share:.0f} % of the tokens to predict are <unknown>: raise vocab_size(=5)'
-    assert unknown(data) == [told]
+    note = f'{100 * share:.0f}% of the tokens to predict are <unknown>.'
+    assert unknown(data) == [f'{note} Increase `vocab_size` (currently 5).']
     # who tells topics, or has seen all words, is not flattered
     assert not unknown(text(rng(), path=fable, unit='words', length=10, vocabulary=50))
     assert not unknown(text(rng(), ask='topic', unit='words', samples=100, vocabulary=10))
@@ -138,5 +138,5 @@ def test_a_file_that_is_not_there_is_named(tmp_path):
      ('masked', {'topics': 3}, 'topic')],
 )  # fmt: skip
 def test_options_that_would_change_nothing_are_refused(ask, option, needs):
-    with pytest.raises(DataError, match=f'applies only to ask: {needs}. Remove it'):
+    with pytest.raises(DataError, match=f'only applies to `ask: {needs}`. Remove'):
         text(rng(), ask=ask, **option)

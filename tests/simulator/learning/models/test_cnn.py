@@ -94,10 +94,10 @@ def test_a_moved_image_gives_moved_maps():
 
 
 def test_what_is_no_image_is_refused():
-    with pytest.raises(DataError, match=r'images, but the samples have shape \(64,\)'):
+    with pytest.raises(DataError, match=r'images, found samples of shape \(64,\)\.'):
         cnn(Task((64,), 10))
 
 
 def test_windows_that_do_not_fit_are_refused():
-    with pytest.raises(DataError, match='a window of 2 does not fit into 1 pixels'):
+    with pytest.raises(DataError, match='window of size 2 does not fit into 1 pixels'):
         cnn(Task((8, 8), 10), maps=[4, 4, 4], padding='valid')

@@ -71,7 +71,7 @@ def test_the_perceptron_rule_moves_on_mistakes_alone():
 
 @pytest.mark.parametrize('name', ['cross_entropy', 'binary_cross_entropy'])
 def test_losses_of_classes_are_refused_for_values(name):
-    with pytest.raises(DataError, match=f'{name} needs class labels'):
+    with pytest.raises(DataError, match=f'`{name}` requires class labels'):
         head(name, Task((3,), 2, labels=False))
 
 

@@ -99,10 +99,10 @@ def test_the_share_of_grams_never_seen():
     ('task', 'options', 'message'),
     [
         (Task((7,), 4, tokens=4), {}, 'next-token prediction'),
-        (Task((7,), 500, tokens=500, steps=7, causal=True), {}, 'over the limit'),
+        (Task((7,), 500, tokens=500, steps=7, causal=True), {}, 'exceeds the limit'),
         (TASK, {'amount': 1.0}, 'does not apply to witten_bell'),
-        (TASK, {'smoothing': 'interpolated', 'amount': 1.5}, 'below 1 for'),
-        (Task((2,), 4, tokens=4, steps=2, causal=True), {'n': 4}, 'Use n: 3, or longer windows'),
+        (TASK, {'smoothing': 'interpolated', 'amount': 1.5}, 'less than 1 for'),
+        (Task((2,), 4, tokens=4, steps=2, causal=True), {'n': 4}, '`n` must be at most 3'),
     ],
 )
 def test_what_can_not_be_counted_is_refused(task, options, message):
@@ -143,5 +143,5 @@ def test_a_window_sees_the_last_tokens_and_no_others():
 def test_a_window_needs_data_that_ask_what_comes_next():
     with pytest.raises(DataError, match='a next-step prediction'):
         window_mlp(Task((8, 8), 10))
-    with pytest.raises(DataError, match=r'next-step prediction task\. Use lstm or transformer'):
+    with pytest.raises(DataError, match=r'next-step prediction task\. Use `lstm` or `transformer`'):
         window_mlp(Task((8,), 10, tokens=5))

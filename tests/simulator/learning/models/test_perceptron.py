@@ -49,5 +49,5 @@ def test_with_fixed_weights_it_is_the_binary_threshold_neuron():
 
 
 def test_values_are_refused():
-    with pytest.raises(DataError, match='needs class'):
+    with pytest.raises(DataError, match='requires class labels'):
         perceptron(Task((2,), 1, labels=False))

@@ -43,5 +43,5 @@ def test_lenet_pads_small_images_and_warns():
 
 @pytest.mark.parametrize('name', ['lenet', 'fedavg_cnn'])
 def test_tabular_data_is_rejected_by_name(name):
-    with pytest.raises(DataError, match=f'{name}: expected images'):
+    with pytest.raises(DataError, match=f'{name}: Expected images'):
         MODELS[name](Task((13,), 3))

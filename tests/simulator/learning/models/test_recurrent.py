@@ -120,9 +120,9 @@ def test_forget_gates_begin_as_open_as_they_are_asked_to():
 @pytest.mark.parametrize(
     ('task', 'options', 'message'),
     [
-        (Task((4,), 2), {}, 'expected sequences'),
+        (Task((4,), 2), {}, 'Expected sequences'),
         (SERIES, {'arrangement': 'encoder_decoder'}, 'sequence-to-sequence'),
-        (SERIES, {'hidden': []}, 'hidden is empty'),
+        (SERIES, {'hidden': []}, '`hidden` is empty'),
     ],
 )
 def test_what_can_not_be_is_refused(task, options, message):
@@ -188,7 +188,7 @@ def test_two_layers_agree_with_torch(name):
 def test_a_size_of_embeddings_is_for_tokens(model):
     with collect_warnings() as messages:
         ignored = model(Task((8, 8), 10), embedding=16)
-    assert 'embedding has no effect because the samples are numbers' in ' '.join(messages)
+    assert '`embedding` has no effect' in ' '.join(messages)
     assert ignored.dimension == model(Task((8, 8), 10)).dimension
     task = Task((8,), 10, tokens=5)
     assert model(task).dimension == model(task, embedding=32).dimension

@@ -138,10 +138,10 @@ def test_order_matters_by_positions_alone():
 @pytest.mark.parametrize(
     ('task', 'options', 'message'),
     [
-        (NEXT, {'width': 9}, 'hidden_size=9 must be a multiple of num_heads=2'),
+        (NEXT, {'width': 9}, r'`hidden_size` \(9\) must be a multiple of `num_heads` \(2\)'),
         (NEXT, {'form': 'encoder'}, 'would see the tokens that'),
         (NEXT, {'form': 'encoder_decoder'}, 'sequence-to-sequence'),
-        (Task((4,), 2), {}, 'expected sequences'),
+        (Task((4,), 2), {}, 'Expected sequences'),
     ],
 )
 def test_what_can_not_be_is_refused(task, options, message):
