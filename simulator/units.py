@@ -1,4 +1,6 @@
-"""Quantities with units: strings in a scenario, floats in SI base units in the code.
+"""Parse and format quantities with units, such as times, sizes and data rates.
+
+Quantities are strings in a scenario and floats in SI base units in the code.
 
 An option declares its quantity in its annotation, and then rejects numbers without a unit::
 
@@ -69,7 +71,7 @@ class Quantity:
     Parameters
     ----------
     name : str
-        Its name in error messages, such as ``'time'``.
+        Name of the quantity in error messages, such as ``'time'``.
     units : mapping of str to Decimal
         Each unit's size in the base unit, which is the unit of size 1.
     example : str
@@ -83,8 +85,8 @@ class Quantity:
     whole : bool
         Whether values are integers, for which bare numbers are accepted.
     spellings : tuple of (prefixes, suffixes)
-        Other ways to write the units: any prefix of a pair with any of its suffixes. Both map what
-        may be typed to the standard spelling.
+        Alternative spellings of the units. Any prefix of a pair can be combined with any of its
+        suffixes. Both mappings translate an accepted spelling to the standard one.
     """
 
     name: str
@@ -113,7 +115,7 @@ class Quantity:
         return None
 
     def parse(self, text: object) -> float:
-        """Return the value of *text* in base units.
+        """Parse *text* and return its value in base units.
 
         Raises
         ------
@@ -126,7 +128,9 @@ class Quantity:
                 raise QuantityError(self._bare(text))
             text = str(int(text))
         if not isinstance(text, str) or len(text) > 60:
-            raise QuantityError(f'must be a {self.name} such as {self.example!r}, not {text!r:.60}')
+            raise QuantityError(
+                f'Expected a {self.name} such as {self.example!r}, found {text!r:.60}.'
+            )
         return self._checked(self._exact(text), text)
 
     def format(self, value: float, digits: int | None = None) -> str:
@@ -143,7 +147,7 @@ class Quantity:
     def _exact(self, text: str) -> Decimal:
         match = _NUMBER.fullmatch(text.strip())
         if match is None:
-            raise QuantityError(f'{text!r} is not a valid {self.name}. Example: {self.example!r}')
+            raise QuantityError(f'Expected a {self.name} such as {self.example!r}, found {text!r}.')
         number, unit = match[1], match[2].replace('µ', 'u').replace('μ', 'u')
         standard = self.standard_unit(unit)
         if standard is None:
@@ -151,23 +155,20 @@ class Quantity:
         try:
             return _EXACT.multiply(Decimal(number), self.units[standard])
         except InvalidOperation:
-            raise QuantityError(f'{text!r} is not a valid {self.name}') from None
+            raise QuantityError(f'{text!r} is not a valid {self.name}.') from None
 
     def _checked(self, exact: Decimal, text: str) -> float:
-        most = self._exact(self.most)
+        maximum = self._exact(self.most)
         # A value that underflows to a zero float counts as zero.
-        if exact < 0 or (self.positive and not float(min(exact, most))):
-            raise QuantityError(
-                f'{text!r} must be {"more than" if self.positive else "at least"} 0'
-            )
-        if exact > most:
-            raise QuantityError(
-                f'{text!r} is too large: a {self.name} must be at most {self.most!r}'
-            )
+        if exact < 0 or (self.positive and not float(min(exact, maximum))):
+            bound = 'greater than' if self.positive else 'of at least'
+            raise QuantityError(f'Expected a {self.name} {bound} 0, found {text!r}.')
+        if exact > maximum:
+            raise QuantityError(f'Expected a {self.name} of at most {self.most!r}, found {text!r}.')
         if not self.whole:
             return float(exact)
         if exact != exact.to_integral_value():
-            raise QuantityError(f'{text!r} is not a whole number')
+            raise QuantityError(f'Expected an integer, found {text!r}.')
         return int(exact)
 
     def _suitable(self, size: Decimal) -> str:
@@ -181,25 +182,25 @@ class Quantity:
 
     def _bare(self, number: float | str) -> str:
         if self.whole:
-            return f'{number} is not a whole number'
-        return f'{number} has no unit; write a {self.name} such as {self.example!r}'
+            return f'Expected an integer, found {number}.'
+        return f'{number} has no unit. Specify a {self.name} such as {self.example!r}.'
 
     def _wrong_unit(self, text: str, number: str, unit: str) -> str:
         if not unit:
             return self._bare(number)
         for other in _KINDS:
             if other.standard_unit(unit):
-                expected = f'expected a {self.name} such as {self.example!r}'
-                return f'{expected}, but {text!r} is a {other.name}'
+                expected = f'Expected a {self.name} such as {self.example!r}'
+                return f'{expected}, but {text!r} is a {other.name}.'
         folded = unit.lower().replace('ps', '/s')
         candidates = [repr(known) for known in self.units if known.lower() == folded]
         if len(candidates) > 1:
-            hint = f'Use {candidates[0]} for bytes or {candidates[1]} for bits'
+            hint = f'Use {candidates[0]} for bytes or {candidates[1]} for bits.'
         elif candidates:
             hint = f'Did you mean {candidates[0]}?'
         else:
-            hint = f'Valid units: {", ".join(filter(None, self.units))}'
-        return f'{text!r} has the unknown unit {unit!r}. {hint}'
+            hint = f'Valid units: {", ".join(filter(None, self.units))}.'
+        return f'Unknown unit {unit!r} in {text!r}. {hint}'
 
     def __get_pydantic_core_schema__(
         self, source: Any, handler: GetCoreSchemaHandler
@@ -230,7 +231,9 @@ class Quantity:
 
 
 def parse_quantity(text: object, kind: Any) -> float:
-    """Return the value of *text* in the base unit of *kind*, one of the aliases of this module.
+    """Parse a quantity with a unit and return its value in the base unit.
+
+    *kind* is one of the type aliases of this module, such as ``Seconds``.
 
     Raises
     ------
@@ -245,13 +248,13 @@ def parse_quantity(text: object, kind: Any) -> float:
     (1250000000.0, 1300000000)
     >>> parse_quantity(50, Seconds)
     Traceback (most recent call last):
-    simulator.errors.QuantityError: 50 has no unit; write a time such as '50 us'
+    simulator.errors.QuantityError: 50 has no unit. Specify a time such as '50 us'.
     """
     return quantity_of(kind).parse(text)
 
 
 def parse_percentage(text: str) -> float | None:
-    """Return the fraction that a percentage denotes, or None if *text* is not a percentage.
+    """Convert a percentage to a fraction, or return None if *text* is not a percentage.
 
     Examples
     --------
@@ -296,7 +299,7 @@ def format_bytes(size: float) -> str:
 
 
 def quantity_of(kind: Any) -> Quantity:
-    """Return the `Quantity` that an alias such as ``Seconds`` carries."""
+    """Return the `Quantity` metadata of a type alias such as ``Seconds``."""
     parts = [kind] if isinstance(kind, Quantity) else get_args(kind)
     return next(part for part in parts if isinstance(part, Quantity))
 
@@ -353,7 +356,7 @@ _RATE = Quantity(
     ),
 )  # fmt: skip
 _WORK = Quantity(
-    'computation', _prefixed('flop'), '4.1 Gflop', '1e9 Eflop', tuple(_prefixed('flop')),
+    'FLOP count', _prefixed('flop'), '4.1 Gflop', '1e9 Eflop', tuple(_prefixed('flop')),
     spellings=((_ANY_CASE_PREFIXES, _FLOPS),),
 )  # fmt: skip
 _SPEED = Quantity(
@@ -384,7 +387,7 @@ Count: TypeAlias = Annotated[int, _COUNT]
 
 @dataclass(frozen=True)
 class FileName:
-    """The metadata in `InputFile` that marks an option as a file path.
+    """Annotation metadata that marks an option as a file path, as used by `InputFile`.
 
     Attributes
     ----------
@@ -396,4 +399,4 @@ class FileName:
 
 
 InputFile: TypeAlias = Annotated[str, FileName()]
-"""The path of a file that a run reads. A relative path starts at the scenario's folder."""
+"""The path of an input file. Relative paths are resolved against the scenario's folder."""

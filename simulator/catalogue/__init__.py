@@ -1,4 +1,4 @@
-"""Component registries, in which a function's signature is the schema of its options."""
+"""Registries of named components whose options are defined by their function signatures."""
 
 from simulator.catalogue.catalogue import Catalogue, Choice
 from simulator.catalogue.describe import described, example, typed

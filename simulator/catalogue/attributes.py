@@ -21,7 +21,7 @@ _CHOICES = {
     'acts_on': ('values', 'data', 'time'),
     'stage': ('selection', 'code', 'wrapper'),
 }
-# Only the attributes that release 5acbe13 read; other plug-in attributes are ignored.
+# Limited to the attributes that release 5acbe13 read. Other plug-in attributes are ignored.
 _NAMES = {*_FUNCTIONS, *_FLAGS, *_CHOICES, 'promises', 'needs', 'unfit'}
 
 
@@ -43,7 +43,7 @@ def with_attributes(properties: P, component: Callable[..., Any], name: str) -> 
         if value is None:
             continue
         if expected := _mismatch(key, value):
-            warn(f'{name}: attribute {key} is ignored: expected {expected}, found {value!r}')
+            warn(f'{name}: The attribute `{key}` is ignored. Expected {expected}, found {value!r}.')
         else:
             declared[key] = _converted(key, value)
     return replace(properties, **declared) if declared else properties
@@ -62,7 +62,7 @@ def _attribute(component: Callable[..., Any], key: str) -> Any:
 
 
 def _mismatch(key: str, value: Any) -> str:
-    """Describe the expected value of an invalid attribute; '' if it is valid."""
+    """Describe the value that an attribute must have, or return '' if *value* is valid."""
     if key in _FUNCTIONS and not callable(value):
         return 'a function'
     if key in _CHOICES and value not in _CHOICES[key]:

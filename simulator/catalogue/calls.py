@@ -1,4 +1,4 @@
-"""Call plug-in components and add the arguments and expected result to their errors."""
+"""Call plug-in components and report their errors with the arguments of the call."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from simulator.errors import (
     PluginError,
     ScenarioError,
     StalledError,
+    as_sentence,
 )
 from simulator.tracebacks import described_error, near, place_of
 
@@ -43,13 +44,19 @@ SELF_DESCRIBING_ERRORS = AlgorithmError, HorizonError, PluginError, ScenarioErro
 
 
 class Doubt(str):
-    """A warning about a suspicious but possibly intended result; see `collected_doubts`."""
+    """Description of a result that is suspicious but may be intended.
+
+    Validators return it to cause a warning instead of an error. See `collected_doubts`.
+    """
 
     __slots__ = ()
 
 
 class Doubts(dict[str, str]):
-    """The first suspicious result of each component, and *when* it occurred."""
+    """Warnings about suspicious results, with at most one warning per component.
+
+    *when* returns a description of the current point in the run.
+    """
 
     def __init__(self, when: Callable[[], str]):
         super().__init__()
@@ -63,12 +70,15 @@ def doubt(who: str, what: str) -> None:
     """Record that a component returned a suspicious result."""
     doubts = _DOUBTS.get()
     if doubts is not None and who not in doubts:
-        doubts[who] = f'{who} returned {what}, first {doubts.when()}'
+        doubts[who] = f'{who} returned {what}. This first occurred {doubts.when()}.'
 
 
 @contextmanager
 def collected_doubts(when: Callable[[], str]) -> Iterator[Doubts]:
-    """Collect warnings about suspicious results. *when* describes the current point in the run."""
+    """Collect warnings about suspicious results of components inside the block.
+
+    *when* returns a description of the current point in the run.
+    """
     doubts = Doubts(when)
     token = _DOUBTS.set(doubts)
     try:
@@ -106,25 +116,29 @@ def guarded(
     except Exception as error:  # third-party code can raise anything
         place = place_of(error) or defined_at(entry.function)
         message = f'{place}{entry.name} ({kind}): {described_error(error)}'
-        remedy = '; copy the array before modifying it' if 'read-only' in str(error) else ''
+        remedy = 'Copy the array before modifying it.' if 'read-only' in str(error) else ''
         if unfilled := entry.context[len(arguments) :]:
-            remedy = f'; write *, before {unfilled[0]} to make it an option'
-        given = '' if hasattr(error, '__notes__') else _handed(entry, context, options)
-        raise PluginError(f'{message}{remedy}{given}') from error
+            remedy = f'Add `*,` before `{unfilled[0]}` to make it an option.'
+        if not hasattr(error, '__notes__'):
+            message += _call_details(entry, context, options)
+        raise PluginError(f'{as_sentence(message)} {remedy}' if remedy else message) from error
     if expected := due(result, *context):
         origin = f'{defined_at(entry.function)}{entry.name} ({kind})'
         if isinstance(expected, Doubt):
             doubt(origin, expected)
             return result
         raise PluginError(
-            f'{origin} returned {described_value(result)}; it must return {expected}'
-            f'{_handed(entry, context, options)}'
+            f'{origin} returned {described_value(result)}, but must return {expected}'
+            f'{_call_details(entry, context, options)}.'
         )
     return result
 
 
 def due(returns: str) -> Due:
-    """Return the validator named by *returns*, or an isinstance check if it names a class.
+    """Return a function that validates a component's result.
+
+    *returns* is the import path of a validator, or of a class that the result must be an instance
+    of.
 
     Examples
     --------
@@ -172,10 +186,11 @@ def described_value(value: Any) -> str:
     return text if len(text) <= 60 and ' at 0x' not in text else f'a {type(value).__name__}'
 
 
-def _handed(entry: Entry[Any], context: Sequence[Any], options: Mapping[str, Any]) -> str:
-    given = {**dict(zip(entry.context, context, strict=False)), **options}
-    own = getattr(entry.function, 'own', given)  # omit options that the algorithm did not declare
-    description = handed({name: value for name, value in given.items() if name in own})
+def _call_details(entry: Entry[Any], context: Sequence[Any], options: Mapping[str, Any]) -> str:
+    arguments = {**dict(zip(entry.context, context, strict=False)), **options}
+    # Omit the options that the algorithm did not declare.
+    declared = getattr(entry.function, 'own', arguments)
+    description = handed({name: value for name, value in arguments.items() if name in declared})
     if (doubts := _DOUBTS.get()) is not None:
         description = (
             f'({doubts.when()}, {description[1:]}' if description else f'({doubts.when()})'
@@ -184,7 +199,7 @@ def _handed(entry: Entry[Any], context: Sequence[Any], options: Mapping[str, Any
 
 
 def handed(given: Mapping[str, Any]) -> str:
-    """Format a function's arguments by name, in parentheses, or return '' if there are none.
+    """Format the arguments of a call for an error message, or return '' if there are none.
 
     Examples
     --------

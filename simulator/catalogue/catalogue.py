@@ -1,4 +1,4 @@
-"""Resolve `krum` or `{krum: {f: 2}}` to a callable component with validated options."""
+"""Registries that turn a name such as `krum` into a callable with validated options."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ Component = Callable[..., Any] | str
 class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
     """The registry of one category of components, such as the aggregation rules.
 
-    It maps names to functions. As an annotation in a signature or on a scenario field, it declares
-    that the scenario selects one of its components there::
+    It maps names to functions. Used as an annotation on a parameter or a scenario field, it
+    declares that the value selects one of its components::
 
         def parameter_server(*, aggregation: Annotated[Choice, RULES]): ...
 
@@ -39,9 +39,9 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
     kind : str
         The name of the category in messages, such as ``'aggregation rule'``.
     entries : mapping of str to callable or str
-        The components. Positional parameters are context, and typed keyword-only ones are options.
-        A component given as ``'module:function'`` is imported on first use. A pair ``(function,
-        Alias(...))`` gives it further names.
+        The components. Positional parameters are context, and typed keyword-only parameters are
+        options. A component specified as ``'module:function'`` is imported on first use. A pair
+        ``(function, Alias(...))`` adds aliases.
     properties : type
         The properties that its components can declare: `Properties` or a subclass.
     types : mapping of TypeVar to type, optional
@@ -130,18 +130,21 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
 
     @property
     def names(self) -> list[str]:
-        """All selectable names: its own components and those of the wrapped registry."""
+        """The names of all selectable components, including those of the wrapped registry."""
         return [*self, *(name for name in self.wrapped or () if name not in self)]
 
     def resolve(self, name: str) -> str | None:
-        """Return the component's name for any spelling of it, or None if there is no match."""
+        """Return the standard name for a component name or alias, or None if it is unknown."""
         if self.wrapped is not None and self._is_wrapped(name):
             return self.wrapped.resolve(name)
         key = self._names.resolve(name)
         return BUILTIN + key if key is not None and self._is_wrapped(key) else key
 
     def _is_wrapped(self, name: str) -> bool:
-        """Whether *name* resolves to the wrapped registry, in which plug-ins take precedence."""
+        """Return whether *name* refers to a component of the wrapped registry.
+
+        A plug-in in the wrapped registry takes precedence over a built-in component of this one.
+        """
         if self.wrapped is None or self.is_taken(name):
             return False
         return name not in self or name in self.wrapped._names.plugins  # noqa: SLF001
@@ -165,7 +168,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return entry
 
     def inferred_options(self, entry: Entry[P]) -> dict[str, str]:
-        """Return descriptions of the component's options that are inferred from the scenario."""
+        """Describe the options of a component whose values are inferred from the scenario."""
         return {
             name: self._inferred[name]
             for name, parameter in entry.parameters.items()
@@ -176,16 +179,16 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return (self.own_entry(BUILTIN + name) for name in self._names.builtins)
 
     def typed(self, kind: str, types: Types) -> Catalogue[P]:
-        """Return a view of this registry, plug-ins included, with type variables bound to *types*.
+        """Return a view of this registry whose type variables are bound to *types*.
 
-        This lets one set of distributions serve both times and rates.
+        The view includes plug-ins. This lets one set of distributions serve both times and rates.
         """
         view = Catalogue(kind, {}, type(self._defaults), types, self.returns)
         view._names = self._names  # shared, so that later plug-ins appear in both
         return view
 
     def call(self, name: str | Entry[P], context: Sequence[Any], options: Mapping[str, Any]) -> Any:
-        """Call a component. Errors in a plug-in are reported with their context.
+        """Call a component, adding the call's arguments to any error from a plug-in.
 
         Raises
         ------
@@ -203,7 +206,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return due(self.returns)
 
     def choice(self, name: str, **options: Any) -> Choice[P]:
-        """Build a choice of the component *name* from already parsed Python option values.
+        """Select the component *name* with options that are already parsed Python values.
 
         This is useful for defaults: ``clock: Annotated[Choice, CLOCKS] = CLOCKS.choice('bsp')``
         does not import the component yet.
@@ -218,7 +221,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return Choice(self, name, self.entry(name).filled(options) if options else None)
 
     def read(self, data: object) -> Choice[P]:
-        """Parse *data*, a name or a mapping from a name to its options, into a choice.
+        """Parse a component name, or a mapping from a name to options, into a `Choice`.
 
         Raises
         ------
@@ -271,17 +274,17 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         """Return the error message for a *name* that matches no component."""
         hint = self.hints.get(name.lower())
         advice = f' {hint}' if hint else question(self.closest(name))
-        message = f'unknown {self.kind} {name!r}.{advice}{valid("names", self.names)}'
+        message = f'Unknown {self.kind} {name!r}.{advice}{valid("names", self.names)}'
         if self.closed or advice:
             return message
-        return f'{message} For a custom one, add --plugin FILE.py.'
+        return f'{message} To use a custom component, pass --plugin FILE.py.'
 
     def is_taken(self, name: str) -> bool:
-        """Whether a plug-in cannot use *name*: it is reserved, or another plug-in has it."""
+        """Return whether *name* is reserved or already used by a plug-in."""
         return name in self._names.plugins or name in self._names.reserved
 
     def add(self, entries: Mapping[str, Callable[..., Any]], source: str) -> None:
-        """Add the components of a plug-in, either all or none of them.
+        """Add the components of a plug-in. If any is invalid, none are added.
 
         Raises
         ------
@@ -295,8 +298,8 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
                 existing = self._names.plugins.get(name)
                 owner = existing.source if existing else 'the simulator'
                 raise PluginError(
-                    f'{line_of(source, name)}: {self.kind} {name!r} is already defined by '
-                    f'{owner}; choose another name'
+                    f'{line_of(source, name)}: The {self.kind} {name!r} is already defined by '
+                    f'{owner}. Use another name.'
                 )
             entry = Entry(name, given, self._types, self._defaults)
             try:
@@ -317,7 +320,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         self._names.reserved = names
 
     def leaves_out_name(self, data: object) -> bool:
-        """Return whether *data* gives the default component's options without its name."""
+        """Return whether *data* holds options of the default component without naming it."""
         if not self.unnamed or not isinstance(data, Mapping):
             return False
         if len(data) == 1 and next(iter(data)) in self._names.plugins:
@@ -336,11 +339,11 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         if isinstance(data, Mapping) and data:
             names = ' and '.join(repr(name) for name in list(data)[:3])
             raise ValueError(
-                f'expected one {self.kind}, but found {names}. Put the options under the name, '
-                'as in {name: {option: value}}'
+                f'Expected one {self.kind}, found {names}. Nest the options under the name, '
+                'as in {name: {option: value}}.'
             )
         example = next(iter(self), 'name')
-        raise ValueError(f'must name one {self.kind}, such as {example!r}')
+        raise ValueError(f'Expected the name of one {self.kind}, such as {example!r}.')
 
     def for_editors(self) -> dict[str, Any]:
         """Return the JSON Schema of a choice from this registry."""
@@ -350,16 +353,16 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
 
 @dataclass(frozen=True, repr=False, eq=False)
 class Choice(Generic[P]):
-    """A component with its options bound. Call it with the context that it needs.
+    """A selected component with bound options, callable with its positional arguments.
 
     Attributes
     ----------
     catalogue : Catalogue
-        The registry that it belongs to.
+        The registry that the component belongs to.
     name : str
         The component's standard name; any spelling may be passed.
     given : mapping, optional
-        The values of all its options; by default, their defaults.
+        The values of all options. If omitted, the defaults are used.
     builtin : str
         The standard name if it is a built-in component, and '' for a plug-in. Test this instead of
         `name` to recognize a built-in component: a plug-in may have the same name.
@@ -386,17 +389,20 @@ class Choice(Generic[P]):
 
     @property
     def entry(self) -> Entry[P]:
-        """The selected component. A built-in stays selected even if a plug-in shadows its name."""
+        """The registry entry of the selected component.
+
+        A built-in component stays selected even if a plug-in shadows its name.
+        """
         return self.catalogue.own_entry(BUILTIN + self.builtin if self.builtin else self.name)
 
     @property
     def key(self) -> str:
-        """The name that selects it in a scenario, given the installed plug-ins."""
+        """The name that selects this component in a scenario, given the installed plug-ins."""
         return self.entry.name
 
     @property
     def expanded(self) -> Choice[P]:
-        """The expanded choice if this one is a shorthand; otherwise the choice itself."""
+        """The choice that this shorthand stands for, or this choice if it is not a shorthand."""
         if self.properties.shorthand_for is None:
             return self
         name, implied = self.properties.shorthand_for
@@ -438,7 +444,7 @@ class Choice(Generic[P]):
 
     @property
     def context(self) -> tuple[str, ...]:
-        """The names of the positional arguments that it must be called with."""
+        """The names of the positional arguments that the component requires."""
         return self.entry.context
 
     def plain(self) -> str | dict[str, Any]:

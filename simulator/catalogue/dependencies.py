@@ -20,7 +20,7 @@ from simulator.tracebacks import is_own
 
 __all__ = ['code_of_file', 'code_of_function', 'code_of_package', 'line_of', 'modules_beside']
 
-_OURS = {'simulator', 'topologies', 'analysis'}
+_PROJECT_PACKAGES = {'simulator', 'topologies', 'analysis'}
 _DYNAMIC = {'globals', 'vars', 'eval', 'exec'}
 """Code that uses these built-ins may depend on anything in the file."""
 _BINDING = ast.FunctionDef | ast.ClassDef | ast.Import | ast.ImportFrom | ast.Assign | ast.AnnAssign
@@ -29,7 +29,7 @@ _BINDING = ast.FunctionDef | ast.ClassDef | ast.Import | ast.ImportFrom | ast.As
 def code_of_file(
     file: Path, table: str, names: Iterable[str], beside: Mapping[str, Path]
 ) -> dict[str, str]:
-    """Return, for each component of a plug-in, a SHA-256 hash of everything it depends on.
+    """Compute a SHA-256 hash of the code that each component of a plug-in file depends on.
 
     Parameters
     ----------
@@ -46,13 +46,15 @@ def code_of_file(
     shared = [f'{name} {ast.dump(_parsed(path))}' for name, path in sorted(beside.items())]
     shared += sorted(_versions([file, *beside.values()], beside))
     return {
-        name: sha256('\n'.join([*_needed(body, table, name), *shared]).encode()).hexdigest()
+        name: sha256(
+            '\n'.join([*_required_statements(body, table, name), *shared]).encode()
+        ).hexdigest()
         for name in names
     }
 
 
 def code_of_package(module: str) -> str:
-    """Return the sha256 of all Python files of the installed package that *module* is in."""
+    """Return a SHA-256 hash of the Python files in the package that contains *module*."""
     spec = find_spec(module.partition('.')[0])
     folders = (spec and spec.submodule_search_locations) or ()
     files = [path for folder in folders for path in sorted(Path(folder).rglob('*.py'))]
@@ -113,7 +115,9 @@ def _content(value: Any) -> tuple[bytes, Iterable[Any]]:
 
 
 def line_of(source: str, word: object) -> str:
-    """Return ``'file:line'`` of the last occurrence of a string or name, or else *source*.
+    """Return the ``'file:line'`` of the last occurrence of *word* in a plug-in file.
+
+    *word* may be a string literal or an identifier. If it is not found, *source* is returned.
 
     Examples
     --------
@@ -132,10 +136,11 @@ def line_of(source: str, word: object) -> str:
 
 
 def modules_beside(file: Path) -> dict[str, Path]:
-    """Return the modules that *file* imports from its own folder, directly or not, by name.
+    """Find the local modules that *file* imports, directly or indirectly.
 
-    As in a script, a local module takes precedence over an installed one with the same name. The
-    standard library and this project take precedence over both.
+    Local modules are those in the folder of *file*. As in a script, they take precedence over
+    installed modules with the same name. The standard library and this project take precedence over
+    both.
     """
     modules: dict[str, Path] = {}
     pending = [('', file)]
@@ -153,20 +158,20 @@ def _imported(name: str, file: Path) -> Iterator[str]:
     package = name if file.name == '__init__.py' else name.rpartition('.')[0]
     for node in ast.walk(_parsed(file)):
         if isinstance(node, ast.Import):
-            given = [alias.name for alias in node.names]
+            imports = [alias.name for alias in node.names]
         elif isinstance(node, ast.ImportFrom):
             above = package.split('.') if node.level else []
             start = [*above[: len(above) - node.level + 1], *(node.module or '').split('.')]
-            given = ['.'.join(filter(None, [*start, alias.name])) for alias in node.names]
+            imports = ['.'.join(filter(None, [*start, alias.name])) for alias in node.names]
         else:
             continue
-        for dotted in given:  # the last part may be a module or an attribute
+        for dotted in imports:  # the last part may be a module or an attribute
             parts = dotted.split('.')
             yield from ('.'.join(parts[: k + 1]) for k in range(len(parts)))
 
 
 def _located(folder: Path, name: str) -> Path | None:
-    if name.partition('.')[0] in sys.stdlib_module_names | _OURS:
+    if name.partition('.')[0] in sys.stdlib_module_names | _PROJECT_PACKAGES:
         return None
     place = folder.joinpath(*name.split('.'))
     files = (place / '__init__.py', place.with_name(f'{place.name}.py'))
@@ -176,7 +181,9 @@ def _located(folder: Path, name: str) -> Path | None:
 def _versions(files: Iterable[Path], beside: Mapping[str, Path]) -> set[str]:
     """Return the versions of the installed packages that *files* import, such as torch."""
     names = {name.partition('.')[0] for file in files for name in _imported('', file)}
-    names -= sys.stdlib_module_names | _OURS | {name.partition('.')[0] for name in beside}
+    names -= (
+        sys.stdlib_module_names | _PROJECT_PACKAGES | {name.partition('.')[0] for name in beside}
+    )
     return {f'{name} {_version(name)}' for name in names}
 
 
@@ -191,27 +198,30 @@ def _version(name: str) -> str:
         )
 
 
-def _needed(body: list[ast.stmt], table: str, name: str) -> list[str]:
-    """Return the statements of a module that the component *name* depends on, as text.
+def _required_statements(body: list[ast.stmt], table: str, name: str) -> list[str]:
+    """Return the serialized statements of a module that the component *name* depends on.
 
     A statement that defines no name may have any side effect, so every component depends on it.
     """
     expressions = [_entry(statement, table, name) for statement in body]
     roots = [expression for expression in expressions if expression is not None]
-    wanted = {used for root in roots for used in _uses(root)} if roots else {table}
+    required = {used for root in roots for used in _uses(root)} if roots else {table}
     bound = {k: _binds(statement) for k, statement in enumerate(body)}
     kept = {k for k, names in bound.items() if not names}
-    wanted |= {used for k in kept for used in _uses(body[k])}
-    while fresh := {k for k, names in bound.items() if k not in kept and names & wanted}:
-        kept |= fresh
-        wanted |= {used for k in fresh for used in _uses(body[k])}
-    if wanted & _DYNAMIC:
+    required |= {used for k in kept for used in _uses(body[k])}
+    while added := {k for k, names in bound.items() if k not in kept and names & required}:
+        kept |= added
+        required |= {used for k in added for used in _uses(body[k])}
+    if required & _DYNAMIC:
         kept = set(bound)
     return [*map(ast.dump, roots), *(ast.dump(body[k]) for k in sorted(kept))]
 
 
 def _entry(statement: ast.stmt, table: str, name: str) -> ast.expr | None:
-    """Return a component's expression if *statement* assigns the literal dict of components."""
+    """Return the expression that defines the component *name* in a plug-in's dict literal.
+
+    The result is None if *statement* does not assign that dict or the dict lacks the component.
+    """
     if not isinstance(statement, ast.Assign | ast.AnnAssign) or table not in _binds(statement):
         return None
     kinds = statement.value.values if isinstance(statement.value, ast.Dict) else []
@@ -244,12 +254,12 @@ def _uses(node: ast.AST) -> set[str]:
 
 
 def _parsed(file: Path) -> ast.Module:
-    tree: ast.Module = _Undocumented().visit(ast.parse(file.read_bytes(), str(file)))
+    tree: ast.Module = _DocstringRemover().visit(ast.parse(file.read_bytes(), str(file)))
     return tree
 
 
-class _Undocumented(ast.NodeTransformer):
-    """Removes docstrings from a syntax tree."""
+class _DocstringRemover(ast.NodeTransformer):
+    """A transformer that removes docstrings from a syntax tree."""
 
     def visit_Expr(self, node: ast.Expr) -> ast.Expr | None:
         return None if isinstance(node.value, ast.Constant) else node

@@ -20,7 +20,7 @@ from simulator.units import FileName, Quantity
 
 __all__ = ['TypeLabel', 'described', 'described_keys', 'example', 'signature', 'typed']
 
-_PLAIN = {int: 'whole number', float: 'number', bool: 'true or false', str: 'text'}
+_PLAIN = {int: 'integer', float: 'number', bool: 'true or false', str: 'string'}
 _BOUNDS = {at.Gt: ('gt', '>'), at.Ge: ('ge', '>='), at.Lt: ('lt', '<'), at.Le: ('le', '<=')}
 
 
@@ -62,7 +62,7 @@ def described(catalogue: Catalogue, name: str) -> dict[str, Any]:
 
 
 def described_keys(section: Shape) -> list[dict[str, Any]]:
-    """Return the keys of a scenario section as plain data, like the options of a component."""
+    """Describe the keys of a scenario section, in the same format as component options."""
     from simulator.catalogue.schema import descriptions
 
     model = section.model
@@ -90,7 +90,7 @@ def described_keys(section: Shape) -> list[dict[str, Any]]:
 
 
 def _spellings(annotation: Any) -> dict[str, Any]:
-    """Return the aliases of an option, its fixed set of values if it has one, and their aliases."""
+    """Return an option's aliases, its allowed values, and the aliases of those values."""
     alias, value_aliases = alias_of(annotation), value_aliases_of(annotation)
     return {
         'aliases': [*alias.names, *alias.parts],
@@ -108,7 +108,7 @@ def _literals(annotation: Any) -> Iterator[str]:
 
 
 def example(catalogue: Catalogue, name: str) -> str | dict[str, Any]:
-    """Return a minimal scenario example of a component: its name and its required options.
+    """Return a minimal example that selects a component and sets its required options.
 
     Examples
     --------
@@ -117,18 +117,18 @@ def example(catalogue: Catalogue, name: str) -> str | dict[str, Any]:
     {'krum': {'f': 2}}
     """
     entry = catalogue.entry(name)
-    given = entry.properties.example
+    declared = entry.properties.example
     options = {
-        option: _value(parameter.annotation)
+        option: _example_value(parameter.annotation)
         for option, parameter in entry.parameters.items()
-        if parameter.default is inspect.Parameter.empty and option not in given
+        if parameter.default is inspect.Parameter.empty and option not in declared
     }
-    options |= given
+    options |= declared
     return {name: options} if options else name
 
 
 def signature(entry: Entry) -> str:
-    """Return a component's signature: its context parameters, then its options.
+    """Format a component's signature, with positional parameters followed by options.
 
     Examples
     --------
@@ -143,7 +143,7 @@ def signature(entry: Entry) -> str:
     return f'{entry.name}({", ".join([*context, *(["*"] if options else []), *options])})'
 
 
-def _value(annotation: Any) -> Any:
+def _example_value(annotation: Any) -> Any:
     """Return an example value for an option of this type."""
     if get_origin(annotation) is Annotated:
         inner, *metadata = get_args(annotation)
@@ -154,13 +154,17 @@ def _value(annotation: Any) -> Any:
                 return item.example
             if isinstance(item, FileName):
                 return 'FILE'
-        return _within(inner, dict(_limits(metadata))) if inner in (int, float) else _value(inner)
+        return (
+            _example_number(inner, dict(_limits(metadata)))
+            if inner in (int, float)
+            else _example_value(inner)
+        )
     if get_origin(annotation) in (Union, UnionType):
-        return _value(next(item for item in get_args(annotation) if item is not type(None)))
+        return _example_value(next(item for item in get_args(annotation) if item is not type(None)))
     if get_origin(annotation) is Literal:
         return get_args(annotation)[0]
     if get_origin(annotation) is list:
-        return [_value(get_args(annotation)[0])]
+        return [_example_value(get_args(annotation)[0])]
     # A type variable stands for the quantity that a distribution samples.
     return _PLAIN_VALUES.get(annotation, '50 us' if hasattr(annotation, '__bound__') else {})
 
@@ -168,8 +172,12 @@ def _value(annotation: Any) -> Any:
 _PLAIN_VALUES: dict[Any, Any] = {int: 2, float: 1.0, bool: True, str: 'name'}
 
 
-def _within(kind: type, limits: dict[str, float]) -> float:
-    """Return an example number within *limits*: 8 for a positive count, else near 2 or 1.0."""
+def _example_number(kind: type, limits: dict[str, float]) -> float:
+    """Return an example number within *limits*.
+
+    It is 8 for a positive count, close to 2 for other integers, and usually 1.0 or the midpoint of
+    the range for floats.
+    """
     low = limits.get('ge', limits.get('gt'))
     high = limits.get('le', limits.get('lt'))
     if kind is int:
@@ -189,13 +197,13 @@ def _limits(metadata: list[Any]) -> Iterator[tuple[str, float]]:
 
 
 def typed(annotation: Any) -> str:
-    """Describe a type annotation for the reader of a scenario.
+    """Describe a type annotation in plain words, for listings of options.
 
     Examples
     --------
     >>> from simulator.units import Seconds
     >>> typed(list[Annotated[int, at.Gt(0)]]), typed(Seconds), typed(Literal['a', 'b'])
-    ('list of whole number > 0', "time such as '50 us'", 'a | b')
+    ('list of integer > 0', "time such as '50 us'", 'a | b')
     """
     if get_origin(annotation) is Annotated:
         inner, *metadata = get_args(annotation)

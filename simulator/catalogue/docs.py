@@ -33,7 +33,7 @@ class Doc(NamedTuple):
 
 
 def read_doc(thing: object) -> Doc:
-    """Return the documentation of a function or class.
+    """Parse the docstring of a function or class.
 
     Examples
     --------
@@ -61,7 +61,10 @@ def read_doc(thing: object) -> Doc:
 
 
 def _sections(text: str) -> Iterator[tuple[str, str]]:
-    """Yield (title, body) of each section; the part before the first has the title ''."""
+    """Yield the title and body of each docstring section.
+
+    The text before the first section has the title ''.
+    """
     title, body = '', list[str]()
     lines = text.splitlines()
     # Not strict: for an empty docstring, the second list is one item longer.

@@ -1,4 +1,4 @@
-"""A registered component, whose signature is the schema of its options."""
+"""Registry entries, which derive a component's options from its signature."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Given(NamedTuple):
 
 
 class _OptionValues(dict[str, Any]):
-    """Option values by standard name, which can also be indexed by an alias."""
+    """A dict of option values that also accepts aliases as keys."""
 
     def __init__(self, values: Mapping[str, Any], spellings: Spellings):
         super().__init__(values)
@@ -74,7 +74,7 @@ class Entry(Generic[P]):
     Parameters
     ----------
     name : str
-        Its name in scenarios.
+        The component's name in scenarios.
     given : Given
     types : mapping of TypeVar to type
         The concrete types of the type variables in its signature.
@@ -125,8 +125,8 @@ class Entry(Generic[P]):
         expected = type(self._defaults)
         if not isinstance(declared, expected):
             raise TypeError(
-                f'{self.name}: its properties must be {expected.__name__}(...), '
-                f'not {type(declared).__name__}'
+                f'{self.name}: Expected properties of type {expected.__name__}, found '
+                f'{type(declared).__name__}.'
             )
         return with_attributes(declared, self.function, self.name) if self.source else declared
 
@@ -149,12 +149,13 @@ class Entry(Generic[P]):
         for parameter in signature.parameters.values():
             if parameter.kind is parameter.VAR_KEYWORD and not self._is_foreign:
                 raise TypeError(
-                    f'{self.name}: **{parameter.name} is not supported; declare each option by name'
+                    f'{self.name}: `**{parameter.name}` is not supported. Declare each option '
+                    'by name.'
                 )
             if self._is_misplaced(parameter):
                 message = (
-                    f'{parameter.name} has a default but is not keyword-only; write *, before '
-                    'it to make it an option'
+                    f'The parameter `{parameter.name}` has a default but is not keyword-only. '
+                    'Add `*,` before it to make it an option.'
                 )
                 raise TypeError(f'{self.name}: {message}')
             if self._is_option(parameter):
@@ -180,7 +181,7 @@ class Entry(Generic[P]):
         return parameter.kind is not parameter.KEYWORD_ONLY
 
     def _is_misplaced(self, parameter: inspect.Parameter) -> bool:
-        """Return whether a plug-in function has a positional parameter with a default."""
+        """Return whether a plug-in function's parameter is positional but has a default."""
         wraps_builtin = str(getattr(self.function, '__module__', '')).startswith('simulator.')
         if not self.source or self._is_foreign or wraps_builtin:
             return False
@@ -195,7 +196,7 @@ class Entry(Generic[P]):
 
     @cached_property
     def model(self) -> type[Options]:
-        """The pydantic model of its options."""
+        """The pydantic model that validates the component's options."""
         from simulator.catalogue.options import options_model
 
         without = self.properties.without
@@ -203,7 +204,7 @@ class Entry(Generic[P]):
 
     @cached_property
     def spellings(self) -> Spellings:
-        """The names of its options, and their aliases."""
+        """The names and aliases of the component's options."""
         return Spellings(
             {name: parameter.annotation for name, parameter in self.parameters.items()},
             {name: parameter.default for name, parameter in self.parameters.items()},
@@ -211,7 +212,10 @@ class Entry(Generic[P]):
         )
 
     def _inherited_alias(self, key: str) -> str | None:
-        """Return the plug-in option that *key* is an alias of in built-in components, or None."""
+        """Resolve *key* to an option of this plug-in, using the aliases of built-in components.
+
+        The result is None if no option matches.
+        """
         for peer in self._peers():
             for name, alias in peer.spellings.aliases.items():
                 synonyms = {name, *alias.names}
@@ -221,7 +225,7 @@ class Entry(Generic[P]):
         return None
 
     def check_defaults(self) -> None:
-        """Reject defaults that would be invalid in a scenario, before a run encounters them.
+        """Check that the default of each option would be valid in a scenario.
 
         Raises
         ------
@@ -231,8 +235,8 @@ class Entry(Generic[P]):
         from simulator.catalogue.options import wrong_default
 
         for name, parameter in self.parameters.items():
-            if wrong := wrong_default(parameter):
-                raise TypeError(f'{self.name}: the default of option {name} {wrong}')
+            if reason := wrong_default(parameter):
+                raise TypeError(f'{self.name}: The default of option `{name}` is invalid. {reason}')
 
     def read(self, options: object) -> dict[str, Any]:
         """Validate *options*, given as plain data, and return them as keyword arguments.
@@ -281,8 +285,8 @@ class Entry(Generic[P]):
         for parameter in parameters:
             if parameter.name in options and (values := value_aliases_of(parameter.annotation)):
                 options[parameter.name] = values.standard(options[parameter.name])
-        if wrong := options.keys() - keywords:
-            raise TypeError(f'{self.name} has no option {sorted(wrong)}')
+        if unknown := options.keys() - keywords:
+            raise TypeError(f'{self.name} has no option {", ".join(map(repr, sorted(unknown)))}.')
         defaults = {p.name: p.default for p in parameters if p.default is not p.empty}
         return self._resolved({**defaults, **options})
 
@@ -301,16 +305,19 @@ class Entry(Generic[P]):
     def _typed(self, parameter: inspect.Parameter) -> inspect.Parameter:
         annotation = parameter.annotation
         if annotation is parameter.empty:
-            known = parameter.default not in (parameter.empty, None)
-            write = f'{parameter.name}: {type(parameter.default).__name__ if known else "float"}'
+            has_default = parameter.default not in (parameter.empty, None)
+            example = (
+                f'{parameter.name}: {type(parameter.default).__name__ if has_default else "float"}'
+            )
             raise TypeError(
-                f'{self.name}: option {parameter.name} has no type annotation; write {write}'
+                f'{self.name}: The option `{parameter.name}` has no type annotation. Add one, '
+                f'such as `{example}`.'
             )
         if parameter.default is None or type(None) not in getattr(annotation, '__args__', ()):
             return parameter.replace(annotation=self._substituted(annotation))
         # In a scenario, null removes a key, so it must mean the default.
         raise TypeError(
-            f'{self.name}: option {parameter.name} accepts None, so its default must be None'
+            f'{self.name}: The option `{parameter.name}` accepts None, so its default must be None.'
         )
 
     def _substituted(self, annotation: Any) -> Any:

@@ -14,7 +14,7 @@ __all__ = ['closest', 'question', 'valid']
 
 
 def closest(word: str, spellings: Mapping[str, str]) -> str | None:
-    """Return the standard name that *word* most likely means, or None.
+    """Return the standard name that the misspelled *word* most likely means, or None.
 
     Parameters
     ----------
@@ -46,12 +46,12 @@ def closest(word: str, spellings: Mapping[str, str]) -> str | None:
 
 
 def question(suggestion: str | None) -> str:
-    """Return the sentence that offers a suggestion, with a leading space; '' for None."""
+    """Format a suggestion as " Did you mean ...?", or return '' if there is none."""
     return f' Did you mean {suggestion!r}?' if suggestion else ''
 
 
 def valid(noun: str, names: Iterable[str]) -> str:
-    """Return the sentence that lists all valid names, with a leading space."""
+    """Format a sentence that lists the valid names, with a leading space."""
     listed = ', '.join(sorted(names))
     return f' Valid {noun}: {listed}.' if listed else ''
 
@@ -61,13 +61,13 @@ def _letters(word: str) -> str:
 
 
 def _contains(name: str, word: str) -> bool:
-    """Whether *word* is a prefix of *name*, or a sequence of consecutive words in it."""
+    """Return whether *word* is a prefix of *name* or matches consecutive words in it."""
     word = word.lower()
     return len(word) > 2 and (name.startswith(word) or f'_{word}_' in f'_{name}_')
 
 
 def _edit_distance(first: str, second: str) -> int:
-    """Return the edit distance: insertions, deletions, substitutions and transpositions."""
+    """Return the edit distance between two strings, counting a transposition as one edit."""
     costs = {(i, 0): i for i in range(len(first) + 1)} | {(0, j): j for j in range(len(second) + 1)}
     for i, j in product(range(1, len(first) + 1), range(1, len(second) + 1)):
         substitution = costs[i - 1, j - 1] + (first[i - 1] != second[j - 1])

@@ -13,7 +13,7 @@ BUILTIN = 'builtin:'
 
 
 class Names:
-    """The components of one registry, by every name that refers to them.
+    """An index of the components of one registry by name and alias.
 
     A plug-in may take any name that is not reserved. The built-in component of that name then
     moves to its former name, or to ``builtin:NAME`` if it has none.
@@ -33,14 +33,15 @@ class Names:
         self._index()
 
     def resolve(self, name: str) -> str | None:
-        """Return the key in `given` that *name* refers to, or None.
+        """Resolve a name or alias to its key in `given`, or return None if it is unknown.
 
-        An exact match wins over one that differs in case; a plug-in wins over a built-in.
+        An exact match takes precedence over a match that differs in case, and a plug-in takes
+        precedence over a built-in component.
         """
         return self._exact.get(name) or self._folded.get(name.lower())
 
     def add(self, plugins: Mapping[str, Given]) -> None:
-        """Add components of a plug-in."""
+        """Add the components of a plug-in."""
         self.plugins.update(plugins)
         self._index()
 

@@ -19,11 +19,11 @@ __all__ = ['AliasedModel', 'Options', 'options_model', 'wrong_default']
 
 
 class AliasedModel(BaseModel):
-    """A model that accepts the aliases of its fields, and percentages for plain numbers."""
+    """A pydantic model that accepts field aliases, and percentages for unitless numbers."""
 
     model_config = ConfigDict(defer_build=True)
     spellings: ClassVar[Spellings | None] = None
-    """The aliases, if they are not those in the annotations of the fields."""
+    """The aliases of the fields. If None, they are read from the field annotations."""
 
     @model_validator(mode='before')
     @classmethod
@@ -59,7 +59,10 @@ def options_model(
     without: Mapping[str, str],
     spellings: Spellings | None = None,
 ) -> type[Options]:
-    """Return the model of a component's options. Field names are prefixed with `option_`."""
+    """Create the pydantic model that validates a component's options.
+
+    Field names are prefixed with `option_`.
+    """
     fields: dict[str, Any] = {
         # The prefix avoids clashes between options such as `copy` and pydantic's own attributes.
         f'option_{option}': (parameter.annotation, _field(option, parameter, doc))
@@ -74,31 +77,31 @@ def options_model(
 
 
 def wrong_default(parameter: Parameter) -> str:
-    """Return why the default of an option is invalid, or '' if it is valid.
+    """Return an error message if an option's default is invalid, or '' if it is valid.
 
     Examples
     --------
     >>> from inspect import signature
     >>> def rule(vectors, *, f: int = 'two'): ...
     >>> wrong_default(signature(rule).parameters['f'])
-    'must be a whole number, not "two"'
+    'Expected an integer, found "two".'
     """
     default = parameter.default
     if default is None or default is parameter.empty:
         return ''
     model = create_model('Default', __base__=Options, value=(parameter.annotation, default))
-    record, remedy = model.model_construct(), ''
+    record, is_serializable = model.model_construct(), True
     try:
         plain = record.model_dump(warnings=False)
     except PydanticSerializationError:  # for example, a duration given as a string
-        plain, remedy = {'value': default}, f', not {default!r}'
+        plain, is_serializable = {'value': default}, False
     try:
         # Accept a tuple as the immutable default of a list option.
         strict = None if not isinstance(default, tuple) else False
         value = model.model_validate(plain, strict=strict).value  # type: ignore[attr-defined]
     except ValidationError as error:
         return violations(error, Shape(model))[0].message
-    return f'must be {value!r}{remedy}' if remedy else ''
+    return '' if is_serializable else f'Expected {value!r}, found {default!r}.'
 
 
 def _field(option: str, parameter: Parameter, doc: Doc) -> Any:

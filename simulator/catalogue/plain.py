@@ -44,7 +44,9 @@ class Plain(ABC):
 
 
 class PlainText(Plain):
-    """Annotation for a field that *parse* reads from a string and *form* formats as one.
+    """Annotation for a field that is stored as a string.
+
+    *parse* converts the string to a value, and *form* converts the value back.
 
     Examples
     --------

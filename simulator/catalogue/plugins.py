@@ -75,15 +75,15 @@ def load_plugin(path: str | Path) -> Plugin:
     except OSError as error:
         raise PluginError(f'{path}: {error.strerror or error}') from error
     if file.suffix != '.py':
-        raise PluginError(f'{path}: not a Python file; its name must end in .py')
+        raise PluginError(f'{path}: Expected a Python file whose name ends in .py.')
     digest = sha256(content).hexdigest()
     modules = _modules_beside(file)
-    with _afresh(file.parent, modules):
+    with _fresh_imports(file.parent, modules):
         module = _executed(file, f'bosphorus_plugin_{file.stem}_{digest[:8]}')
     if not hasattr(module, ENTRIES):
         raise PluginError(
-            f'{path}: does not define {ENTRIES}. End the file with a dict such as {ENTRIES} = '
-            "{'aggregation': {'my_rule': my_rule}}"
+            f'{path}: The file does not define `{ENTRIES}`. Add a dict such as {ENTRIES} = '
+            "{'aggregation': {'my_rule': my_rule}} at the end."
         )
     entries = _checked(getattr(module, ENTRIES), str(path))
     code = code_of_file(file, ENTRIES, _names(entries), modules)
@@ -105,14 +105,18 @@ def packaged_plugins() -> Iterator[Plugin]:
         try:
             loaded = point.load()
         except Exception as error:  # third-party code can raise anything
-            raise PluginError(f'{owner}: entry point {point.name}: {error}') from error
+            raise PluginError(
+                f'{owner}: Cannot load the entry point {point.name!r}: {error}'
+            ) from error
         entries = _checked(getattr(loaded, ENTRIES, loaded), owner)
         yield Plugin(owner, entries, dict.fromkeys(_names(entries), code_of_package(point.module)))
 
 
 @contextmanager
 def installed(plugins: Iterable[Plugin], kinds: Mapping[str, Catalogue]) -> Iterator[None]:
-    """Add the components of *plugins* to the registries *kinds* for the duration of the block.
+    """Register the components of *plugins* for the duration of the block.
+
+    *kinds* maps each component category to its registry.
 
     Raises
     ------
@@ -128,8 +132,8 @@ def installed(plugins: Iterable[Plugin], kinds: Mapping[str, Catalogue]) -> Iter
             for kind, entries in plugin.entries.items():
                 if kind not in kinds:
                     raise PluginError(
-                        f'{line_of(plugin.source, kind)}: unknown component category '
-                        f'{kind!r}{_meant(kind, kinds)}'
+                        f'{line_of(plugin.source, kind)}: Unknown component category '
+                        f'{kind!r}{_category_suggestion(kind, kinds)}'
                     )
                 kinds[kind].add(entries, plugin.source)
                 added.append((kinds[kind], plugin.source))
@@ -139,22 +143,27 @@ def installed(plugins: Iterable[Plugin], kinds: Mapping[str, Catalogue]) -> Iter
             catalogue.remove(source)
 
 
-def _meant(kind: str, kinds: Mapping[str, Catalogue]) -> str:
+def _category_suggestion(kind: str, kinds: Mapping[str, Catalogue]) -> str:
     """Return the end of an error message that suggests the intended category."""
-    named = [name for name, registry in kinds.items() if kind.rstrip('s') in registry.kind.split()]
-    return f', did you mean {named[0]!r}?' if named else did_you_mean(kind, kinds)
+    matches = [
+        name for name, registry in kinds.items() if kind.rstrip('s') in registry.kind.split()
+    ]
+    return f'. Did you mean {matches[0]!r}?' if matches else did_you_mean(kind, kinds)
 
 
 def _check_modules(plugins: Iterable[Plugin]) -> None:
-    """Reject different modules with the same name, because an import could get the wrong one."""
+    """Check that the plug-ins do not import different local modules with the same name.
+
+    Otherwise, an import could return the wrong module.
+    """
     places: dict[str, Path] = {}
     for plugin in plugins:
         for name, path in plugin.modules.items():
             other = places.setdefault(name, path)
             if other != path and other.read_bytes() != path.read_bytes():
                 raise PluginError(
-                    f'{plugin.source}: imports {path}, but another plug-in imports {other}; '
-                    'give the modules different names'
+                    f'{plugin.source}: This plug-in imports {path}, but another plug-in '
+                    f'imports {other}. Rename one of the modules.'
                 )
 
 
@@ -164,15 +173,18 @@ def _modules_beside(file: Path) -> dict[str, Path]:
     except SyntaxError as error:
         remedy = ''
         if error.msg == 'invalid syntax' and 'yield' in (error.text or ''):
-            remedy = '; within an expression, `yield` needs parentheses: node.apply((yield ...))'
+            remedy = (
+                '. Inside an expression, `yield` requires parentheses, as in '
+                '`node.apply((yield ...))`.'
+            )
         place = f'{error.filename}:{error.lineno}'
         raise PluginError(f'{place}: SyntaxError: {error.msg}{remedy}') from error
     except ValueError as error:
-        raise PluginError(f'{file}: not a valid Python file: {error}') from error
+        raise PluginError(f'{file}: The file is not valid Python: {error}') from error
 
 
 @contextmanager
-def _afresh(folder: Path, modules: Mapping[str, Path]) -> Iterator[None]:
+def _fresh_imports(folder: Path, modules: Mapping[str, Path]) -> Iterator[None]:
     """Make *modules* importable from *folder*, discarding previously imported versions."""
     tops = {name.partition('.')[0] for name in modules}
     for name in [name for name in sys.modules if name.partition('.')[0] in tops]:
@@ -203,11 +215,11 @@ def _executed(file: Path, name: str) -> ModuleType:
         del sys.modules[name]
         remedy = ''
         if isinstance(error, ModuleNotFoundError):
-            remedy = '; install it, or put the module next to the file'
+            remedy = '. Install the module, or put it next to the plug-in file.'
             if error.name == 'torch':
-                remedy = '; install it with: pip install torch'
-        known = getattr(error, 'place', '')  # the program's line rather than its decorator's
-        where = f'{known}: ' if known else place_of(error) or f'{file}: '
+                remedy = '. Install it with `pip install torch`.'
+        program_line = getattr(error, 'place', '')  # the program's line rather than its decorator's
+        where = f'{program_line}: ' if program_line else place_of(error) or f'{file}: '
         raise PluginError(f'{where}{described_error(error)}{remedy}') from error
     return module
 
@@ -218,12 +230,14 @@ def _names(entries: Mapping[str, Mapping[str, Any]]) -> list[str]:
 
 def _checked(entries: object, source: str) -> Mapping[str, Mapping[str, Callable[..., Any]]]:
     place = line_of(source, ENTRIES)
-    remedy = f"{ENTRIES} must look like {{'aggregation': {{'my_rule': my_rule}}}}"
+    requirement = f"`{ENTRIES}` must be a dict such as {{'aggregation': {{'my_rule': my_rule}}}}"
     if not isinstance(entries, Mapping):
-        raise PluginError(f'{place}: {remedy}, not {type(entries).__name__}')
-    for kind, named in entries.items():
-        if not isinstance(named, Mapping) or not all(map(callable, named.values())):
-            raise PluginError(f'{place}: {remedy}; {kind!r} is not a dict of functions')
-        if not all(isinstance(name, str) for name in [kind, *named]):
-            raise PluginError(f'{place}: {remedy}; its keys must be strings')
+        raise PluginError(f'{place}: {requirement}, found {type(entries).__name__}.')
+    for kind, components in entries.items():
+        if not isinstance(components, Mapping) or not all(map(callable, components.values())):
+            raise PluginError(
+                f'{place}: {requirement}, but the value of {kind!r} is not a dict of functions.'
+            )
+        if not all(isinstance(name, str) for name in [kind, *components]):
+            raise PluginError(f'{place}: {requirement}, but not all of its keys are strings.')
     return entries

@@ -9,17 +9,21 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from simulator.catalogue.hints import closest, question, valid
 from simulator.catalogue.shape import Shape
+from simulator.errors import as_sentence
+from simulator.notices import plural
 
 if TYPE_CHECKING:
     from pydantic import ValidationError
     from pydantic_core import ErrorDetails
 
-__all__ = ['UNKNOWN_KEY', 'Violation', 'dotted', 'violations']
+__all__ = ['MISSING_KEY', 'UNKNOWN_KEY', 'Violation', 'dotted', 'violations']
 
 Place = tuple[str | int, ...]
 
-UNKNOWN_KEY = 'unknown key.'
+UNKNOWN_KEY = 'Unknown key.'
 """The prefix of the error message for an unknown key."""
+MISSING_KEY = 'Missing required key.'
+"""The prefix of the error message for a required key that is not set."""
 
 
 class Violation(NamedTuple):
@@ -41,7 +45,7 @@ class Violation(NamedTuple):
 
 
 def violations(error: ValidationError, shape: Shape) -> list[Violation]:
-    """Convert a pydantic error to a list of positions with messages.
+    """Convert a pydantic validation error to a list of violations.
 
     Parameters
     ----------
@@ -53,14 +57,14 @@ def violations(error: ValidationError, shape: Shape) -> list[Violation]:
     by_place: dict[Place, list[Violation]] = {}
     for detail in error.errors():
         place, parent = _place(detail['loc'], shape)
-        by_place.setdefault(place, []).append(Violation(place, *_words(detail, place, parent)))
+        by_place.setdefault(place, []).append(Violation(place, *_message(detail, place, parent)))
     # If all members of a union failed, report the one that matched most deeply.
     deepest = [p for p in by_place if not any(o != p and o[: len(p)] == p for o in by_place)]
     return [_joined(by_place[place]) for place in deepest]
 
 
 def dotted(place: Iterable[str | int]) -> str:
-    """Format a position as a dotted path.
+    """Format a sequence of keys and list indices as a dotted path.
 
     Examples
     --------
@@ -71,7 +75,10 @@ def dotted(place: Iterable[str | int]) -> str:
 
 
 def _place(loc: Place, shape: Shape) -> tuple[Place, Shape]:
-    """Return *loc* without union member labels, and the shape of its parent."""
+    """Remove the union member labels from a pydantic error location.
+
+    Return the resulting path and the schema of its parent.
+    """
     place, parent, named = list[str | int](), shape, False
     for key in loc:
         # Pydantic puts the label of the union member before the key.
@@ -83,31 +90,32 @@ def _place(loc: Place, shape: Shape) -> tuple[Place, Shape]:
     return tuple(place), parent
 
 
-def _words(detail: ErrorDetails, place: Place, parent: Shape) -> tuple[str, bool]:
+def _message(detail: ErrorDetails, place: Place, parent: Shape) -> tuple[str, bool]:
     kind, context = detail['type'], detail.get('ctx', {})
     if kind == 'extra_forbidden':
         return _unknown(place[-1], parent), True
     if kind == 'missing':
-        return f'is missing{_about(place[-1], parent)}', True
+        return f'{MISSING_KEY}{_example_component(place[-1], parent)}', True
     if kind in ('unknown_name', 'contradiction'):
         return context['text'], context['at_key']
     if kind == 'value_error':
         return str(context['error']), False
     if kind in ('model_type', 'dict_type'):
-        return f'must be a mapping{_of(parent.at(place[-1])) if place else ""}{_but(detail)}', False
+        keys = parent.at(place[-1]).names if place else ()
+        return _mismatch('a mapping', detail) + valid('keys', keys), False
     if kind == 'list_type':  # the usual mistake is a single value
-        return f'must be a list such as [{_shown(detail)}]{_but(detail)}', False
+        return _mismatch(f'a list such as [{_shown(detail)}]', detail), False
     if kind in ('literal_error', 'enum'):
-        known = context['expected']
-        return f'must be one of {known}{_but(detail)}{_meant(str(detail["input"]), known)}', False
-    if kind in _WORDS:
-        return f'{_WORDS[kind](context)}{_but(detail)}', False
-    return detail['msg'].replace('Input', 'must').replace('must should', 'must'), False
+        allowed = context['expected']
+        return _mismatch(allowed, detail) + _suggestion(str(detail['input']), allowed), False
+    if kind in _EXPECTED:
+        return _mismatch(_EXPECTED[kind](context), detail), False
+    return as_sentence(detail['msg'].replace('Input should', 'The value must')), False
 
 
 def _unknown(key: str | int, parent: Shape) -> str:
     if standard := parent.spellings.duplicated(str(key)):
-        return f'is another spelling of {standard!r}, which is also given; remove one of them'
+        return f'This key is an alias of `{standard}`, which is also set. Remove one of them.'
     if key in parent.without:
         return f'{UNKNOWN_KEY} {_sentence(parent.without[str(key)])}'
     listing = valid('keys', parent.names) or ' This component has no options.'
@@ -119,28 +127,24 @@ def _sentence(text: str) -> str:
     return f'{first.capitalize() if first.isalpha() else first}{space}{rest.removesuffix(".")}.'
 
 
-def _meant(word: str, known: str) -> str:
-    """Return the end of a message that suggests a value, such as `final_loss` for `loss`."""
-    names = re.findall("'(.*?)'", known)
+def _suggestion(word: str, allowed: str) -> str:
+    """Return a sentence that suggests an allowed value, such as `final_loss` for `loss`."""
+    names = re.findall("'(.*?)'", allowed)
     suggestion = closest(word, {name: name for name in names})
     if suggestion is None and f'final_{word}' in names:
         suggestion = f'final_{word}'
-    return f'.{question(suggestion)}' if suggestion else ''
+    return question(suggestion)
 
 
-def _about(key: str | int, parent: Shape) -> str:
+def _example_component(key: str | int, parent: Shape) -> str:
     catalogue = parent.at(key).catalogue
     if catalogue is None:
         return ''
-    return f'; specify one {catalogue.kind}, such as {next(iter(catalogue), "")!r}'
+    return f' Specify one {catalogue.kind}, such as {next(iter(catalogue), "")!r}.'
 
 
-def _of(shape: Shape) -> str:
-    return f' of {", ".join(shape.names)}' if shape.names else ''
-
-
-def _but(detail: ErrorDetails) -> str:
-    return f', not {_shown(detail)}'
+def _mismatch(expected: str, detail: ErrorDetails) -> str:
+    return f'Expected {expected}, found {_shown(detail)}.'
 
 
 def _shown(detail: ErrorDetails) -> str:
@@ -148,34 +152,35 @@ def _shown(detail: ErrorDetails) -> str:
     return text if len(text) <= 60 else text[:57] + '...'
 
 
-def _joined(same: list[Violation]) -> Violation:
-    messages = dict.fromkeys(violation.message for violation in same)
-    # Combine 'must be a, not x' and 'must be b, not x' into one message.
-    heads = [message.partition(', not ')[0] for message in messages]
-    if len(heads) == 1:
-        return same[0]
-    tail = same[0].message.partition(', not ')[2]
-    alternatives = ' or '.join([heads[0], *(head.removeprefix('must be ') for head in heads[1:])])
-    return same[0]._replace(message=f'{alternatives}, not {tail}' if tail else alternatives)
+def _joined(alternatives: list[Violation]) -> Violation:
+    """Combine the violations that the members of a union report for the same value."""
+    messages = list(dict.fromkeys(violation.message for violation in alternatives))
+    # Combine 'Expected a, found x.' and 'Expected b, found x.' into one sentence.
+    parts = [message.removeprefix('Expected ').partition(', found ') for message in messages]
+    if len(parts) == 1 or not all(separator for _, separator, _ in parts):
+        return alternatives[0]._replace(message=' '.join(messages))
+    expected = ' or '.join(dict.fromkeys(head for head, _, _ in parts))
+    actual = max((tail for _, _, tail in parts), key=len)  # the longest may include a hint
+    return alternatives[0]._replace(message=f'Expected {expected}, found {actual}')
 
 
 def _number(bound: float) -> str:
     return f'{bound:g}' if isinstance(bound, float) else str(bound)
 
 
-_WORDS: dict[str, Callable[[Mapping[str, Any]], str]] = {
-    'int_type': lambda _: 'must be a whole number',
-    'int_from_float': lambda _: 'must be a whole number',
-    'float_type': lambda _: 'must be a number',
-    'bool_type': lambda _: 'must be true or false',
-    'string_type': lambda _: 'must be a string',
-    'finite_number': lambda _: 'must be finite',
-    'greater_than': lambda c: f'must be more than {_number(c["gt"])}',
-    'greater_than_equal': lambda c: f'must be at least {_number(c["ge"])}',
-    'less_than': lambda c: f'must be less than {_number(c["lt"])}',
-    'less_than_equal': lambda c: f'must be at most {_number(c["le"])}',
-    'too_short': lambda c: f'must have at least {c["min_length"]} items',
-    'too_long': lambda c: f'must have at most {c["max_length"]} items',
-    'string_too_short': lambda _: 'must not be empty',
-    'string_too_long': lambda c: f'must have at most {c["max_length"]} characters',
+_EXPECTED: dict[str, Callable[[Mapping[str, Any]], str]] = {
+    'int_type': lambda _: 'an integer',
+    'int_from_float': lambda _: 'an integer',
+    'float_type': lambda _: 'a number',
+    'bool_type': lambda _: 'a boolean (true or false)',
+    'string_type': lambda _: 'a string',
+    'finite_number': lambda _: 'a finite number',
+    'greater_than': lambda c: f'a value greater than {_number(c["gt"])}',
+    'greater_than_equal': lambda c: f'a value of at least {_number(c["ge"])}',
+    'less_than': lambda c: f'a value less than {_number(c["lt"])}',
+    'less_than_equal': lambda c: f'a value of at most {_number(c["le"])}',
+    'too_short': lambda c: f'at least {plural(c["min_length"], "item")}',
+    'too_long': lambda c: f'at most {plural(c["max_length"], "item")}',
+    'string_too_short': lambda _: 'a non-empty string',
+    'string_too_long': lambda c: f'at most {plural(c["max_length"], "character")}',
 }

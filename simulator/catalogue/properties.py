@@ -14,7 +14,7 @@ Entry = TypeVar('Entry', bound=Callable[..., Any])
 
 
 def nothing(*_: Any, **__: Any) -> Iterator[Any]:
-    """Yield nothing. This is the default of properties that yield validation errors."""
+    """Return an empty iterator. This is the default for properties that yield errors."""
     return iter(())
 
 
@@ -47,7 +47,7 @@ class Properties:
     --------
     >>> def ordered(*, low: float, high: float) -> None:
     ...     if low > high:
-    ...         raise ValueError(f'low(={low:g}) must be at most high(={high:g})')
+    ...         raise ValueError(f'`low` must not exceed `high`, found {low:g} and {high:g}.')
     >>> @Properties(valid=ordered)
     ... def uniform(rng, *, low: float, high: float): ...
     >>> uniform.properties.valid is ordered

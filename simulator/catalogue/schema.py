@@ -26,7 +26,7 @@ Schema = dict[str, Any]
 
 
 class _Generator(GenerateJsonSchema):
-    """Generates schemas with defaults in scenario syntax and descriptions from docstrings."""
+    """A JSON Schema generator that adds scenario-syntax defaults and docstring descriptions."""
 
     def model_schema(self, schema: core_schema.ModelSchema) -> Schema:
         model: Any = schema['cls']
@@ -58,7 +58,10 @@ class _Generator(GenerateJsonSchema):
 
 
 def _with_aliases(schema: Schema, spellings: Spellings) -> Schema:
-    """Accept aliases as pattern properties: editors validate those but do not suggest them."""
+    """Add the aliases of keys to *schema* as pattern properties.
+
+    Editors validate pattern properties but do not suggest them.
+    """
     for key, alias in spellings.aliases.items():
         if names := [*alias.names, *alias.parts]:
             same_value = {} if alias.parts else schema['properties'][key]
@@ -79,20 +82,20 @@ def _described(schema: Schema, cls: type) -> Schema:
 
 
 def descriptions(cls: type) -> dict[str, str]:
-    """Return the docstring of each field of a model, by its key in a scenario.
+    """Return the docstrings of a model's fields, keyed by their scenario keys.
 
-    pydantic could collect them, but it would parse the sources at every start.
+    pydantic could collect them, but it would parse the source files at every startup.
     """
     fields = getattr(cls, '__pydantic_fields__', {})
     texts: dict[str, str] = {}
     for base in cls.__mro__:
-        for name, text in _strings_below(base.__module__).get(base.__name__, {}).items():
+        for name, text in _attribute_docstrings(base.__module__).get(base.__name__, {}).items():
             texts.setdefault(fields[name].alias or name if name in fields else name, text)
     return texts
 
 
 @cache
-def _strings_below(module: str) -> dict[str, dict[str, str]]:
+def _attribute_docstrings(module: str) -> dict[str, dict[str, str]]:
     """Return the attribute docstrings of each class in a module."""
     try:
         source = inspect.getsource(sys.modules[module])
@@ -120,32 +123,34 @@ def json_schema(model: type[BaseModel]) -> Schema:
 
 
 def partial(schema: Schema) -> Schema:
-    """Return the schema of overrides: *schema* with nothing required and null allowed.
+    """Return a copy of *schema* for overrides, in which every key is optional and nullable.
 
     Its definitions are renamed, so that both schemas can be in one document.
     """
     definitions = schema.get('$defs', {})
-    renamed = {_partly(name): _loose(definition) for name, definition in definitions.items()}
-    return {**_loose({k: v for k, v in schema.items() if k != '$defs'}), '$defs': renamed}
+    renamed = {
+        _partial_name(name): _optional(definition) for name, definition in definitions.items()
+    }
+    return {**_optional({k: v for k, v in schema.items() if k != '$defs'}), '$defs': renamed}
 
 
-def _partly(name: str) -> str:
+def _partial_name(name: str) -> str:
     return f'{name}-part'
 
 
-def _loose(schema: Any) -> Any:
+def _optional(schema: Any) -> Any:
     if isinstance(schema, list):
-        return [_loose(item) for item in schema]
+        return [_optional(item) for item in schema]
     if not isinstance(schema, dict):
         return schema
     loose = {
-        key: _loose(value)
+        key: _optional(value)
         for key, value in schema.items()
         # `required` may also be the name of an option.
         if not (key == 'required' and isinstance(value, list))
     }
     if isinstance(reference := loose.get('$ref'), str):
-        loose['$ref'] = f'#/$defs/{_partly(reference.removeprefix("#/$defs/"))}'
+        loose['$ref'] = f'#/$defs/{_partial_name(reference.removeprefix("#/$defs/"))}'
     for keyword in ('properties', 'patternProperties'):
         if isinstance(properties := loose.get(keyword), dict):
             loose[keyword] = {
@@ -186,20 +191,20 @@ def _choice(catalogue: Catalogue, definitions: dict[str, Schema]) -> Schema:
     long = {
         'type': 'object',
         'properties': options,
-        'patternProperties': {_other_spellings(entries.values()): {}},
+        'patternProperties': {_name_pattern(entries.values()): {}},
         'additionalProperties': False,
         'minProperties': 1,
         'maxProperties': 1,
     }
-    respelled = {'type': 'string', 'pattern': _other_spellings(bare)}
+    respelled = {'type': 'string', 'pattern': _name_pattern(bare)}
     more = [options[catalogue.unnamed]] if catalogue.unnamed else []
     if catalogue.wrapped is not None:
         more.append(_reference(catalogue.wrapped, definitions))
     return {'title': catalogue.kind, 'anyOf': [respelled, *short, long, *more]}
 
 
-def _other_spellings(entries: Iterable[Entry]) -> str:
-    """Return a pattern for the names and aliases of components, in any letter case."""
+def _name_pattern(entries: Iterable[Entry]) -> str:
+    """Return a case-insensitive regular expression for the names and aliases of components."""
     names = [name for entry in entries for name in (entry.name, *entry.given.alias.names)]
     patterns = (
         ''.join(f'[{c.lower()}{c.upper()}]' if c.isalpha() else re.escape(c) for c in name)
@@ -209,7 +214,7 @@ def _other_spellings(entries: Iterable[Entry]) -> str:
 
 
 def _required(catalogue: Catalogue, entry: Entry) -> set[str]:
-    """Return the options that a scenario must give."""
+    """Return the names of the options that a scenario must set."""
     without_default = {name for name, p in entry.parameters.items() if p.default is p.empty}
     return without_default - catalogue.inferred_options(entry).keys()
 

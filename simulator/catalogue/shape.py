@@ -1,4 +1,4 @@
-"""The schema at each position of nested data, derived from its type annotations.
+"""Navigate the schema of a scenario by following its type annotations.
 
 Merging needs to distinguish components from sections, and an error about an unknown key needs the
 valid keys. Both walk the same types that are used for validation.
@@ -47,7 +47,7 @@ class Shape:
 
     @cached_property
     def catalogue(self) -> Catalogue | None:
-        """The registry from which a component is selected here, or None."""
+        """The registry whose components can be selected at this position, or None."""
         registries = (_catalogue(metadata) for _, metadata in self._parts)
         return next((registry for registry in registries if registry is not None), None)
 
@@ -63,20 +63,20 @@ class Shape:
 
     @property
     def names(self) -> list[str]:
-        """The valid keys at this position; empty if any key, or no key, is allowed."""
+        """The valid keys at this position. Empty if keys are arbitrary or not allowed."""
         if self.catalogue is not None:
             return self.catalogue.names
         return [name for model in self._models for name in _fields(model)]
 
     @property
     def without(self) -> dict[str, str]:
-        """Keys that users may expect here but that are not supported, with an explanation each."""
+        """Unsupported keys that users may expect at this position, mapped to explanations."""
         tables = (getattr(model, 'without', {}) for model in self._models)
         return {name: reason for table in tables for name, reason in table.items()}
 
     @property
     def model(self) -> type[BaseModel] | None:
-        """The pydantic model of the section or options here, if any."""
+        """The pydantic model of the section or component options at this position, if any."""
         return self._models[0] if self._models else None
 
     @property
@@ -86,7 +86,7 @@ class Shape:
 
     @property
     def is_plain_number(self) -> bool:
-        """Whether a real number without a unit is accepted here."""
+        """Whether this position accepts a real number without a unit."""
         for kind, metadata in self._parts:
             for item in metadata:
                 if hasattr(item, 'value'):  # a value or a distribution
@@ -97,7 +97,10 @@ class Shape:
 
     @property
     def is_union(self) -> bool:
-        """Whether this is a union type, for which pydantic adds the member to error locations."""
+        """Whether this position has a union type.
+
+        For such types, pydantic adds the name of the union member to error locations.
+        """
         # A registry distinguishes its components itself.
         alternatives = sum(kind is not type(None) for kind, _ in self._parts)
         return alternatives > 1 and self.catalogue is None
@@ -110,18 +113,18 @@ class Shape:
         return spellings_of(self._models[0]) if self._models else _NO_KEYS
 
     def standard(self, key: str) -> str:
-        """Return the standard spelling of a key; an unknown key is returned unchanged."""
+        """Return the standard spelling of a key, or the key itself if it is unknown."""
         component = self.catalogue.resolve(key) if self.catalogue is not None else None
         return component or self.spellings.standard(key)
 
     def closest(self, key: str) -> str | None:
-        """Return the key that an unknown *key* probably means, or None."""
+        """Return the valid key that the misspelled *key* most likely means, or None."""
         aliases = self.spellings.aliases.items()
         spellings = {name: known for known, alias in aliases for name in (known, *alias.names)}
         return closest(key, spellings)
 
     def former(self, key: str) -> str:
-        """Return a key as earlier releases spelled it."""
+        """Return the name that *key* had in earlier releases."""
         key = self.standard(key)
         if self.catalogue is not None and self.catalogue.resolve(key):
             return self.catalogue.entry(key).given.alias.was or key
@@ -145,7 +148,7 @@ class Shape:
         return (self.catalogue.resolve(value) if self.catalogue is not None else None) or value
 
     def at(self, key: str | int) -> Shape:
-        """Return the shape of the value under *key*, in any of its spellings."""
+        """Return the schema of the value under *key*, which may be an alias."""
         if self.catalogue is not None and (name := self.catalogue.resolve(str(key))):
             return _options(self.catalogue.entry(name).model)
         if self.catalogue is not None and self.catalogue.unnamed:
@@ -208,7 +211,10 @@ def _catalogue(metadata: Sequence[Any]) -> Catalogue | None:
 
 @lru_cache(maxsize=1024)
 def _options(model: type[BaseModel]) -> Shape:
-    """Return the shape of a component's options, cached by model because plug-ins are temporary."""
+    """Return the schema of a component's options.
+
+    The cache is keyed by model rather than by name, because plug-ins are installed temporarily.
+    """
     return Shape(model)
 
 

@@ -32,7 +32,9 @@ def roles_of(training: Choice[TrainingProperties]) -> dict[str, Role]:
 
 
 def adversary_of(scenario: Scenario, graph: nx.Graph[int], seeds: Seeds) -> Adversary:
-    """Return the adversary of a run. Without Byzantine nodes, it controls no devices.
+    """Build the adversary of a run from the `adversary` section.
+
+    If there are no Byzantine nodes, the adversary controls no devices.
 
     Raises
     ------
@@ -50,7 +52,7 @@ def adversary_of(scenario: Scenario, graph: nx.Graph[int], seeds: Seeds) -> Adve
             frozenset(section.vectors or ()),
             section.devices,
         )
-        for role, section in _given(scenario.adversary)
+        for role, section in _configured_roles(scenario.adversary)
     ]
     return Adversary([group for group in attackers if group.devices], seeds)
 
@@ -62,7 +64,7 @@ def workers_without_data(scenario: Scenario, graph: nx.Graph[int]) -> list[int]:
     """
     roles, workers = roles_of(scenario.training), nodes_with(graph, 'worker')
     devices: set[int] = set()
-    for role, section in _given(scenario.adversary):
+    for role, section in _configured_roles(scenario.adversary):
         if section.holds_data is False and role in roles and role in WORKER_ROLES:
             with suppress(ScenarioError):
                 devices.update(_devices(role, section, graph, roles[role], Seeds(scenario.seed)))
@@ -73,29 +75,32 @@ def workers_without_data(scenario: Scenario, graph: nx.Graph[int]) -> list[int]:
 def check_adversary(
     scenario: Scenario, graph: nx.Graph[int], seeds: Seeds, data: Dataset | None
 ) -> Iterator[Violation]:
-    """Yield the adversary settings that conflict with the algorithm, cluster or dataset."""
+    """Yield errors for adversary settings that conflict with the algorithm, cluster or data."""
     roles, name = roles_of(scenario.training), scenario.training.name
-    for role, section in _given(scenario.adversary):
+    for role, section in _configured_roles(scenario.adversary):
         place: Place = ('adversary', role)
         if role not in roles:
-            told = f'{name} has no {role}. Valid roles: {", ".join(roles)}'
+            message = f'{name} has no {role}. Valid roles: {", ".join(roles)}.'
             if not roles:
-                told = f'{name} does not support an adversary'
-            yield Violation(place, told, at_key=True)
+                message = f'{name} does not support an adversary.'
+            yield Violation(place, message, at_key=True)
             continue
         yield from _check_nodes(place, section, graph, roles[role], seeds)
         yield from _check_period(place, section)
         yield from _check_added(role, section, scenario.cluster.topology)
         if section.devices is not None and _are_peers(roles[role]):
-            message = f'{role} of {name} communicate with each other, so each needs its own device'
+            message = (
+                f'The {role} of {name} communicate with each other, so they cannot share '
+                'devices. Remove `devices`.'
+            )
             yield Violation((*place, 'devices'), message, at_key=True)
         names = roles[role].names
         if names is not None and (unknown := set(section.vectors or ()) - names):
-            message = f'{role} of {name} send no vector named {min(unknown)}'
+            message = f'The {role} of {name} do not send a vector named {min(unknown)!r}.'
             yield Violation((*place, 'vectors'), message)
         for k, attack in enumerate(section.attacks):
             inner = ('attack', k) if len(section.attacks) > 1 else ('attack',)
-            for message in _misfits(attack, role, roles[role], name, data):
+            for message in _attack_errors(attack, role, roles[role], name, data):
                 yield Violation((*place, *inner, attack.name), message, at_key=True)
 
 
@@ -104,7 +109,7 @@ def _are_peers(role: Role) -> bool:
     return role.is_known and (role.is_member or role.has_receiver)
 
 
-def _given(section: Adversaries | None) -> Iterator[tuple[str, Byzantine]]:
+def _configured_roles(section: Adversaries | None) -> Iterator[tuple[str, Byzantine]]:
     if section is not None:
         for role in type(section).model_fields:
             if (settings := getattr(section, role)) is not None:
@@ -112,30 +117,33 @@ def _given(section: Adversaries | None) -> Iterator[tuple[str, Byzantine]]:
 
 
 def _devices(
-    role: str, section: Byzantine, graph: nx.Graph[int], known: Role, seeds: Seeds
+    role: str, section: Byzantine, graph: nx.Graph[int], traits: Role, seeds: Seeds
 ) -> tuple[int, ...]:
-    """Return the Byzantine devices. A larger `count` selects a superset of a smaller one."""
-    hosts = nodes_with(graph, known.hosts)
+    """Select the Byzantine devices of one role.
+
+    A larger `count` selects a superset of the devices that a smaller `count` selects.
+    """
+    hosts = nodes_with(graph, traits.hosts)
     if not hosts:
-        raise ScenarioError(f'the topology has no {known.hosts}')
+        raise ScenarioError(f'The topology has no {traits.hosts}.')
     if section.nodes is not None:
         chosen = named(section.nodes, graph.number_of_nodes(), 'node')
         if invalid := sorted(set(chosen) - set(hosts)):
-            raise ScenarioError(f'node {invalid[0]} is not one of the {role}, {_listed(hosts)}')
+            raise ScenarioError(f'Node {invalid[0]} is not one of the {role}, {_listed(hosts)}.')
         return tuple(chosen)
     count = section.count or 0
     if section.fraction is not None:
         count = floor(section.fraction * len(hosts) + 1e-9)  # 0.29 * 100 is just below 29
         if section.fraction and not count:
             raise ScenarioError(
-                f'a fraction of {section.fraction:g} of {len(hosts)} {role} is less than one node. '
-                'Raise it, or use count'
+                f'A fraction of {section.fraction:g} of {len(hosts)} {role} is less than one '
+                'node. Increase `fraction`, or use `count`.'
             )
     if count > len(hosts):
-        raise ScenarioError(f'must be at most the number of {role} ({len(hosts)}), not {count}')
+        raise ScenarioError(f'Expected at most the number of {role} ({len(hosts)}), found {count}.')
     if section.where == 'cut':
         return tuple(sorted(hosts_at_the_cut(graph, hosts)[:count]))
-    order = seeds.stream('byzantine', role=f'{known.hosts}s').permutation(len(hosts))
+    order = seeds.stream('byzantine', role=f'{traits.hosts}s').permutation(len(hosts))
     return tuple(sorted(hosts[k] for k in order[:count]))
 
 
@@ -147,33 +155,37 @@ def _listed(hosts: Sequence[int]) -> str:
 
 
 def _check_nodes(
-    place: Place, section: Byzantine, graph: nx.Graph[int], known: Role, seeds: Seeds
+    place: Place, section: Byzantine, graph: nx.Graph[int], traits: Role, seeds: Seeds
 ) -> Iterator[Violation]:
-    given = [key for key in ('count', 'fraction', 'nodes') if getattr(section, key) is not None]
-    if len(given) != 1:
-        found = ' and '.join(given) or 'none'
-        message = f'expected exactly one of count, fraction and nodes, but found {found}'
+    keys = [key for key in ('count', 'fraction', 'nodes') if getattr(section, key) is not None]
+    if len(keys) != 1:
+        listed = ' and '.join(keys) or 'none'
+        message = f'Expected exactly one of `count`, `fraction` and `nodes`, found {listed}.'
         yield Violation(place, message, at_key=True)
         return
     if section.where == 'cut' and section.nodes is not None:
         yield Violation(
-            (*place, 'where'), 'applies only with count or fraction; remove it when nodes is given'
+            (*place, 'where'),
+            '`where` applies only with `count` or `fraction`. Remove it when `nodes` is set.',
         )
-    role, key = str(place[-1]), given[0]
+    role, key = str(place[-1]), keys[0]
     try:
-        attackers = _devices(role, section, graph, known, seeds)
+        attackers = _devices(role, section, graph, traits, seeds)
     except ScenarioError as error:
         yield Violation((*place, key), error.messages)
         return
-    hosts = nodes_with(graph, known.hosts)
-    if len(attackers) == len(hosts) and _are_peers(known):
+    hosts = nodes_with(graph, traits.hosts)
+    if len(attackers) == len(hosts) and _are_peers(traits):
         message = (
-            f'all {len(hosts)} {role} are Byzantine; at least one must be honest, because '
-            'accuracy is measured on honest models'
+            f'All {len(hosts)} {role} are Byzantine. At least one must be honest, because '
+            'accuracy is measured on honest models.'
         )
         yield Violation((*place, key), message)
     elif len(attackers) == len(hosts) and section.holds_data is False:
-        message = f'all {len(hosts)} {role} are Byzantine, so none would hold the training data'
+        message = (
+            f'All {len(hosts)} {role} are Byzantine, so none would hold the training data. '
+            'Keep at least one honest, or set `holds_data: true`.'
+        )
         yield Violation((*place, key), message)
 
 
@@ -182,17 +194,19 @@ def _check_added(role: str, section: Byzantine, topology: Choice) -> Iterator[Vi
     if role not in WORKER_ROLES:
         for key in ('added', 'holds_data'):
             if getattr(section, key) is not None:
-                message = f'applies to workers, not to {role}. Remove it'
+                message = f'`{key}` applies only to workers, not to {role}. Remove it.'
                 yield Violation(('adversary', role, key), message, at_key=True)
     elif section.added and section.count is None:
         message = (
-            'requires `count`, the number of workers to add. Use count instead of fraction or nodes'
+            '`added` requires `count`, the number of workers to add. Use `count` instead of '
+            '`fraction` or `nodes`.'
         )
         yield Violation(('adversary', role, 'added'), message, at_key=True)
     elif section.added:
         message = (
-            f'needs a topology with a workers option, but {topology.name} has none. Count the '
-            'Byzantine workers in the topology, and use holds_data: false instead'
+            f'`added` requires a topology with a `workers` option, but {topology.name} has '
+            'none. Include the Byzantine workers in the topology and set `holds_data: false` '
+            'instead.'
         )
         yield Violation(('adversary', role, 'added'), message, at_key=True)
 
@@ -200,23 +214,25 @@ def _check_added(role: str, section: Byzantine, topology: Choice) -> Iterator[Vi
 def _check_period(place: Place, section: Byzantine) -> Iterator[Violation]:
     start, end = section.from_, section.until
     if end is not None and end.count <= 0:
-        yield Violation((*place, 'until'), 'must be greater than 0, or the attack never starts')
-    elif start is not None and end is not None and _is_late(start, end):
-        earliest = f'from ({format_attack_time(start)})'
         yield Violation(
-            (*place, 'until'), f'{format_attack_time(end)} must be later than {earliest}'
+            (*place, 'until'), '`until` must be greater than 0. Otherwise, the attack never starts.'
+        )
+    elif start is not None and end is not None and _is_empty_period(start, end):
+        earliest = f'`from` ({format_attack_time(start)})'
+        yield Violation(
+            (*place, 'until'), f'`until` ({format_attack_time(end)}) must be later than {earliest}.'
         )
 
 
-def _is_late(start: AttackTime, end: AttackTime) -> bool:
+def _is_empty_period(start: AttackTime, end: AttackTime) -> bool:
     return start.unit == end.unit and start.count >= end.count
 
 
-def _misfits(
-    attack: Choice[AttackProperties], role: str, known: Role, kind: str, data: Dataset | None
+def _attack_errors(
+    attack: Choice[AttackProperties], role: str, traits: Role, algorithm: str, data: Dataset | None
 ) -> Iterator[str]:
     """Yield the reasons why nodes in a role cannot carry out an attack."""
-    yield from known.problems(attack, role, kind)
+    yield from traits.problems(attack, role, algorithm)
     properties = attack.properties
     if properties.changes('data') and data is not None:
         task = data.task

@@ -1,4 +1,4 @@
-"""Start and end of an attack, as a number of rounds or a simulated time."""
+"""Parse and format the start and end of an attack, in rounds or simulated time."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def parse_attack_time(text: object) -> AttackTime:
     """
     if not isinstance(text, str):
         raise QuantityError(
-            f'must be a number of rounds or a time, such as {_EXAMPLES}, not {text!r}'
+            f'Expected a number of rounds or a time, such as {_EXAMPLES}, found {text!r}.'
         )
     if match := _ROUNDS.fullmatch(text.strip()):
         return AttackTime(int(match[1]), 'rounds')
@@ -39,10 +39,10 @@ def parse_attack_time(text: object) -> AttackTime:
         seconds = parse_quantity(text, Seconds)
     except QuantityError:
         raise QuantityError(
-            f'{text!r} is not a number of rounds or a time; write {_EXAMPLES}'
+            f'Expected a number of rounds or a time, such as {_EXAMPLES}, found {text!r}.'
         ) from None
     if seconds < 0:
-        raise QuantityError(f'{text!r} must not be negative; write {_EXAMPLES}')
+        raise QuantityError(f'Expected a non-negative time, found {text!r}.')
     return AttackTime(seconds, 'seconds')
 
 

@@ -25,8 +25,8 @@ def _checked(data: object) -> object:
         sizes = list(data.values())
     if not sizes or not all(_is_size(size) for size in sizes):
         raise ValueError(
-            f'must be an integer from 1 to {MAX_BATCH_SIZE} or full, a list with one value per '
-            'worker, or a mapping such as {0..3: 16, 4: full}'
+            f'Expected an integer from 1 to {MAX_BATCH_SIZE} or `full`, a list with one value per '
+            f'worker, or a mapping such as {{0..3: 16, 4: full}}, found {data!r:.60}.'
         )
     return data
 
@@ -40,7 +40,7 @@ _SIZE = {'anyOf': [{'type': 'integer', 'minimum': 1, 'maximum': MAX_BATCH_SIZE},
 BatchSizes: TypeAlias = Annotated[
     Any,
     BeforeValidator(_checked),
-    TypeLabel('whole number, full, list or mapping'),
+    TypeLabel('integer, full, list or mapping'),
     WithJsonSchema(
         {
             'anyOf': [
@@ -76,7 +76,7 @@ def batch_sizes(batch: Any, workers: int) -> list[int | None]:
     if isinstance(batch, list):
         if len(batch) != workers:
             raise ScenarioError(
-                f'expected one batch size per worker or replica ({workers}), but found {len(batch)}'
+                f'Expected one batch size per worker or replica ({workers}), found {len(batch)}.'
             )
         return [_size(item) for item in batch]
     if not isinstance(batch, dict):

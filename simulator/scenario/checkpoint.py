@@ -1,4 +1,4 @@
-"""The scenario section `checkpoint`."""
+"""The `checkpoint` section of a scenario."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ def _parse(text: object) -> Every | Literal['auto']:
     except QuantityError:
         every = None
     if every is None or every.unit == 'epochs':
-        raise QuantityError(f"expected auto, '30 min' or '100 steps', found {text!r:.40}")
+        raise QuantityError(
+            f"Expected `auto` or an interval such as '30 min' or '100 steps', found {text!r:.40}."
+        )
     return every
 
 
@@ -55,7 +57,7 @@ class Checkpoint(Section):
     """Additional nodes that replace those lost to `node_failures`. Repaired nodes become spares."""
 
     def settings(self) -> Checkpointing:
-        """Return the section in the form that the cluster uses."""
+        """Convert this section to the `Checkpointing` settings that the cluster uses."""
         settings = Checkpointing(self.save, self.restart, self.spare_nodes)
         if isinstance(self.every, str):
             return settings
@@ -71,19 +73,25 @@ def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:
         return
     if scenario.parallelism is None and scenario.training.builtin not in SPLIT_MODELS:
         message = (
-            f'requires `parallelism` or one of {", ".join(SPLIT_MODELS)}, but the training '
-            f'algorithm is {scenario.training.name}, whose workers recover from their peers. '
-            'Remove the section'
+            f'`checkpoint` requires `parallelism` or one of {", ".join(SPLIT_MODELS)}, but '
+            f'the training algorithm is {scenario.training.name}, whose workers recover from '
+            'their peers. Remove the section.'
         )
         yield Violation(('checkpoint',), message, at_key=True)
     elif not any(fault.builtin == 'node_failures' for fault in cluster.faults):
         if section.every == 'auto':
             message = (
-                'auto needs a failure rate. Add node_failures to cluster.faults, or give an '
-                'interval such as 30 min'
+                '`every: auto` requires a failure rate. Add `node_failures` to '
+                "`cluster.faults`, or specify an interval such as '30 min'."
             )
             yield Violation(('checkpoint', 'every'), message)
         if section.spare_nodes:
-            warn('checkpoint.spare_nodes has no effect: cluster.faults has no node_failures')
+            warn(
+                '`checkpoint.spare_nodes` has no effect because `cluster.faults` has no '
+                '`node_failures`.'
+            )
         if section.restart and not cluster.faults:
-            warn('checkpoint.restart has no effect: nothing crashes without cluster.faults')
+            warn(
+                '`checkpoint.restart` has no effect because nothing crashes without '
+                '`cluster.faults`.'
+            )

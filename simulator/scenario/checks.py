@@ -16,8 +16,9 @@ from typing import Any, TypeVar
 import networkx as nx
 
 from simulator.catalogue import Choice, Violation
+from simulator.catalogue.problems import MISSING_KEY
 from simulator.cluster.outages import Names, named
-from simulator.errors import BosphorusError, ScenarioError
+from simulator.errors import BosphorusError, ScenarioError, as_sentence
 from simulator.learning import Dataset, Model
 from simulator.learning.augmentation import check_images
 from simulator.learning.borrowed import with_borrowers
@@ -62,7 +63,7 @@ Find = Callable[[str], Any]
 
 
 def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violation]:
-    """Yield the inconsistencies in a run, and any reason why it could not finish.
+    """Yield an error for each inconsistency in a run and each reason why it cannot finish.
 
     Parameters
     ----------
@@ -74,14 +75,14 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     yield from check_checkpoint(scenario)
     cluster, seed = scenario.cluster, scenario.seed
     # Overrides are checked one at a time, so that each error is reported.
-    plain = cluster.model_copy(update={'overrides': Overrides()})
+    without_overrides = cluster.model_copy(update={'overrides': Overrides()})
     topology = ('cluster', 'topology', cluster.topology.name)
-    world = yield from _built(topology, lambda: world_of(plain, seed))
+    world = yield from _built(topology, lambda: world_of(without_overrides, seed))
     if world is None:
         return
-    wrong = list(_check_names(cluster, world))
-    yield from wrong
-    if not wrong and cluster.overrides != Overrides():
+    name_errors = list(_check_names(cluster, world))
+    yield from name_errors
+    if not name_errors and cluster.overrides != Overrides():
         world = world_of(cluster, seed)
     stragglers = ('cluster', 'stragglers', cluster.stragglers.name)
     hosts = world.network.hosts
@@ -99,7 +100,7 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
         setup = yield from _check_learning(scenario, scenario.learning, parts, borrowers)
         yield from _check_max_norm(scenario, world)
         yield from check_rule_inputs(scenario.training, scenario.learning, scenario.stop)
-        yield from _check_limits(scenario.training, scenario.learning)
+        yield from _check_clipping(scenario.training, scenario.learning)
         yield from _check_full_gradient(scenario, setup)
     data = setup.data if setup else None
     yield from check_adversary(scenario, world.graph, Seeds(seed), data)
@@ -115,21 +116,31 @@ def _check_sections(scenario: Scenario) -> Iterator[Violation]:
         return
     if scenario.training.properties.learns:
         if scenario.learning is None:
-            yield Violation(('learning',), f'is missing; {name} trains a model', at_key=True)
+            yield Violation(
+                ('learning',),
+                f'{MISSING_KEY} {name} trains a model, so it requires this section.',
+                at_key=True,
+            )
         if not stop.model_fields_set:
-            yield Violation(('stop',), 'is missing; give rounds, epochs or time', at_key=True)
+            yield Violation(
+                ('stop',), f'{MISSING_KEY} Set `rounds`, `epochs` or `time`.', at_key=True
+            )
         elif not _ends(scenario):
             warn(
-                'stop: the run never ends if it does not reach this accuracy or loss. '
-                'Add rounds, epochs or time as a limit'
+                'stop: The run will never end if it does not reach the target accuracy or '
+                'loss. Add `rounds`, `epochs` or `time` as a limit.'
             )
         return
     for key in ('learning', 'evaluate'):
         if key in scenario.model_fields_set:
-            message = f'is not used by {name}, which trains no model; remove it'
+            message = f'{name} trains no model, so it does not use this section. Remove it.'
             yield Violation((key,), message, at_key=True)
     for key in sorted(stop.model_fields_set - {'time'}):
-        yield Violation(('stop', key), f'is never reached by {name}; use stop.time', at_key=True)
+        yield Violation(
+            ('stop', key),
+            f'{name} does not support this stop condition. Use `stop.time`.',
+            at_key=True,
+        )
 
 
 def _ends(scenario: Scenario) -> bool:
@@ -140,33 +151,35 @@ def _ends(scenario: Scenario) -> bool:
 
 
 def _check_timeless(scenario: Scenario) -> Iterator[Violation]:
-    """Reject settings that a workload without simulated time would ignore."""
+    """Yield errors for settings that a workload without simulated time would ignore."""
     name, section = scenario.training.name, scenario.learning
     unused: list[tuple[str, ...]] = [
-        (key,) for key in ('stop', 'evaluate') if key in _chosen(scenario)
+        (key,) for key in ('stop', 'evaluate') if key in _non_default_keys(scenario)
     ]
     # Scenarios stored by earlier releases spell out the former defaults of these two settings.
-    chosen = _chosen(scenario.cluster) - {'topology', 'routing'}
-    if _chosen(scenario.cluster.retransmit) <= {'max_timeout'}:
+    chosen = _non_default_keys(scenario.cluster) - {'topology', 'routing'}
+    if _non_default_keys(scenario.cluster.retransmit) <= {'max_timeout'}:
         chosen.discard('retransmit')
     unused += [('cluster', key) for key in sorted(chosen)]
     if section is None:
         yield Violation(
-            ('learning',), f'is missing; {name} samples gradients of a model', at_key=True
+            ('learning',),
+            f'{MISSING_KEY} {name} samples gradients of a model, so it requires this section.',
+            at_key=True,
         )
     else:
         ignored = {'lr_schedule', 'simulate_as', 'validation'}
-        unused += [('learning', key) for key in sorted(_chosen(section) & ignored)]
+        unused += [('learning', key) for key in sorted(_non_default_keys(section) & ignored)]
     for place in unused:
-        message = f'is not used by {name}, which takes no simulated time; remove it'
+        message = f'{name} does not simulate time, so it does not use this setting. Remove it.'
         yield Violation(place, message, at_key=True)
 
 
-def _chosen(section: Section) -> set[str]:
+def _non_default_keys(section: Section) -> set[str]:
     """Return the keys that are explicitly set to a non-default value."""
     fields = type(section).model_fields
-    given = {key for key in section.model_fields_set if key in fields}
-    return {key for key in given if getattr(section, key) != fields[key].default}
+    explicit = {key for key in section.model_fields_set if key in fields}
+    return {key for key in explicit if getattr(section, key) != fields[key].default}
 
 
 def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
@@ -174,8 +187,8 @@ def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
     network = world.network
     if cluster.link.upload is not None and not len(uplinks_of(network)):
         message = (
-            'is the bandwidth from hosts to switches, but this topology has no switch; use '
-            'cluster.overrides'
+            '`upload` sets the bandwidth from hosts to switches, but this topology has no '
+            'switch. Use `cluster.overrides` instead.'
         )
         yield Violation(('cluster', 'link', 'upload'), message, at_key=True)
     find: dict[str, Find] = {
@@ -185,24 +198,26 @@ def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
     }
     for kind in ('links', 'devices'):
         for name in getattr(cluster.overrides, kind):
-            yield from _found(find[kind], name, ('cluster', 'overrides', kind, name), at_key=True)
+            yield from _check_exists(
+                find[kind], name, ('cluster', 'overrides', kind, name), at_key=True
+            )
     for k, fault in enumerate(cluster.faults):
         place: tuple[str | int, ...] = ('cluster', 'faults', k, fault.name)
         for option in find.keys() & fault.options.keys():
             names = fault.options[option]
             for name in names if isinstance(names, list) else [names]:
                 if name is not None:
-                    yield from _found(find[option], str(name), (*place, option))
-            if option == 'nodes' and not _reach_each_other(world, names):
+                    yield from _check_exists(find[option], str(name), (*place, option))
+            if option == 'nodes' and not _are_connected(world, names):
                 message = (
-                    'these nodes would also be cut off from each other, because they are '
-                    'connected only through other nodes; include their switch if it connects '
-                    'no other hosts, as in a dumbbell'
+                    'These nodes would also be cut off from each other, because they are '
+                    'connected only through other nodes. Include their switch if it connects '
+                    'no other hosts, as in a dumbbell.'
                 )
                 yield Violation((*place, option), message)
 
 
-def _reach_each_other(world: World, names: Names) -> bool:
+def _are_connected(world: World, names: Names) -> bool:
     """Return whether the named hosts are connected in the subgraph of the named nodes."""
     try:
         nodes = named(names, world.network.nodes, 'node')
@@ -213,7 +228,7 @@ def _reach_each_other(world: World, names: Names) -> bool:
     return not hosts or {*hosts} <= nx.node_connected_component(among, hosts[0])
 
 
-def _found(
+def _check_exists(
     find: Find, name: str, place: tuple[str | int, ...], *, at_key: bool = False
 ) -> Iterator[Violation]:
     try:
@@ -225,13 +240,13 @@ def _found(
 def _check_learning(
     scenario: Scenario, section: Learning, workers: int, borrowers: Sequence[int]
 ) -> Generator[Violation, None, LearningSetup | None]:
-    """Check that the dataset, a model for it and a shard per worker can be built."""
+    """Check that the dataset, the model and the per-worker shards can be built."""
     seeds = Seeds(scenario.seed)
     place = ('learning', 'data', section.data.name)
     data = yield from _built(place, lambda: _dataset_if_present(section, seeds.seed))
     if data is None:
         return None
-    shards = yield from _check_parts(section, data, seeds, workers, borrowers)
+    shards = yield from _check_data_splits(section, data, seeds, workers, borrowers)
     place = ('learning', 'model', section.model.name)
     model = yield from _built(place, lambda: section.model(data.task))
     if model is None:
@@ -242,7 +257,7 @@ def _check_learning(
     if 'grams' in scenario.evaluate.also:
         yield from _built(('evaluate', 'also'), lambda: check_grams(model))
     if shards is not None:
-        yield from _check_single(section, model, workers)
+        yield from _check_batch_norm(section, model, workers)
     if isinstance(model, Ngram):
         place = ('learning', 'optimizer', section.optimizer.name)
         yield from _built(place, lambda: check_counting(section.optimizer()))
@@ -250,41 +265,47 @@ def _check_learning(
         yield from _built(
             ('learning', 'start'), lambda: check_start(section, scenario.seed, model, data)
         )
-    how = section.distillation
-    if how is not None and not is_to_come(Path(how.teacher)):
+    distillation = section.distillation
+    if distillation is not None and not is_to_come(Path(distillation.teacher)):
         place = ('learning', 'distillation', 'teacher')
-        yield from _built(place, lambda: teacher_of(how, data, model, seeds.seed))
+        yield from _built(place, lambda: teacher_of(distillation, data, model, seeds.seed))
     return None if shards is None else LearningSetup(data, shards, model)
 
 
 def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
-    """Return the dataset, or warn and return None if it is missing and downloads are disabled."""
+    """Load the dataset, or return None with a warning if it has not been downloaded."""
     try:
         return dataset_of(section.data, seed)
     except NotDownloadedError as error:
-        warn(f'{error}. The partition, the model and the training algorithm were not checked')
+        warn(
+            f'{as_sentence(str(error))} The partition, the model and the training algorithm '
+            'were not checked.'
+        )
         return None
 
 
-def _check_single(section: Learning, model: Model, workers: int) -> Iterator[Violation]:
+def _check_batch_norm(section: Learning, model: Model, workers: int) -> Iterator[Violation]:
     """Reject a batch size of 1 if the model applies batch normalization to dense layers."""
-    units = [layer for layer in model.layers if layer.name.endswith('batch_norm')]
+    norm_layers = [layer for layer in model.layers if layer.name.endswith('batch_norm')]
     if 1 in batch_sizes(section.batch_size, workers) and any(
-        len(layer.outputs or ()) == 1 for layer in units
+        len(layer.outputs or ()) == 1 for layer in norm_layers
     ):
-        message = 'must be at least 2: batch normalization of a single sample always gives 0'
+        message = (
+            'The batch size must be at least 2, because batch normalization of a single '
+            'sample always returns 0.'
+        )
         yield Violation(('learning', 'batch_size'), message, at_key=True)
 
 
-def _check_parts(
+def _check_data_splits(
     section: Learning, data: Dataset, seeds: Seeds, workers: int, borrowers: Sequence[int]
 ) -> Generator[Violation, None, Shards | None]:
     """Check that the dataset can be split, augmented, partitioned and batched."""
     validation = section.validation
     if validation is not None:
-        kept = seeds.stream('validation')
+        rng = seeds.stream('validation')
         split = yield from _built(
-            ('learning', 'validation'), lambda: with_validation(data, validation.fraction, kept)
+            ('learning', 'validation'), lambda: with_validation(data, validation.fraction, rng)
         )
         data = split or data
     if section.augmentation is not None:
@@ -315,7 +336,10 @@ def _check_held_out(
 
 
 def _check_max_norm(scenario: Scenario, world: World) -> Iterator[Violation]:
-    """Reject max-norm on sharded servers, which cannot compute the norm of a unit's weights."""
+    """Reject a max-norm constraint if the model is sharded across servers.
+
+    A server that holds only one shard cannot compute the norm of a neuron's incoming weights.
+    """
     section, options = scenario.learning, scenario.training.options
     if section is None or section.regularization.max_norm is None:
         return
@@ -324,19 +348,23 @@ def _check_max_norm(scenario: Scenario, world: World) -> Iterator[Violation]:
     servers = sum(data.get('role') == 'server' for _, data in world.graph.nodes(data=True))
     shards = options['shards'] or servers
     if shards > 1 and options['local_steps'] == 1 and options['local_growth'] == 1:
-        message = f'needs the whole model, but it is split into {shards} shards; use shards: 1'
+        message = (
+            f'`max_norm` requires the whole model, but the model is split into {shards} '
+            'shards. Set `shards: 1`.'
+        )
         yield Violation(('learning', 'regularization', 'max_norm'), message, at_key=True)
 
 
-def _check_limits(training: Choice, section: Learning) -> Iterator[Violation]:
+def _check_clipping(training: Choice, section: Learning) -> Iterator[Violation]:
     """Reject gradient clipping if the gradient is computed in micro-batches."""
     count = 1 if training.is_own else training.options.get('micro_batches', 1)
     for key in ('max_grad_norm', 'clip_value') if count > 1 else ():
         limit = getattr(section.regularization, key)
         if limit is not None:
             message = (
-                f'(={limit:g}) would clip each of the {count} micro-batches separately, not '
-                'the gradient of the mini-batch; use micro_batches: 1, or l2'
+                f'`{key}: {limit:g}` would clip each of the {count} micro-batches separately '
+                'instead of the gradient of the mini-batch. Set `micro_batches: 1`, or use '
+                '`l2`.'
             )
             yield Violation(('learning', 'regularization', key), message, at_key=True)
 
@@ -347,7 +375,8 @@ def _check_full_gradient(scenario: Scenario, setup: LearningSetup | None) -> Ite
     section = scenario.learning
     if scenario.training.properties.timeless and section and setup and setup.model.noise:
         message = (
-            f'{name} needs the exact full gradient, which dropout makes random; remove dropout'
+            f'{name} requires the exact full gradient, but dropout makes the gradient random. '
+            'Remove `dropout`.'
         )
         yield Violation(('learning', 'model', section.model.name), message, at_key=True)
 
@@ -375,7 +404,7 @@ def _check_training(
 def _built(
     place: tuple[str | int, ...], build: Callable[[], Built]
 ) -> Generator[Violation, None, Built | None]:
-    """Return the result of *build*. If it raises an error, yield that and return None."""
+    """Call *build* and return its result, or yield its error as a violation and return None."""
     try:
         return build()
     except BosphorusError as error:
@@ -386,5 +415,4 @@ def _built(
 def _message_of(error: Exception, name: str) -> str:
     """Return an error's message without the leading component name."""
     text = error.messages if isinstance(error, ScenarioError) else str(error)
-    text = text.removeprefix(f'{name}: ')
-    return text if text.endswith('...') else text.removesuffix('.')
+    return text.removeprefix(f'{name}: ')

@@ -17,10 +17,10 @@ __all__ = ['detour', 'having']
 
 
 def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[bool]:
-    """Return a mask of the scenario trees that use every component named in the key *path*.
+    """Return, for each scenario tree, whether the dotted key *path* applies to it.
 
-    If no tree does, select the trees that have no conflicting component. If all conflict, select
-    all of them.
+    A key applies to the trees that use every component that it names. If there are none, it applies
+    to the trees without a conflicting component. If all trees conflict, it applies to all of them.
     """
     matches = [_has(tree, path, shape) for tree in trees]
     if not any(matches):
@@ -29,10 +29,13 @@ def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[boo
 
 
 def detour(tree: Node, path: Sequence[str], shape: Shape) -> str:
-    """Return the component in *tree* that conflicts with one named in *path*, or '' if none."""
+    """Return the component that *tree* selects instead of the one named in *path*.
+
+    The result is '' if there is no such conflict.
+    """
     for key, node in zip(path, tree.trail(tuple(path)), strict=False):
         if shape.catalogue is not None and key in shape.names:
-            others = [name for name in _chosen(node.value) if name != key]
+            others = [name for name in _selected_names(node.value) if name != key]
             if others and others[0] in shape.names:
                 return str(others[0])
         shape = shape.at(key)
@@ -47,16 +50,16 @@ def _has(tree: Node, path: Sequence[str], shape: Shape) -> bool:
         if value is None:
             return False
         chosen = shape.catalogue is not None and key in shape.names and value is not ...
-        if chosen and _chosen(value) != [key]:
+        if chosen and _selected_names(value) != [key]:
             return False
         default, shape = shape.default(key), shape.at(key)
     return True
 
 
-def _chosen(value: Any) -> list[Any]:
-    """Return the names of the selected components; a list may select several."""
+def _selected_names(value: Any) -> list[Any]:
+    """Return the names of the components that *value* selects."""
     if isinstance(value, Choice):
         return [value.key]
     if isinstance(value, list):
-        return [name for item in value for name in _chosen(item.value)]
+        return [name for item in value for name in _selected_names(item.value)]
     return list(value) if isinstance(value, dict) else [value] * (value is not None)

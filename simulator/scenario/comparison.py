@@ -1,4 +1,4 @@
-"""Validate the `compare` section: the metric and the baseline of the report.
+"""Validate the `compare` section, which sets the report's metric and baseline.
 
 ::
 
@@ -41,7 +41,7 @@ def read_comparison(
     node: Node | None, variants: Iterable[str], varied: Mapping[str, Sequence[Node]],
     problems: list[Problem],
 ) -> dict[str, Any]:  # fmt: skip
-    """Return the keys set in `compare`, and append any errors to *problems*."""
+    """Parse the `compare` section, appending any errors to *problems*."""
     if node is None or node.value is None:
         return {}
     file = Node({'compare': node}, node.mark)
@@ -72,36 +72,42 @@ def misfits(by: str, node: Node | None, specs: Sequence[RunSpec]) -> Iterable[Pr
     algorithms = dict.fromkeys(spec.scenario.training.name for spec in specs)
     message = ''
     if not any(is_measured(by, kind) for kind in algorithms):
-        kinds, verb = (MEASURED_IN[by], 'is') if by in MEASURED_IN else (algorithms, 'is not')
-        where = f'{verb} measured if training is {" or ".join(kinds)}'
-        remedy = f'use {default_measure(spec.resolved for spec in specs).by}, or remove this key'
-        message = f'{where}; {remedy}'
+        kinds, verb = (MEASURED_IN[by], 'is only') if by in MEASURED_IN else (algorithms, 'is not')
+        default = default_measure(spec.resolved for spec in specs).by
+        remedy = f'Use `{default}`, or remove this key.'
+        message = f'{verb} measured when `training` is {" or ".join(kinds)}. {remedy}'
     elif all(lacking(by, spec.scenario) for spec in specs):
-        message = f'needs {lacking(by, specs[0].scenario)}'
+        message = f'requires {lacking(by, specs[0].scenario)}'
     if message:
-        yield _problem(f'{by} {message}', 'compare.by', node.value.get('by', node))
+        yield _problem(f'`{by}` {message}', 'compare.by', node.value.get('by', node))
 
 
 def lacking(by: str, scenario: Scenario) -> str:
-    """Describe the missing prerequisite of the metric *by* and how to add it, or return ''."""
+    """Describe the prerequisite of the metric *by* that a scenario lacks.
+
+    The result completes the sentence "The metric requires ...". It is '' if nothing is missing.
+    """
     from simulator.scenario.known import scored_by
 
     if by.endswith('_to_target') and not target_of(scenario.model_dump()):
-        return 'a target; set evaluate.target or evaluate.target_loss'
+        return 'a target. Set `evaluate.target` or `evaluate.target_loss`.'
     by = SYNONYMS.get(by, by)
     if by == 'final_perplexity' and scored_by(scenario) != 'perplexity':
-        return 'a dataset for next-token prediction, such as text'
+        return 'a dataset for next-token prediction, such as `text`.'
     if by.endswith('_accuracy') and scored_by(scenario) == 'loss':
-        return 'a model that predicts labels; use final_loss'
+        return 'a model that predicts labels. Use `final_loss` instead.'
     if by == 'lowest_accuracy' and _holds_one_model(scenario):
         kind = scenario.training.name
-        return f'nodes with different models, but {kind} has a single model; use final_accuracy'
+        return (
+            f'nodes with different models, but {kind} has a single model. Use '
+            '`final_accuracy` instead.'
+        )
     if by == 'first_layer_gradient' and 'gradient_norms' not in scenario.evaluate.also:
-        return 'evaluate: {also: [gradient_norms]}'
+        return 'per-layer gradient norms. Add `gradient_norms` to `evaluate.also`.'
     if by == 'attack_success_rate' and not _has_target_attack(scenario):
-        return 'a targeted attack, such as backdoor; set adversary.workers.attack'
+        return 'a targeted attack, such as `backdoor`. Set `adversary.workers.attack`.'
     if by == 'lie_spread' and getattr(scenario.adversary, 'ranks', None) is None:
-        return 'Byzantine ranks; set adversary.ranks'
+        return 'Byzantine ranks. Set `adversary.ranks`.'
     return ''
 
 

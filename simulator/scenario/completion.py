@@ -23,7 +23,7 @@ Place = tuple[str | int, ...]
 
 
 class Completed(NamedTuple):
-    """A scenario, and how its `f` was chosen if it was not set explicitly.
+    """A validated scenario, with a record of how a default `f` was chosen.
 
     Attributes
     ----------
@@ -37,7 +37,7 @@ class Completed(NamedTuple):
 
 
 def completed(data: Mapping[str, Any]) -> Completed:
-    """Build a scenario from plain data.
+    """Validate plain data as a scenario and fill in the derived settings.
 
     Raises
     ------
@@ -60,7 +60,7 @@ def completed(data: Mapping[str, Any]) -> Completed:
 
 
 def _missing_f(data: Any, shape: Shape, place: Place) -> Iterator[Place]:
-    """Yield the path to the options of each component whose required `f` is missing."""
+    """Yield the paths of the components that require `f` but do not set it."""
     if isinstance(data, list):
         for index, item in enumerate(data):
             yield from _missing_f(item, shape.at(index), (*place, index))
@@ -106,7 +106,10 @@ def _added_workers(scenario: Scenario) -> dict[Place, Any]:
 
 
 def _with_values(data: Mapping[str, Any], values: Mapping[Place, Any]) -> Mapping[str, Any]:
-    """Return a copy of *data* with values set, expanding bare names on a path to ``{name: {}}``."""
+    """Return a copy of *data* with *values* set at their paths.
+
+    A bare component name along a path is expanded to ``{name: {}}``.
+    """
     result = deepcopy(dict(data))
     for (*parents, last), value in values.items():
         parent: Any = result

@@ -26,7 +26,10 @@ COUNT: Final = 'the number of Byzantine workers'
 
 
 def default_f(scenario: Scenario) -> tuple[int, str]:
-    """Return the default f of a scenario's rules, and a noun phrase that describes it."""
+    """Return the default `f` for a scenario's aggregation rules, and a description of it.
+
+    The description is a noun phrase, for use in reports.
+    """
     training = scenario.training
     if training.builtin == 'resilience':
         return training.options['byzantine'], COUNT
@@ -35,7 +38,10 @@ def default_f(scenario: Scenario) -> tuple[int, str]:
         if training.builtin == 'guanyu':
             return _declared_by_guanyu(facts, training)
         if scenario.adversary is None:
-            warn('aggregation: f defaults to 0 because there is no adversary. Set f to change that')
+            warn(
+                'aggregation: `f` defaults to 0 because the scenario has no adversary. Set '
+                '`f` to tolerate Byzantine inputs.'
+            )
         if not facts.byzantine:
             return 0, COUNT
         aggregation = training.options.get('aggregation')
@@ -49,7 +55,7 @@ def default_f(scenario: Scenario) -> tuple[int, str]:
 
 
 def exceedance(f: int, *, clients: int, byzantine: int, sampled: int) -> float:
-    """Return the probability that a uniform sample of clients has more than f Byzantine ones.
+    """Return the probability that a uniform sample contains more than *f* Byzantine clients.
 
     Examples
     --------
@@ -86,7 +92,7 @@ def _declared_by_guanyu(facts: RunInfo, training: Choice) -> tuple[int, str]:
 
 
 def _per_round(facts: RunInfo, training: Choice) -> tuple[int, str]:
-    """Return a bound on the Byzantine clients of one round, assuming uniform sampling."""
+    """Return a bound on the number of Byzantine clients per round under uniform sampling."""
     updates = training.properties.aggregated(facts, **training.options)
     # Byzantine clients can answer first, so all selected clients count
     sampled = ceil(round(updates * training.options.get('over_selection', 1), 9))
@@ -104,11 +110,11 @@ def _per_round(facts: RunInfo, training: Choice) -> tuple[int, str]:
             f'a bound on the Byzantine clients that holds in {_percent(1 - RISK)} of rounds',
         )
     warn(
-        f'aggregation: f defaults to {limit}, the maximum that the rule allows for {updates} '
-        f'updates, but {_percent(risk(limit))} of rounds have more Byzantine clients. Sample '
-        'more clients per round, or set f'
+        f'aggregation: `f` defaults to {limit}, the maximum that the rule allows for '
+        f'{updates} updates, but {_percent(risk(limit))} of rounds have more Byzantine '
+        'clients. Sample more clients per round, or set `f`.'
     )
-    return limit, f'the most that the rule allows; {_percent(risk(limit))} of rounds exceed it'
+    return limit, f'the maximum that the rule allows; {_percent(risk(limit))} of rounds exceed it'
 
 
 def _per_neighborhood(facts: RunInfo, training: Choice, aggregation: Choice) -> tuple[int, str]:
@@ -120,29 +126,32 @@ def _per_neighborhood(facts: RunInfo, training: Choice, aggregation: Choice) -> 
     honest = [peer for peer in range(facts.workers) if peer not in attackers]
     sources = [neighborhood.sources(peer) for peer in honest]
     if options['redraw_every']:  # any peers may become neighbors
-        counts = [min(facts.byzantine, len(own)) for own in sources]
+        counts = [min(facts.byzantine, len(neighbors)) for neighbors in sources]
     else:
-        counts = [len(attackers.intersection(own)) for own in sources]
+        counts = [len(attackers.intersection(neighbors)) for neighbors in sources]
     f = max(counts, default=0)
     received = min(neighborhood.in_degrees)
     if (partners := protocol.properties.partners) is not None:
-        most = partners(facts.workers, **protocol.options)
-        f, received = int(min(f, most)), int(min(received, most))
+        max_partners = partners(facts.workers, **protocol.options)
+        f, received = int(min(f, max_partners)), int(min(received, max_partners))
     is_mix = aggregation.catalogue is MIXES
     rule = aggregation.properties.rule(**aggregation.options) if is_mix else aggregation
     limit = f if rule is None else _largest_f(rule, 1 + received)
     if f <= limit:
         return f, 'the largest number of Byzantine neighbors of an honest peer'
     warn(
-        f'aggregation: f defaults to {limit}, the maximum that the rule allows for '
+        f'aggregation: `f` defaults to {limit}, the maximum that the rule allows for '
         f'{1 + received} models, but a peer can have {f} Byzantine neighbors. Use a denser '
-        'graph, or set f'
+        'graph, or set `f`.'
     )
-    return limit, 'the most that the rule allows in the smallest neighborhood'
+    return limit, 'the maximum that the rule allows in the smallest neighborhood'
 
 
 def _largest_f(rule: Choice, count: int) -> int:
-    """Return the largest f that *rule* tolerates for *count* vectors (default: under half)."""
+    """Return the largest `f` that *rule* tolerates for *count* vectors.
+
+    A rule that declares no tolerance is assumed to tolerate fewer than half.
+    """
     declared = tolerance(rule, count)
     return (count - 1) // 2 if declared is None else max(0, declared)
 

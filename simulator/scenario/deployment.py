@@ -28,22 +28,25 @@ __all__ = [
     'site_size',
 ]
 
-SPLIT_THEMSELVES = ('pipeline', 'tensor_parallel', 'model_parallel')
+MODEL_PARALLEL_ALGORITHMS = ('pipeline', 'tensor_parallel', 'model_parallel')
 
 
 def architecture_of(scenario: Scenario) -> Architecture | None:
-    """Return the transformer that `learning.simulate_as` describes, if it describes one."""
+    """Return the transformer architecture in `learning.simulate_as`, or None if there is none."""
     choice = scenario.learning and scenario.learning.simulate_as
     return choice().architecture if choice else None
 
 
 def site_size(graph: nx.Graph[int]) -> int:
-    """Return the GPUs per site. A topology without sites is one site."""
+    """Return the number of GPUs per site. A topology without sites counts as one site."""
     return int(graph.graph.get('gpus_per_site') or len(nodes_with(graph, 'worker')))
 
 
 def plan_of(section: Parallelism, site: int) -> ParallelPlan:
-    """Return the parallel plan. `data` defaults to the smallest degree that fills whole sites."""
+    """Build the parallelism plan from the `parallelism` section.
+
+    `data` defaults to the smallest degree that fills whole sites.
+    """
     replica = section.tensor * section.pipeline
     data = section.data or lcm(replica, site) // replica
     return ParallelPlan(**{**dict(section), 'data': data, 'layers': tuple(section.layers)})
@@ -52,7 +55,7 @@ def plan_of(section: Parallelism, site: int) -> ParallelPlan:
 def deployment_of(
     scenario: Scenario, graph: nx.Graph[int], network: Network, devices: Devices
 ) -> Deployment | None:
-    """Return the deployment of a valid scenario; None if it has no `parallelism`."""
+    """Build the GPU deployment of a validated scenario, or return None without `parallelism`."""
     if scenario.parallelism is None:
         return None
     cluster = scenario.cluster
@@ -80,27 +83,35 @@ def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Vio
     """Yield the unmet requirements of `parallelism` that do not depend on the plan."""
     if architecture_of(scenario) is None:
         message = (
-            '`parallelism` needs the architecture of a decoder-only transformer. Name one, such as '
-            'llama3_70b, or write {transformer: {...}} or {huggingface: {path: config.json}}'
+            '`parallelism` requires the architecture of a decoder-only transformer. Specify '
+            'a model such as llama3_70b, or use {transformer: {...}} or {huggingface: {path: '
+            'config.json}}.'
         )
         yield Violation(('learning', 'simulate_as'), message, at_key=True)
     if device_profile_of(scenario.cluster) is None:
         message = (
-            '`parallelism` needs a device profile. Name a preset such as h100_80gb, or write '
-            '{profile: FILE} with a file from `bosphorus calibrate`'
+            '`parallelism` requires a device profile. Specify a preset such as h100_80gb, or '
+            'use {profile: FILE} with a file from `bosphorus calibrate`.'
         )
         yield Violation(('cluster', 'device'), message, at_key=True)
     gpus = nodes_with(graph, 'worker')
     if gpus != list(range(len(gpus))):
-        message = '`parallelism` needs the workers to be the first hosts. List servers last'
+        message = '`parallelism` requires the workers to be the first hosts. List the servers last.'
         yield Violation(('cluster', 'topology'), message, at_key=True)
     training = scenario.training
     properties = training.properties
-    if training.builtin in SPLIT_THEMSELVES or properties.timeless or not properties.learns:
-        message = f'{training.name} cannot be combined with `parallelism`. Remove one of them'
+    if (
+        training.builtin in MODEL_PARALLEL_ALGORITHMS
+        or properties.timeless
+        or not properties.learns
+    ):
+        message = f'{training.name} cannot be combined with `parallelism`. Remove one of them.'
         yield Violation(('training', training.name), message, at_key=True)
     if scenario.timing_only:
-        message = 'needs a trained model. Add learning.data and learning.model, or remove it'
+        message = (
+            'This setting requires a trained model, but the run is timing-only. Add '
+            '`learning.data` and `learning.model`, or remove the setting.'
+        )
         for key in ('epochs', 'accuracy', 'loss'):
             if getattr(scenario.stop, key) is not None:
                 yield Violation(('stop', key), message, at_key=True)
@@ -120,9 +131,9 @@ def check_plan(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
             degrees['data'] = plan.data
         size = plan.tensor * plan.pipeline * (section.data or 1)
         message = (
-            f'{" x ".join(degrees)} = {" x ".join(map(str, degrees.values()))} = {size} does not '
-            f"divide the cluster's {gpus} GPUs. Change the degrees, or use "
-            f'{-(-gpus // size) * size} GPUs'
+            f'{" x ".join(degrees)} = {" x ".join(map(str, degrees.values()))} = {size} does '
+            f"not divide the cluster's {gpus} GPUs. Change the degrees, or use "
+            f'{-(-gpus // size) * size} GPUs.'
         )
         yield Violation(('parallelism',), message, at_key=True)
         return

@@ -24,8 +24,9 @@ def _known_preset(written: str) -> str:
     if name := preset_name(written):
         return name
     raise ValueError(
-        f'unknown device {written!r:.40}. The presets are {", ".join(PRESETS)}. For another '
-        'device, give its sustained speed and memory, such as {speed: 400 TFLOPS, memory: 80 GB}'
+        f'Unknown device {written!r:.40}. Valid presets: {", ".join(PRESETS)}. For another '
+        'device, specify its sustained speed and memory, such as {speed: 400 TFLOPS, '
+        'memory: 80 GB}.'
     )
 
 
@@ -33,7 +34,10 @@ _NAMES: dict[str, Any] = {'type': 'string', 'examples': [*PRESETS]}
 
 
 class WithPreset(Section):
-    """A section whose omitted keys come from a device preset. A bare name selects the preset."""
+    """A section whose omitted keys are filled in from a device preset.
+
+    A string in place of the section selects the preset.
+    """
 
     shorthand: ClassVar[str] = 'preset'
 
@@ -63,11 +67,11 @@ class WithPreset(Section):
 
 
 class Device(WithPreset):
-    """Properties of every host."""
+    """Compute speed, memory and type of every host."""
 
     without: ClassVar[Mapping[str, str]] = dict.fromkeys(
         ('gpu', 'type', 'model', 'name'),
-        'to choose a device by name, write the name alone, as in device: A100',
+        'To select a device preset, use its name alone, as in `device: A100`.',
     )
 
     profile: InputFile | None = None
@@ -87,25 +91,25 @@ class Device(WithPreset):
         if not isinstance(path, str):
             return super()._supplied(data)
         if data.get('preset') is not None:
-            raise ValueError('give either a preset or a profile, not both')
+            raise ValueError('`preset` and `profile` cannot both be set. Remove one of them.')
         if {'speed', 'memory'} <= data.keys():  # a stored run opens without its input files
             return {}
         try:
             return settings_of(read_profile(path))
         except ScenarioError as error:
-            raise ValueError(str(error).replace('error: ', '').replace('\n', '; ')) from None
+            raise ValueError(str(error).replace('error: ', '').replace('\n', ' ')) from None
 
     def device_profile(self) -> DeviceProfile | None:
-        """Return the constants of the profile file or the preset, if there are any."""
+        """Return the device profile from the profile file or the preset, or None."""
         if self.profile is not None:
             return read_profile(self.profile)
         return PRESETS[self.preset].profile if self.preset else None
 
     def is_supplied(self, key: str) -> bool:
         """Return whether *key* has the value that the preset or the profile supplies."""
-        plain = Device(preset=self.preset, profile=self.profile)
-        supplied = plain.model_fields_set - {'preset', 'profile'}
-        return key in supplied and getattr(self, key) == getattr(plain, key)
+        defaults = Device(preset=self.preset, profile=self.profile)
+        supplied = defaults.model_fields_set - {'preset', 'profile'}
+        return key in supplied and getattr(self, key) == getattr(defaults, key)
 
     def notes(self) -> Iterator[str]:
         """Yield the line that `bosphorus check` prints about a preset or a profile."""

@@ -32,18 +32,18 @@ def differences(resolved: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str
         For each variant, the value of each dotted key, or None if it is not set.
     """
     by_variant: dict[str, dict[str, Any]] = {name: {} for name in resolved}
-    for place, shape, values in _apart(list(resolved.values()), SHAPE, ()):
+    for place, shape, values in _differing_paths(list(resolved.values()), SHAPE, ()):
         for name, value in zip(resolved, values, strict=True):
-            by_variant[name][dotted(place)] = _brief(value, shape, values)
+            by_variant[name][dotted(place)] = _without_defaults(value, shape, values)
     return by_variant
 
 
 def chosen(resolved: Mapping[str, Any]) -> dict[str, Any]:
     """Return a resolved run without the component options that have their default value."""
-    return dict(_brief(resolved, SHAPE))
+    return dict(_without_defaults(resolved, SHAPE))
 
 
-def _apart(
+def _differing_paths(
     values: Sequence[Any], shape: Shape, place: Place
 ) -> Iterator[tuple[Place, Shape, Sequence[Any]]]:
     """Yield the paths at which the values differ."""
@@ -56,34 +56,39 @@ def _apart(
             return
         [name] = names
         options = [value[name] for value in values]
-        inner = list(_within(options, shape.at(name), (*place, name)))
+        inner = list(_differing_children(options, shape.at(name), (*place, name)))
         # A differing option is reported with its component; a nested component on its own.
-        own = any(len(where) == len(place) + 2 and not kind.names for where, kind, _ in inner)
-        yield from [(place, shape, values)] if own else inner
+        has_differing_option = any(
+            len(where) == len(place) + 2 and not kind.names for where, kind, _ in inner
+        )
+        yield from [(place, shape, values)] if has_differing_option else inner
     elif shape.names and all(isinstance(value, Mapping) for value in values):
-        yield from _within(values, shape, place)
+        yield from _differing_children(values, shape, place)
     else:
         yield place, shape, values
 
 
-def _within(
+def _differing_children(
     values: Sequence[Any], shape: Shape, place: Place
 ) -> Iterator[tuple[Place, Shape, Sequence[Any]]]:
     for key in dict.fromkeys(key for value in values for key in value):
         inner = [value.get(key) for value in values]
-        yield from _apart(inner, shape.at(key), (*place, key))
+        yield from _differing_paths(inner, shape.at(key), (*place, key))
 
 
 def _name(value: Any) -> str:
     return str(next(iter(value), '') if isinstance(value, Mapping) else value)
 
 
-def _brief(value: Any, shape: Shape, others: Sequence[Any] = ()) -> Any:
-    """Drop options left at their defaults, unless the component in *others* has another value."""
+def _without_defaults(value: Any, shape: Shape, others: Sequence[Any] = ()) -> Any:
+    """Remove the component options that have their default value.
+
+    An option is kept if the same component in *others* has a different value for it.
+    """
     if not isinstance(value, Mapping):
         return value
     if shape.catalogue is None:
-        return {key: _brief(item, shape.at(key)) for key, item in value.items()}
+        return {key: _without_defaults(item, shape.at(key)) for key, item in value.items()}
     [(name, options)] = value.items()
     entry = shape.catalogue.entry(name)
     parameters = entry.parameters.values()
@@ -94,7 +99,7 @@ def _brief(value: Any, shape: Shape, others: Sequence[Any] = ()) -> Any:
         other[name] for other in others if isinstance(other, Mapping) and name in other
     ]
     kept = {
-        key: _brief(item, shape.at(name).at(key))
+        key: _without_defaults(item, shape.at(name).at(key))
         for key, item in options.items()
         if defaults.get(key) != item or any(other.get(key) != item for other in same_component)
     }

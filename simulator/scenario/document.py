@@ -119,13 +119,15 @@ def read_text(path: Path) -> str:
     except OSError as error:
         raise file_error(error.strerror or str(error)) from error
     if len(content) > MAX_BYTES:
-        raise file_error(f'is larger than the limit of {MAX_BYTES // 10**6} MB for a scenario file')
+        raise file_error(f'The scenario file exceeds the size limit of {MAX_BYTES // 10**6} MB.')
     try:
         text = content.decode('utf-8-sig')
     except UnicodeDecodeError as error:
-        raise file_error(f'is not valid UTF-8 (at byte {error.start}); save it as UTF-8') from error
+        raise file_error(
+            f'The file is not valid UTF-8 (at byte {error.start}). Save it as UTF-8.'
+        ) from error
     if '\0' in text:
-        raise file_error('is a binary file, not a scenario')
+        raise file_error('Expected a YAML scenario, found a binary file.')
     return text
 
 
@@ -156,20 +158,22 @@ def parse(
     {'retries': 1000.0, 'country': 'no'}
     >>> parse('a: 1\na: 2', 'x.yaml')
     Traceback (most recent call last):
-    simulator.errors.ScenarioError: x.yaml:2:1: error: a: duplicate key, first defined on line 1
+    simulator.errors.ScenarioError: x.yaml:2:1: error: a: Duplicate key, first defined on line 1.
     """
     reader = _Reader(file, placed)
     try:
         node = reader.read(YAML(typ='safe', pure=True).parse(text))
     except MarkedYAMLError as error:
-        reader.problem(_syntax(error), reader.mark(error.problem_mark or error.context_mark))
+        reader.problem(
+            _syntax_message(error), reader.mark(error.problem_mark or error.context_mark)
+        )
     except _LimitExceededError:
         pass  # already recorded
     except ReaderError as error:
         before = text[: error.position]
         place = (before.count('\n') + 1, error.position - before.rfind('\n')) if placed else ()
         reader.problem(
-            f'the character {error.character:#x} is not allowed in YAML', Mark(file, *place)
+            f'The character {error.character:#x} is not allowed in YAML.', Mark(file, *place)
         )
     else:
         if problems is not None:
@@ -185,7 +189,7 @@ class _LimitExceededError(YAMLError):
 
 
 class _Reader:
-    """Builds nodes from parser events and enforces the size and depth limits."""
+    """A builder that turns YAML parser events into nodes and enforces size and depth limits."""
 
     def __init__(self, file: str, placed: bool):
         self.problems: list[Problem] = []
@@ -215,7 +219,7 @@ class _Reader:
                 root = self._node(event, events, ())
             elif isinstance(event, NodeEvent):
                 self.problem(
-                    'found a second YAML document; a scenario file must contain only one',
+                    'A scenario file must contain one YAML document, found a second one.',
                     self._at(event),
                 )
                 break
@@ -229,7 +233,7 @@ class _Reader:
         # A bare '!' is the YAML tag that marks a scalar as a string.
         if getattr(event, 'tag', None) not in (None, '!'):
             self.problem(
-                'YAML tags are not allowed in a scenario; remove the tag', mark, dotted(path)
+                'YAML tags are not allowed in a scenario. Remove the tag.', mark, dotted(path)
             )
         if isinstance(event, ScalarEvent):
             node = Node(_scalar(event), mark)
@@ -255,9 +259,9 @@ class _Reader:
             inner = (*path, name)
             value = self._node(next(events), events, inner)
             if not name:
-                self.problem('a key must be a non-empty string', mark, dotted(path))
+                self.problem('Keys must be non-empty strings.', mark, dotted(path))
             elif name in children:
-                self.problem(_repeats(children[name]), mark, dotted(inner))
+                self.problem(_duplicate_key_message(children[name]), mark, dotted(inner))
             else:
                 children[name] = replace(value, key=mark)
         return children
@@ -273,7 +277,10 @@ class _Reader:
     def _aliased(self, event: AliasEvent, path: Place, mark: Mark) -> Node:
         if event.anchor not in self._anchors:
             self.problem(
-                f'undefined alias: no anchor &{event.anchor} is defined above', mark, dotted(path)
+                f'Undefined alias *{event.anchor}. Define the anchor &{event.anchor} before '
+                'using it.',
+                mark,
+                dotted(path),
             )
             return Node(None, mark)
         node, size = self._anchors[event.anchor]
@@ -281,22 +288,22 @@ class _Reader:
         return replace(node, mark=mark)
 
     def _count(self, more: int, path: Place, mark: Mark) -> None:
-        """Count nodes, and stop if aliases expand too far or the nesting is too deep."""
+        """Add to the node count, and stop parsing if the size or depth limit is exceeded."""
         self._nodes += more
         if len(path) > MAX_DEPTH:
-            self.problem(f'is nested more than {MAX_DEPTH} levels deep', mark)
+            self.problem(f'The file is nested more than {MAX_DEPTH} levels deep.', mark)
             raise _LimitExceededError
         if self._nodes > MAX_NODES:
-            self.problem(f'the file expands to more than {MAX_NODES} values', mark)
+            self.problem(f'The file expands to more than {MAX_NODES} values.', mark)
             raise _LimitExceededError
 
     def _at(self, event: Event) -> Mark:
         return self.mark(event.start_mark)
 
 
-def _repeats(first: Node) -> str:
+def _duplicate_key_message(first: Node) -> str:
     line = first.key.line if first.key else 0
-    return f'duplicate key, first defined on line {line}' if line else 'duplicate key'
+    return f'Duplicate key, first defined on line {line}.' if line else 'Duplicate key.'
 
 
 def _scalar(event: ScalarEvent) -> str | int | float | bool | None:
@@ -315,6 +322,6 @@ def _scalar(event: ScalarEvent) -> str | int | float | bool | None:
     return text
 
 
-def _syntax(error: MarkedYAMLError) -> str:
-    parts = [error.problem or 'invalid syntax', error.context]
-    return 'YAML: ' + ', '.join(part for part in parts if part).replace("'\\x00'", 'the end')
+def _syntax_message(error: MarkedYAMLError) -> str:
+    details = ', '.join(part for part in (error.problem or 'invalid syntax', error.context) if part)
+    return 'Invalid YAML: ' + details.replace("'\\x00'", 'the end')

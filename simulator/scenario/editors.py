@@ -20,9 +20,9 @@ def scenario_schema() -> dict[str, Any]:
     properties['variants'] |= {
         'additionalProperties': {'anyOf': [{'$ref': '#/$defs/variant'}, {'type': 'null'}]}
     }
-    cells = {'type': 'array', 'items': {'type': 'object', 'minProperties': 1}, 'minItems': 1}
+    entries = {'type': 'array', 'items': {'type': 'object', 'minProperties': 1}, 'minItems': 1}
     properties['vary'] |= {
-        'properties': {'include': cells, 'exclude': cells},
+        'properties': {'include': entries, 'exclude': entries},
         'additionalProperties': {'type': 'array', 'minItems': 1},
     }
     # With `parallelism`, the training algorithm, the data and the model are optional.

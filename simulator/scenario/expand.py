@@ -1,4 +1,4 @@
-"""Expand a scenario file into runs: merge, validate and check each, collecting all errors."""
+"""Expand a scenario file into validated runs, collecting the errors of all of them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from simulator.catalogue import Shape, Violation, dotted, violations
-from simulator.errors import Problem, ScenarioError
+from simulator.errors import Problem, ScenarioError, as_sentence
 from simulator.notices import collect_warnings
 from simulator.scenario.chosen import detour, having
 from simulator.scenario.comparison import misfits, read_comparison
@@ -51,19 +51,22 @@ class Assigned(NamedTuple):
 
     @property
     def decides_runs(self) -> bool:
-        """Whether it changes the set of runs rather than the settings of each run."""
+        """Whether this override changes the set of runs rather than the settings of each run."""
         return self.path[0] in RUN_KEYS
 
     @property
     def path(self) -> list[str]:
-        """The key split into a path; a dotted key under `vary` or `search.over` is one element."""
+        """The key as a list of path elements.
+
+        A dotted key under `vary` or `search.over` stays one element.
+        """
         first, _, rest = self.key.partition('.')
         if self.key.startswith('search.over.'):
             return ['search', 'over', self.key.removeprefix('search.over.')]
         return [first, rest] if first == 'vary' and rest else standard_path(split_key(self.key))
 
     def upon(self, tree: Node) -> Node:
-        """Return *tree* with the key set."""
+        """Return *tree* with this override applied."""
         change = nested(self.path, self.node, self.node.mark)
         for place in ('vary',), ('search', 'over'):
             change = _respelled(change, tree, place)
@@ -71,7 +74,7 @@ class Assigned(NamedTuple):
 
 
 def _respelled(change: Node, tree: Node, place: tuple[str, ...]) -> Node:
-    """Return *change* with its dotted keys at *place* renamed to the aliases used in *tree*."""
+    """Rename the dotted keys of *change* at *place* to the spellings that *tree* uses."""
     if not isinstance(change.value, dict) or not isinstance(tree.value, dict):
         return change
     if not place:
@@ -97,7 +100,7 @@ def expand(
     problems: Iterable[Problem] = (),
     runs: Path = RUNS,
 ) -> list[RunSpec]:
-    """Return the runs of a file.
+    """Expand a parsed scenario file into its runs.
 
     Parameters
     ----------
@@ -129,12 +132,12 @@ def expand(
 
 
 class _Expansion:
-    """The runs of one file, and their problems."""
+    """The state of expanding one scenario file into runs, including the errors found."""
 
     def __init__(self, root: Node, assigned: list[Assigned], checks: Checks, runs: Path):
         self.problems: list[Problem] = []
         # maps each problem to the runs it affects
-        self._misfits: dict[Problem, list[tuple[str, Cell]]] = {}
+        self._failed_checks: dict[Problem, list[tuple[str, Cell]]] = {}
         self._explained: set[Problem] = set()
         self._assigned = assigned
         self._checks = checks
@@ -167,18 +170,27 @@ class _Expansion:
         if count > MAX_RUNS:
             self._note(
                 self._root,
-                Violation(('vary',), f'expands to {count} runs; the limit is {MAX_RUNS}'),
+                Violation(
+                    ('vary',),
+                    f'The grid expands to {count} runs, which exceeds the limit of '
+                    f'{MAX_RUNS}. Reduce the number of varied values or variants.',
+                ),
             )
             return []
         cells = [*self._cells()]
         if not cells and not self.problems:
-            self._note(self._root, Violation(('vary', 'exclude'), 'excludes all runs'))
+            self._note(
+                self._root,
+                Violation(
+                    ('vary', 'exclude'), 'All runs are excluded. Remove an entry from `exclude`.'
+                ),
+            )
         trees = self._set([self._merged(name, cell) for name, cell in cells])
         candidates = [
             self._spec(*cell, tree, tuned)
             for cell, tree, tuned in zip(cells, trees, self._tuned(trees), strict=True)
         ]
-        self._tell_misfits()
+        self._report_failed_checks()
         if self._tuning is not None and not self.problems:
             self.problems.extend(self._tuning.unused())
         runs = [spec for spec in candidates if spec is not None]
@@ -188,9 +200,14 @@ class _Expansion:
         return runs
 
     def _cells(self) -> Iterator[tuple[str, Cell]]:
-        """Yield (variant name, varied values) per run, omitting keys that do not apply to it."""
+        """Yield the variant name and the varied values of each run.
+
+        Varied keys that do not apply to a variant are omitted.
+        """
         bases = [merge(self._base, variant, SHAPE) for variant in self._variants.values()]
-        concerned = {key: having(bases, self._above(key), SHAPE) for key in self._grid.keys}
+        concerned = {
+            key: having(bases, self._outermost_varied(key), SHAPE) for key in self._grid.keys
+        }
         for number, name in enumerate(self._variants):
             others = {key for key, own in concerned.items() if not own[number]}
             # An entry that names this variant always applies, and is reported if it is invalid.
@@ -204,8 +221,11 @@ class _Expansion:
                     seen.add(signature)
                     yield name, own
 
-    def _above(self, key: str) -> list[str]:
-        """Return the path of the outermost varied ancestor of *key*, or of *key* if it has none."""
+    def _outermost_varied(self, key: str) -> list[str]:
+        """Return the path of the outermost varied key that contains *key*.
+
+        If there is none, return the path of *key* itself.
+        """
         key = standard_key(key)
         axes = [axis for axis in map(standard_key, self._grid.axes) if key.startswith(f'{axis}.')]
         return split_key(min([key, *axes], key=len))
@@ -234,7 +254,7 @@ class _Expansion:
         ]
 
     def _spec(self, name: str, cell: Cell, tree: Node, tuned: list[str]) -> RunSpec | None:
-        """Return one run with its warnings, or record its problems and return None."""
+        """Build one run with its warnings, or record its errors and return None."""
         with collect_warnings() as warnings:
             spec = self._checked_spec(name, cell, tree, tuned)
         return None if spec is None else replace(spec, warnings=tuple(warnings))
@@ -247,7 +267,7 @@ class _Expansion:
             return None
         misfits = [_problem(tree, violation) for violation in self._checks(scenario)]
         for misfit in misfits:
-            self._misfits.setdefault(misfit, []).append((name, cell))
+            self._failed_checks.setdefault(misfit, []).append((name, cell))
         if misfits:
             return None
         vary = {key: node.plain() for key, node in cell.items()}
@@ -257,7 +277,7 @@ class _Expansion:
         return replace(spec, written=self._written[name], default_f=default_f)
 
     def _searched(self, tree: Node, scenario: Scenario, tuned: list[str]) -> Search | None:
-        """Return the search for a run, after validating the endpoints of each axis."""
+        """Return a run's hyperparameter search, after validating the bounds of each tuned key."""
         if self._tuning is None:
             return None
         self.problems.extend(self._tuning.misfits(scenario))
@@ -281,7 +301,7 @@ class _Expansion:
         return []
 
     def _explain(self, tree: Node, error: ValidationError) -> None:
-        """Report why a run is invalid, unless another run had the same errors."""
+        """Record the validation errors of a run, unless another run had the same errors."""
         problems = frozenset(_problem(tree, violation) for violation in violations(error, SHAPE))
         if problems <= self._explained:
             return
@@ -290,41 +310,49 @@ class _Expansion:
         self._explained |= problems
 
     def _merged(self, name: str, cell: Cell) -> Node:
-        """Return the tree of one run, merged from the base, the variant and the varied keys."""
+        """Merge the base scenario, a variant and the varied values into the tree of one run."""
         tree = merge(self._base, self._variants[name], SHAPE)
         for key, node in cell.items():
             path, mark = _path(key), node.key or node.mark
             if other := detour(tree, path, SHAPE):
                 remedy = (
-                    'select the component in one of the `variants`, so that the key applies '
-                    'only there'
+                    'Select the component in one of the `variants`, so that the key applies '
+                    'only there.'
                 )
-                message = f'variant {name!r} uses {other!r} instead; {remedy}'
+                message = (
+                    f'The variant {name!r} uses {other!r}, so this key does not apply to it. '
+                    f'{remedy}'
+                )
                 self.problems.append(Problem(message, f'vary.{key}', *mark))
                 continue
             tree = merge(tree, nested(path, node, mark), SHAPE)
         return tree
 
-    def _tell_misfits(self) -> None:
+    def _report_failed_checks(self) -> None:
         """Report the failed checks, naming the affected runs unless all are affected."""
-        for misfit, runs in self._misfits.items():
+        for misfit, runs in self._failed_checks.items():
             names = dict.fromkeys(name for name, _ in runs)
-            labels = [f'variant {", ".join(map(repr, names))}'] * (len(names) < len(self._variants))
+            labels = []
+            if len(names) < len(self._variants):
+                noun = 'variant' if len(names) == 1 else 'variants'
+                labels.append(f'{noun} {", ".join(map(repr, names))}')
             for key, axis in self._grid.axes.items():
                 values = [
                     value for value in axis if any(cell.get(key) is value for _, cell in runs)
                 ]
                 if 0 < len(values) < len(axis) and misfit.path != standard_key(key):
-                    labels.append(f'{key} {", ".join(str(value.plain()) for value in values)}')
-            where = f' ({"; ".join(labels)})' if labels else ''
-            self.problems.append(misfit._replace(message=misfit.message + where))
+                    labels.append(f'{key} = {", ".join(str(value.plain()) for value in values)}')
+            message = misfit.message
+            if labels:
+                message = f'{as_sentence(message)} Affected runs: {"; ".join(labels)}.'
+            self.problems.append(misfit._replace(message=message))
 
     def _note(self, tree: Node, violation: Violation) -> None:
         self.problems.append(_problem(tree, violation))
 
 
 def _problem(tree: Node, violation: Violation) -> Problem:
-    """Convert a validation error to a problem at the nearest position in the file."""
+    """Convert a violation to a `Problem` located at the nearest position in the file."""
     place = as_written(tree, violation.place)
     trail = tree.trail(place)
     node, further = trail[-1], place[len(trail) - 1 :]

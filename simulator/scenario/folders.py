@@ -24,7 +24,7 @@ class Section(NamedTuple):
 
 
 def _folder(path: Path) -> Path | None:
-    """Resolve *path* to a local folder, or else to a folder of shipped scenarios.
+    """Return *path* as a local folder or a folder of built-in scenarios, or None if neither.
 
     Examples
     --------
@@ -35,7 +35,7 @@ def _folder(path: Path) -> Path | None:
 
 
 def sections(path: Path) -> list[Section]:
-    """Return the scenarios at *path*: the file itself, or all scenarios in the folder.
+    """List the scenario files at *path*, which is a file or a folder, grouped into sections.
 
     Scenarios linked from the folder's README come first, and may be located elsewhere. Each
     subfolder with scenarios forms its own section, after that of the folder itself. Run folders are
@@ -56,8 +56,10 @@ def sections(path: Path) -> list[Section]:
     )
     listing = [Section(_title(subfolder), _files(subfolder)) for subfolder in (folder, *inner)]
     if not any(section.files for section in listing):
-        raise ScenarioError([Problem('contains no scenario files (*.yaml)', file=str(path))])
-    if not path.is_dir():  # shipped scenarios are listed by name, not by installed path
+        raise ScenarioError(
+            [Problem('The folder contains no scenario files (*.yaml).', file=str(path))]
+        )
+    if not path.is_dir():  # built-in scenarios are listed by name, not by installed path
         listing = [Section(title, [_name(file) for file in files]) for title, files in listing]
     return [listing[0], *(section for section in listing[1:] if section.files)]
 
@@ -74,10 +76,12 @@ def _hidden(folder: Path, top: Path) -> bool:
 
 
 def _files(folder: Path) -> list[Path]:
-    """Return the scenarios that the README links to, then the others in the folder."""
+    """Return a folder's scenario files, starting with those that its README links to."""
     linked = {link: Path(normpath(folder / link)) for link in _LINK.findall(_readme(folder))}
     absent = [
-        f'links to {link}, which does not exist' for link in linked if not linked[link].is_file()
+        f'The linked scenario {link} does not exist.'
+        for link in linked
+        if not linked[link].is_file()
     ]
     if absent:
         raise ScenarioError([Problem(message, file=str(folder / README)) for message in absent])

@@ -1,4 +1,4 @@
-"""Textbook formulas for the predicted metrics, with the values from a run.
+"""Textbook formulas that explain a run's predicted metrics.
 
 The predictions themselves come from the `predict` functions. A formula is shown only if it
 evaluates to the predicted value, so it never appears next to a number that it does not explain.
@@ -16,7 +16,7 @@ from simulator.training import RunInfo
 
 __all__ = ['formulas']
 
-ELEMENT = 4  # bytes of a parameter on the wire
+BYTES_PER_PARAMETER = 4  # bytes of a parameter on the wire
 
 
 class Formula(NamedTuple):
@@ -26,12 +26,17 @@ class Formula(NamedTuple):
     value: Callable[..., float]
 
 
-_SPREAD: Final = (
+_PER_PROCESS_NOTE: Final = (
     'Textbooks often give 2 (N / m) (m − 1), the bytes sent per process. In total, the m '
     'processes send 2 (m − 1) N, the same as master-worker, but with the load spread evenly.'
 )
 _GREEK: Final = {'alpha': 'α', 'beta': 'β'}
-_EVEN: Final = ('ring', 'direct', 'halving_doubling', 'torus_2d')  # equal traffic per rank
+_BALANCED_ALGORITHMS: Final = (
+    'ring',
+    'direct',
+    'halving_doubling',
+    'torus_2d',
+)  # equal traffic per rank
 
 _TOTALS: Final = (
     Formula('2 (m − 1) N', lambda m, N: 2 * (m - 1) * N),
@@ -41,10 +46,10 @@ _TOTALS: Final = (
 )
 """Total bytes sent by all ranks of a collective."""
 
-_OWN: Final = {
+_TOTAL_BY_ALGORITHM: Final = {
     'all_to_all': 'm (m − 1) N', 'round_robin': 'm (m − 1) N', 'butterfly': 'm log₂(m) N',
 }  # fmt: skip
-"""The only formula that applies to an algorithm; with two or three ranks, several coincide."""
+"""The formula to use per algorithm. With two or three ranks, several formulas would match."""
 
 _TIMES: Final[Mapping[str, Formula]] = {
     'all_to_all': Formula('α + (m − 1) N β', lambda alpha, m, N, beta: alpha + (m - 1) * N * beta),
@@ -72,7 +77,7 @@ _TIMES: Final[Mapping[str, Formula]] = {
         lambda m, alpha, N, beta: 2 * log2(m) * alpha + 2 * (m - 1) * N * beta / m,
     ),
 }
-"""Duration of one call if the ranks' own ports are the only bottleneck."""
+"""Duration of one collective if the ranks' network ports are the only bottleneck."""
 
 
 def formulas(
@@ -114,8 +119,8 @@ def formulas(
                 symbols = {_GREEK.get(name, name): number for name, number in values.items()}
                 matches[metric] = {'formula': formula.text, 'values': symbols}
                 break
-    if 'bytes' in matches and name in _EVEN:
-        matches['bytes']['note'] = _SPREAD
+    if 'bytes' in matches and name in _BALANCED_ALGORITHMS:
+        matches['bytes']['note'] = _PER_PROCESS_NOTE
     return matches
 
 
@@ -124,7 +129,7 @@ def _values(training: Choice, facts: RunInfo) -> dict[str, Any]:
     options = training.options
     vector = options.get('bytes')
     if vector is None and facts.parameters is not None:
-        vector = facts.parameters * ELEMENT * facts.scale.bytes
+        vector = facts.parameters * BYTES_PER_PARAMETER * facts.scale.bytes
     return {
         'm': facts.workers,
         'n': facts.workers,
@@ -146,8 +151,12 @@ def _candidates(kind: str, algorithm: str, metric: str, once: bool) -> Iterable[
     if metric != 'bytes':
         return
     if kind in ('collective', 'all_reduce'):
-        own = [total for total in _TOTALS if total.text == _OWN.get(algorithm, total.text)]
-        yield from own if kind == 'collective' and once else map(_each_round, own)
+        totals = [
+            total
+            for total in _TOTALS
+            if total.text == _TOTAL_BY_ALGORITHM.get(algorithm, total.text)
+        ]
+        yield from totals if kind == 'collective' and once else map(_each_round, totals)
     if kind == 'parameter_server':
         yield Formula('2 R n N', lambda R, n, N: 2 * R * n * N)
     if kind == 'gossip':

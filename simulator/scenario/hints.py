@@ -1,7 +1,7 @@
-"""Add fix suggestions to validation errors, and find the errors hidden by misplaced keys.
+"""Add suggested fixes to validation errors.
 
-Each suggestion is tried on a copy of the scenario. That selects the suggestion that fits best, and
-reveals the errors nested under a misspelled or misplaced key, which are reported with it.
+Each suggestion is tried on a copy of the scenario. This selects the best suggestion and reveals the
+errors nested under a misspelled or misplaced key, which are then reported too.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from simulator.catalogue import Shape, Violation, dotted
 from simulator.catalogue.hints import question, valid
-from simulator.catalogue.problems import UNKNOWN_KEY
+from simulator.catalogue.problems import MISSING_KEY, UNKNOWN_KEY
 from simulator.scenario.document import Node
 from simulator.scenario.merge import merge, nested
 from simulator.scenario.spelling import scenario_shape, standardized
@@ -23,7 +23,7 @@ Place = tuple[str | int, ...]
 Validate = Callable[[Node], list[Violation]]
 
 MAX_REPAIRS = 20
-"""Number of suggestions per run that are tried out; further errors keep their plain message."""
+"""Maximum number of errors per run for which fixes are tried. The rest get no suggestion."""
 
 _KNOWN_MOVES: dict[str, tuple[str, ...]] = {
     'byzantine': ('adversary', 'workers'),
@@ -37,7 +37,7 @@ _NOT_PART_OF_A_RUN = ('variants', 'vary', 'search', 'compare')
 
 
 class _Repair(NamedTuple):
-    """A change that may fix a violation: its description, and the tree with the change made."""
+    """A candidate fix for a violation, with the scenario tree that results from it."""
 
     tree: Node
     guess: str = ''
@@ -45,12 +45,17 @@ class _Repair(NamedTuple):
     is_occupied: bool = False
 
     def cost(self, revealed: Sequence[Violation]) -> tuple[bool, int, int]:
-        """Return a sort key that prefers an unset key, fewer new violations, a shorter path."""
+        """Return the sort key of this fix, where lower is better.
+
+        It prefers an unset destination, then fewer new violations, then a shorter path.
+        """
         return self.is_occupied, len(revealed), len(self.destination)
 
 
 def explained(tree: Node, validate: Validate) -> Iterator[tuple[Node, Violation]]:
-    """Yield each violation of a run with the tree that its path refers to.
+    """Yield the violations of a run with suggested fixes added to their messages.
+
+    Each violation is paired with the scenario tree that its path refers to.
 
     Parameters
     ----------
@@ -80,12 +85,12 @@ def explained(tree: Node, validate: Validate) -> Iterator[tuple[Node, Violation]
     remaining = validate(repaired)
     for violation in pending:
         # a key that is only missing because it is misspelled or misplaced is reported once
-        if violation in remaining or not violation.message.startswith('is missing'):
+        if violation in remaining or not violation.message.startswith(MISSING_KEY):
             yield origins[violation], reworded[violation]
 
 
 def as_written(tree: Node, place: Sequence[str | int]) -> Place:
-    """Return a path without the component names that the file may omit."""
+    """Convert a validation path to the path in the file, which may omit component names."""
     shape = scenario_shape()
     written: Place = ()
     for key in place:
@@ -107,12 +112,12 @@ def _repairs(tree: Node, violation: Violation) -> Iterator[_Repair]:
             yield from _renamed(tree, place, parent.closest(key))
             yield from _moved(tree, place, node)
     elif (
-        violation.message.startswith('unknown ')
+        violation.message.startswith('Unknown ')
         and violation.at_key
         and parent.catalogue is not None
     ):
         yield from _renamed(tree, place, parent.catalogue.closest(key))
-    elif violation.message.startswith('unknown ') and isinstance(node.value, str):
+    elif violation.message.startswith('Unknown ') and isinstance(node.value, str):
         catalogue = _shape_at(violation.place).catalogue
         if guess := catalogue and catalogue.closest(node.value):
             yield _Repair(_with_node(tree, place, replace(node, value=guess)), guess=guess)
@@ -136,7 +141,7 @@ def _moved(tree: Node, place: Place, node: Node) -> Iterator[_Repair]:
     siblings = {name: child for name, child in parent.value.items() if name != key}
     rest = _with_node(tree, place[:-1], replace(parent, value=siblings))
     known = [_KNOWN_MOVES[key]] if len(place) == 1 and key in _KNOWN_MOVES else []
-    destinations = known or list(_homes(key, rest, scenario_shape(), ()))
+    destinations = known or list(_valid_paths(key, rest, scenario_shape(), ()))
     # prefer a destination in the same section
     nearby = [path for path in destinations if len(place) > 1 and path[0] == place[0]]
     # the keys of an adversary, such as `rounds`, mean something else in other sections
@@ -148,16 +153,16 @@ def _moved(tree: Node, place: Place, node: Node) -> Iterator[_Repair]:
             yield _Repair(moved, destination=path)
 
 
-def _homes(
+def _valid_paths(
     key: str, node: Node | None, shape: Shape, path: tuple[str, ...]
 ) -> Iterator[tuple[str, ...]]:
-    """Yield the paths in the run's sections and selected components where *key* is valid."""
+    """Yield the paths at which *key* would be valid, given the run's selected components."""
     value = node.value if node is not None else None
     children = value if isinstance(value, dict) else {}
     if shape.catalogue is not None:
         name = value if isinstance(value, str) else next(iter(children), '')
         if name and shape.catalogue.resolve(name):
-            yield from _homes(key, children.get(name), shape.at(name), (*path, name))
+            yield from _valid_paths(key, children.get(name), shape.at(name), (*path, name))
         # an option of the unnamed component
         elif shape.spellings.standard(key) in shape.spellings.aliases:
             yield (*path, shape.spellings.standard(key))
@@ -169,7 +174,7 @@ def _homes(
             yield (*path, name)
         # assume Byzantine workers; consider other roles only if the run mentions them
         elif path != ('adversary',) or name in (children or ('workers',)):
-            yield from _homes(key, children.get(name), shape.at(name), (*path, name))
+            yield from _valid_paths(key, children.get(name), shape.at(name), (*path, name))
 
 
 def _reworded(violation: Violation, tree: Node, repairs: Sequence[_Repair]) -> Violation:
@@ -194,7 +199,7 @@ def _reworded(violation: Violation, tree: Node, repairs: Sequence[_Repair]) -> V
 
 
 def _components_with(key: str, place: Place) -> list[str]:
-    """Return the alternatives to the chosen component that have *key* as an option.
+    """Return the names of the other components in the same category that accept *key*.
 
     For a key at the top level or in `learning`, return the training algorithms that have it.
     """
@@ -211,20 +216,22 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
     from simulator.registry.places import key_of
 
     node = _node_at(tree, as_written(tree, violation.place))
-    if not violation.message.startswith('unknown ') or node is None:
+    if not violation.message.startswith('Unknown ') or node is None:
         return violation
     name = str(violation.place[-1] if violation.at_key else node.value)
     catalogue = _shape_at(violation.place[:-1] if violation.at_key else violation.place).catalogue
-    homes = {key_of(category): None for category, other in CATALOGUES.items() if name in other}
-    if catalogue is None or not homes or name.lower() in catalogue.hints:
+    sections = {key_of(category): None for category, other in CATALOGUES.items() if name in other}
+    if catalogue is None or not sections or name.lower() in catalogue.hints:
         return violation
-    advice = f' It belongs in {" or ".join(homes)}.'
-    if 'learning.simulate_as' in homes and violation.place[:2] == ('learning', 'model'):
+    if not violation.message.startswith(f'Unknown {catalogue.kind} '):  # a component's own error
+        return violation
+    advice = f' It belongs in {" or ".join(sections)}.'
+    if 'learning.simulate_as' in sections and violation.place[:2] == ('learning', 'model'):
         advice = (
-            f' To simulate its costs, write learning.simulate_as: {name}, and choose a small model'
-            ' to train here, such as mlp.'
+            f' To simulate its costs, set `learning.simulate_as: {name}` and train a small '
+            'model here, such as mlp.'
         )
-    message = f'unknown {catalogue.kind} {name!r}.{advice}{valid("names", catalogue.names)}'
+    message = f'Unknown {catalogue.kind} {name!r}.{advice}{valid("names", catalogue.names)}'
     return violation._replace(message=message)
 
 

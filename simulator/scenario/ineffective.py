@@ -1,4 +1,4 @@
-"""Warnings for settings that a scenario accepts, but that cannot affect its result."""
+"""Warn about scenario settings that are valid but cannot affect the result."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from simulator.training.options import rule_of
 __all__ = ['warn_of_ineffective_settings']
 
 Finding = tuple[str, str]
-"""The key of a setting, and why it has no effect."""
+"""The key of a setting, and a clause that explains why it has no effect."""
 
 
 def warn_of_ineffective_settings(scenario: Scenario, facts: RunInfo) -> None:
@@ -33,7 +33,10 @@ def warn_of_ineffective_settings(scenario: Scenario, facts: RunInfo) -> None:
     if scenario.training.properties.timeless:  # other cluster settings are rejected
         for key in ('routing', 'retransmit'):
             if _is_set(scenario.cluster, key):
-                warn(f'cluster.{key} has no effect: {scenario.training.name} sends no messages')
+                warn(
+                    f'`cluster.{key}` has no effect because {scenario.training.name} sends no '
+                    'messages.'
+                )
         return
     findings = (
         *_links(scenario, facts.graph),
@@ -44,7 +47,7 @@ def warn_of_ineffective_settings(scenario: Scenario, facts: RunInfo) -> None:
         *_sparse_average(scenario.training),
     )
     for key, reason in findings:
-        warn(f'{key} has no effect: {reason}')
+        warn(f'`{key}` has no effect because {reason}.')
 
 
 def _is_set(section: BaseModel, key: str) -> bool:
@@ -57,22 +60,22 @@ def _links(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Finding]:
     for key in ('bandwidth', 'latency'):
         if _is_set(cluster.link, key) and all(key in data for *_, data in graph.edges.data()):
             reason = f'the topology {topology} sets the {key} of every link'
-            yield f'cluster.link.{key}', f'{reason}; use cluster.overrides.links to change it'
+            yield f'cluster.link.{key}', f'{reason}. Use `cluster.overrides.links` to change it'
     overrides = cluster.overrides.links.values()
     is_lossy = cluster.link.loss or any(link.loss for link in overrides)
     if not is_lossy and not cluster.faults:
         for key in type(cluster.retransmit).model_fields:
             if _is_set(cluster.retransmit, key):
-                reason = 'no message is lost without cluster.link.loss or cluster.faults'
+                reason = 'no messages are lost without `cluster.link.loss` or `cluster.faults`'
                 yield f'cluster.retransmit.{key}', reason
     if cluster.sharing_tolerance and cluster.sharing != 'fair':
-        yield 'cluster.sharing_tolerance', 'it applies only to sharing: fair'
+        yield 'cluster.sharing_tolerance', 'it applies only to `sharing: fair`'
     if _is_set(cluster, 'routing') and graph.number_of_edges() < len(graph):
-        yield 'cluster.routing', f'the topology {topology} has one path between any two nodes'
+        yield 'cluster.routing', f'the topology {topology} has only one path between any two nodes'
 
 
 def _device_keys(scenario: Scenario, key: str) -> Iterator[str]:
-    """Yield the places where a device setting is given."""
+    """Yield the dotted paths at which the device setting *key* is set."""
     if _is_set(scenario.cluster.device, key) and not scenario.cluster.device.is_supplied(key):
         yield f'cluster.device.{key}'
     for name, override in scenario.cluster.overrides.devices.items():
@@ -85,20 +88,20 @@ def _devices(scenario: Scenario, facts: RunInfo, graph: nx.Graph[int]) -> Iterat
     for key in ('speed', 'memory'):
         if _is_set(cluster.device, key) and all(key in graph.nodes[host] for host in facts.hosts):
             reason = f'the topology {cluster.topology.name} sets the {key} of every worker'
-            yield f'cluster.device.{key}', f'{reason}; use cluster.overrides.devices to change it'
+            yield f'cluster.device.{key}', f'{reason}. Use `cluster.overrides.devices` to change it'
     reasons = {}
     if training.builtin != 'placement':
         reasons['kind'] = (
-            'it is only a label for placing operations, and sets neither speed nor memory. '
-            f'For those, choose a preset, such as device: {_preset_like(cluster.device.kind)}'
+            'it is only a label for placing operations. To set speed and memory, use a '
+            f'preset such as `device: {_preset_like(cluster.device.kind)}`'
         )
     if training.builtin and not _runs_collectives(training.options):
-        reasons['reduce'] = f'it applies to collectives, and {training.name} runs none'
+        reasons['reduce'] = f'it applies only to collectives, which {training.name} does not use'
     if training.builtin == 'collective':
         reasons['memory'] = 'the collective workload does not account for memory'
         if not training.options['work']:
             reasons |= _unused_profile(training.options['algorithm'])
-            reasons['speed'] = 'nothing is computed unless training.collective.work is set'
+            reasons['speed'] = 'nothing is computed unless `training.collective.work` is set'
             if _is_set(cluster, 'stragglers'):
                 yield 'cluster.stragglers', reasons['speed']
     for key, reason in reasons.items():
@@ -107,7 +110,7 @@ def _devices(scenario: Scenario, facts: RunInfo, graph: nx.Graph[int]) -> Iterat
 
 
 def _unused_profile(algorithm: Choice) -> dict[str, str]:
-    reason = 'nothing is computed, and only algorithm: auto uses the fitted constants'
+    reason = 'nothing is computed, and only `algorithm: auto` uses the fitted constants'
     return {} if algorithm.builtin == 'auto' else dict.fromkeys(('preset', 'profile'), reason)
 
 
@@ -116,7 +119,7 @@ def _preset_like(kind: object) -> str:
 
 
 def _runs_collectives(options: Mapping[str, Any]) -> bool:
-    """Return whether one of the options, at any depth, chooses a collective."""
+    """Return whether any option, at any nesting depth, selects a collective algorithm."""
     return any(
         isinstance(value.properties, CollectiveProperties)
         if isinstance(value, Choice)
@@ -130,12 +133,15 @@ def _learning(scenario: Scenario, facts: RunInfo) -> Iterator[Finding]:
     if learning is None:
         return
     if learning.start is None and _is_set(learning, 'start_layers'):
-        yield 'learning.start_layers', 'learning.start names no model to take layers from'
+        yield 'learning.start_layers', '`learning.start` is not set'
     shards = training.properties.shards(facts.workers, **training.options)
     if shards == 1 and facts.workers > 1 and _is_set(learning, 'partition'):
-        yield 'learning.partition', f'{training.name} trains one replica, which gets all the data'
+        yield (
+            'learning.partition',
+            f'{training.name} trains one replica, which receives all the data',
+        )
     if scenario.evaluate.target is not None and scenario.evaluate.target_loss is not None:
-        yield 'evaluate.target', 'evaluate.target_loss takes precedence'
+        yield 'evaluate.target', '`evaluate.target_loss` takes precedence'
 
 
 def _adversary(scenario: Scenario) -> Iterator[Finding]:
@@ -144,7 +150,7 @@ def _adversary(scenario: Scenario) -> Iterator[Finding]:
             continue
         properties = [attack.properties for attack in nodes.attacks]
         if all(attack.knows == 'own' and attack.acts_on != 'time' for attack in properties):
-            yield f'adversary.{role}.knowledge', 'the attack does not look at honest vectors'
+            yield f'adversary.{role}.knowledge', 'the attack does not use the honest vectors'
 
 
 def _parallelism(scenario: Scenario, facts: RunInfo) -> Iterator[Finding]:
@@ -154,9 +160,12 @@ def _parallelism(scenario: Scenario, facts: RunInfo) -> Iterator[Finding]:
     if facts.workers == 1 and not facts.servers and scenario.cluster.link.jitter is not None:
         yield 'cluster.link.jitter', 'it applies between workers, not to the GPUs of one worker'
     if plan.zero and plan.data == 1:
-        yield 'parallelism.zero', 'it shards over `data`, which is 1'
+        yield 'parallelism.zero', 'it shards over the data-parallel group, and `data` is 1'
     if plan.sequence_parallel and plan.tensor == 1:
-        yield 'parallelism.sequence_parallel', 'it shards over `tensor`, which is 1'
+        yield (
+            'parallelism.sequence_parallel',
+            'it shards over the tensor-parallel group, and `tensor` is 1',
+        )
     for role, nodes in (scenario.adversary or ()) if scenario.timing_only else ():
         if nodes and all(attack.properties.acts_on != 'time' for attack in nodes.attacks):
             yield f'adversary.{role}.attack', 'a timing-only run has no model to corrupt'
@@ -170,6 +179,7 @@ def _sparse_average(training: Choice) -> Iterator[Finding]:
     is_mean = rule_of(options.get('aggregation')).name == 'mean'
     if is_mean and is_sparse(composed(options['compression'], shapes=[(1, 1)]).form):
         if options.get('exchange', 'gather') != 'gather':
-            yield key, f'exchange: {options["exchange"]} does not count senders; use gather'
+            reason = f'`exchange: {options["exchange"]}` does not count senders'
+            yield key, f'{reason}. Use `exchange: gather`'
     elif 'sparse_average' not in training.properties.defaults:
-        yield key, 'it applies to the mean of sparse vectors, such as those of top_k'
+        yield key, 'it applies only to the mean of sparse vectors, such as those of `top_k`'

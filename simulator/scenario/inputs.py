@@ -1,4 +1,4 @@
-"""The input files and components that a scenario refers to.
+"""Find the input files and components that a scenario refers to.
 
 An option is an input file if its type is `simulator.units.InputFile`. A relative path is resolved
 against the folder of the scenario file that contains it, or against the working directory if it
@@ -36,7 +36,7 @@ RUNS = Path('runs')
 
 
 def anchored(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
-    """Return the tree of a run with absolute file paths.
+    """Return a scenario tree with all file paths made absolute.
 
     Parameters
     ----------
@@ -77,7 +77,10 @@ def input_files(resolved: Mapping[str, Any]) -> list[Path]:
 
 
 def companion_files(path: Path) -> list[Path]:
-    """Return the additional input files for *path*: SimGrid profiles or a folder's contents."""
+    """Return the other files that are read along with *path*.
+
+    These are the profiles of a SimGrid platform, or the contents of a folder.
+    """
     if path.suffix.lower() == '.xml' and path.is_file():
         from topologies.simgrid import profile_files
 
@@ -103,7 +106,7 @@ def entries_used(resolved: Any, shape: Shape = SHAPE) -> Iterator[Entry]:
 
 
 def without_folders(data: Any, shape: Shape = SHAPE) -> Any:
-    """Return a resolved scenario with file paths reduced to machine-independent base names."""
+    """Replace the file paths in a resolved scenario with machine-independent base names."""
     if isinstance(data, Mapping):
         return {key: without_folders(value, shape.at(key)) for key, value in data.items()}
     if isinstance(data, list):
@@ -112,7 +115,7 @@ def without_folders(data: Any, shape: Shape = SHAPE) -> Any:
 
 
 def _model(path: Path, seed: int) -> Path:
-    """Return the checkpoint in *path* if it is a folder of runs, and otherwise *path*."""
+    """Resolve a folder of runs to its checkpoint file. Other paths are returned unchanged."""
     try:
         return kept_model(path, seed)
     except DataError:

@@ -30,7 +30,7 @@ def parse_interval(text: object) -> Every:
     (Every(count=5.0, unit='rounds'), Every(count=0.01, unit='seconds'))
     """
     if not isinstance(text, str):
-        raise QuantityError(f'must be an interval such as {_EXAMPLES}, not {text!r}')
+        raise QuantityError(f'Expected an interval such as {_EXAMPLES}, found {text!r}.')
     if match := _COUNTED.fullmatch(text.strip()):
         count = float(match[1])
         if match[2] == 'step':
@@ -41,7 +41,7 @@ def parse_interval(text: object) -> Every:
     try:
         seconds = parse_quantity(text, Seconds)
     except QuantityError:
-        raise QuantityError(f'{text!r} is not a valid interval; write {_EXAMPLES}') from None
+        raise QuantityError(f'Expected an interval such as {_EXAMPLES}, found {text!r}.') from None
     return _checked(Every(seconds, 'seconds'), text)
 
 
@@ -61,9 +61,9 @@ def format_interval(every: Every) -> str:
 
 def _checked(every: Every, text: str, *, whole: bool = False) -> Every:
     if every.count <= 0:
-        raise QuantityError(f'{text!r} must be greater than 0')
+        raise QuantityError(f'Expected an interval greater than 0, found {text!r}.')
     if whole and every.count != int(every.count):
-        raise QuantityError(f'{text!r} is not a whole number of {every.unit}')
+        raise QuantityError(f'Expected an integer number of {every.unit}, found {text!r}.')
     return every
 
 

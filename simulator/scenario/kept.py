@@ -42,15 +42,15 @@ def kept_model(path: Path, seed: int) -> Path:
         return path / MODEL
     runs = _of_latest_release(list(_finished(path)))
     if not runs:
-        raise DataError(f'{path} contains no finished run with a {MODEL}; run its scenario first.')
-    same = [file for file, manifest in runs if manifest['seed'] == seed]
-    if len(runs) == 1 or len(same) == 1:
-        return same[0] if same else runs[0][0]
-    candidates = same or [file for file, _ in runs]
-    description = f'{len(same)} runs with' if same else f'{len(runs)} runs, none with'
+        raise DataError(f'{path} contains no finished run with a {MODEL}. Run its scenario first.')
+    same_seed = [file for file, manifest in runs if manifest['seed'] == seed]
+    if len(runs) == 1 or len(same_seed) == 1:
+        return same_seed[0] if same_seed else runs[0][0]
+    candidates = same_seed or [file for file, _ in runs]
+    description = f'{len(same_seed)} runs with' if same_seed else f'{len(runs)} runs, none with'
     examples = ', '.join(str(file.parent.relative_to(path)) for file in candidates[:3])
     raise DataError(
-        f'{path} contains {description} seed {seed}; specify one of them, such as {examples}.'
+        f'{path} contains {description} seed {seed}. Specify one of them, such as {examples}.'
     )
 
 
@@ -66,7 +66,7 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
         return read_weights(file)
     arrays = archive(str(file), read(str(file)))
     if 'parameters' not in arrays or any(array.dtype.kind not in 'fU' for array in arrays.values()):
-        raise DataError(f'{file} contains no parameters; expected the model.npz of a run.')
+        raise DataError(f'{file} contains no parameters. Expected the model.npz of a run.')
     return {
         name: array.astype(np.float32) if array.dtype.kind == 'f' else array
         for name, array in arrays.items()

@@ -75,9 +75,10 @@ _last_world: ContextVar[list[tuple[Cluster, int, World]] | None] = ContextVar('w
 
 @contextmanager
 def reusing_worlds() -> Iterator[None]:
-    """Cache the latest result of `world_of`, for repeated calls with the same cluster.
+    """Cache the most recent cluster that `world_of` builds, for the duration of the block.
 
-    Use it only around code that does not modify a world and during which input files do not change.
+    Use it only around code that does not modify the cluster, and only while input files do not
+    change.
     """
     token = _last_world.set([])
     try:
@@ -87,7 +88,7 @@ def reusing_worlds() -> Iterator[None]:
 
 
 def world_of(cluster: Cluster, seed: int) -> World:
-    """Return the cluster of a run.
+    """Build the topology, links and devices of a run.
 
     Raises
     ------
@@ -103,7 +104,7 @@ def world_of(cluster: Cluster, seed: int) -> World:
     graph = graph_of(cluster, seeds)
     workers = sum(data.get('role') == 'worker' for _, data in graph.nodes(data=True))
     if not workers:
-        raise TopologyError('has no workers; at least one is required')
+        raise TopologyError('The topology has no workers. At least one is required.')
     network = network_of(cluster, graph, seeds)
     world = World(graph, network, devices_of(cluster, graph, seeds), workers, {})
     if last is not None:
@@ -112,7 +113,7 @@ def world_of(cluster: Cluster, seed: int) -> World:
 
 
 def grouped(scenario: Scenario, world: World) -> World:
-    """Return the cluster with each `parallelism` GPU group collapsed into one worker."""
+    """Collapse each group of GPUs defined by `parallelism` into a single worker."""
     deployment = deployment_of(scenario, world.graph, world.network, world.devices)
     if deployment is None:
         return world
@@ -120,7 +121,7 @@ def grouped(scenario: Scenario, world: World) -> World:
 
 
 def known_of(scenario: Scenario) -> tuple[World, LearningSetup | None]:
-    """Return the cluster, the data and the model of a valid run."""
+    """Build the cluster, dataset and model descriptions for a validated run."""
     world = grouped(scenario, world_of(scenario.cluster, scenario.seed))
     learning = scenario.learning
     if learning is None:
@@ -131,7 +132,7 @@ def known_of(scenario: Scenario) -> tuple[World, LearningSetup | None]:
 
 
 def facts_of(scenario: Scenario) -> RunInfo:
-    """Return the static description of a valid run."""
+    """Build the `RunInfo` of a validated run, which describes it before it starts."""
     return gathered(scenario, *known_of(scenario))
 
 
@@ -149,7 +150,7 @@ def scored_by(scenario: Scenario) -> str:
 
 
 def gathered(scenario: Scenario, world: World, setup: LearningSetup | None) -> RunInfo:
-    """Build the static description of a run from its cluster, data and model."""
+    """Build a `RunInfo` from an existing cluster, dataset and model."""
     return RunInfo.of(
         world.graph,
         world.network,
@@ -170,7 +171,7 @@ def gathered(scenario: Scenario, world: World, setup: LearningSetup | None) -> R
 
 
 def shards_of(scenario: Scenario, workers: int) -> int:
-    """Return the number of data shards: one per worker, unless the algorithm declares fewer."""
+    """Return the number of data shards, which is one per worker for most algorithms."""
     training = scenario.training
     return training.properties.shards(workers, **training.options)
 
@@ -183,7 +184,10 @@ def closed_forms(scenario: Scenario, facts: RunInfo) -> dict[str, float]:
 
 
 def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, float]:
-    """Return the predictions for a run, by name; inexact ones are `Approximate`."""
+    """Return the predicted metrics of a run by name.
+
+    Inexact predictions have the type `Approximate`.
+    """
     facts = facts or facts_of(scenario)
     predictions = closed_forms(scenario, facts)
     if _adds_or_withholds(scenario):
@@ -191,12 +195,12 @@ def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, flo
     if held := held_by(scenario, facts):
         name = 'least_memory' if any(holding.least for holding in held) else 'peak_memory'
         predictions[name] = Approximate(max(holding.total for holding in held))
-    for name in predictions.keys() & _disturbed(scenario, facts):
+    for name in predictions.keys() & _inexact_predictions(scenario, facts):
         predictions[name] = Approximate(predictions[name])
     return predictions
 
 
-def _disturbed(scenario: Scenario, facts: RunInfo) -> set[str]:
+def _inexact_predictions(scenario: Scenario, facts: RunInfo) -> set[str]:
     """Return the names of predictions made inexact by faults, loss, stragglers or jitter."""
     cluster = scenario.cluster
     if cluster.faults or (facts.network is not None and facts.network.loss.any()):
@@ -217,7 +221,7 @@ def _adds_or_withholds(scenario: Scenario) -> bool:
 
 
 def held_by(scenario: Scenario, facts: RunInfo) -> list[Holding]:
-    """Return the peak memory needs of the devices; empty if nothing is trained."""
+    """Return the peak memory requirements of the devices, or [] if nothing is trained."""
     holdings = scenario.training.properties.memory(facts, **scenario.training.options)
     if facts.deployment is not None:
         holdings = gpu_holdings(facts.deployment, facts, holdings)
@@ -225,7 +229,7 @@ def held_by(scenario: Scenario, facts: RunInfo) -> list[Holding]:
 
 
 def _batch(scenario: Scenario, setup: LearningSetup | None) -> int | None:
-    """Return the batch size, or None if there is no learning or it differs between workers."""
+    """Return the batch size that all workers share, or None if there is no such size."""
     if setup is None or scenario.learning is None:
         return None
     shards = setup.shards
@@ -258,7 +262,7 @@ def _rounds(scenario: Scenario, setup: LearningSetup | None) -> int | None:
 
 
 def samples_a_round(scenario: Scenario, setup: LearningSetup | None) -> int:
-    """Return the number of samples in the first round, or 0 if there are none or it is unknown."""
+    """Return the number of samples processed in the first round, or 0 if it is unknown."""
     if setup is None or scenario.learning is None:
         return 0
     steps = scenario.training.properties.steps_per_round(**scenario.training.options)

@@ -38,17 +38,20 @@ __all__ = [
 ]
 
 
-KEPT = 256 * 2**20
+CACHE_BYTES = 256 * 2**20
 """Capacity of the dataset cache, in bytes."""
 
 # Datasets and their loaders' warnings, by seed. The seed is None if the loader used no randomness.
-_kept: dict[tuple[Choice, int | None], tuple[Dataset, list[str]]] = {}
+_cache: dict[tuple[Choice, int | None], tuple[Dataset, list[str]]] = {}
 
 
 def dataset_of(choice: Choice, seed: int) -> Dataset:
-    """Load a dataset through a cache shared by all runs, re-emitting its loader's warnings."""
-    key = choice, None if (choice, None) in _kept else seed
-    dataset, warnings = _kept.pop(key, (None, []))
+    """Load a dataset, using a cache shared by all runs.
+
+    The loader's warnings are emitted again on each cache hit.
+    """
+    key = choice, None if (choice, None) in _cache else seed
+    dataset, warnings = _cache.pop(key, (None, []))
     if dataset is None:
         rng = Seeds(seed).stream('data')
         before = _state(rng)
@@ -58,9 +61,9 @@ def dataset_of(choice: Choice, seed: int) -> Dataset:
             key = choice, None
     for message in warnings:
         warn(message)
-    _kept[key] = dataset, warnings  # most recently used last
-    while len(_kept) > 1 and sum(_size(data) for data, _ in _kept.values()) > KEPT:
-        del _kept[next(iter(_kept))]
+    _cache[key] = dataset, warnings  # most recently used last
+    while len(_cache) > 1 and sum(_size(data) for data, _ in _cache.values()) > CACHE_BYTES:
+        del _cache[next(iter(_cache))]
     return dataset
 
 
@@ -69,14 +72,17 @@ def _state(rng: np.random.Generator) -> str:
 
 
 def _size(data: Dataset) -> int:
-    """Return a dataset's size in bytes, plus 1 MiB to limit the number of small ones cached."""
+    """Return the size in bytes that a dataset counts for in the cache.
+
+    It includes 1 MiB of overhead, which limits the number of small datasets in the cache.
+    """
     return 2**20 + sum(array.nbytes for part in (data.train, data.test) for array in part)
 
 
 def dealt(
     section: Section, seed: int, workers: int, borrowers: Sequence[int] = ()
 ) -> tuple[Dataset, Shards]:
-    """Return the dataset and the training samples of each worker.
+    """Load the dataset and partition its training samples among the workers.
 
     Workers listed in *borrowers* are excluded from the partition; see `with_borrowers`.
 
@@ -101,7 +107,7 @@ def dealt(
 def learning_of(
     section: Section, seed: int, workers: int, borrowers: Sequence[int] = ()
 ) -> Learning:
-    """Return the model together with its data, partitioned among the workers.
+    """Build the model and partition its dataset among the workers.
 
     Raises
     ------
@@ -125,7 +131,7 @@ def learning_of(
 
 
 def computed(section: Section, model: Model) -> Model:
-    """Return the model on the backend that the section selects.
+    """Convert *model* to the backend selected by `learning.backend`.
 
     Raises
     ------
@@ -162,7 +168,7 @@ def distill(how: Distillation, data: Dataset, model: Model, seed: int) -> tuple[
 
 
 def teacher_of(how: Distillation, data: Dataset, model: Model, seed: int) -> Trained:
-    """Return the teacher of *model*.
+    """Load the teacher for knowledge distillation and check that it matches *model*.
 
     Raises
     ------
@@ -178,7 +184,7 @@ def teacher_of(how: Distillation, data: Dataset, model: Model, seed: int) -> Tra
 
 
 def check_teacher(known: Dataset, data: Dataset) -> None:
-    """Reject a teacher that was trained on a different task or vocabulary.
+    """Check that the teacher was trained on the same task and vocabulary as this run.
 
     Raises
     ------
@@ -187,11 +193,14 @@ def check_teacher(known: Dataset, data: Dataset) -> None:
     """
     if known.task != data.task:
         raise DataError(
-            f'was trained for {known.task}, but this dataset is {data.task}; use a run on the '
-            'same dataset.'
+            f'The teacher was trained for {known.task}, but this dataset is {data.task}. Use '
+            'a run on the same dataset.'
         )
     if known.vocabulary != data.vocabulary:
-        raise DataError('was trained on a different vocabulary; use the same text and options.')
+        raise DataError(
+            'The teacher was trained on a different vocabulary. Use the same text and '
+            'dataset options.'
+        )
 
 
 def augmentation_of(section: Section) -> Augmentation | None:
@@ -200,12 +209,12 @@ def augmentation_of(section: Section) -> Augmentation | None:
 
 
 def regularization_of(section: Section) -> Regularization:
-    """Return the regularization of weights and gradients."""
+    """Build the weight penalties and gradient clipping from `learning.regularization`."""
     return regularization_(**dict(section.regularization))
 
 
 def scale_of(section: Section | None, model: Model | None) -> Scale:
-    """Return the factors that scale the trained model's costs to those of the simulated one."""
+    """Return the factors that scale the trained model's costs to those of `simulate_as`."""
     if section is None or model is None:
         return Scale()
     if section.simulate_as is None:

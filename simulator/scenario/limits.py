@@ -14,10 +14,10 @@ from simulator.units import format_bytes
 __all__ = ['Messages', 'least_seconds', 'message_memory', 'messages_at_once', 'misfits']
 
 # Memory per message in bytes, measured with an all-to-all of 1500 ranks.
-UNDER_WAY = 300  # in flight
-TRACED = 190  # its trace record
-WAITING = 130  # scheduled but not yet sent
-GRADIENT = 3  # cost of a gradient in forward passes
+IN_FLIGHT_BYTES = 300  # in flight
+TRACE_BYTES = 190  # its trace record
+QUEUED_BYTES = 130  # scheduled but not yet sent
+GRADIENT_COST = 3  # cost of a gradient in forward passes
 
 
 class Messages(NamedTuple):
@@ -34,8 +34,8 @@ class Messages(NamedTuple):
 
     def bytes(self, *, traced: bool) -> float:
         """Return the memory that the messages need, in bytes."""
-        per_message = UNDER_WAY + TRACED * traced
-        return per_message * self.under_way + WAITING * self.waiting
+        per_message = IN_FLIGHT_BYTES + TRACE_BYTES * traced
+        return per_message * self.under_way + QUEUED_BYTES * self.waiting
 
 
 def messages_at_once(scenario: Scenario, facts: RunInfo, figures: Mapping[str, float]) -> Messages:
@@ -64,7 +64,7 @@ def _known_options(scenario: Scenario) -> Mapping[str, Any]:
     training = scenario.training
     if training.properties.accepts_all_options:
         return {}
-    if training.is_own:  # its own options can mean anything
+    if training.is_own:  # options of a plug-in can mean anything
         return {name: value for name, value in training.options.items() if name == 'algorithm'}
     return training.options
 
@@ -79,20 +79,20 @@ def least_seconds(scenario: Scenario, facts: RunInfo, figures: Mapping[str, floa
     """Return a lower bound on a run's simulated time, from its computation and traffic."""
     rounds = facts.rounds or 1
     calls = _known_options(scenario).get('repeat', rounds)
-    known = max((v for k, v in figures.items() if k.endswith('_seconds')), default=0.0)
-    carried = figures.get('bytes', 0.0)
-    sending = carried / facts.network.bandwidth.sum() if facts.network and carried else 0.0
-    flops = GRADIENT * facts.model.forward_flops * facts.scale.flops if facts.model else 0.0
+    call_seconds = max((v for k, v in figures.items() if k.endswith('_seconds')), default=0.0)
+    total_bytes = figures.get('bytes', 0.0)
+    sending = total_bytes / facts.network.bandwidth.sum() if facts.network and total_bytes else 0.0
+    flops = GRADIENT_COST * facts.model.forward_flops * facts.scale.flops if facts.model else 0.0
     fastest = facts.devices.speed.max() if facts.devices else float('inf')
     computing = rounds * (facts.batch or 1) * flops / fastest
     working = calls * _known_options(scenario).get('work', 0.0) / fastest
-    return float(max(known * calls + working, sending, computing))
+    return float(max(call_seconds * calls + working, sending, computing))
 
 
 def misfits(
     scenario: Scenario, facts: RunInfo, figures: Mapping[str, float], memory: float
 ) -> Iterator[str]:
-    """Yield the reasons why a run cannot finish: too much simulated time or too little memory.
+    """Yield an error if a run would exceed the simulated-time limit or the available memory.
 
     Parameters
     ----------
@@ -106,17 +106,19 @@ def misfits(
     seconds = least_seconds(scenario, facts, figures)
     if scenario.stop.time is None and seconds >= HORIZON:
         yield (
-            f'needs at least {seconds / (365.25 * 86400):.3g} simulated years, but traces are '
-            'limited to 292 years; use faster links and devices, or reduce the workload'
+            f'The run requires at least {seconds / (365.25 * 86400):.3g} simulated years, but '
+            'traces are limited to 292 years. Use faster links and devices, or reduce the '
+            'workload.'
         )
     messages, traced = messages_at_once(scenario, facts, figures), bool(scenario.record.messages)
     needed = messages.bytes(traced=traced)
     if needed > memory:
         without = messages.bytes(traced=False)
-        remedy = 'use fewer workers or fewer --jobs'
+        remedy = 'Use fewer workers, or reduce --jobs.'
         if traced and without <= memory:
-            remedy = f'`record: {{messages: false}}` reduces this to {format_bytes(without)}'
+            remedy = f'Set `record: {{messages: false}}` to reduce this to {format_bytes(without)}.'
         yield (
-            f'holds {max(messages):,.0f} messages at once, which needs {format_bytes(needed)} of '
-            f'memory, but only {format_bytes(memory)} is available; {remedy}'
+            f'The run holds {max(messages):,.0f} messages at once, which requires '
+            f'{format_bytes(needed)} of memory, but only {format_bytes(memory)} is available. '
+            f'{remedy}'
         )

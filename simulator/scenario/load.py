@@ -28,12 +28,12 @@ def load(
     runs: Path = RUNS,
     base_only: bool = False,
 ) -> list[RunSpec]:
-    """Return the runs of a scenario file.
+    """Load a scenario file and return its validated runs.
 
     Parameters
     ----------
     path : str or Path
-        The file, or the name of a shipped scenario.
+        The file, or the name of a built-in scenario.
     sets : iterable of str
         ``key=value`` overrides, which take precedence over the file, its variants and its varied
         keys. A grid axis that an override sets is dropped. ``vary.KEY=[...]`` changes the grid
@@ -56,7 +56,8 @@ def load(
     file = located(Path(path))
     if file.suffix == '.py':
         message = (
-            f'is a plug-in, not a scenario; pass a scenario that uses it, and add --plugin {file}'
+            'Expected a scenario, found a Python file. To use it as a plug-in, pass a '
+            f'scenario and add --plugin {file}.'
         )
         raise ScenarioError([Problem(message, file=str(file))])
     return load_text(
@@ -80,12 +81,12 @@ def load_text(
     runs: Path = RUNS,
     base_only: bool = False,
 ) -> list[RunSpec]:
-    """Return the runs of the scenario in *text*; parameters as for `load`."""
-    assigned = [_assigned(override) for override in sets]
+    """Load a scenario from the YAML string *text*. See `load` for the parameters."""
+    assigned = [_parse_override(override) for override in sets]
     if seed is not None:
         assigned.append(Assigned('seed', Node(seed, Mark('--seed'), Mark('--seed'))))
     problems: list[Problem] = []
-    root = _rooted(migrated(parse(text, file, problems=problems), Path(file)), text, file)
+    root = _checked_root(migrated(parse(text, file, problems=problems), Path(file)), text, file)
     if base_only:
         base = {key: node for key, node in root.value.items() if key not in RUN_KEYS}
         root = replace(root, value=base)
@@ -93,26 +94,30 @@ def load_text(
     return expand(root, assigned, check if checks is None else checks, problems, runs)
 
 
-def _assigned(text: str) -> Assigned:
+def _parse_override(text: str) -> Assigned:
     key, equals, value = text.partition('=')
     label = f'--set {text}'
     if not equals or not all(split_key(key.strip())):
-        raise ScenarioError([Problem('write --set key=value, such as stop.rounds=10', file=label)])
+        raise ScenarioError(
+            [Problem('Expected key=value, such as --set stop.rounds=10.', file=label)]
+        )
     node = parse(value, label, placed=False)
     return Assigned(key.strip(), replace(node, key=node.mark))
 
 
-def _rooted(root: Node, text: str, file: str) -> Node:
-    """Return the file's mapping with its name and question filled in."""
+def _checked_root(root: Node, text: str, file: str) -> Node:
+    """Check that the document is a mapping, and fill in the default name and question."""
     if root.value is None:
-        raise ScenarioError([Problem('is empty; a scenario needs cluster and training', '', file)])
+        raise ScenarioError(
+            [Problem('The file is empty. A scenario requires `cluster` and `training`.', '', file)]
+        )
     if not isinstance(root.value, dict):
-        message = 'a scenario must be a mapping with keys such as name, cluster and training'
+        message = 'A scenario must be a mapping with keys such as `name`, `cluster` and `training`.'
         raise ScenarioError([Problem(message, '', *root.mark)])
-    given = {'name': Node(_name(file), root.mark), **root.value}
+    children = {'name': Node(_name(file), root.mark), **root.value}
     if question := question_of(text):
-        given = {**given, 'question': root.value.get('question', Node(question, root.mark))}
-    return replace(root, value=given)
+        children = {**children, 'question': root.value.get('question', Node(question, root.mark))}
+    return replace(root, value=children)
 
 
 def _name(file: str) -> str:

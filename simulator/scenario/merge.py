@@ -41,7 +41,7 @@ def merge(base: Node, over: Node, shape: Shape) -> Node:
 
 def _merge(base: Node, over: Node, shape: Shape) -> Node:
     if shape.catalogue is not None:
-        base, over = _long(base, shape), _long(over, shape)
+        base, over = _long_form(base, shape), _long_form(over, shape)
         if isinstance(base.value, dict) and base.value.keys() != _keys(over):
             return over
     if isinstance(base.value, str) and (key := getattr(shape.model, 'shorthand', None)):
@@ -57,7 +57,10 @@ def _merge(base: Node, over: Node, shape: Shape) -> Node:
 def _without_overridden_parts(
     base: dict[str, Node], over: dict[str, Node], shape: Shape
 ) -> dict[str, Node]:
-    """Copy *base*, dropping or splitting values so that `betas` and `beta1` merge correctly."""
+    """Copy *base*, preparing list options whose elements can also be set individually.
+
+    Values are dropped or split so that, for example, `betas` and `beta1` merge correctly.
+    """
     joined = dict(base)
     for part, (whole, _) in shape.spellings.parts.items():
         if whole in over:
@@ -102,8 +105,8 @@ def nested(path: Sequence[str], node: Node, mark: Mark) -> Node:
     return node
 
 
-def _long(node: Node, shape: Shape) -> Node:
-    """Return the long form of a choice, `{mean: {}}` for `mean`."""
+def _long_form(node: Node, shape: Shape) -> Node:
+    """Expand a component choice to its long form, such as `{mean: {}}` for `mean`."""
     if shape.catalogue is not None and shape.catalogue.leaves_out_name(node.value):
         return replace(node, value={shape.catalogue.unnamed: node})
     if isinstance(node.value, str) and node.value in shape.names:

@@ -35,7 +35,7 @@ class OneOrMore(Plain):
         if not isinstance(data, list | tuple):
             return (self.catalogue.read(data),)
         if not data:
-            raise ValueError(f'is an empty list; specify at least one {self.catalogue.kind}')
+            raise ValueError(f'Expected at least one {self.catalogue.kind}, found an empty list.')
         return tuple(TypeAdapter(list[Annotated[Choice, self.catalogue]]).validate_python(data))
 
     def write(self, choices: tuple[Choice, ...]) -> Any:

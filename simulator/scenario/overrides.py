@@ -51,6 +51,7 @@ class Overrides(Section):
     """
 
     links: dict[str, LinkOverride] = Field(default={})
-    """Properties by link: "0-16" is both directions, "0>16" is one. Later entries win."""
+    """Settings per link: "0-16" is both directions, "0>16" is one. Later entries take precedence.
+    """
     devices: dict[str, DeviceOverride] = Field(default={})
-    """Properties by device, such as 3, 0..7 or "*". Later entries win."""
+    """Settings per device, such as 3, 0..7 or "*". Later entries take precedence."""

@@ -1,4 +1,4 @@
-"""The scenario section `parallelism`, and the defaults that it sets in other sections."""
+"""The `parallelism` section of a scenario, and the defaults that it implies elsewhere."""
 
 from __future__ import annotations
 
@@ -32,26 +32,27 @@ PLACEHOLDER: Mapping[str, Any] = {
 
 
 class Parallelism(Section):
-    """How `tensor` x `pipeline` x `data` GPUs train the model of `learning.simulate_as`."""
+    """Tensor, pipeline and data parallelism for the model in `learning.simulate_as`."""
 
     without: ClassVar[Mapping[str, str]] = {
-        **dict.fromkeys(('expert', 'ep'), 'expert parallelism is not supported'),
-        **dict.fromkeys(('context', 'cp'), 'context parallelism is not supported'),
-        'fsdp': 'for FSDP, write zero: 3',
+        **dict.fromkeys(('expert', 'ep'), 'Expert parallelism is not supported.'),
+        **dict.fromkeys(('context', 'cp'), 'Context parallelism is not supported.'),
+        'fsdp': 'For FSDP, set `zero: 3`.',
         **dict.fromkeys(
             ('micro_batches', 'gradient_accumulation_steps'),
-            'the number of micro-batches is global_batch_size / (data x micro_batch_size)',
+            'The number of micro-batches is derived as global_batch_size / (data x '
+            'micro_batch_size).',
         ),
     }
 
     tensor: Annotated[Degree, Alias('tp')] = 1
-    """Tensor-parallel degree: the GPUs that share each layer."""
+    """Tensor-parallel degree: the number of GPUs that each layer is split across."""
     pipeline: Annotated[Degree, Alias('pp')] = 1
     """Pipeline-parallel degree: the number of stages."""
     data: Annotated[Degree, Alias('dp')] | None = None
     """Data-parallel degree within a worker. By default a worker fills one site or the cluster."""
     global_batch_size: Batch
-    """Sequences per step of one worker."""
+    """Number of sequences that one worker processes per step."""
     micro_batch_size: Batch = 1
     """Sequences per forward pass. Gradients accumulate over the micro-batches of a step."""
     schedule: ScheduleName = '1f1b'
@@ -59,7 +60,7 @@ class Parallelism(Section):
     virtual_stages: Annotated[int, Ge(1), Le(1000)] = 1
     """Model chunks per stage. More than 1 gives the interleaved 1F1B schedule."""
     layers: Annotated[list[Annotated[int, Ge(0)]], MaxLen(100_000)] = Field(default=[])
-    """Transformer layers in each chunk, in model order. By default they are spread evenly."""
+    """Number of transformer layers per chunk, in model order. By default, an even split."""
     zero: Annotated[int, Ge(0), Le(3)] = 0
     """ZeRO stage over `data`: 1 shards the optimizer, 2 also gradients, 3 (FSDP) also weights."""
     recompute: Recompute = 'none'
@@ -69,15 +70,15 @@ class Parallelism(Section):
     flash_attention: bool = True
     """Use fused attention kernels, which do not store the attention scores."""
     algorithm: Algorithm = 'auto'
-    """All-reduce algorithm within a worker. `auto` picks the faster one for each call."""
+    """All-reduce algorithm within a worker. `auto` selects the faster algorithm per call."""
     order: RankOrder = 'tp-dp-pp'
-    """Rank order, innermost dimension first. The last one spans the slowest links."""
+    """Rank order, innermost dimension first. The last dimension spans the slowest links."""
 
 
 def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]) -> Any:
     """Add the `training`, NVLink, data and model defaults to a scenario with `parallelism`.
 
-    *standardize* gives the keys of the `learning` section their standard spelling.
+    *standardize* converts the keys of the `learning` section to their standard spelling.
     """
     if not isinstance(scenario, Mapping) or scenario.get('parallelism') is None:
         return scenario
@@ -90,12 +91,15 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
     learning = standardize(learning)
     for key in learning:
         if key != 'simulate_as':
-            warn(f'learning.{key} has no effect: without data and model the run is timing-only')
+            warn(
+                f'`learning.{key}` has no effect because a run without `data` and `model` is '
+                'timing-only.'
+            )
     return {**scenario, 'learning': {**learning, **PLACEHOLDER}}
 
 
 def _with_nvlink(cluster: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Default the topology's intra-node bandwidth to that of the selected GPU."""
+    """Use the selected GPU's NVLink bandwidth as the default intra-node bandwidth."""
     topology = cluster.get('topology')
     if not isinstance(topology, Mapping) or len(topology) != 1:
         return cluster

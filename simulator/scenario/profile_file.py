@@ -38,7 +38,9 @@ _UNITS: dict[str, Any] = {
 
 
 def read_profile(path: str) -> DeviceProfile:
-    """Return the profile in a file. Omitted keys come from the preset that `name` refers to.
+    """Read a device profile from a YAML file.
+
+    Omitted keys come from the preset that `name` refers to.
 
     Raises
     ------
@@ -47,7 +49,7 @@ def read_profile(path: str) -> DeviceProfile:
     """
     root = parse(read_text(Path(path)), path)
     if not isinstance(root.value, dict) or 'name' not in root.value:
-        message = 'expected a device profile with a `name`; create one with `bosphorus calibrate`'
+        message = 'Expected a device profile with a `name`. Create one with `bosphorus calibrate`.'
         raise ScenarioError([Problem(message, file=path)])
     values, problems = {}, []
     for key, node in root.value.items():
@@ -58,7 +60,9 @@ def read_profile(path: str) -> DeviceProfile:
     base = GPUS.get(preset_name(values.get('name', '')) or '')
     missing = [key for key in _DATA_SHEET if key not in root.value]
     if base is None and missing and not problems:
-        message = f'{values["name"]!r} is not a preset, so the file must give {", ".join(missing)}'
+        message = (
+            f'{values["name"]!r} is not a preset, so the file must specify {", ".join(missing)}.'
+        )
         problems.append(Problem(message, 'name', path, root.value['name'].mark.line))
     if problems:
         raise ScenarioError(problems)
@@ -66,7 +70,7 @@ def read_profile(path: str) -> DeviceProfile:
 
 
 def format_profile(profile: DeviceProfile) -> str:
-    """Return the text of a profile file, which `read_profile` reads back exactly."""
+    """Format a device profile as YAML that `read_profile` reads back exactly."""
     lines = ['# Device profile. In a scenario: cluster: {device: {profile: THIS_FILE}}']
     for key in _KEYS:
         value = getattr(profile, key)
@@ -78,17 +82,17 @@ def format_profile(profile: DeviceProfile) -> str:
 def _value(key: str, node: Node) -> Any:
     value = node.plain()
     if key not in _KEYS:
-        raise ValueError(f'unknown key{did_you_mean(key, _KEYS)}')
+        raise ValueError(f'Unknown key{did_you_mean(key, _KEYS)}')
     if key in _TEXTS:
         if not isinstance(value, str):
-            raise ValueError(f'expected a string, found {value!r:.40}')
+            raise ValueError(f'Expected a string, found {value!r:.40}.')
         return value
     if key in _UNITS:
         value = parse_quantity(value, _UNITS[key])
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < math.inf:
-        raise ValueError(f'expected a finite, non-negative number, found {value!r:.40}')
+        raise ValueError(f'Expected a finite, non-negative number, found {value!r:.40}.')
     if key.endswith(('_efficiency', '_exposed')) and value > 1:
-        raise ValueError(f'expected a fraction of at most 1, found {value}')
+        raise ValueError(f'Expected a fraction of at most 1, found {value}.')
     if value == 0 and (key in _DATA_SHEET or key.endswith(('_efficiency', '_gain', '_fill_bytes'))):
-        raise ValueError('expected a positive value, found 0')
+        raise ValueError('Expected a positive value, found 0.')
     return float(value)

@@ -42,9 +42,10 @@ Place = tuple[str | int, ...]
 
 
 class Converter:
-    """Converts Python values to plain data, and collects the functions and arrays among them.
+    """A converter from Python values to plain scenario data.
 
-    As a context manager, it removes the files it created if the block raises an error.
+    It collects the functions and arrays among the values. As a context manager, it removes the
+    files that it created if the block raises an error.
 
     Parameters
     ----------
@@ -76,11 +77,13 @@ class Converter:
         """Return *overrides* as ``key=value`` strings, in the syntax of ``--set``."""
         for key in overrides:
             if not isinstance(key, str) or '=' in key:
-                raise _error((), f"overrides: expected keys such as 'stop.rounds', found {key!r}")
-        return [f'{key}={_flow(self.convert(value, (key,)))}' for key, value in overrides.items()]
+                raise _error((), f"overrides: Expected keys such as 'stop.rounds', found {key!r}.")
+        return [
+            f'{key}={_inline_yaml(self.convert(value, (key,)))}' for key, value in overrides.items()
+        ]
 
     def convert(self, value: Any, place: Place = ()) -> Any:
-        """Return *value*, which appears at *place* in a scenario, as plain data.
+        """Convert *value*, located at the scenario path *place*, to plain data.
 
         Raises
         ------
@@ -88,7 +91,7 @@ class Converter:
             If it contains a value that a scenario cannot hold.
         """
         if len(place) > _MAX_DEPTH:
-            raise _error(place[:3], f'is nested more than {_MAX_DEPTH} levels deep')
+            raise _error(place[:3], f'The value is nested more than {_MAX_DEPTH} levels deep.')
         if isinstance(value, np.generic) and value.dtype.kind in 'biufU':
             return _scalar(value)
         if value is None or isinstance(value, str | int | float):
@@ -119,7 +122,7 @@ class Converter:
         for key, value in mapping.items():
             name = self.convert(key, place)
             if not isinstance(name, str | int):
-                raise _error(place, f'mapping keys must be strings or integers, found {key!r}')
+                raise _error(place, f'Mapping keys must be strings or integers, found {key!r}.')
             converted[str(name)] = self.convert(value, (*place, str(name)))
         return converted
 
@@ -128,28 +131,34 @@ class Converter:
             return self._dataset(value, place)
         if hasattr(value, '__array__'):
             if _shape_at(place).catalogue is DATA:
-                raise _error(place, 'expected (inputs, targets), found a single array')
+                raise _error(place, 'Expected (inputs, targets), found a single array.')
             value = _array(value, place)
             if value.ndim == 0:
                 return self.convert(value[()], place)
         if isinstance(value, set | frozenset | bytes) or not isinstance(value, Iterable):
             expected = 'a string, number, list, dict, range, array or function'
-            raise _error(place, f'expected {expected}, found {type(value).__name__}')
+            raise _error(place, f'Expected {expected}, found {type(value).__name__}.')
         items = []
         for index, item in enumerate(value):
             if index == _MAX_ITEMS:
-                raise _error(place, f'has more than {_MAX_ITEMS:,} items')
+                raise _error(place, f'The sequence exceeds the limit of {_MAX_ITEMS:,} items.')
             items.append(self.convert(item, (*place, index)))
         return items
 
     def _callable(self, function: Callable[..., Any], place: Place) -> Any:
         if isinstance(function, partial):
             if function.args:
-                raise _error(place, 'functools.partial may set options by keyword only')
+                raise _error(
+                    place,
+                    '`functools.partial` can only set options by keyword. Remove its '
+                    'positional arguments.',
+                )
             return self._mapping({function.func: function.keywords}, place)
         if not hasattr(function, '__name__'):
-            found = type(function).__name__
-            raise _error(place, f'expected a function or a class, found an instance of {found}')
+            type_name = type(function).__name__
+            raise _error(
+                place, f'Expected a function or a class, found an instance of {type_name}.'
+            )
         registry = _shape_at(place).catalogue
         if name := _builtin_name(function, registry):
             return name
@@ -176,7 +185,7 @@ class Converter:
             parts = [*parts[0], *parts[1]]  # (train, test), as Keras returns them
         if len(parts) not in (2, 4) or any(isinstance(part, str | Mapping) for part in parts):
             expected = '(inputs, targets) or (inputs, targets, test_inputs, test_targets)'
-            raise _error(place, f'expected a dataset name, or arrays as {expected}')
+            raise _error(place, f'Expected a dataset name, or arrays in the form {expected}.')
         arrays = {
             name: _array(part, (*place, name))
             for name, part in zip(_ARRAY_NAMES, parts, strict=False)
@@ -249,7 +258,7 @@ def _array(value: Any, place: Place) -> NDArray[Any]:
     try:
         array = np.asarray(value.detach().cpu() if hasattr(value, 'detach') else value)
     except (TypeError, ValueError) as error:
-        raise _error(place, f'cannot be converted to an array: {error}') from None
+        raise _error(place, f'The value cannot be converted to an array: {error}') from None
     if array.dtype != object:
         return array
     if all(isinstance(item, str) for item in array.flat):
@@ -257,11 +266,16 @@ def _array(value: Any, place: Place) -> NDArray[Any]:
     try:
         return array.astype(float)
     except (TypeError, ValueError):
-        raise _error(place, 'expected a dense array of only numbers or only strings') from None
+        raise _error(
+            place, 'Expected a dense array that contains only numbers or only strings.'
+        ) from None
 
 
 def _scalar(value: np.generic) -> Any:
-    """Convert a NumPy scalar. A float32 becomes the number it prints as: 0.1, not 0.10000000149."""
+    """Convert a NumPy scalar to a Python value.
+
+    A float32 becomes the number that it prints as: 0.1, not 0.10000000149.
+    """
     return float(str(value)) if value.dtype.kind == 'f' else value.item()
 
 
@@ -273,12 +287,16 @@ def _digest(arrays: Mapping[str, NDArray[Any]]) -> str:
     return digest.hexdigest()[:16]
 
 
-def _flow(value: Any) -> str:
+def _inline_yaml(value: Any) -> str:
     """Format plain data as one line of YAML, which is JSON except for non-finite numbers."""
     if isinstance(value, dict):
-        return '{' + ', '.join(f'{_flow(key)}: {_flow(item)}' for key, item in value.items()) + '}'
+        return (
+            '{'
+            + ', '.join(f'{_inline_yaml(key)}: {_inline_yaml(item)}' for key, item in value.items())
+            + '}'
+        )
     if isinstance(value, list):
-        return '[' + ', '.join(map(_flow, value)) + ']'
+        return '[' + ', '.join(map(_inline_yaml, value)) + ']'
     if isinstance(value, float) and not math.isfinite(value):
         return {'inf': '.inf', '-inf': '-.inf', 'nan': '.nan'}[str(value)]
     return json.dumps(value, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""Summaries of how the cluster and the dataset of a scenario were interpreted."""
+"""Summarize how a scenario's cluster and dataset were interpreted, for `bosphorus check`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from simulator.seeds import Seeds
 
 __all__ = ['cluster_reading', 'data_reading', 'half_read']
 
-LARGE = 30.0
+LARGE_MAGNITUDE = 30.0
 """Input magnitude that triggers a warning; model initialization assumes values of about 1."""
 
 
@@ -62,14 +62,14 @@ def cluster_reading(cluster: Cluster, world: World) -> dict[str, Any]:
     ]
     speed = _quantity('speed', world.devices.speed, hosts, chosen, cluster.device, graph)
     notes = [graph.graph['merged']] if 'merged' in graph.graph else []
-    notes += _absent(cluster, world.workers)
+    notes += _ignored_trace_devices(cluster, world.workers)
     notes += cluster.device.notes()
     return {
         'nodes': dict(Counter(_role(node) for _, node in graph.nodes(data=True))),
         'links': len(ends),
         **ranges,
         'speed': speed,
-        'notes': [*notes, *_unread(graph)],
+        'notes': [*notes, *_unused_attributes(graph)],
     }
 
 
@@ -89,12 +89,12 @@ def data_reading(setup: LearningSetup) -> dict[str, Any]:
         'train': len(inputs),
         'test': len(data.test.inputs),
         'samples': [min(map(len, setup.shards)), max(map(len, setup.shards))],
-        'notes': [*data.notes, *_large(data), *unknown(data)],
+        'notes': [*data.notes, *_magnitude_warnings(data), *unknown(data)],
     }
 
 
 def half_read(specs: Iterable[RunSpec]) -> list[str]:
-    """Return the distinct warnings to show before these runs start."""
+    """Collect the warnings to show before the runs start, without duplicates."""
     warnings = list[str]()
     topologies = dict[str, RunSpec]()
     for spec in specs:
@@ -103,28 +103,28 @@ def half_read(specs: Iterable[RunSpec]) -> list[str]:
         if input_files({'cluster': {'topology': cluster['topology']}}):
             topologies.setdefault(str(cluster['topology']), spec)
         if spec.scenario.learning and input_files({'learning': {'data': learning.get('data')}}):
-            warnings += _large(dataset_of(spec.scenario.learning.data, spec.seed))
+            warnings += _magnitude_warnings(dataset_of(spec.scenario.learning.data, spec.seed))
     for spec in topologies.values():
-        warnings += _unread(graph_of(spec.scenario.cluster, Seeds(spec.seed)))
+        warnings += _unused_attributes(graph_of(spec.scenario.cluster, Seeds(spec.seed)))
     return list(dict.fromkeys(warnings))
 
 
-def _absent(cluster: Cluster, workers: int) -> Iterator[str]:
+def _ignored_trace_devices(cluster: Cluster, workers: int) -> Iterator[str]:
     """Yield a note for each availability trace that has more devices than there are workers."""
     by_device = (fault for fault in cluster.faults if fault.builtin != 'node_failures')
     for trace in filter(None, (fault.options.get('trace') for fault in by_device)):
-        if beyond := sum(device >= workers for device in read_trace(trace)):
+        if ignored := sum(device >= workers for device in read_trace(trace)):
             yield (
-                f'{trace}: {beyond} of its devices are ignored, because the run has only '
-                f'{workers} workers'
+                f"{trace}: {ignored} of the trace's devices are ignored because the run has "
+                f'only {workers} workers.'
             )
 
 
-def _unread(graph: nx.Graph[int]) -> list[str]:
-    return [f'{attribute}: not used' for attribute in graph.graph.get('unused', [])]
+def _unused_attributes(graph: nx.Graph[int]) -> list[str]:
+    return list(graph.graph.get('unused', []))
 
 
-def _large(data: Dataset) -> list[str]:
+def _magnitude_warnings(data: Dataset) -> list[str]:
     """Return a warning if inputs or regression targets are too large for the initialization."""
     numbers = {
         'inputs': None if data.task.tokens else data.train.inputs,
@@ -132,9 +132,12 @@ def _large(data: Dataset) -> list[str]:
     }
     maxima = {name: float(np.abs(a).max()) for name, a in numbers.items() if a is not None}
     return [
-        f'{name} of {data.name} reach {size:g}: scale them, or set `standardize`'
+        (
+            f'The {name} of {data.name} reach a magnitude of {size:g}. Scale them, or set '
+            '`standardize`.'
+        )
         for name, size in maxima.items()
-        if size > LARGE
+        if size > LARGE_MAGNITUDE
     ]
 
 

@@ -78,8 +78,8 @@ __all__ = [
 
 MAX_NAME_LENGTH = 100
 MAX_FILE_NAME_BYTES = 255  # bytes, on all usual file systems
-BESIDE_RUNS = {'report.html', 'report.md', 'report-data', 'summary.csv', 'search.csv'}
-"""The files in a scenario's results folder, next to the folders of its variants."""
+RESERVED_NAMES = {'report.html', 'report.md', 'report-data', 'summary.csv', 'search.csv'}
+"""File names in a scenario's results folder, which variant folders must not use."""
 
 
 def as_name(text: str) -> str:
@@ -93,17 +93,17 @@ def as_name(text: str) -> str:
     is_safe = text.strip() == text and text.isprintable() and not set(text) & set('/\\')
     if not is_safe or text.startswith('.') or not 0 < len(text) <= MAX_NAME_LENGTH:
         raise ValueError(
-            f'{text!r:.60} is not a valid folder name; it must have no slash, no leading dot, '
-            f'no surrounding spaces, and at most {MAX_NAME_LENGTH} characters'
+            f'{text!r:.60} is not a valid folder name. Use at most {MAX_NAME_LENGTH} '
+            'characters, with no slash, leading dot or surrounding spaces.'
         )
     if len(text.encode()) > MAX_FILE_NAME_BYTES:
         raise ValueError(
-            f'{text!r:.60} is too long for a file system: it has {len(text.encode())} bytes, '
-            f'and the limit is {MAX_FILE_NAME_BYTES}'
+            f'{text!r:.60} is too long for a folder name. It has {len(text.encode())} bytes, '
+            f'and the limit is {MAX_FILE_NAME_BYTES}.'
         )
-    if text.lower() in BESIDE_RUNS:
+    if text.lower() in RESERVED_NAMES:
         raise ValueError(
-            f'{text!r} is reserved for a file in the results folder; choose another name'
+            f'{text!r} is reserved for a file in the results folder. Use another name.'
         )
     return text
 
@@ -135,9 +135,10 @@ class Retransmit(Section):
     timeout: Annotated[Seconds, Gt(0)] = 0.2
     """Time from sending a lost message until its retransmission; doubles after each attempt."""
     max_timeout: Annotated[Seconds, Gt(0)] = MAX_RESEND
-    """Cap on the backoff, and so on the delay after an outage ends. It never lowers `timeout`."""
+    """Upper bound on the backoff, and thus on the delay after an outage. Never reduces `timeout`.
+    """
     attempts: Annotated[int, Ge(1), Le(64)] = 16
-    """Maximum transmissions per message. Waiting out an outage at `max_timeout` uses none."""
+    """Maximum transmissions per message. Retries at `max_timeout` during an outage do not count."""
 
 
 class Cluster(Section):
@@ -150,13 +151,13 @@ class Cluster(Section):
     device: Device = Device()
     """Compute speed and memory of every host, or the name of a preset such as A100."""
     stragglers: Annotated[Choice, STRAGGLERS] = STRAGGLERS.choice('none')
-    """Distribution of the slowdown of computations."""
+    """Distribution of the random slowdown of each computation."""
     sharing: Literal['fair', 'fifo', 'none'] = 'fair'
     """How messages share a link: max-min fair flows, first in first out, or without contention."""
     sharing_tolerance: Annotated[Seconds, Ge(0)] = 0.0
     """Round the start and end of each `fair` flow up to a multiple of this time; 0 is exact."""
     routing: Routing = 'ecmp'
-    """Choice among equally short routes: by a hash of source and target, or always the first."""
+    """How to choose among shortest paths: by a hash of source and target, or always the first."""
     retransmit: Retransmit = Retransmit()
     """Retransmission of lost messages."""
     faults: list[Annotated[Choice, FAULTS]] = Field(default=[])
@@ -181,7 +182,10 @@ class Regularization(Section):
 
 
 class Augmentation(Section):
-    """Randomly transformed copies of the training images, assigned with their originals."""
+    """Data augmentation with randomly transformed copies of the training images.
+
+    Each copy is assigned to the same worker as its original.
+    """
 
     copies: Copies = 1
     """Number of transformed copies added per training image. An epoch grows accordingly."""
@@ -199,9 +203,9 @@ class Validation(Section):
     fraction: Annotated[float, Gt(0), Le(0.9), Alias(was='share')]
     """Fraction of the training samples of each class that is held out."""
     patience: Annotated[int, Gt(0)] | None = None
-    """Stop after this many evaluations without a lower validation loss. By default, never."""
+    """Stop after this many evaluations without a lower validation loss. Disabled by default."""
     keep: Literal['best', 'last'] = 'best'
-    """Parameters that the run ends with: those with the lowest validation loss, or the last."""
+    """Final parameters of the run: those with the lowest validation loss, or the most recent."""
 
 
 class Distillation(Section):
@@ -225,20 +229,20 @@ class Learning(Section):
     validation: Validation | None = None
     """Validation split, for early stopping and model selection."""
     server_samples: Annotated[int, Ge(0)] = 0
-    """Number of training samples that are moved from the workers to the servers, at random."""
+    """Number of randomly chosen training samples that are moved from the workers to the servers."""
     client_test_fraction: Annotated[float, Ge(0), Lt(1)] = 0.0
     """Fraction of each worker's samples that is held out as that worker's own test split."""
     model: Annotated[Choice, MODELS]
-    """Model that is trained. To simulate the costs of a larger one, add `simulate_as`."""
+    """Model to train. To simulate the costs of a larger model, add `simulate_as`."""
     backend: Literal['numpy', 'torch'] = 'numpy'
-    """Library that computes gradients. torch must be installed, and uses a GPU if there is one.
+    """Library that computes gradients. `torch` requires PyTorch, and uses a GPU if available.
 
     Both give the same results up to rounding.
     """
     batch_size: Annotated[BatchSizes, Alias(was='batch')] = 32
     """Mini-batch size per worker, or `full`. Smaller shards are sampled with replacement.
 
-    Give one size, a list with one size per worker, or a mapping such as {0..3: 16, 4: full}.
+    Specify one size, a list with one size per worker, or a mapping such as {0..3: 16, 4: full}.
     """
     optimizer: Annotated[Choice, OPTIMIZERS]
     """Optimizer and its learning rate."""
@@ -251,14 +255,14 @@ class Learning(Section):
     simulate_as: Annotated[Choice, PROFILES, Alias(was='stands_for')] | None = None
     """Model whose compute, traffic and memory costs are simulated.
 
-    Loss and accuracy still come from `model`. Give a name such as `llama_7b`, an architecture such
-    as `{transformer: {...}}`, or a size such as `{parameters: 1.3B}`.
+    Loss and accuracy still come from `model`. Specify a name such as `llama_7b`, an architecture
+    such as `{transformer: {...}}`, or a size such as `{parameters: 1.3B}`.
     """
     start: KeptModel | None = None
     """Checkpoint to start from. By default, parameters are initialized at random.
 
-    Give `runs/NAME` for another scenario in the results folder, a run folder, its `model.npz`, or a
-    safetensors file. If there are several runs, the finished one with the same seed is used.
+    Specify `runs/NAME` for another scenario in the results folder, a run folder, its `model.npz`,
+    or a safetensors file. If there are several runs, the finished run with the same seed is used.
     """
     start_layers: Literal['all', 'fitting'] = 'all'
     """Load all layers from `start`, or only those that match in both models."""
@@ -268,45 +272,47 @@ class Learning(Section):
     @model_validator(mode='before')
     @classmethod
     def _keep_parts(cls, data: Any) -> Any:
-        """Use the dataset's own partition, if it has one and the scenario names none."""
+        """Default to the dataset's natural partition if the scenario does not set `partition`."""
         if not isinstance(data, Mapping) or 'partition' in data:
             return data
         chosen = spellings_of(cls).rename(data).get('data')
         name = str(next(iter(chosen), '') if isinstance(chosen, Mapping) else chosen)
-        own = DATA.entry(name).properties.partition if name in DATA else None
-        if callable(own):
+        partition = DATA.entry(name).properties.partition if name in DATA else None
+        if callable(partition):
             options = next(iter(chosen.values())) if isinstance(chosen, Mapping) else None
-            own = own(options) if isinstance(options, Mapping) else None
-        return {**data, 'partition': own} if own else data
+            partition = partition(options) if isinstance(options, Mapping) else None
+        return {**data, 'partition': partition} if partition else data
 
     @field_validator('simulate_as')
     @classmethod
     def _unwrap_profile(cls, choice: Choice | None) -> Choice | None:
-        """Read `{profile: resnet50}` as `resnet50`, so that its layers are kept."""
+        """Replace `{profile: resnet50}` with `resnet50`, which preserves the model's layers."""
         profile: Choice | None = choice and choice.options.get('profile')
         is_bare = profile is not None and choice == PROFILES.choice('size', profile=profile)
         return profile if is_bare else choice
 
 
 class Byzantine(Section):
-    """The Byzantine nodes of one role: which they are, their attack, and when it is active."""
+    """Selection, attack and attack period of the Byzantine nodes of one role."""
 
     count: Annotated[int, Ge(0)] | None = None
-    """Number of Byzantine nodes, picked at random. A larger count includes the same nodes."""
+    """Number of Byzantine nodes, chosen at random. A larger count selects a superset.
+    """
     fraction: Annotated[float, Ge(0), Le(1)] | None = None
     """Fraction of the nodes of this role that are Byzantine, rounded down; replaces `count`."""
     added: bool | None = None
-    """Add `count` workers to the topology's, so that the number of honest workers stays fixed.
+    """Add `count` extra workers to the topology, so that the number of honest workers is fixed.
 
-    By default, the Byzantine workers are among those of the topology.
+    By default, the Byzantine workers are chosen from the topology's existing workers.
     """
     holds_data: bool | None = None
-    """Whether the Byzantine workers get a part of the partition. Default: true, unless `added`.
+    """Whether Byzantine workers receive a data shard. Default: true, unless `added` is set.
 
-    If false, only honest workers do, and each Byzantine one trains on a sample of their data.
+    If false, the data is partitioned among the honest workers, and each Byzantine worker trains on
+    a sample of it.
     """
     where: Literal['random', 'cut'] = 'random'
-    """Pick the nodes at random, or at the sparsest cut of the network."""
+    """Placement of the Byzantine nodes: at random, or at the sparsest cut of the network."""
     nodes: Names | None = None
     """The Byzantine nodes by number, such as 3 or 0..7; replaces `count`."""
     attack: Annotated[Choice | list[Annotated[Choice, ATTACKS]], OneOrMore(ATTACKS)]
@@ -316,7 +322,7 @@ class Byzantine(Section):
     until: PointInRun | None = None
     """End of the attack, as a time or in the node's own rounds. By default it never ends."""
     knowledge: Knowledge = 'all'
-    """What the attack can see: the updates of all honest nodes, or only its own."""
+    """Updates that the attacker can observe: those of all honest nodes, or only its own."""
     vectors: list[str] | None = None
     """Names of the vectors to attack, if the algorithm sends several. By default, all."""
     devices: Annotated[int, Ge(1)] | None = None
@@ -358,8 +364,8 @@ class Evaluate(Section):
     def _reject_mapping(cls, target: Any) -> Any:
         if isinstance(target, Mapping):
             raise ValueError(
-                'expected an accuracy such as 0.9, but found a mapping. For a loss, write '
-                f'target_loss: {target.get("loss", 2.5)} instead'
+                'Expected an accuracy such as 0.9, found a mapping. For a loss, set '
+                f'`target_loss: {target.get("loss", 2.5)}` instead.'
             )
         return target
 
@@ -371,10 +377,10 @@ def _known_metric(name: str) -> str:
     if not is_measure(name):
         # `accuracy` and `loss` mean the final test values, although `val_...` is spelled closer.
         final = f'final_{name}'
-        hint = f', did you mean {final!r}?' if final in MEASURES else did_you_mean(name, _METRICS)
+        hint = f'. Did you mean {final!r}?' if final in MEASURES else did_you_mean(name, _METRICS)
         raise ValueError(
-            f'must be one of {", ".join(MEASURES)}, or a numeric column of totals(); '
-            f'found {name!r}{hint}'
+            f'Expected one of {", ".join(MEASURES)}, or a numeric column of totals(), found '
+            f'{name!r}{hint}'
         )
     return name
 
@@ -412,7 +418,7 @@ class Scenario(Section):
     cluster: Cluster
     """The machines and the network."""
     learning: Learning | None = None
-    """The dataset, model and optimizer. Not needed to study only the network."""
+    """The dataset, model and optimizer. Omit this section to study only the network."""
     parallelism: Parallelism | None = None
     """Tensor, pipeline and data parallelism: makes each worker a group of GPUs."""
     checkpoint: Checkpoint | None = None
@@ -424,7 +430,7 @@ class Scenario(Section):
     adversary: Adversaries | None = None
     """Byzantine nodes and their attacks."""
     record: RecordOptions = RecordOptions()
-    """Which traces are recorded. Totals always are."""
+    """Traces to record. Totals are always recorded."""
 
     @model_validator(mode='before')
     @classmethod
@@ -440,7 +446,10 @@ class Scenario(Section):
         return (self.learning.data, self.learning.model) == (placeholder.data, placeholder.model)
 
     def resolved(self) -> dict[str, Any]:
-        """Return the run as plain data with all defaults filled in, itself a runnable scenario."""
+        """Return the scenario as plain data with all defaults filled in.
+
+        The result is itself a runnable scenario.
+        """
         unused = {'evaluate'} if self.learning is None or self.timing_only else set()
         if not self.question:
             unused.add('question')
@@ -457,10 +466,10 @@ def _without_empty(data: dict[str, Any]) -> dict[str, Any]:
 
 
 class ScenarioFile(Scenario):
-    """A scenario file: one run, or many that differ in variants and varied keys."""
+    """The schema of a scenario file, which expands to one or more runs."""
 
     without: ClassVar[Mapping[str, str]] = {
-        'seeds': 'for several seeds, write vary: {seed: [1, 2, 3, 4, 5]}'
+        'seeds': 'To run several seeds, use `vary: {seed: [1, 2, 3, 4, 5]}`.'
     }
 
     name: Name = 'scenario'
@@ -470,6 +479,6 @@ class ScenarioFile(Scenario):
     compare: Compare = Compare()
     """How the report compares the runs."""
     search: Search | None = None
-    """Keys to tune for each variant before it is compared."""
+    """Hyperparameter search that tunes each variant before the comparison."""
     vary: dict[str, Any] = Field(default={}, min_length=1)
     """A grid of dotted keys and their values; `include` adds runs and `exclude` removes them."""

@@ -102,7 +102,7 @@ class Search(Section):
     """
 
     by: Annotated[Figure, Alias('minimize'), ValueAliases(_MINIMIZED)] | None = None
-    """Metric to optimize, which also compares the runs unless `compare.by` is given.
+    """Metric to optimize. It is also used to compare the runs unless `compare.by` is set.
 
     The default is `compare.by`, else time_to_target if there is a target, else final_loss.
     `worst_accuracy` picks one setting for all varied attacks, by its lowest validation accuracy.
@@ -148,7 +148,7 @@ class Search(Section):
         return dict(distinct.values())
 
     def at_an_end(self, values: Mapping[str, Any]) -> list[str]:
-        """Return the numeric keys whose value is the minimum or maximum of those tried.
+        """Return the numeric keys whose tuned value is at the boundary of the values tried.
 
         Examples
         --------
@@ -165,7 +165,7 @@ class Search(Section):
         return keys
 
     def shares(self) -> list[tuple[int, float]]:
-        """Return (trial count, fraction of a full run per trial) for each rung.
+        """Return the number of trials and their fraction of a full run, for each rung.
 
         Examples
         --------
@@ -180,12 +180,12 @@ class Search(Section):
 
 
 def drawn(axis: Choice | list[Any], rng: np.random.Generator) -> Any:
-    """Sample one value from an axis."""
+    """Sample a value for one tuned key from its list or distribution."""
     return axis[int(rng.integers(len(axis)))] if isinstance(axis, list) else axis(rng)
 
 
 def _size(axis: Choice | list[Any]) -> float:
-    """Return the number of values on an axis, which is infinite if it is continuous."""
+    """Return the number of possible values of a tuned key, or infinity if it is continuous."""
     if isinstance(axis, list):
         return len(axis)
     whole = axis.name == 'integers'
@@ -193,7 +193,10 @@ def _size(axis: Choice | list[Any]) -> float:
 
 
 def ends(axis: Choice | list[Any]) -> Iterator[Any]:
-    """Yield the endpoints or listed values of an axis. If these are valid, all values are."""
+    """Yield the bounds or the listed values of a tuned key.
+
+    If these are valid, all values that can be sampled are valid.
+    """
     if isinstance(axis, list):
         yield from axis
     else:

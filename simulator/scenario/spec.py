@@ -99,12 +99,12 @@ class RunSpec:
 
     @property
     def cell(self) -> dict[str, Any]:
-        """The varied keys and their values without the seed, which repetitions have in common."""
+        """The varied keys and their values, excluding the seed."""
         return {key: value for key, value in self.vary.items() if key != 'seed'}
 
     @property
     def standard_keys(self) -> dict[str, str]:
-        """The key in `resolved` for each key that the user spelled differently."""
+        """A mapping from the aliased keys that the user wrote to their keys in `resolved`."""
         varied = {key: _resolved_key(key, self.resolved) for key in (*self.vary, *self.tuned)}
         # if a key has several spellings, use the one that takes precedence
         last = {_resolved_key(key, self.resolved): key for key in self.written}
@@ -121,7 +121,7 @@ class RunSpec:
 
 
 def _set(data: dict[str, Any], place: tuple[str, ...], value: Any) -> None:
-    """Set one value of a resolved scenario; *place* may use any spelling."""
+    """Set the value at the path *place* in a resolved scenario. The path may use aliases."""
     *parents, last = standard_path(place)
     shape = scenario_shape()
     for key in parents:
@@ -176,7 +176,7 @@ def to_yaml(data: Mapping[str, Any]) -> str:
 
 @lru_cache(maxsize=10_000)  # the runs of a sweep share most sections
 def _section(data: str) -> str:
-    """Return one key of a scenario as YAML."""
+    """Convert one top-level section of a scenario from JSON to YAML."""
     from ruamel.yaml import YAML
     from ruamel.yaml.scalarstring import LiteralScalarString
 

@@ -26,14 +26,14 @@ __all__ = [
 
 @cache
 def scenario_shape() -> Shape:
-    """Return the shape of a scenario file."""
+    """Return the schema of a scenario file as a `Shape`."""
     from simulator.scenario.schema import ScenarioFile  # which imports this module, through search
 
     return Shape(ScenarioFile)
 
 
 def split_key(key: str) -> list[str]:
-    """Return the parts of a dotted key; the two dots of a range stay together.
+    """Split a dotted key into its parts, keeping ranges such as `0..7` intact.
 
     Examples
     --------
@@ -61,7 +61,7 @@ def standardized(node: Node, shape: Shape) -> Node:
 
 
 def standard_path(path: Sequence[str]) -> list[str]:
-    """Return a path from the root of a scenario in its standard spelling."""
+    """Convert each key of a scenario path to its standard spelling."""
     shape = scenario_shape()
     standard = []
     for key in path:
@@ -82,13 +82,13 @@ def standard_key(key: str) -> str:
 
 
 def standard_value(key: str, node: Node) -> Any:
-    """Return the value of a dotted key as plain data, in its standard spelling."""
+    """Convert *node*, the value of the dotted *key*, to plain data in standard spelling."""
     shape = reduce(Shape.at, split_key(key), scenario_shape())
     return standardized(node, shape).plain()
 
 
 def former_key(key: str) -> str:
-    """Return a dotted key as earlier releases spelled it, whichever spelling *key* uses."""
+    """Convert a dotted key to the spelling that earlier releases used."""
     shape = scenario_shape()
     former = []
     for part in split_key(key):
@@ -98,13 +98,13 @@ def former_key(key: str) -> str:
 
 
 def same_key(key: str, known: Iterable[str]) -> str:
-    """Return the spelling of the dotted *key* that *known* uses, or *key* if it is not there."""
+    """Return the key in *known* that is an alias of *key*, or *key* itself if there is none."""
     standard = standard_key(key)
     return next((other for other in known if standard_key(other) == standard), key)
 
 
 def written_keys(layers: Iterable[Node]) -> tuple[str, ...]:
-    """Return the dotted keys of all values in *layers*, as they are spelled there."""
+    """Return the dotted keys of all values in *layers*, in their original spelling."""
     return tuple('.'.join(path) for layer in layers for path in _leaves(layer) if path)
 
 

@@ -21,7 +21,7 @@ from simulator.shipped import located
 
 __all__ = ['check_start', 'is_to_come', 'start_from', 'to_run_before']
 
-SEEN = 0.5
+MAX_TEST_OVERLAP = 0.5
 """Fraction of test samples seen in training above which the overlap counts as leakage."""
 
 _NAME = re.compile(r'^name:\s*(.+?)\s*(?:#.*)?$', re.MULTILINE)
@@ -52,7 +52,7 @@ def check_start(section: Section, seed: int, model: Model, data: Dataset) -> Non
 
 
 def check_unseen(file: Path, section: Section, data: Dataset) -> None:
-    """Reject a checkpoint that was trained on the text windows of this run's test set.
+    """Check that a checkpoint was not trained on the text windows of this run's test set.
 
     This can happen because changing `samples` splits the windows of a text differently.
 
@@ -74,11 +74,12 @@ def check_unseen(file: Path, section: Section, data: Dataset) -> None:
         {row.tobytes() for row in dataset.train.inputs} for dataset in (earlier_data, data)
     )
     before -= own
-    share = np.mean([row.tobytes() in before for row in data.test.inputs])
-    if share > SEEN:
+    overlap = np.mean([row.tobytes() in before for row in data.test.inputs])
+    if overlap > MAX_TEST_OVERLAP:
         raise DataError(
-            f"was trained on {share:.0%} of this run's test windows; use the same data settings "
-            f'as that run, and validation: {{share: 0.9, keep: last}} to train on fewer samples.'
+            f"The checkpoint was trained on {overlap:.0%} of this run's test windows. Use the "
+            'same data settings as that run. To train on fewer samples, set `validation: '
+            '{fraction: 0.9, keep: last}`.'
         )
 
 
@@ -120,7 +121,10 @@ def to_run_before(scenario: Path, specs: Iterable[RunSpec], made: Iterable[Path]
     filled = set(made)
     needs = dict.fromkeys(need for spec in specs for need in _models_of(spec.scenario.learning))
     return [
-        f'learning.{key}: there is no model in {place} yet; run {_maker(scenario, place)} first'
+        (
+            f'learning.{key}: {place} does not contain a model yet. '
+            f'Run {_producer(scenario, place)} first.'
+        )
         for key, place in needs
         if not (place.is_file() or any(place.rglob(MODEL)) or filled & {place, *place.parents})
     ]
@@ -134,13 +138,19 @@ def _models_of(section: Section | None) -> Iterator[tuple[str, Path]]:
         yield 'distillation.teacher', Path(section.distillation.teacher)
 
 
-def _maker(scenario: Path, place: Path) -> Path | str:
-    """Return the scenario file next to *scenario* whose runs are stored in *place*."""
-    beside = sorted(located(scenario).parent.glob('*.yaml'))
-    return next((file for file in beside if _makes(file, place)), 'the scenario that produces it')
+def _producer(scenario: Path, place: Path) -> Path | str:
+    """Find the scenario file that produces the run folder *place*.
+
+    Only the folder of *scenario* is searched. If no file matches, a generic description is
+    returned.
+    """
+    siblings = sorted(located(scenario).parent.glob('*.yaml'))
+    return next(
+        (file for file in siblings if _produces(file, place)), 'the scenario that produces it'
+    )
 
 
-def _makes(scenario: Path, place: Path) -> bool:
+def _produces(scenario: Path, place: Path) -> bool:
     """Return whether *place* is inside the result folder of a scenario."""
     named = _NAME.search(scenario.read_text('utf-8', errors='replace'))
     return (named[1].strip('\'"') if named else scenario.stem) in place.parts

@@ -61,11 +61,11 @@ class Trained(NamedTuple):
         """
         file = kept_model(path, seed)
         if not file.exists():
-            raise DataError(f'{file} does not exist; run the scenario that writes it first.')
+            raise DataError(f'{file} does not exist. Run the scenario that writes it first.')
         scenario = scenario_of(file.parent / 'scenario.yaml')
         if scenario.learning is None:
             raise DataError(
-                f'{file.parent} is a run without a learning section, so it has no model.'
+                f'The run in {file.parent} has no `learning` section, so it has no model.'
             )
         data = dataset_of(scenario.learning.data, scenario.seed)
         model: Model = scenario.learning.model(data.task)
@@ -74,9 +74,9 @@ class Trained(NamedTuple):
             parameters = restore(model, arrays)
         except DataError:
             raise DataError(
-                f'{file} has {arrays["parameters"].size} parameters, which do not match the model '
-                f'of its scenario ({model.dimension} parameters). The dataset has changed since '
-                'that run; run it again.'
+                f'{file} has {arrays["parameters"].size} parameters, but the model of its '
+                f'scenario has {model.dimension}. The dataset has changed since that run. '
+                'Repeat the run.'
             ) from None
         statistics = np.asarray(arrays.get('statistics', model.statistics), np.float32)
         return cls(model, parameters, statistics, data, scenario.learning.data.options)
@@ -103,6 +103,6 @@ def scenario_of(file: Path) -> Scenario:
                 if detail['type'] == 'unknown_name':
                     raise DataError(f'{file}: {detail["msg"]}') from None
         raise DataError(
-            f'{file} is not the scenario of a run ({type(error).__name__}); a teacher needs the '
-            'model.npz of a run together with its scenario.yaml.'
+            f'{file} is not a valid scenario of a run ({type(error).__name__}). A teacher '
+            'requires the model.npz of a run together with its scenario.yaml.'
         ) from None

@@ -30,7 +30,7 @@ class _File(BaseModel):
 
 @dataclass
 class Tuning:
-    """A search together with its source positions.
+    """A parsed `search` section with its source positions, for error reporting.
 
     Attributes
     ----------
@@ -50,12 +50,15 @@ class Tuning:
 
     @property
     def compared(self) -> dict[str, str]:
-        """The default `compare` settings: runs are compared by the metric they are tuned for."""
+        """The default `compare` settings, which compare runs by the metric they are tuned for."""
         by = self.search.by
         return {'by': str(by)} if by in MEASURES else {}
 
     def without(self, key: str) -> Tuning | None:
-        """Return the search without the axes that the override *key* sets, or None if empty."""
+        """Return the search without the keys that the override *key* sets.
+
+        The result is None if no tuned key remains.
+        """
         over = {
             axis: values for axis, values in self.search.over.items() if not overlaps(axis, key)
         }
@@ -69,13 +72,13 @@ class Tuning:
         for key, axis in self.axes.items():
             if any(f'{standard_key(other)}.'.startswith(f'{standard_key(key)}.') for other in keys):
                 yield _problem(
-                    'is also in `vary`; remove it from one of the two sections',
+                    'This key is also in `vary`. Remove it from one of the two sections.',
                     f'search.over.{key}',
                     axis,
                 )
 
     def ends(self, key: str) -> Iterator[Node]:
-        """Yield the endpoints or listed values of a key's axis."""
+        """Yield the bounds or the listed values of the tuned *key*, as nodes."""
         axis, node = self.search.over[key], self.axes[key]
         if isinstance(axis, list):
             yield from (replaced(item, key=node.key) for item in node.value)
@@ -83,7 +86,7 @@ class Tuning:
             yield from (Node(value, node.mark, node.key) for value in ends(axis))
 
     def over(self, keys: Sequence[str], scenario: Scenario, compared: str) -> Search:
-        """Return the search for one run: over *keys* only, with its default metric filled in."""
+        """Return the search for one run, restricted to *keys* and with its metric filled in."""
         self._concerned.update(keys)
         axes = {key: self.search.over[key] for key in keys}
         default = 'time_to_target' if target_of(scenario.model_dump()) else 'final_loss'
@@ -93,29 +96,34 @@ class Tuning:
     def unused(self) -> Iterator[Problem]:
         """Yield a problem for each key that applies to no run."""
         for key in self.axes.keys() - self._concerned:
-            message = 'applies to no variant, because they all use other components'
+            message = 'This key applies to no variant, because all variants use other components.'
             yield _problem(message, f'search.over.{key}', self.axes[key])
 
     def misfits(self, scenario: Scenario) -> Iterator[Problem]:
         """Yield a problem for each unmet search requirement that has not been reported yet."""
-        figure, node = self.search.by or '', self.node.value.get('by', self.node)
+        metric, node = self.search.by or '', self.node.value.get('by', self.node)
         if scenario.learning is None:
-            lacks = 'a run that trains a model, but this one has no learning section'
-        elif figure == 'val_loss' and scenario.learning.validation is None:
-            lacks = 'learning.validation'
-        elif figure == 'worst_accuracy' and scenario.seed == self.search.seed:
-            lacks = (
-                f'a seed that the compared runs do not use; change search.seed(={scenario.seed})'
+            requirement = 'a run that trains a model, but the scenario has no `learning` section.'
+        elif metric == 'val_loss' and scenario.learning.validation is None:
+            requirement = 'a validation split. Set `learning.validation`.'
+        elif metric == 'worst_accuracy' and scenario.seed == self.search.seed:
+            requirement = (
+                'a seed that the compared runs do not use, but `search.seed` is also '
+                f'{scenario.seed}. Change `search.seed`.'
             )
         else:
-            lacks = lacking(figure, scenario)
-        if lacks and lacks not in self._concerned:
-            self._concerned.add(lacks)
-            yield _problem(f'{figure or "it"} needs {lacks}', 'search.by', node)
+            requirement = lacking(metric, scenario)
+        if requirement and requirement not in self._concerned:
+            self._concerned.add(requirement)
+            subject = f'`{metric}`' if metric else 'The search'
+            yield _problem(f'{subject} requires {requirement}', 'search.by', node)
 
 
 def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
-    """Return a file's search, or None if it has none. Append any errors to *problems*."""
+    """Parse the `search` section, appending any errors to *problems*.
+
+    The result is None if the section is absent or invalid.
+    """
     if node is None or node.value is None:
         return None
     file = Node({'search': node}, node.mark)
@@ -131,17 +139,17 @@ def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
     problems.extend(spelled_twice('search.over', tuning.axes))
     for key, axis in tuning.axes.items():
         if key.partition('.')[0] in _FIXED:
-            problems.append(_problem('cannot be tuned', f'search.over.{key}', axis))
-        problems.extend(_wrong_axis(f'search.over.{key}', search.over[key], axis))
+            problems.append(_problem('This key cannot be tuned.', f'search.over.{key}', axis))
+        problems.extend(_check_axis(f'search.over.{key}', search.over[key], axis))
     return tuning if len(problems) == before else None
 
 
-def _wrong_axis(path: str, axis: Any, node: Node) -> Iterator[Problem]:
+def _check_axis(path: str, axis: Any, node: Node) -> Iterator[Problem]:
     if isinstance(axis, list):
         yield from listed_twice(path, node.value)
     elif axis.options['low'] >= axis.options['high']:
         options = axis.options
-        message = f'low(={options["low"]}) must be less than high(={options["high"]})'
+        message = f'`low` must be less than `high`, found {options["low"]} and {options["high"]}.'
         yield _problem(message, path, node)
 
 

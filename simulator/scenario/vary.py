@@ -1,9 +1,9 @@
 """Variants and parameter grids, which work like the build matrices of CI systems.
 
-The grid is the Cartesian product of the lists, with the first key varying slowest. `exclude` then
-removes the cells that match one of its entries. An `include` entry adds its other keys to each cell
-that it matches on the grid's keys, and becomes a new cell if it matches none. In both, the key
-`variant` restricts an entry to one variant.
+The grid is the Cartesian product of the lists, with the first key varying slowest. Each combination
+of values is called a cell. `exclude` then removes the cells that match one of its entries. An
+`include` entry adds its other keys to each cell that it matches on the grid's keys, and becomes a
+new cell if it matches none. In both, the key `variant` restricts an entry to one variant.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Grid:
 
     @property
     def keys(self) -> dict[str, None]:
-        """All keys that cells may have."""
+        """All varied keys, including those that appear only in `include`."""
         return dict.fromkeys([*self.axes, *(key for entry in self.include for key in entry)])
 
     def included(self, variant: str) -> list[Cell]:
@@ -72,24 +72,24 @@ class Grid:
         return [entry for entry in self.include if VARIANT in entry and _is_for(entry, variant)]
 
     def size(self) -> int:
-        """Return an upper bound on the number of cells, without building them."""
+        """Return an upper bound on the number of value combinations, without building them."""
         return prod(len(values) for values in self.axes.values()) + len(self.include)
 
     def cells(self, variant: str) -> Iterator[Cell]:
-        """Yield the cells of one variant."""
+        """Yield the combinations of varied values for one variant."""
         entries = [entry for entry in self.include if _is_for(entry, variant)]
         kept = [cell for cell in self._product() if not self._excluded(cell, variant)]
-        own = list[Cell]()
+        added = list[Cell]()
         for entry in entries:
             keys = {key: node for key, node in entry.items() if key != VARIANT}
             shared = [key for key in keys if key in self.axes]
             matching = [cell for cell in kept if _same(keys, cell, shared)]
             if not matching:
-                own.append(keys)
+                added.append(keys)
             for cell in matching:
                 cell.update(keys)
         alone = [] if self._excluded({}, variant) else [Cell()]
-        yield from [*kept, *own] if self.axes or own else alone
+        yield from [*kept, *added] if self.axes or added else alone
 
     def _product(self) -> Iterator[Cell]:
         if self.axes:
@@ -116,39 +116,47 @@ class Grid:
 
 
 def overlaps(one: str, other: str) -> bool:
-    """Return whether two dotted keys are equal or one contains the other, in any spelling."""
+    """Return whether two dotted keys are equal or nested, after resolving aliases."""
     one, other = standard_key(one), standard_key(other)
     return f'{one}.'.startswith(f'{other}.') or f'{other}.'.startswith(f'{one}.')
 
 
 def read_variants(node: Node | None, problems: list[Problem]) -> dict[str, Node]:
-    """Return the variants of a file by name, and append any errors to *problems*."""
+    """Parse the `variants` section, appending any errors to *problems*."""
     if node is None or node.value is None:
         return {BASE: Node({})}
     if not isinstance(node.value, dict) or not node.value:
         problems.append(
-            _problem('must be a mapping from variant names to overrides', 'variants', node)
+            _problem('Expected a mapping from variant names to overrides.', 'variants', node)
         )
         return {}
     valid = {}
     variants = _with_plugin_rules(node.value)
     if not variants:
         message = (
-            f'all variants use {PLUGIN_RULE}, but no plug-in defines a rule. Add --plugin FILE.py'
+            f'All variants use {PLUGIN_RULE}, but no plug-in defines a rule. Pass --plugin FILE.py.'
         )
         problems.append(_problem(message, 'variants', node, key=True))
     for name, variant in variants.items():
         path = f'variants.{name}'
-        if wrong := _naming(name):
-            problems.append(_problem(wrong, 'variants', variant, key=True))
+        if name_error := _name_error(name):
+            problems.append(_problem(name_error, 'variants', variant, key=True))
         elif variant.value is None:
             valid[name] = Node({}, variant.mark, variant.key)
         elif not isinstance(variant.value, dict):
-            problems.append(_problem('must be a mapping of overrides, or {}', path, variant))
+            problems.append(
+                _problem(
+                    'Expected a mapping of overrides. Use {} for a variant without overrides.',
+                    path,
+                    variant,
+                )
+            )
         else:
             valid[name] = variant
             problems.extend(
-                _problem('cannot differ between variants', f'{path}.{key}', inner, key=True)
+                _problem(
+                    'This key cannot differ between variants.', f'{path}.{key}', inner, key=True
+                )
                 for key, inner in variant.value.items()
                 if key in _FIXED
             )
@@ -156,7 +164,7 @@ def read_variants(node: Node | None, problems: list[Problem]) -> dict[str, Node]
 
 
 def _with_plugin_rules(variants: Mapping[str, Node]) -> dict[str, Node]:
-    """Return the variants, with each template replaced by one variant per plug-in rule."""
+    """Expand each variant named with `PLUGIN_RULE` into one variant per plug-in rule."""
     expanded = {}
     for name, node in variants.items():
         if PLUGIN_RULE not in name:
@@ -186,11 +194,13 @@ def _substituted(node: Node, rule: str) -> Node:
 def read_grid(
     node: Node | None, problems: list[Problem], variants: Iterable[str] = (BASE,)
 ) -> Grid:
-    """Return the grid of a file, and append any errors to *problems*."""
+    """Parse the `vary` section, appending any errors to *problems*."""
     if node is None or node.value is None:
         return Grid()
     if not isinstance(node.value, dict) or not node.value:
-        problems.append(_problem('must map dotted keys to lists of values', 'vary', node))
+        problems.append(
+            _problem('Expected a mapping from dotted keys to lists of values.', 'vary', node)
+        )
         return Grid()
     axes = {k: axis for k, axis in node.value.items() if k not in ('include', 'exclude')}
     values = {key: _values(key, axis, problems) for key, axis in axes.items()}
@@ -206,18 +216,18 @@ def read_grid(
     exclude = [_respelled('vary.exclude', entry, known, values, problems) for entry in exclude]
     names = list(variants)
     for entry in include:
-        problems.extend(_no_variant('vary.include.variant', entry, names))
+        problems.extend(_check_variant_name('vary.include.variant', entry, names))
     for entry in exclude:
-        problems.extend(_no_variant('vary.exclude.variant', entry, names))
-        problems.extend(_met_by_none(entry, axes, values))
+        problems.extend(_check_variant_name('vary.exclude.variant', entry, names))
+        problems.extend(_check_exclusion(entry, axes, values))
     return Grid(values, include, exclude)
 
 
 def spelled_twice(path: str, keys: Mapping[str, Node]) -> Iterator[Problem]:
-    """Yield a problem for each dotted key that is another spelling of an earlier one."""
+    """Yield a problem for each dotted key that is an alias of an earlier key."""
     for key, node in keys.items():
         if (first := same_key(key, keys)) != key:
-            message = f'is another spelling of {first!r}, which is also given; remove one of them'
+            message = f'This key is an alias of `{first}`, which is also set. Remove one of them.'
             yield _problem(message, f'{path}.{key}', node, key=True)
 
 
@@ -241,36 +251,36 @@ def _respelled(
     return respelled
 
 
-def _no_variant(path: str, entry: Cell, names: Sequence[str]) -> Iterator[Problem]:
+def _check_variant_name(path: str, entry: Cell, names: Sequence[str]) -> Iterator[Problem]:
     name = entry[VARIANT].plain() if VARIANT in entry else None
     if name is not None and name not in names:
-        message = f'{name!r} is not a variant{did_you_mean(name, names)}'
+        message = f'Unknown variant {name!r}{did_you_mean(name, names)}'
         yield _problem(message, path, entry[VARIANT])
 
 
-def _met_by_none(
+def _check_exclusion(
     entry: Cell, axes: Mapping[str, Node], values: Mapping[str, list[Node]]
 ) -> Iterator[Problem]:
     """Yield the reasons why an `exclude` entry can never match."""
     for key, node in entry.items():
         if key != VARIANT and key not in axes:
-            message = f'is not varied{did_you_mean(key, axes)}'
+            message = f'This key is not varied{did_you_mean(key, axes)}'
             yield _problem(message, f'vary.exclude.{key}', node, key=True)
         # An axis from the command line may lack a value that the file excludes.
-        own = [v.plain() for v in values.get(key, ()) if v.mark[0] == node.mark[0]]
-        if own and node.plain() not in own:
-            listed = ', '.join(map(str, own))
-            message = f'{node.plain()!r} is not among the varied values: {listed}'
+        varied = [v.plain() for v in values.get(key, ()) if v.mark[0] == node.mark[0]]
+        if varied and node.plain() not in varied:
+            listed = ', '.join(map(str, varied))
+            message = f'{node.plain()!r} is not among the varied values: {listed}.'
             yield _problem(message, f'vary.exclude.{key}', node)
 
 
 def _values(key: str, node: Node, problems: list[Problem]) -> list[Node]:
     path = f'vary.{key}'
     if key.partition('.')[0] in _FIXED:
-        problems.append(_problem('cannot be varied', path, node, key=True))
+        problems.append(_problem('This key cannot be varied.', path, node, key=True))
         return []
     if not isinstance(node.value, list) or not node.value:
-        problems.append(_problem('must be a list of values, such as [1, 2, 3]', path, node))
+        problems.append(_problem('Expected a list of values, such as [1, 2, 3].', path, node))
         return []
     problems.extend(listed_twice(path, node.value))
     # Errors in the key are reported through each value.
@@ -283,15 +293,15 @@ def listed_twice(path: str, values: Sequence[Node]) -> Iterator[Problem]:
     for node in values:
         value = node.plain()
         if any(value == other and type(value) is type(other) for other in seen):
-            yield _problem(f'lists {value!r} twice', path, node)
+            yield _problem(f'The value {value!r} is listed twice.', path, node)
         seen.append(value)
 
 
 def _entries(key: str, node: Node, problems: list[Problem]) -> list[Cell]:
     entries = node.value if isinstance(node.value, list) else None
     if not entries or not all(isinstance(entry.value, dict) and entry.value for entry in entries):
-        what = "such as [{seed: 1, variant: 'a'}]"
-        problems.append(_problem(f'must be a list of mappings {what}', f'vary.{key}', node))
+        example = "such as [{seed: 1, variant: 'a'}]"
+        problems.append(_problem(f'Expected a list of mappings, {example}.', f'vary.{key}', node))
         return []
     return [entry.value for entry in entries]
 
@@ -304,8 +314,8 @@ def _same(entry: Cell, cell: Cell, keys: list[str]) -> bool:
     return all(key in cell and entry[key].plain() == cell[key].plain() for key in keys)
 
 
-def _naming(name: str) -> str:
-    """Return why *name* is not a valid name, or '' if it is valid."""
+def _name_error(name: str) -> str:
+    """Return an error message if *name* is not a valid variant name, or '' if it is valid."""
     try:
         as_name(name)
     except ValueError as error:

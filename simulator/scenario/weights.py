@@ -19,7 +19,7 @@ _FLOATS = {'F64': '<f8', 'F32': '<f4', 'F16': '<f2'}
 
 
 def read_weights(file: Path) -> dict[str, NDArray[Any]]:
-    """Return a file's floating-point tensors as the `parameters` and `layout` of a checkpoint.
+    """Read a safetensors file into the `parameters` and `layout` arrays of a checkpoint.
 
     Integer and boolean tensors, such as counters and masks, are skipped.
 
@@ -32,15 +32,15 @@ def read_weights(file: Path) -> dict[str, NDArray[Any]]:
     try:
         tensors = dict(library.deserialize(file.read_bytes()))
     except (OSError, library.SafetensorError) as error:
-        raise DataError(f'{file}: cannot be read as safetensors ({error}).') from error
+        raise DataError(f'{file}: The file cannot be read as safetensors ({error}).') from error
     layout, arrays = [], []
     for name, tensor in sorted(tensors.items()):
         if tensor['dtype'].startswith(('F', 'BF')):
-            layer, _, own = name.rpartition('.')
-            layout.append(f'{layer}/{own} {"x".join(map(str, tensor["shape"]))}')
+            layer, _, parameter = name.rpartition('.')
+            layout.append(f'{layer}/{parameter} {"x".join(map(str, tensor["shape"]))}')
             arrays.append(_float32(tensor, f'{file}: tensor {name!r}'))
     if not arrays:
-        raise DataError(f'{file} holds no parameters.')
+        raise DataError(f'{file} contains no floating-point tensors to use as parameters.')
     return {'parameters': np.concatenate(arrays), 'layout': np.array(layout)}
 
 
@@ -50,8 +50,8 @@ def _float32(tensor: dict[str, Any], where: str) -> NDArray[np.float32]:
         return (np.frombuffer(tensor['data'], '<u2').astype(np.uint32) << 16).view(np.float32)
     if dtype not in _FLOATS:
         raise DataError(
-            f'{where} has type {dtype}; expected float64, float32, float16 or bfloat16. '
-            'Dequantize the weights and save them again.'
+            f'{where} has the type {dtype}, but only float64, float32, float16 and bfloat16 '
+            'are supported. Dequantize the weights and save them again.'
         )
     return np.frombuffer(tensor['data'], _FLOATS[dtype]).astype(np.float32)
 
@@ -65,7 +65,9 @@ def write_weights(held: dict[str, NDArray[Any]], file: Path) -> None:
         If the file name does not end in `.safetensors`, which is needed to read it back.
     """
     if file.suffix != SUFFIX:
-        raise DataError(f'{file} must end in {SUFFIX}; name it {file.with_suffix(SUFFIX)}.')
+        raise DataError(
+            f'The file name {file} must end in {SUFFIX}. Use {file.with_suffix(SUFFIX)}.'
+        )
     tensors = {}
     root = f'{held["root"]}/' if 'root' in held else ''  # has no prefix in a state_dict
     for text, values in cut(held['layout'].tolist(), held['parameters']):
@@ -81,7 +83,7 @@ def _library() -> Any:
         import safetensors.numpy
     except ImportError:
         raise DataError(
-            'reading safetensors files requires the safetensors package. Install it with: '
-            'pip install safetensors'
+            'Reading safetensors files requires the safetensors package. Install it with '
+            '`pip install safetensors`.'
         ) from None
     return safetensors

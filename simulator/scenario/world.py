@@ -47,7 +47,10 @@ def graph_of(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:
 
 
 def network_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Network:
-    """Build the links: sample each edge, then apply edge attributes, uploads and overrides.
+    """Build the network links from the `cluster` section.
+
+    Each link's properties are sampled first. Edge attributes, upload bandwidths and overrides are
+    then applied in that order.
 
     Raises
     ------
@@ -70,14 +73,17 @@ def network_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Network:
         network.bandwidth[uplinks] = rates
     for name, override in cluster.overrides.links.items():
         chosen = links_named(name, network)
-        for quantity, value in _given(override).items():
+        for quantity, value in _explicit_values(override).items():
             rng = seeds.stream('override', link=name, quantity=quantity)
             getattr(network, quantity)[chosen] = drawn(value, rng, len(chosen))
     return network
 
 
 def link_settings_of(cluster: Cluster, jitter: Floats | None = None) -> LinkSettings:
-    """Return the settings for sharing, routing and retransmission, with a sample of *jitter*."""
+    """Return the link sharing, routing and retransmission settings of a cluster.
+
+    *jitter* is an array of sampled extra delays.
+    """
     retransmit = cluster.retransmit
     return LinkSettings(
         sharing=cluster.sharing,
@@ -96,7 +102,10 @@ def uplinks_of(network: Network) -> NDArray[np.int64]:
 
 
 def devices_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
-    """Build the devices: sample each one, then apply host attributes and overrides.
+    """Build the devices from the `cluster` section.
+
+    Each device's properties are sampled first. Host attributes and overrides are then applied in
+    that order.
 
     Raises
     ------
@@ -112,12 +121,12 @@ def devices_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
         )
     }
     for host in range(hosts):
-        own = graph.nodes[host]
-        for quantity in values.keys() & own.keys():
-            values[quantity][host] = own[quantity]
+        attributes = graph.nodes[host]
+        for quantity in values.keys() & attributes.keys():
+            values[quantity][host] = attributes[quantity]
     for name, override in cluster.overrides.devices.items():
         chosen = nodes_named(name, hosts, 'device')
-        for quantity, value in _given(override).items():
+        for quantity, value in _explicit_values(override).items():
             if quantity in values:
                 rng = seeds.stream('override', device=name, quantity=quantity)
                 values[quantity][chosen] = drawn(value, rng, len(chosen))
@@ -126,7 +135,7 @@ def devices_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
 
 
 def device_profile_of(cluster: Cluster) -> DeviceProfile | None:
-    """Return the profile that `cluster.device` names, with the scenario's memory capacity.
+    """Return the device profile of `cluster.device`, with the memory set by the scenario.
 
     A device whose speed differs from the profile's `sustained_flops` is faster or slower by that
     ratio.
@@ -152,7 +161,7 @@ def _kinds_of(cluster: Cluster, hosts: int, seeds: Seeds) -> tuple[str, ...]:
     return tuple(kinds) if any(kinds) else ()
 
 
-def _given(override: Any) -> Mapping[str, Any]:
+def _explicit_values(override: Any) -> Mapping[str, Any]:
     return {key: getattr(override, key) for key in override.model_fields_set}
 
 

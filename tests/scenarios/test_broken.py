@@ -49,5 +49,5 @@ def test_files_that_are_too_large_to_ship(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path('large.yaml').write_text('# filler\n' * 120_000)
     assert said('check', 'large.yaml') == (
-        'large.yaml: error: is larger than the limit of 1 MB for a scenario file\n'
+        'large.yaml: error: The scenario file exceeds the size limit of 1 MB.\n'
     )

@@ -88,7 +88,7 @@ def test_two_spellings_in_one_mapping_are_rejected(registry, options):
     with pytest.raises(ValidationError) as caught:
         registry.read({'descend': options})
     [fault] = violations(caught.value, Shape(Annotated[Choice, registry]))
-    assert 'is another spelling of' in fault.message
+    assert 'is an alias of' in fault.message
 
 
 @pytest.mark.parametrize(

@@ -127,13 +127,16 @@ def test_data_may_be_arrays(run, tmp_path):
 @pytest.mark.parametrize(
     ('overrides', 'message'),
     [
-        ({'learning.data': INPUTS}, r'learning\.data: expected \(inputs, targets\)'),
-        ({'learning.data': (INPUTS,)}, r'learning\.data: expected a dataset name, or arrays'),
+        ({'learning.data': INPUTS}, r'learning\.data: Expected \(inputs, targets\)'),
+        (
+            {'learning.data': (INPUTS,)},
+            r'learning\.data: Expected a dataset name, or arrays in the form',
+        ),
         ({'learning.data': (INPUTS, LABELS[:5])}, r'learning\.data'),
         ({'learning.data': (INPUTS, LABELS), 'stop.runds': 1}, 'runds'),
-        ({'stop.rounds': object()}, r'stop\.rounds: expected a string, .* found object'),
+        ({'stop.rounds': object()}, r'stop\.rounds: Expected a string, .* found object'),
         ({'vary.seed': {1, 2}}, 'found set'),
-        ({'vary.seed': range(10**12)}, 'more than 50,000 items'),
+        ({'vary.seed': range(10**12)}, 'limit of 50,000 items'),
         (['stop.rounds=1'], 'overrides must be a dict'),
     ],
 )

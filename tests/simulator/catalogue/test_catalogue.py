@@ -156,7 +156,9 @@ def test_properties_of_another_kind_are_refused():
     @Properties()
     def median(vectors): ...
 
-    with pytest.raises(PluginError, match="rule 'median': its properties must be RuleProperties"):
+    with pytest.raises(
+        PluginError, match="rule 'median': Expected properties of type RuleProperties"
+    ):
         RULES.add({'median': median}, 'mine.py')
 
 
@@ -191,13 +193,13 @@ def test_what_an_entry_wraps_may_stand_in_its_place():
 
 
 def test_only_what_looks_misspelt_is_not_taken_for_a_plug_in():
-    names, hint = 'Valid names: krum, mean.', 'For a custom one, add --plugin FILE.py.'
+    names, hint = 'Valid names: krum, mean.', 'To use a custom component, pass --plugin FILE.py.'
     entries = {'krum': krum, 'mean': mean}
     rules = Catalogue('rule', entries, hints={'mena': 'Use mean.'})
-    assert rules.unknown('krun') == f"unknown rule 'krun'. Did you mean 'krum'? {names}"
-    assert rules.unknown('my_krum') == f"unknown rule 'my_krum'. {names} {hint}"
-    assert rules.unknown('MENA') == f"unknown rule 'MENA'. Use mean. {names}"
-    assert Catalogue('rule', entries, closed=True).unknown('x') == f"unknown rule 'x'. {names}"
+    assert rules.unknown('krun') == f"Unknown rule 'krun'. Did you mean 'krum'? {names}"
+    assert rules.unknown('my_krum') == f"Unknown rule 'my_krum'. {names} {hint}"
+    assert rules.unknown('MENA') == f"Unknown rule 'MENA'. Use mean. {names}"
+    assert Catalogue('rule', entries, closed=True).unknown('x') == f"Unknown rule 'x'. {names}"
 
 
 def test_references_are_followed_when_asked_for():
@@ -213,8 +215,8 @@ def test_references_are_followed_when_asked_for():
 @pytest.mark.parametrize(
     ('data', 'message'),
     [
-        ('krun', "unknown rule 'krun'. Did you mean 'krum'?"),
-        ({'krun': {}}, "unknown rule 'krun'. Did you mean 'krum'?"),
+        ('krun', "Unknown rule 'krun'. Did you mean 'krum'?"),
+        ({'krun': {}}, "Unknown rule 'krun'. Did you mean 'krum'?"),
         ('krum', 'Field required'),
         ({'krum': {'f': '2'}}, 'valid integer'),
         ({'krum': {'f': True}}, 'valid integer'),
@@ -222,10 +224,10 @@ def test_references_are_followed_when_asked_for():
         ({'krum': {'f': -1}}, 'greater than or equal to 0'),
         ({'krum': {'f': 1, 'F': 1}}, 'not permitted'),
         ({'krum': 3}, 'valid dictionary'),
-        ({'krum': {'f': 1}, 'mean': {}}, "expected one rule, but found 'krum' and 'mean'"),
-        ({}, "must name one rule, such as 'mean'"),
-        (3, "must name one rule, such as 'mean'"),
-        (None, "must name one rule, such as 'mean'"),
+        ({'krum': {'f': 1}, 'mean': {}}, "Expected one rule, found 'krum' and 'mean'"),
+        ({}, "Expected the name of one rule, such as 'mean'."),
+        (3, "Expected the name of one rule, such as 'mean'."),
+        (None, "Expected the name of one rule, such as 'mean'."),
     ],
 )
 def test_refuses(data, message):
@@ -273,7 +275,7 @@ def test_added_entries_come_from_somewhere_and_go_again():
 
 def test_added_entries_shadow_nothing():
     rules = Catalogue('rule', {'mean': mean})
-    with pytest.raises(PluginError, match=r"mine\.py: rule 'mean' is already"):
+    with pytest.raises(PluginError, match=r"mine\.py: The rule 'mean' is already"):
         rules.add({'krum': krum, 'mean': mean}, 'mine.py')
     assert list(rules) == ['mean']
     with pytest.raises(

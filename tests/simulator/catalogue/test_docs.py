@@ -69,7 +69,7 @@ def test_nothing_written_nothing_read(thing):
 @pytest.mark.parametrize(
     ('annotation', 'words'),
     [
-        (int, 'whole number'),
+        (int, 'integer'),
         (bool | None, 'true or false'),
         (Annotated[float, Ge(0), Lt(1)], 'number >= 0 and < 1'),
         (list[Literal['a', 'b']], 'list of a | b'),
@@ -77,8 +77,8 @@ def test_nothing_written_nothing_read(thing):
         (Count | None, "count such as '25.6M'"),
         (Annotated[Choice, RULES], 'rule'),
         (Annotated[Value, Ge(0)], 'value >= 0'),
-        (int | str, 'whole number or text'),
-        (dict[str, int], 'mapping of names to whole number'),
+        (int | str, 'integer or string'),
+        (dict[str, int], 'mapping of names to integer'),
     ],
 )
 def test_types_in_words(annotation, words):

@@ -81,7 +81,7 @@ def test_two_modules_of_one_name_are_refused(plugin, tmp_path, rules):
         plugin(f'VALUE = {value}', f'{folder}helping.py')
         plugins.append(load_plugin(plugin(text, f'{folder}a.py')))
     with (
-        pytest.raises(PluginError, match='give the modules different names'),
+        pytest.raises(PluginError, match=r'\. Rename one of the modules\.'),
         installed(plugins, {'aggregation': rules}),
     ):
         pass
@@ -90,16 +90,16 @@ def test_two_modules_of_one_name_are_refused(plugin, tmp_path, rules):
 @pytest.mark.parametrize(
     ('text', 'message'),
     [
-        ('x = 1', 'my_rules.py: does not define BOSPHORUS. End the file with a dict such as'),
+        ('x = 1', 'my_rules.py: The file does not define `BOSPHORUS`. Add a dict such as'),
         ('x = (', r'my_rules.py:1: SyntaxError'),
         (
             'def f(node):\n    node.apply(yield node.gradient(node.model))',
-            r'my_rules.py:2: SyntaxError: invalid syntax; .* `yield` needs parentheses',
+            r'my_rules.py:2: SyntaxError: invalid syntax\. .* `yield` requires parentheses',
         ),
         ('\n\n1 / 0', r'my_rules.py:3: ZeroDivisionError: division by zero'),
         ('import no_such_thing', r'my_rules.py:1: ModuleNotFoundError'),
         ('raise SystemExit(3)', r'my_rules.py:1: SystemExit: 3'),
-        ('BOSPHORUS = [1]', 'my_rules.py:1: BOSPHORUS must look like'),
+        ('BOSPHORUS = [1]', 'my_rules.py:1: `BOSPHORUS` must be a dict such as'),
         ('BOSPHORUS = {"aggregation": print}', "'aggregation' is not a dict of functions"),
         ('BOSPHORUS = {"aggregation": {"x": 1}}', "'aggregation' is not a dict of functions"),
         ('BOSPHORUS = {"aggregation": {1: print}}', 'keys must be strings'),
@@ -113,7 +113,7 @@ def test_a_broken_file_is_told_of_in_words(plugin, text, message):
 def test_files_that_are_none(tmp_path, plugin):
     with pytest.raises(PluginError, match='No such file'):
         load_plugin(tmp_path / 'nothing.py')
-    with pytest.raises(PluginError, match=r'must end in \.py'):
+    with pytest.raises(PluginError, match=r'ends in \.py\.'):
         load_plugin(plugin('name: a scenario', 'scenario.yaml'))
 
 
@@ -121,7 +121,7 @@ def test_nothing_stays_installed_when_one_clashes(plugin, rules):
     good = load_plugin(plugin(GOOD))
     shadow = Plugin('shadow.py', {'aggregation': {'mean': lambda vectors: 1}})
     with (
-        pytest.raises(PluginError, match=r"shadow\.py: aggregation rule 'mean' is already"),
+        pytest.raises(PluginError, match=r"shadow\.py: The aggregation rule 'mean' is already"),
         installed([good, shadow], {'aggregation': rules}),
     ):
         pass
@@ -131,12 +131,12 @@ def test_nothing_stays_installed_when_one_clashes(plugin, rules):
 def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
     kinds = {'aggregation': rules}
     with (
-        pytest.raises(PluginError, match="category 'agregation', did you mean 'aggregation'"),
+        pytest.raises(PluginError, match=r"category 'agregation'\. Did you mean 'aggregation'"),
         installed([Plugin('p.py', {'agregation': {}})], kinds),
     ):
         pass
     with (
-        pytest.raises(PluginError, match="category 'rules', did you mean 'aggregation'"),
+        pytest.raises(PluginError, match=r"category 'rules'\. Did you mean 'aggregation'"),
         installed([Plugin('p.py', {'rules': {}})], kinds),
     ):
         pass
@@ -158,7 +158,7 @@ def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
     with (
         pytest.raises(
             PluginError,
-            match=r'f has a default but is not keyword-only; write \*, before it',
+            match=r'`f` has a default but is not keyword-only\. Add `\*,` before it',
         ),
         installed([Plugin('p.py', {'aggregation': {'misplaced': misplaced}})], kinds),
     ):
@@ -168,9 +168,9 @@ def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
 @pytest.mark.parametrize(
     ('option', 'due'),
     [
-        ("f: int = 'two'", 'must be a whole number, not "two"'),
-        ('f: Annotated[int, Ge(1)] = 0', 'must be at least 1, not 0'),
-        ("f: Seconds = '50 ms'", "must be 0.05, not '50 ms'"),
+        ("f: int = 'two'", 'Expected an integer, found "two".'),
+        ('f: Annotated[int, Ge(1)] = 0', 'Expected a value of at least 1, found 0.'),
+        ("f: Seconds = '50 ms'", "Expected 0.05, found '50 ms'."),
     ],
 )
 def test_a_default_that_is_no_value_of_its_option_is_refused(plugin, rules, option, due):
@@ -187,7 +187,7 @@ BOSPHORUS = {{'aggregation': {{'my_rule': rule}}}}
     loaded = load_plugin(plugin(text))
     with pytest.raises(PluginError) as refused, installed([loaded], {'aggregation': rules}):
         pass
-    place = "my_rules.py:6: aggregation rule 'my_rule': the default of option f "
+    place = "my_rules.py:6: aggregation rule 'my_rule': The default of option `f` is invalid. "
     assert str(refused.value).endswith(place + due)
 
 
@@ -217,7 +217,7 @@ def test_a_broken_package_is_named(tmp_path, monkeypatch):
         '[bosphorus]\nrules = bad_rules_not_there:BOSPHORUS\n'
     )
     monkeypatch.syspath_prepend(str(home))
-    with pytest.raises(PluginError, match=r'bad-rules 1\.0: entry point rules'):
+    with pytest.raises(PluginError, match=r'bad-rules 1\.0: .* entry point .rules'):
         list(packaged_plugins())
 
 
@@ -226,11 +226,11 @@ def test_a_broken_package_is_named(tmp_path, monkeypatch):
     [
         (
             "{\n    'aggregation': {},\n    'defence': {},\n}",
-            ":7: unknown component category 'defence'",
+            ":7: Unknown component category 'defence'",
         ),
         (
             "{'aggregation': {\n    'mean': rule}}",
-            ":6: aggregation rule 'mean' is already defined by the simulator;",
+            ":6: The aggregation rule 'mean' is already defined by the simulator.",
         ),
     ],
 )

@@ -58,7 +58,7 @@ def test_options_can_be_given(tmp_path):
     wrong = checked(tmp_path / 'mine.py', RULE, '--set', 'frist.number=1')
     assert "unknown component. Did you mean 'first'?" in wrong.stderr
     wrong = checked(tmp_path / 'mine.py', RULE, '--set', 'first.number=none')
-    assert 'first.number: must be a whole number' in wrong.stderr
+    assert 'first.number: Expected an integer' in wrong.stderr
 
 
 PROGRAM = '''

@@ -57,7 +57,7 @@ def test_one_entry_in_full():
             ['topolgies'],
             "error: No component or key matches 'topolgies'. Did you mean 'topologies'?",
         ),
-        (['models', 'mpl'], "error: unknown model 'mpl'. Did you mean 'mlp'? Valid names: cnn,"),
+        (['models', 'mpl'], "error: Unknown model 'mpl'. Did you mean 'mlp'? Valid names: cnn,"),
         (['--plugin', 'nothing.py'], 'error: nothing.py: No such file or directory\n'),
     ],
 )

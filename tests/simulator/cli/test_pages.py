@@ -57,7 +57,7 @@ def test_a_page_has_whole_docstrings_and_shared_options_once(tmp_path):
 
 def test_one_entry_has_its_options_and_its_source():
     page = listed('aggregation', 'krum').stdout
-    assert '## krum' in page and '| `f` | whole number >= 0 | `Byzantine workers` |' in page
+    assert '## krum' in page and '| `f` | integer >= 0 | `Byzantine workers` |' in page
     assert 'Blanchard' in page and '## median' not in page
 
 

@@ -234,7 +234,7 @@ def test_a_folder_is_checked_as_a_whole(course):
     result = bosphorus('check', 'course')
     assert (result.exit_code, result.stderr) == (
         2,
-        'course/README.md: error: links to absent.yaml, which does not exist\n',
+        'course/README.md: error: The linked scenario absent.yaml does not exist.\n',
     )
 
 
@@ -294,7 +294,7 @@ def test_the_command_in_a_report_repeats_a_run_that_used_a_plug_in(place, monkey
     words = ['run', 'small.yaml', '--set', 'cluster.topology=pair']
     result = bosphorus(*words)
     assert result.exit_code == 2
-    assert "unknown topology 'pair'. Valid names" in result.stderr
+    assert "Unknown topology 'pair'. Valid names" in result.stderr
     assert '--plugin FILE.py' in result.stderr
     report = place / bosphorus(*words, '--plugin', 'pair.py').stdout.strip()
     told = unescape(re.search('<code>bosphorus (run .*)</code>', report.read_text())[1])

@@ -97,7 +97,7 @@ def test_a_model_of_ones_own_can_be_asked_too(tmp_path, monkeypatch):
     assert told.exit_code == 0, told.stderr
     refused = bosphorus('complete', 'runs', 'The value of')
     assert refused.exit_code == 2
-    assert "unknown model 'small_gru'. Valid names" in refused.stderr
+    assert "Unknown model 'small_gru'. Valid names" in refused.stderr
     assert 'add --plugin FILE.py' in refused.stderr
     assert bosphorus('complete', 'runs', 'The value of', '--plugin', 'own.py').exit_code == 0
 

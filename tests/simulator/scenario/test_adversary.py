@@ -77,7 +77,12 @@ def test_sybils_share_devices_where_they_send_to_a_server_alone():
         ('parameter_server', []),
         (
             'all_reduce',
-            ['workers of all_reduce communicate with each other, so each needs its own device'],
+            [
+                (
+                    'The workers of all_reduce communicate with each other, so they cannot '
+                    'share devices. Remove `devices`.'
+                )
+            ],
         ),
     ):
         found = check(Scenario.model_validate(plain | {'training': {training: {}}}))
@@ -89,8 +94,8 @@ def test_where_workers_hold_the_models_one_is_honest(training):
     plain = scenario(count=9).resolved() | {'training': {training: {}}}
     told = [each.message for each in check(Scenario.model_validate(plain)) if 'count' in each.place]
     message = (
-        'all 9 workers are Byzantine; at least one must be honest, because accuracy is '
-        'measured on honest models'
+        'All 9 workers are Byzantine. At least one must be honest, because accuracy is '
+        'measured on honest models.'
     )
     assert told == ([] if training == 'parameter_server' else [message])
 

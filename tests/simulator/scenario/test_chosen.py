@@ -62,13 +62,13 @@ variants: {ps: {}, ring: {training: all_reduce}}
 vary: {include: [{variant: ps, training.all_reduce.buckets: 2}]}
 """
     [message] = wrong(small + more)
-    assert "variant 'ps' uses 'parameter_server' instead;" in message
+    assert "variant 'ps' uses 'parameter_server', so" in message
 
 
 def test_an_option_of_one_of_several_attacks_does_not_silence_the_others(small, wrong):
     more = 'adversary: {workers: {count: 1, attack: [sign_flip, rush]}}\n'
     [message] = wrong(f'{small}{more}vary: {{adversary.workers.attack.sign_flip.factor: [2.0]}}')
-    assert "uses 'rush' instead;" in message
+    assert "uses 'rush', so" in message
 
 
 def test_below_a_varied_choice_only_who_has_room_for_it_varies(runs):
@@ -95,4 +95,4 @@ variants:
 vary: {training.all_reduce.buckets: [1, 2]}
 """
     [message] = wrong(small + more)
-    assert message.endswith("(variant 'ps')")
+    assert message.endswith(". Affected runs: variant 'ps'.")

@@ -43,10 +43,10 @@ def test_it_is_no_part_of_the_runs_and_stands_in_their_manifests(tmp_path):
 @pytest.mark.parametrize(
     ('compare', 'words'),
     [
-        ('{by: speed}', 'compare.by: must be one of'),
+        ('{by: speed}', 'compare.by: Expected one of'),
         ('{baseline: 3 MB}', "'3 MB' is neither a variant nor a varied value. Did you mean '2 MB'"),
-        ('{by: makespan}', 'if training is placement or model_parallel; use time_per_call'),
-        ('{by: final_loss}', 'is not measured if training is collective; use time_per_call'),
+        ('{by: makespan}', '`training` is placement or model_parallel. Use `time_per_call`'),
+        ('{by: final_loss}', 'is not measured when `training` is collective. Use `time_per_call`'),
         ('{with: ring}', 'compare.with: '),
     ],
 )
@@ -59,10 +59,14 @@ def test_what_makes_no_sense_is_refused(compare, words):
 @pytest.mark.parametrize(
     ('by', 'more', 'words'),
     [
-        ('time_to_target', [], 'needs a target; set evaluate.target'),
-        ('final_accuracy', ['learning.data=diabetes'], 'needs a model that predicts labels'),
-        ('lie_spread', [], 'needs Byzantine ranks; set adversary.ranks'),
-        ('first_layer_gradient', [], 'needs evaluate: {also: [gradient_norms]}'),
+        ('time_to_target', [], 'requires a target. Set `evaluate.target`'),
+        ('final_accuracy', ['learning.data=diabetes'], 'requires a model that predicts labels'),
+        ('lie_spread', [], 'requires Byzantine ranks. Set `adversary.ranks`.'),
+        (
+            'first_layer_gradient',
+            [],
+            'requires per-layer gradient norms. Add `gradient_norms` to `evaluate.also`.',
+        ),
         ('lowest_accuracy', [BYZANTINE], 'different models, but parameter_server has a single'),
     ],
 )

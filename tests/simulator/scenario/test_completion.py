@@ -77,7 +77,7 @@ def test_f_follows_any_way_to_give_the_byzantine_workers(nodes, f):
 def test_without_an_adversary_f_is_zero_with_a_warning():
     spec = load('adversary=null')
     assert rule_of(spec) == {'trimmed_mean': {'f': 0}}
-    assert 'f defaults to 0' in spec.warnings[0]
+    assert '`f` defaults to 0' in spec.warnings[0]
 
 
 def test_a_default_f_that_the_rule_cannot_take_is_an_error():
@@ -157,7 +157,7 @@ def test_added_workers_leave_the_honest_workers_and_their_data_unchanged():
 @pytest.mark.parametrize(
     ('text', 'message'),
     [
-        (BASE.replace('count: 3', 'fraction: 0.2, added: true'), 'Use count instead'),
+        (BASE.replace('count: 3', 'fraction: 0.2, added: true'), 'Use `count` instead'),
         (BASE.replace('count: 3', 'count: 13, holds_data: false'), 'none would hold'),
     ],
 )

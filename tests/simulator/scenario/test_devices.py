@@ -75,7 +75,7 @@ def test_data_sheet_presets_are_marked(name):
 
 
 def test_unknown_devices_and_kinds_point_to_the_presets():
-    with pytest.raises(ScenarioError, match=r"unknown device 'B300'.*a100_80gb"):
+    with pytest.raises(ScenarioError, match=r"Unknown device 'B300'.*a100_80gb"):
         spec_with('B300')
     (warning,) = spec_with('{kind: H100}').warnings
     assert warning.endswith('device: H100')
@@ -99,8 +99,11 @@ def test_a_profile_file_round_trips_and_supplies_the_device(tmp_path):
         ('name: a100\ngemm_efficiency: 80', 'at most 1, found 80'),
         ('name: a100\nnetwork_efficiency: 0', 'positive'),
         ('name: a100\nhop_seconds: 3 GB', 'hop_seconds'),
-        ('name: mi300x\nmemory: 192 GB', 'must give sustained_flops, peak_flops, memory_bandwidth'),
-        ('- 1', 'expected a device profile'),
+        (
+            'name: mi300x\nmemory: 192 GB',
+            'must specify sustained_flops, peak_flops, memory_bandwidth',
+        ),
+        ('- 1', 'Expected a device profile'),
     ],
 )
 def test_bad_profile_files(tmp_path, text, message):

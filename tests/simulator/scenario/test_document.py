@@ -71,26 +71,32 @@ def test_aliases_are_copied():
 @pytest.mark.parametrize(
     ('text', 'message'),
     [
-        ('a: 1\nb:\n  c: 1\n  c: 2', 'f:4:3: error: b.c: duplicate key, first defined on line 3'),
-        ('a: 1\na: 2\na: 3', 'f:2:1: error: a: duplicate key, first defined on line 1'),
-        ('a: [1, 2', "f:1:9: error: YAML: expected ',' or ']'"),
-        ('? ' * 999, 'f:1:83: error: is nested more than 40 levels deep'),
-        ('{? ' * 999, 'f:1:124: error: is nested more than 40 levels deep'),
-        ('a: b: c', 'f:1:5: error: YAML: mapping values are not allowed here'),
-        ('a: "x', 'f:1:6: error: YAML: found unexpected end of stream'),
-        ('\tb: 1', "f:1:1: error: YAML: found character '\\t'"),
-        ('a: *b', 'f:1:4: error: a: undefined alias: no anchor &b is defined above'),
-        ('a: &a [*a]', 'f:1:8: error: a[0]: undefined alias: no anchor &a is defined above'),
+        ('a: 1\nb:\n  c: 1\n  c: 2', 'f:4:3: error: b.c: Duplicate key, first defined on line 3.'),
+        ('a: 1\na: 2\na: 3', 'f:2:1: error: a: Duplicate key, first defined on line 1.'),
+        ('a: [1, 2', "f:1:9: error: Invalid YAML: expected ',' or ']'"),
+        ('? ' * 999, 'f:1:83: error: The file is nested more than 40 levels deep'),
+        ('{? ' * 999, 'f:1:124: error: The file is nested more than 40 levels deep'),
+        ('a: b: c', 'f:1:5: error: Invalid YAML: mapping values are not allowed here'),
+        ('a: "x', 'f:1:6: error: Invalid YAML: found unexpected end of stream'),
+        ('\tb: 1', "f:1:1: error: Invalid YAML: found character '\\t'"),
+        ('a: *b', 'f:1:4: error: a: Undefined alias *b. Define the anchor &b before using it.'),
+        (
+            'a: &a [*a]',
+            'f:1:8: error: a[0]: Undefined alias *a. Define the anchor &a before using it.',
+        ),
         ('a: !!python/name:os.system', 'f:1:4: error: a: YAML tags are not allowed in a'),
         ('a: !!int "5"', 'f:1:4: error: a: YAML tags are not allowed in a'),
-        ('a: 1\n---\nb: 2', 'f:3:1: error: found a second YAML document; a'),
-        ('[a]: 1', 'f:1:1: error: a key must be a non-empty string'),
-        ('? {a: 1}\n: 2', 'f:1:3: error: a key must be a non-empty string'),
-        (': 1', 'f:1:1: error: a key must be a non-empty string'),
-        ('a: "\x07"', 'f:1:5: error: the character 0x7 is not allowed in YAML'),
-        ('a: ' + '[' * 10_000, 'f:1:44: error: is nested more than 40 levels deep'),
-        ('{a: ' * 200, 'f:1:165: error: is nested more than 40 levels deep'),
-        ('- ' * 300 + 'a', 'f:1:83: error: is nested more than 40 levels deep'),
+        (
+            'a: 1\n---\nb: 2',
+            'f:3:1: error: A scenario file must contain one YAML document, found a second',
+        ),
+        ('[a]: 1', 'f:1:1: error: Keys must be non-empty strings.'),
+        ('? {a: 1}\n: 2', 'f:1:3: error: Keys must be non-empty strings.'),
+        (': 1', 'f:1:1: error: Keys must be non-empty strings.'),
+        ('a: "\x07"', 'f:1:5: error: The character 0x7 is not allowed in YAML.'),
+        ('a: ' + '[' * 10_000, 'f:1:44: error: The file is nested more than 40 levels deep'),
+        ('{a: ' * 200, 'f:1:165: error: The file is nested more than 40 levels deep'),
+        ('- ' * 300 + 'a', 'f:1:83: error: The file is nested more than 40 levels deep'),
     ],
 )
 def test_refuses(text, message):
@@ -115,8 +121,8 @@ def test_files_that_are_no_text(tmp_path):
     file = tmp_path / 'x.yaml'
     for content, message in [
         (b'\xff\xfe\x00a', 'is not valid UTF-8'),
-        (b'a: \xe9', r'is not valid UTF-8 \(at byte 3\); save it as UTF-8'),
-        (b'GIF\0\0\0', 'is a binary file'),
+        (b'a: \xe9', r'The file is not valid UTF-8 \(at byte 3\)\. Save it as UTF-8\.'),
+        (b'GIF\0\0\0', 'found a binary file'),
         (b'a' * 1_000_001, 'limit of 1 MB'),
     ]:
         file.write_bytes(content)

@@ -240,7 +240,7 @@ def test_a_changed_key_changes_the_result_or_is_reported(base, key, trained):
 def test_check_and_the_stored_run_both_name_the_setting(base, setting, tmp_path):
     (spec,) = load_text(BASES[base], sets=[setting])
     (warning,) = spec.warnings
-    assert warning.startswith(f'{setting.partition("=")[0]} has no effect')
+    assert warning.startswith(f'`{setting.partition("=")[0]}` has no effect')
     assert stored_summary(spec, tmp_path / 'run')['doubts'] == [warning]
 
 

@@ -96,13 +96,13 @@ def test_datasets_that_are_not_bundled_say_how_to_load_them():
 
 def test_a_loss_target_and_a_gpu_name_are_told_what_to_write():
     found = errors('evaluate.target={loss: 1.5}', 'cluster.device.gpu=H100')
-    assert 'write target_loss: 1.5' in found['evaluate.target']
-    assert 'as in device: A100' in found['cluster.device.gpu']
+    assert 'set `target_loss: 1.5`' in found['evaluate.target']
+    assert 'as in `device: A100`' in found['cluster.device.gpu']
 
 
 @pytest.mark.parametrize('name', ['accuracy', 'loss'])
 def test_a_bare_metric_name_suggests_the_final_test_value(name):
-    assert errors(f'compare.by={name}')['compare.by'].endswith(f"did you mean 'final_{name}'?")
+    assert errors(f'compare.by={name}')['compare.by'].endswith(f"Did you mean 'final_{name}'?")
 
 
 @pytest.mark.parametrize('name', ['tiny_shakespeare', 'wikitext'])

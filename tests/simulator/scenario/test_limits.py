@@ -38,7 +38,7 @@ def refused(text, memory=None, sets=()):
 )
 def test_more_time_than_traces_hold(text, sets):
     told = refused(text, sets=sets)
-    assert 'simulated years, but traces are limited to 292 years;' in told
+    assert 'simulated years, but traces are limited to 292 years.' in told
     assert load_text(text, sets=[*sets, 'stop.time=1 d'])
 
 
@@ -49,10 +49,11 @@ def test_messages_that_do_not_fit_are_refused_with_what_helps():
     assert needed == 300 * 299 * (300 + 190 + 130)
     told = refused(STUDY, memory=0.9 * needed)
     assert (
-        'holds 89,700 messages at once, which needs 55.61 MB of memory, but only 50.05 MB' in told
+        'holds 89,700 messages at once, which requires 55.61 MB of memory, but only 50.05 MB'
+        in told
     )
-    assert '`record: {messages: false}` reduces this to 38.57 MB' in told
-    assert 'use fewer workers' in refused(STUDY, memory=0.5 * needed)
+    assert 'Set `record: {messages: false}` to reduce this to 38.57 MB.' in told
+    assert 'Use fewer workers' in refused(STUDY, memory=0.5 * needed)
     assert load_text(STUDY, checks=lambda scenario: check(scenario, memory=1.1 * needed))
 
 

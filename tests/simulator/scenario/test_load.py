@@ -64,13 +64,16 @@ def test_null_removes_on_the_command_line(runs):
 @pytest.mark.parametrize(
     ('sets', 'message'),
     [
-        (['rounds'], '--set rounds: error: write --set key=value, such as stop.rounds=10'),
-        (['=3'], '--set =3: error: write --set key=value'),
-        (['stop..rounds=3'], '--set stop..rounds=3: error: stop..rounds: unknown key'),
-        (['stop.round=3'], '--set stop.round=3: error: stop.round: unknown key. Did you mean'),
-        (['stop.time=3'], '--set stop.time=3: error: stop.time: 3 has no unit; write a'),
-        (['seed=[1'], '--set seed=[1: error: YAML: expected'),
-        (['seed={a: 1, a: 2}'], '--set seed={a: 1, a: 2}: error: a: duplicate key'),
+        (['rounds'], '--set rounds: error: Expected key=value, such as --set stop.rounds=10.'),
+        (['=3'], '--set =3: error: Expected key=value, such as --set stop'),
+        (['stop..rounds=3'], '--set stop..rounds=3: error: stop..rounds: Unknown key'),
+        (['stop.round=3'], '--set stop.round=3: error: stop.round: Unknown key. Did you mean'),
+        (['stop.time=3'], '--set stop.time=3: error: stop.time: 3 has no unit. Specify a'),
+        (['seed=[1'], '--set seed=[1: error: Invalid YAML: expected'),
+        (
+            ['seed={a: 1, a: 2}'],
+            '--set seed={a: 1, a: 2}: error: a: Duplicate key.',
+        ),
     ],
 )
 def test_the_command_line_is_told_of_its_own_mistakes(small, wrong, sets, message):
@@ -78,7 +81,9 @@ def test_the_command_line_is_told_of_its_own_mistakes(small, wrong, sets, messag
 
 
 def test_a_wrong_seed_is_the_option_s(small, wrong):
-    assert wrong(small, seed=-1) == ['--seed: error: seed: must be at least 0, not -1']
+    assert wrong(small, seed=-1) == [
+        '--seed: error: seed: Expected a value of at least 0, found -1.'
+    ]
 
 
 def test_errors_of_variants_and_varied_values_point_to_their_lines(small, wrong):
@@ -91,16 +96,19 @@ def test_errors_of_variants_and_varied_values_point_to_their_lines(small, wrong)
         '  lerning.batch: [3]\n'
     )
     assert [line.partition(' Valid keys')[0] for line in wrong(text)] == [
-        'x.yaml:13:22: error: stop.rounds: must be more than 0, not -1',
-        ("x.yaml:16:32: error: cluster.link.latency: 2 has no unit; write a time such as '50 us'"),
-        "x.yaml:17:3: error: lerning: unknown key. Did you mean 'learning'?",
+        'x.yaml:13:22: error: stop.rounds: Expected a value greater than 0, found -1.',
+        (
+            "x.yaml:16:32: error: cluster.link.latency: 2 has no unit. Specify a time such as '50"
+            " us'."
+        ),
+        "x.yaml:17:3: error: lerning: Unknown key. Did you mean 'learning'?",
     ]
 
 
 def test_problems_that_many_runs_share_are_told_once(small, wrong):
     text = small.replace('digits', 'digts') + 'vary: {seed: [1, 2, 3]}'
     [line] = wrong(text)
-    assert line.startswith("x.yaml:8:9: error: learning.data: unknown dataset 'digts'. Did you")
+    assert line.startswith("x.yaml:8:9: error: learning.data: Unknown dataset 'digts'. Did you")
 
 
 def test_only_variants_that_have_chosen_an_algorithm_vary_its_options(runs):
@@ -146,39 +154,47 @@ def test_a_varied_option_of_what_is_not_chosen(small, wrong, more, where):
     [line] = wrong(small + more)
     assert line.startswith(f'{where}: error: vary.training.all_reduce.buckets: ')
     assert line.endswith(
-        'select the component in one of the `variants`, so that the key applies only there'
+        'Select the component in one of the `variants`, so that the key applies only there.'
     )
 
 
 def test_a_plug_in_is_no_scenario(tmp_path):
     file = tmp_path / 'mine.py'
     file.write_text('BOSPHORUS = {}')
-    with pytest.raises(ScenarioError, match=r'mine\.py: error: is a plug-in, .* --plugin'):
+    with pytest.raises(ScenarioError, match=r'mine\.py: error: .* found a Python file.* --plugin'):
         load(file)
 
 
 def test_too_many_runs_are_refused_before_they_are_made(small, wrong):
     axes = ', '.join(f'k{n}: {list(range(10))}' for n in range(9))
     [message] = wrong(small + f'vary: {{{axes}}}')
-    assert message.endswith('error: vary: expands to 1000000000 runs; the limit is 10000')
+    assert message.endswith(
+        'error: vary: The grid expands to 1000000000 runs, which exceeds the limit of 10000. '
+        'Reduce the number of varied values or variants.'
+    )
 
 
 def test_a_grid_that_excludes_everything(small, wrong):
     text = small + 'vary: {seed: [1], exclude: [{seed: 1}]}'
-    assert wrong(text) == ['x.yaml:12:28: error: vary.exclude: excludes all runs']
+    assert wrong(text) == [
+        (
+            'x.yaml:12:28: error: vary.exclude: All runs are excluded. Remove an entry from '
+            '`exclude`.'
+        )
+    ]
 
 
 @pytest.mark.parametrize(
     ('text', 'message'),
     [
-        ('', 'x.yaml: error: is empty; a scenario needs cluster and training'),
+        ('', 'x.yaml: error: The file is empty. A scenario requires `cluster` and `training`.'),
         ('# only a question', 'x.yaml: error: is empty'),
-        ('- a\n- b', 'x.yaml:1:1: error: a scenario must be a mapping with keys'),
-        ('hello', 'x.yaml:1:1: error: a scenario must be a mapping with keys'),
-        ('{}', 'x.yaml:1:1: error: cluster: is missing'),
-        ('cluster: null\ntraining: 3', 'x.yaml:1:1: error: cluster: is missing'),
-        ('name: a/b', "x.yaml:1:7: error: name: 'a/b' is not a valid folder name; it must have no"),
-        ('name: 3', 'x.yaml:1:7: error: name: must be a string, not 3'),
+        ('- a\n- b', 'x.yaml:1:1: error: A scenario must be a mapping with keys such as'),
+        ('hello', 'x.yaml:1:1: error: A scenario must be a mapping with keys such as'),
+        ('{}', 'x.yaml:1:1: error: cluster: Missing required key.'),
+        ('cluster: null\ntraining: 3', 'x.yaml:1:1: error: cluster: Missing required key.'),
+        ('name: a/b', "x.yaml:1:7: error: name: 'a/b' is not a valid folder name. Use at most"),
+        ('name: 3', 'x.yaml:1:7: error: name: Expected a string, found 3.'),
     ],
 )
 def test_files_that_are_no_scenario(wrong, text, message):

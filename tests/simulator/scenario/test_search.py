@@ -100,38 +100,41 @@ def test_what_is_set_on_the_command_line_is_not_tuned(runs):
     ('text', 'told'),
     [
         (searching(f'learning.optimizer.adam.rate: {RATE}'), 'no variant, because'),
-        (searching(f'learning.optimizer.sgd.rat: {RATE}'), 'unknown key'),
+        (searching(f'learning.optimizer.sgd.rat: {RATE}'), 'Unknown key'),
         (searching(f'learning.optimizer.sgd.rate: {RATE}', ', minimize: best_loss'), 'final_loss'),
         (
             searching('learning.optimizer.sgd.rate: {uniform: {low: -1, high: 1}}'),
-            'must be more than 0',
+            'Expected a value greater than 0',
         ),
         (searching('learning.optimizer.sgd.rate: {uniform: {low: 2, high: 1}}'), 'must be less'),
         (searching('learning.optimizer.sgd.rate: {normal: {low: 2}}'), 'search.over'),
         (searching('learning.batch: [8]'), 'search.over.learning.batch'),
-        (searching('seed: [1, 2]'), 'search.over.seed: cannot be tuned'),
+        (searching('seed: [1, 2]'), 'search.over.seed: This key cannot be tuned'),
         (searching(''), 'search.over'),
         (searching(f'learning.optimizer.sgd.rate: {RATE}', ', trials: 1'), 'search.trials'),
         (
             searching(f'learning.optimizer.sgd.rate: {RATE}', ', by: time_to_target'),
-            'search.by: time_to_target needs a target',
+            'search.by: `time_to_target` requires a target',
         ),
         (
             searching(f'learning.optimizer.sgd.rate: {RATE}', ', by: val_loss'),
-            'val_loss needs learning.validation',
+            '`val_loss` requires a validation split',
         ),
         (
             searching(f'learning.optimizer.sgd.rate: {RATE}', ', by: final_perplexity'),
-            'search.by: final_perplexity needs a dataset for next-token prediction, such as text',
+            'search.by: `final_perplexity` requires a dataset for next-token prediction',
         ),
         (
             'vary: {learning.batch: [4, 8]}\n' + searching('learning.batch: [16, 32]'),
             (
-                'search.over.learning.batch: is also in `vary`; remove it from one of the two '
-                'sections'
+                'search.over.learning.batch: This key is also in `vary`. Remove it from one of the '
+                'two sections.'
             ),
         ),
-        (searching('learning.batch: [8, 8]'), 'search.over.learning.batch: lists 8 twice'),
+        (
+            searching('learning.batch: [8, 8]'),
+            'search.over.learning.batch: The value 8 is listed twice',
+        ),
         ('vary: {search.trials: [2, 3]}\n', 'cannot be varied'),
     ],
 )

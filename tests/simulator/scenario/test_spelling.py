@@ -125,7 +125,7 @@ def test_sgd_momentum_and_nesterov_are_distinct_choices_when_merging():
     ],
 )
 def test_two_spellings_in_one_mapping_are_an_error(more):
-    with pytest.raises(ScenarioError, match='is another spelling of'):
+    with pytest.raises(ScenarioError, match='is an alias of'):
         runs(more=more)
 
 

@@ -87,18 +87,18 @@ def test_what_the_command_line_decides_is_not_varied():
 @pytest.mark.parametrize(
     ('text', 'message'),
     [
-        ('[1]', 'f:1:1: error: vary: must map dotted keys to lists of values'),
-        ('{}', 'f:1:1: error: vary: must map dotted keys to lists of values'),
-        ('{a: 1}', 'f:1:5: error: vary.a: must be a list of values'),
-        ('{a: []}', 'f:1:5: error: vary.a: must be a list of values'),
-        ('{a: [1, 2, 1]}', 'f:1:12: error: vary.a: lists 1 twice'),
-        ('{name: [x]}', 'f:1:2: error: vary.name: cannot be varied'),
-        ('{vary.a: [x]}', 'f:1:2: error: vary.vary.a: cannot be varied'),
-        ('{a: [1], include: {a: 1}}', 'f:1:19: error: vary.include: must be a list of mappings'),
-        ('{a: [1], exclude: [1]}', 'f:1:19: error: vary.exclude: must be a list of mappings'),
+        ('[1]', 'f:1:1: error: vary: Expected a mapping from dotted keys to lists of values.'),
+        ('{}', 'f:1:1: error: vary: Expected a mapping from dotted keys to lists of values.'),
+        ('{a: 1}', 'f:1:5: error: vary.a: Expected a list of values, such as [1, 2, 3].'),
+        ('{a: []}', 'f:1:5: error: vary.a: Expected a list of values, such as [1, 2, 3].'),
+        ('{a: [1, 2, 1]}', 'f:1:12: error: vary.a: The value 1 is listed twice'),
+        ('{name: [x]}', 'f:1:2: error: vary.name: This key cannot be varied'),
+        ('{vary.a: [x]}', 'f:1:2: error: vary.vary.a: This key cannot be varied'),
+        ('{a: [1], include: {a: 1}}', 'f:1:19: error: vary.include: Expected a list of mappings,'),
+        ('{a: [1], exclude: [1]}', 'f:1:19: error: vary.exclude: Expected a list of mappings,'),
         (
             '{ab: [1], exclude: [{a: 1}]}',
-            "f:1:22: error: vary.exclude.a: is not varied. Did you mean 'ab'?",
+            "f:1:22: error: vary.exclude.a: This key is not varied. Did you mean 'ab'?",
         ),
         (
             '{a: [1 s, 2 s], exclude: [{a: 1000 ms}]}',
@@ -106,11 +106,11 @@ def test_what_the_command_line_decides_is_not_varied():
         ),
         (
             '{a: [1], exclude: [{variant: yy}]}',
-            "f:1:30: error: vary.exclude.variant: 'yy' is not a variant. Valid names: base",
+            "f:1:30: error: vary.exclude.variant: Unknown variant 'yy'. Valid names: base",
         ),
         (
             '{a: [1], include: [{variant: z, a: 2}]}',
-            "f:1:30: error: vary.include.variant: 'z' is not a variant. Valid names: base",
+            "f:1:30: error: vary.include.variant: Unknown variant 'z'. Valid names: base",
         ),
     ],
 )
@@ -125,18 +125,30 @@ def test_one_and_true_differ():
 @pytest.mark.parametrize(
     ('text', 'message'),
     [
-        ('[a]', 'f:1:1: error: variants: must be a mapping from variant names to overrides'),
-        ('{}', 'f:1:1: error: variants: must be a mapping from variant names to overrides'),
-        ('{a: 1}', 'f:1:5: error: variants.a: must be a mapping of overrides, or {}'),
-        ('{a/b: {}}', "f:1:2: error: variants: 'a/b' is not a valid folder name; it must have no"),
-        ('{..: {}}', "f:1:2: error: variants: '..' is not a valid folder name; it must have no"),
+        ('[a]', 'f:1:1: error: variants: Expected a mapping from variant names to overrides.'),
+        ('{}', 'f:1:1: error: variants: Expected a mapping from variant names to overrides.'),
+        (
+            '{a: 1}',
+            (
+                'f:1:5: error: variants.a: Expected a mapping of overrides. Use {} for a variant '
+                'without overrides.'
+            ),
+        ),
+        ('{a/b: {}}', "f:1:2: error: variants: 'a/b' is not a valid folder name. Use at most"),
+        ('{..: {}}', "f:1:2: error: variants: '..' is not a valid folder name. Use at most"),
         (
             '{Report.html: {}}',
-            "f:1:2: error: variants: 'Report.html' is reserved for a file in the results folder;",
+            "f:1:2: error: variants: 'Report.html' is reserved for a file in the results folder.",
         ),
         (f'{{{"語" * 90}: {{}}}}', f"f:1:2: error: variants: '{'語' * 59} is too long for a file"),
-        ('{a: {name: b}}', 'f:1:6: error: variants.a.name: cannot differ between variants'),
-        ('{a: {vary: b}}', 'f:1:6: error: variants.a.vary: cannot differ between variants'),
+        (
+            '{a: {name: b}}',
+            'f:1:6: error: variants.a.name: This key cannot differ between variants',
+        ),
+        (
+            '{a: {vary: b}}',
+            'f:1:6: error: variants.a.vary: This key cannot differ between variants',
+        ),
     ],
 )
 def test_refuses_variants(text, message):

@@ -144,7 +144,7 @@ def test_every_key_changes_time_or_memory(run, key):
         ({'learning.simulate_as': 'gpt3_175b'}, 'raise tensor or pipeline'),
         ({'parallelism.data': 2}, '2 workers of 8 GPUs'),
         ({'parallelism.expert': 2}, 'Expert parallelism is not supported'),
-        ({'stop.accuracy': 0.9}, 'needs a trained model'),
+        ({'stop.accuracy': 0.9}, 'requires a trained model'),
         ({'training': {'pipeline': {'stages': 2}}}, 'cannot be combined'),
         (
             {
@@ -172,13 +172,13 @@ def test_the_gpu_supplies_the_default_intra_node_bandwidth(settings, expected):
 
 
 def test_a_device_profile_is_required():
-    with pytest.raises(ScenarioError, match='needs a device profile'):
+    with pytest.raises(ScenarioError, match='requires a device profile'):
         spec_of(ONE_WORKER.replace('a100_80gb', '{speed: 100 TFLOPS}'))
 
 
 def test_learning_keys_of_a_timing_only_run_get_a_warning():
     (warning,) = spec_of(ONE_WORKER, {'learning.batch_size': 8}).warnings
-    assert warning.startswith('learning.batch_size has no effect')
+    assert warning.startswith('`learning.batch_size` has no effect')
 
 
 def test_slow_gpu_fault_straggler_and_override_agree(run):

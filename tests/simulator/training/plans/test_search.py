@@ -68,9 +68,9 @@ def test_given_keys_stay_fixed_and_the_best_plan_runs_as_ranked(file):
 @pytest.mark.parametrize(
     ('sets', 'expected'),
     [
-        (['learning.simulate_as=gpt3_175b', 'parallelism.pipeline=1'], 'The smallest needs'),
+        (['learning.simulate_as=gpt3_175b', 'parallelism.pipeline=1'], 'The smallest requires'),
         (['parallelism.tensor=3'], "does not divide the cluster's 8 GPUs"),
-        (['parallelism.micro_batch_size=5'], 'no plan for 8 GPUs is possible'),
+        (['parallelism.micro_batch_size=5'], 'No valid plan exists for 8 GPUs'),
     ],
 )
 def test_no_plan_is_an_error_with_the_reason(file, sets, expected):
