@@ -36,14 +36,14 @@ USES = {
 @pytest.mark.parametrize(
     ('kind', 'handed', 'body', 'words'),
     [
-        ('aggregation', 'vectors', 'pass', 'mine.py:4: mine (aggregation rule) returned None; it'),
+        ('aggregation', 'vectors', 'pass', 'mine.py:4: mine (aggregation rule) returned None, but'),
         (
             'aggregation',
             'vectors',
             'return vectors',
             'must return one vector, an array of shape (3',
         ),
-        ('aggregation', 'vectors', 'return "abc"', "returned 'abc'; it must return one vector"),
+        ('aggregation', 'vectors', 'return "abc"', "returned 'abc', but must return one vector"),
         (
             'aggregation',
             'vectors',
@@ -54,7 +54,7 @@ USES = {
             'aggregation',
             'vectors',
             'vectors[0] = 0',
-            'read-only; copy the array before modifying it',
+            'float32). Copy the array before modifying it.',
         ),
         (
             'aggregation',
@@ -66,19 +66,19 @@ USES = {
             'aggregation',
             'vectors',
             'return vectors[0] * np.nan',
-            'it must return finite numbers for finite input; 3 of 3 are NaN or infinite',
+            'but must return finite numbers for finite input; 3 of 3 are NaN or infinite',
         ),
         (
             'optimizers',
             '*, rate: float = 0.1',
             'import simulator.plugin as p; return p.Optimizer(list, lambda g, s, *_: (1 / g, s))',
-            'it must return finite parameters; after a step along [0, 1, -1], 1 of 3 are NaN or',
+            'but must return finite parameters; after a step along [0, 1, -1], 1 of 3 are NaN or',
         ),
         (
             'aggregation',
             'vectors, f: int',
             'return vectors[f]',
-            "argument: 'f'; write *, before f to make it an option (called with vectors = ",
+            'float32). Add `*,` before `f` to make it an option.',
         ),
         (
             'attacks',
@@ -103,7 +103,7 @@ USES = {
             'stragglers',
             'seeds, devices',
             'return lambda device: 2.0',
-            'it must return a function of device, start and seconds',
+            'but must return a function of device, start and seconds',
         ),
         (
             'topologies',
@@ -147,7 +147,8 @@ BOSPHORUS = {'attacks': {'mine': mine}}""")
             USES['attacks']()
     [text] = doubts.values()
     assert text.endswith(
-        'mine (attack) returned numbers of which 3 of 3 are NaN or infinite, first in round 1'
+        'mine (attack) returned numbers of which 3 of 3 are NaN or infinite. '
+        'This first occurred in round 1.'
     )
 
 
@@ -169,8 +170,8 @@ BOSPHORUS = {'optimizers': {'mine': mine}}""")
         USES['optimizers']().update(few, (), few)
     [text] = doubts.values()
     assert text.endswith(
-        'mine.py:5: mine (optimizer) returned parameters of which 3 of 3 are NaN or infinite, '
-        'first in round 7'
+        'mine.py:5: mine (optimizer) returned parameters of which 3 of 3 are NaN or infinite. '
+        'This first occurred in round 7.'
     )
 
 

@@ -50,7 +50,7 @@ def test_a_folder_of_runs_stands_for_the_one_with_the_same_seed(tmp_path):
         kept_model(tmp_path / 'runs', 3)
     done(tmp_path / 'runs' / 'again', spec_of(1))
     with pytest.raises(
-        DataError, match='2 runs with seed 1; specify one of them, such as again, seed 1'
+        DataError, match=r'2 runs with seed 1\. Specify one of them, such as again, seed 1'
     ):
         kept_model(tmp_path / 'runs', 1)
 
@@ -85,14 +85,14 @@ def test_a_model_that_has_seen_the_tests_is_refused(tmp_path):
     fewer = spec_of(data={'text': {**own, 'samples': 40}}, start=str(first))
     [fault] = check(fewer.scenario)
     assert fault.place == ('learning', 'start')
-    assert "of this run's test windows; use the" in fault.message
-    with pytest.raises(DataError, match="of this run's test windows; use the"):
+    assert "of this run's test windows" in fault.message
+    with pytest.raises(DataError, match="of this run's test windows"):
         execute(fewer, done(tmp_path / 'second', spec_of()))
     assert not [*check(spec_of(data={'text': own}, start=str(first)).scenario)]
 
 
 def test_weights_are_named_as_what_they_are(tmp_path):
-    with pytest.raises(DataError, match=r'must end in .safetensors; name it .*w\.safetensors'):
+    with pytest.raises(DataError, match=r'must end in .safetensors\. Use .*w\.safetensors'):
         write_weights({}, tmp_path / 'w.npz')
 
 
@@ -138,12 +138,12 @@ def test_small_counts_are_told_of(tmp_path, rate, whole):
 
 
 def test_a_teacher_that_was_never_run_is_asked_for(tmp_path):
-    with pytest.raises(DataError, match='teacher does not exist; run the scenario'):
+    with pytest.raises(DataError, match=r'teacher does not exist\. Run the scenario'):
         Trained.of(tmp_path / 'teacher', 1)
 
 
 def test_a_teacher_without_its_scenario_is_refused(tmp_path):
     first = done(tmp_path / 'first', spec_of())
     (first / 'scenario.yaml').unlink()
-    with pytest.raises(DataError, match=r'scenario\.yaml is not the'):
+    with pytest.raises(DataError, match=r'scenario\.yaml is not a valid scenario'):
         Trained.of(first, 0)
