@@ -332,7 +332,7 @@ class Criterion:
         """Return whether every run of the group diverged."""
         return not self.by.endswith('_to_target') and all(map(self._diverged, g.runs))
 
-    def told(self, g: Group) -> str:
+    def format_mean(self, g: Group) -> str:
         """Format a group's mean for a report.
 
         If some runs diverged or missed the target, the result is a label such as 'diverged',

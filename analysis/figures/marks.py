@@ -16,7 +16,7 @@ from matplotlib.artist import Artist
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-__all__ = ['PREFIX', 'mark', 'plotted', 'read', 'told', 'trace']
+__all__ = ['PREFIX', 'mark', 'metadata', 'plotted', 'read', 'trace']
 
 PREFIX: Final = 'mark:'
 
@@ -47,7 +47,7 @@ def mark(artist: A, *, variant: int | None = None, tip: str = '', kind: str = ''
     Examples
     --------
     >>> from matplotlib.lines import Line2D
-    >>> told(mark(Line2D([], []), variant=3, tip='ring: 1.2 s'))
+    >>> metadata(mark(Line2D([], []), variant=3, tip='ring: 1.2 s'))
     {'v': 3, 'tip': 'ring: 1.2 s'}
     """
     return _attach(artist, _without_none(v=variant, tip=tip or None, kind=kind or None))
@@ -61,7 +61,7 @@ def trace(artist: A, *, variant: int, name: str, at: Sequence[str] = ()) -> A:
     return _attach(artist, _without_none(v=variant, name=name, at=list(at) or None))
 
 
-def told(artist: Artist) -> dict[str, Any]:
+def metadata(artist: Artist) -> dict[str, Any]:
     """Return the metadata attached to *artist*, or {} if it has none."""
     gid = artist.get_gid() or ''
     if not gid.startswith(PREFIX):
@@ -82,7 +82,7 @@ def plotted(figure: Figure) -> str:
     corner, as in the SVG. Values are in SI base units.
     """
     for ax in figure.axes:
-        lines = [_points(line, told(line)) for line in ax.lines if 'name' in told(line)]
+        lines = [_points(line, metadata(line)) for line in ax.lines if 'name' in metadata(line)]
         if lines := [line for line in lines if line['x']]:
             box = ax.get_window_extent()
             height = figure.bbox.height
@@ -115,7 +115,7 @@ def _scale(ax: Axes, which: str) -> dict[str, Any]:
     axis, (low, high) = (ax.xaxis, ax.get_xlim()) if which == 'x' else (ax.yaxis, ax.get_ylim())
     log = (ax.get_xscale() if which == 'x' else ax.get_yscale()) == 'log'
     ends = _short(np.array([low, high]))
-    return {'kind': told(axis).get('kind', 'number'), 'log': int(log), 'ends': ends}
+    return {'kind': metadata(axis).get('kind', 'number'), 'log': int(log), 'ends': ends}
 
 
 def _short(values: Any) -> list[float]:

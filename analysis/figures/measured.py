@@ -51,7 +51,7 @@ def dots(ax: Axes, groups: Sequence[Group], yardstick: Criterion) -> Axes:
             mean = float(np.mean(list(values.values())))
             [stroke] = ax.plot([mean] * 2, [row - 0.28, row + 0.28], color=colour, linewidth=2)
             mark(stroke, variant=g.index)
-        beside(ax, max(values.values(), default=0.0), row, yardstick.told(g))
+        beside(ax, max(values.values(), default=0.0), row, yardstick.format_mean(g))
     name_rows(ax, [g.label for g in groups])
     finite = [v for g in groups for v in yardstick.values(g).values() if np.isfinite(v)]
     log = spans_decades(finite)

@@ -26,7 +26,7 @@ from matplotlib.ticker import (
     NullLocator,
 )
 
-from analysis.figures.marks import mark, told
+from analysis.figures.marks import mark, metadata
 from analysis.text import Kind, folded, quantity, unit_of
 
 __all__ = [
@@ -248,7 +248,7 @@ def literal(text: str) -> str:
 def name_lines(ax: Axes) -> None:
     """Add a legend that also lists variants whose names start with an underscore."""
     handles, labels = ax.get_legend_handles_labels()
-    hidden = [line for line in ax.lines if line not in handles and 'name' in told(line)]
+    hidden = [line for line in ax.lines if line not in handles and 'name' in metadata(line)]
     ax.legend([*handles, *hidden], [*labels, *(str(h.get_label()) for h in hidden)], loc='best')
 
 

@@ -19,10 +19,10 @@ __all__ = [
     'bound',
     'byzantine',
     'condition',
+    'configured_f',
     'is_resilience',
     'promises',
     'resilience',
-    'told',
     'voters',
     'voting_byzantine',
 ]
@@ -82,7 +82,7 @@ def voting_byzantine(run: Run) -> int:
     return byzantine(run) - len(servers)
 
 
-def told(run: Run) -> int | None:
+def configured_f(run: Run) -> int | None:
     """Return the aggregation rule's `f`, the number of Byzantine inputs it is set to tolerate.
 
     Returns None if the rule has no such option.

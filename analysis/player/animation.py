@@ -178,7 +178,7 @@ class _Stage:
                 hue = colorsys.hls_to_rgb(chunk / chunks['ranks'], 0.88 - 0.43 * full, 0.75)
                 self.colours[i, :3] = hue if chunk >= 0 else self.colours[i, :3]
         attacks = np.array([bool(attack) for attack in self.shown['nodes']['attack']])
-        self.false = attacks[np.array(messages['source'], int)]
+        self.from_byzantine = attacks[np.array(messages['source'], int)]
 
     def _read_spans(self) -> None:
         spans = self.shown['spans']
@@ -213,10 +213,10 @@ class _Stage:
             ax.add_patch(ring)
             self.discs[node] = disc, ring
         self.state = ax.text(0.03, 0, '', transform=ax.transAxes, va='top', fontsize=11)
-        self.lively = [self.moving, *chain(*self.discs.values()), self.lost, self.state]
+        self.animated = [self.moving, *chain(*self.discs.values()), self.lost, self.state]
         if self.radius > _MIN_LABELED_RADIUS:
-            self.lively.append(ax.add_patch(_numbers(self.places, self.discs, self.radius)))
-        for artist in self.lively:
+            self.animated.append(ax.add_patch(_numbers(self.places, self.discs, self.radius)))
+        for artist in self.animated:
             artist.set_animated(True)
 
     def draw(self, now: float) -> None:
@@ -237,14 +237,17 @@ class _Stage:
         self.moving.set_sizes(self.sizes[active][~lost])
         self.moving.set_facecolor(colours[~lost])
         self.moving.set_edgecolor(
-            [_BYZANTINE if is_false else 'white' for is_false in self.false[active][~lost]]
+            [
+                _BYZANTINE if is_byzantine else 'white'
+                for is_byzantine in self.from_byzantine[active][~lost]
+            ]
         )
         current = self.spans[(self.spans['start'] <= now) & (now < self.spans['end'])]
         activities = {span.device: span for span in current[::-1].itertuples()}
         for node, (disc, ring) in self.discs.items():
             _style_node(disc, ring, activities.get(node), now)
-        self.state.set_text(self._told(now))
-        for artist in self.lively:
+        self.state.set_text(self._status_line(now))
+        for artist in self.animated:
             self.ax.draw_artist(artist)
 
     def _place(self, message: int, progress: float) -> Any:
@@ -264,7 +267,7 @@ class _Stage:
         across, up = (after - before) / max(np.hypot(*(after - before)), 1e-9)
         return here + 5 * np.array([up, -across])
 
-    def _told(self, now: float) -> str:
+    def _status_line(self, now: float) -> str:
         """Return the status line with the time, round, loss, accuracy and bytes sent."""
         parts = [quantity(now / 1e9, 'seconds')]
         if rounds := self.shown['rounds']:

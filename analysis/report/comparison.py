@@ -63,7 +63,7 @@ def against_baseline(study: Study) -> list[Markup]:
         by_result.setdefault(result, []).append(bold(design.variants[variant]))
     template = '{1} with {0}' if study.compared else '{0} {1}'
     parts = [say(template, shortlist(names), result) for result, names in by_result.items()]
-    value = f' ({yardstick.told(study.compared[baseline])})' if study.compared else ''
+    value = f' ({yardstick.format_mean(study.compared[baseline])})' if study.compared else ''
     name = bold(design.variants[baseline])
     template = '{} compared with the baseline, {}{}: {}.'
     return [say(template, yardstick.title, name, value, _listed(parts))]
@@ -79,7 +79,7 @@ def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Ev
         return 'diverged'
     if not study.compared:
         return ''
-    value = yardstick.told(pooled)
+    value = yardstick.format_mean(pooled)
     means = yardstick.mean(pooled), yardstick.mean(study.compared[baseline])
     if not np.isfinite(means[0]):
         result = f'{_success(study)} in {value}' if value != 'never' else _failure(study)
@@ -221,7 +221,7 @@ def _change(study: Study, test: Evidence, variant: int, places: tuple[int, int])
     """Describe how one variant's metric changes from the baseline condition to another."""
     yardstick, contrast = study.yardstick, test.contrast
     groups = [study.design.cells[variant, place] for place in places]
-    after, before = map(yardstick.told, groups)
+    after, before = map(yardstick.format_mean, groups)
     if any(yardstick.diverged(g) or not np.isfinite(yardstick.mean(g)) for g in groups):
         if after == before:
             return f'{_failure(study) if after == "never" else after} at both'

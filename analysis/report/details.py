@@ -366,7 +366,7 @@ def _heat_map_figure(study: Study) -> Figure:
     for place, g in design.cells.items():
         values[place] = yardstick.mean(g)
         if not np.isfinite(values[place]) or yardstick.diverged(g):
-            instead[place] = yardstick.told(g)
+            instead[place] = yardstick.format_mean(g)
     labels = [c.label for c in design.conditions]
     draw = partial(
         heat_map, values=values.tolist(), rows=design.variants, columns=labels,

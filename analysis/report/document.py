@@ -29,23 +29,23 @@ MAX_CELL_LENGTH: Final = 600  # characters; a table row cannot span pages
 _FONT: Final = 'DejaVu Sans'
 
 
-def write_pdf(told: Content, path: Path) -> None:
+def write_pdf(report: Content, path: Path) -> None:
     """Write a report as a PDF file.
 
     The output is reproducible: the same runs give the same bytes.
     """
-    pdf = _document(told)
-    _paragraph(pdf, told.title, 16, bold=True)
-    for question in told.questions:
+    pdf = _document(report)
+    _paragraph(pdf, report.title, 16, bold=True)
+    for question in report.questions:
         _paragraph(pdf, question, 10, MUTED)
-    _paragraph(pdf, ' '.join(sentence.striptags() for sentence in told.headline), 11)
-    _paragraph(pdf, told.notice.striptags(), 9, bold=True)
-    if told.figure is not None:
-        _figure(pdf, told.figure)
-    _table(pdf, told.table)
-    for note in told.notes:
+    _paragraph(pdf, ' '.join(sentence.striptags() for sentence in report.headline), 11)
+    _paragraph(pdf, report.notice.striptags(), 9, bold=True)
+    if report.figure is not None:
+        _figure(pdf, report.figure)
+    _table(pdf, report.table)
+    for note in report.notes:
         _paragraph(pdf, note.striptags(), 8, MUTED)
-    for section in told.sections:
+    for section in report.sections:
         _keep_together(pdf, 30 + (_height(pdf, section.figures[0]) if section.figures else 90))
         pdf.start_section(section.title)
         _paragraph(pdf, section.title, 13, bold=True)

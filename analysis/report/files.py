@@ -23,41 +23,41 @@ from analysis.report.template import template
 __all__ = ['save']
 
 
-def save(told: Content, out: Path, form: str, *, state: str = '', before: str = '') -> None:
+def save(report: Content, out: Path, form: str, *, state: str = '', before: str = '') -> None:
     """Write a report to *out*, and its data folder next to it."""
     out.parent.mkdir(parents=True, exist_ok=True)
     folder = out.with_name(f'{out.stem}-data')
     pictures = Pictures(before)
-    data = frames(told)
+    data = frames(report)
     if form == 'pdf':
         from analysis.report.document import write_pdf
 
         with replacing(out) as temporary:
-            write_pdf(told, temporary)
+            write_pdf(report, temporary)
     else:
-        played = form == 'html' and _save_player(told.study.examples, folder / 'watch.html')
-        text = render(told, form, out, picture=pictures, state=state, played=played)
+        played = form == 'html' and _save_player(report.study.examples, folder / 'watch.html')
+        text = render(report, form, out, picture=pictures, state=state, played=played)
         with replacing(out) as temporary:
             temporary.write_text(text, encoding='utf-8', newline='\n')
     _save_data(folder, data)
     table = folder / 'table.tex'
     table.unlink(missing_ok=True)
-    if told.study.worst_case or told.study.design.worst:
-        text = template('table.tex.j2').module.grid(told.table, told.title)
+    if report.study.worst_case or report.study.design.worst:
+        text = template('table.tex.j2').module.grid(report.table, report.title)
         table.write_text(text, encoding='utf-8', newline='\n')
     answer = {
-        'title': told.title,
-        'questions': told.questions,
-        'headline': ' '.join(told.headline),
-        'notice': told.notice,
+        'title': report.title,
+        'questions': report.questions,
+        'headline': ' '.join(report.headline),
+        'notice': report.notice,
     }
     answer_file(out).write_text(json.dumps(answer, indent=2, ensure_ascii=False), encoding='utf-8')
     if form == 'md':
-        for figure, subplot in _panels(told):
+        for figure, subplot in _panels(report):
             picture = alone(pictures(figure, subplot))
             (folder / f'{subplot.key}.svg').write_text(picture, encoding='utf-8', newline='\n')
     if form in ('tex', 'pdf'):
-        for _, subplot in _panels(told):
+        for _, subplot in _panels(report):
             _as_pdf(subplot)(folder / f'{subplot.key}.pdf')
 
 

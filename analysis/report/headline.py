@@ -60,7 +60,7 @@ def _worst_nodes(study: Study) -> list[Markup]:
     if not 0 < len(groups) <= MAX_NAMES:
         return []
     template = '{} with {}' if len(design.variants) > 1 else '{}'
-    values = [say(template, lowest.told(g), bold(design.variants[g.index])) for g in groups]
+    values = [say(template, lowest.format_mean(g), bold(design.variants[g.index])) for g in groups]
     where = f'{design.where(place)}, ' if design.ends else ''
     return [say('{}the worst honest node reached {}.', where, series(values))]
 
@@ -82,7 +82,7 @@ def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
 
 def _single_variant(yardstick: Criterion, group: Group, groups: Sequence[Group]) -> Markup:
     """Describe the result of a study in which only one variant has a value."""
-    value = yardstick.told(group)
+    value = yardstick.format_mean(group)
     before = quantity(yardstick.before(group), yardstick.measure.kind)
     sentence = say('{}: {}', yardstick.title, value)
     if before == value:
@@ -101,9 +101,9 @@ def _winner(yardstick: Criterion, verdict: Verdict) -> Markup:
     first, second = verdict.order[:2]
     sentence = say('{} {}', bold(first), yardstick.wins)
     if np.isfinite(yardstick.mean(first)):
-        sentence += f': {yardstick.told(first)}'
+        sentence += f': {yardstick.format_mean(first)}'
     if np.isfinite(yardstick.mean(second)):
-        sentence += say(', versus {} for {}', yardstick.told(second), bold(second))
+        sentence += say(', versus {} for {}', yardstick.format_mean(second), bold(second))
     return say('{}{}.', sentence, support(verdict.tests[second]))
 
 
@@ -114,7 +114,9 @@ def _no_winner(yardstick: Criterion, verdict: Verdict) -> Markup:
     beaten = [_with_value(yardstick, group) for group in verdict.order if group in verdict.beaten]
     if all(test.contrast.equal for test in tests):
         equal = shortlist([bold(group) for group in verdict.level])
-        sentence = say('{} had the same {}: {}.', equal, yardstick.title, yardstick.told(first))
+        sentence = say(
+            '{} had the same {}: {}.', equal, yardstick.title, yardstick.format_mean(first)
+        )
     elif seeds := [test.contrast.seeds for test in tests if test.too_few_seeds]:
         template = '{} had the {} {}, followed by {}; {}.'
         best = yardstick.measure.best
@@ -163,7 +165,7 @@ def _with_value(yardstick: Criterion, group: Group) -> Markup:
     """Format a variant's name, followed by its mean if that is finite."""
     if not np.isfinite(yardstick.mean(group)):
         return bold(group)
-    return say('{} ({})', bold(group), yardstick.told(group))
+    return say('{} ({})', bold(group), yardstick.format_mean(group))
 
 
 def _success_counts(yardstick: Criterion, censored: Sequence[Group]) -> list[Markup]:
@@ -206,7 +208,7 @@ def _trend(study: Study) -> Markup:
     """Describe how the metric changes with the swept parameter when the variants do not differ."""
     design, yardstick = study.design, study.yardstick
     groups = [group for _, group in design.along(0)]
-    values = [yardstick.told(group) for group in groups]
+    values = [yardstick.format_mean(group) for group in groups]
     same = ' was the same for all variants' if len(design.variants) > 1 else ''
     if len(set(values)) == 1:
         template = '{}{} at every {}: {}.'
@@ -286,7 +288,7 @@ def _best_means(study: Study) -> Markup:
     parts: list[Markup] = []
     for variant, groups in sorted(by_variant.items(), key=lambda item: -len(item[1])):
         by_mean = sorted(groups.values(), key=yardstick.mean)
-        values = ' to '.join(dict.fromkeys(map(yardstick.told, (by_mean[0], by_mean[-1]))))
+        values = ' to '.join(dict.fromkeys(map(yardstick.format_mean, (by_mean[0], by_mean[-1]))))
         name = bold(design.variants[variant])
         subject = name if parts else say('{} {}', name, claim)
         parts.append(say('{} {} ({})', subject, _describe_conditions(design, list(groups)), values))

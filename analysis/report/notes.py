@@ -11,7 +11,7 @@ from markupsafe import Markup
 from analysis.design import called
 from analysis.groups import Group, plain
 from analysis.measures import Criterion, even
-from analysis.metrics.robustness import attacks, promises, told, voting_byzantine
+from analysis.metrics.robustness import attacks, configured_f, promises, voting_byzantine
 from analysis.metrics.scaling import simulated_model
 from analysis.report.study import Study
 from analysis.report.words import bold, say, series, shortlist
@@ -116,7 +116,7 @@ def _f_too_small(study: Study) -> Markup | None:
     """Warn about aggregation rules whose `f` is less than the number of Byzantine nodes."""
     counts: dict[tuple[str, int], int] = {}
     for group in study.groups:
-        f, count = told(group.first), voting_byzantine(group.first)
+        f, count = configured_f(group.first), voting_byzantine(group.first)
         if f is not None and count > f:
             counts[_rule(group), f] = max(count, counts.get((_rule(group), f), 0))
     parts = [say('{} (f = {}, {} present)', bold(rule), f, n) for (rule, f), n in counts.items()]

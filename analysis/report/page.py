@@ -129,10 +129,10 @@ def _attack_tables(study: Study) -> list[Table]:
     return tables
 
 
-def frames(told: Content) -> dict[str, pd.DataFrame]:
+def frames(report: Content) -> dict[str, pd.DataFrame]:
     """Return a report's underlying data as DataFrames, keyed by CSV file name."""
-    study = told.study
-    data = {'runs': totals([*study.runs, *study.aside]), 'variants': frame(told.table)}
+    study = report.study
+    data = {'runs': totals([*study.runs, *study.aside]), 'variants': frame(report.table)}
     cells = dict(zip(study.runs, varied(study.runs), strict=True))
     curves = [
         curve(run).assign(variant=g.label, **cells[run], seed=run.seed)
@@ -143,9 +143,9 @@ def frames(told: Content) -> dict[str, pd.DataFrame]:
     return data | ({'curves': pd.concat(curves, ignore_index=True)} if curves else {})
 
 
-def render(told: Content, form: str, out: Path, **more: Any) -> str:
+def render(report: Content, form: str, out: Path, **more: Any) -> str:
     """Render a report in the format *form*, with links relative to *out*."""
-    here, study = out.resolve().parent, told.study
+    here, study = out.resolve().parent, report.study
 
     def folder(run: Run) -> str:
         return Path(os.path.relpath(run.folder.resolve(), here)).as_posix()
@@ -153,7 +153,7 @@ def render(told: Content, form: str, out: Path, **more: Any) -> str:
     runs = [(g.label, run, folder(run)) for g in study.groups for run in g.runs]
     runs += [(run.variant or run.name, run, folder(run)) for run in study.aside]
     text: str = template(f'report.{form}.j2').render(
-        told._asdict()
+        report._asdict()
         | {
             'runs': runs[:LISTED],
             'more_runs': len(runs) - LISTED,

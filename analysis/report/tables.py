@@ -17,8 +17,8 @@ from analysis.metrics import predictions
 from analysis.metrics.robustness import (
     aggregation,
     condition,
+    configured_f,
     promises,
-    told,
     voters,
     voting_byzantine,
 )
@@ -295,14 +295,14 @@ def rules(study: Study) -> list[Table]:
     labels: dict[str, list[str]] = {}
     for g in study.design.groups:
         run, declared = g.first, promises(g.first)
-        if not declared or not (voting_byzantine(run) or told(run)):
+        if not declared or not (voting_byzantine(run) or configured_f(run)):
             continue
         held, rule = condition(run), called('', [aggregation(run)])[0]
         undeclared = 'tolerance' in declared and declared['tolerance'] is None  # a custom rule
         cells = [
             Cell('not declared' if undeclared else str(declared.get('needs') or '–')),
             Cell('not declared' if undeclared else _text(declared.get('tolerance'))),
-            Cell(_text(told(run))),
+            Cell(_text(configured_f(run))),
             Cell(f'{voting_byzantine(run)} of {_text(voters(run))}'),
             Cell(number(held.typical) if np.isfinite(held.typical) else '–'),
             Cell(number(held.bound) if np.isfinite(held.bound) else '–'),
@@ -357,7 +357,7 @@ def metric_cells(yardstick: Criterion, groups: Sequence[Group]) -> list[Cell]:
     for index, group in enumerate(groups):
         cell = cells[index]
         if np.isinf(samples[index]).any() or yardstick.diverged(group):
-            cells[index] = cell._replace(text=yardstick.told(group))
+            cells[index] = cell._replace(text=yardstick.format_mean(group))
         elif yardstick.by == 'throughput' and cell.text != '–':
             cells[index] = cell._replace(text=f'{cell.text} {yardstick.unit}')
     return cells

@@ -8,6 +8,8 @@ __all__ = ['MOVED', 'RENAMED_ARGUMENTS', 'RENAMED_MEMBERS']
 
 MOVED: dict[str, str] = {
     # Released in 871748b
+    'analysis.figures.marks:told': 'analysis.figures.marks:metadata',
+    'analysis.metrics.robustness:told': 'analysis.metrics.robustness:configured_f',
     'analysis.measures:Yardstick': 'analysis.measures:Criterion',
     'simulator.catalogue:Fault': 'simulator.catalogue.problems:Violation',
     'simulator.catalogue:faults': 'simulator.catalogue.problems:violations',
@@ -458,6 +460,10 @@ MOVED: dict[str, str] = {
 RENAMED_ARGUMENTS: dict[str, dict[str, str]] = {
     'analysis.compare:Comparing.difference': {'figure': 'by'},
     'analysis.compare:Comparing.improvement': {'figure': 'by'},
+    'analysis.report.document:write_pdf': {'told': 'report'},
+    'analysis.report.files:save': {'told': 'report'},
+    'analysis.report.page:frames': {'told': 'report'},
+    'analysis.report.page:render': {'told': 'report'},
     'simulator.api:load': {'path': 'folder'},
     'simulator.sweep.launch:run_jobs': {'told': 'progress'},
     'simulator.catalogue.catalogue:Choice': {'options': 'given'},
@@ -473,6 +479,7 @@ RENAMED_ARGUMENTS: dict[str, dict[str, str]] = {
 ``'module:Class.method'``. The module is the one that defines the function today."""
 
 RENAMED_MEMBERS: dict[str, dict[str, str]] = {
+    'analysis.measures:Criterion': {'told': 'format_mean'},
     'analysis.statistics:Contrast': {'tells_apart': 'significant'},
     'simulator.catalogue.catalogue:Catalogue': {
         'beside': 'simulator.compatibility.restored.components:catalogue_property'

@@ -85,7 +85,7 @@
   // Tooltips: for the bar under the pointer, or for all lines at the pointer's x position.
   const tip = make('div', { class: 'tip', role: 'status', hidden: '' });
   document.body.append(tip);
-  function tell(content, x, y) {
+  function showTip(content, x, y) {
     tip.replaceChildren(...content);
     tip.hidden = false;
     const box = tip.getBoundingClientRect();
@@ -99,8 +99,8 @@
   };
   const number = (scale, share) => {
     const [low, high] = scale.log ? scale.ends.map(Math.log) : scale.ends;
-    const found = low + share * (high - low);
-    return scale.log ? Math.exp(found) : found;
+    const value = low + share * (high - low);
+    return scale.log ? Math.exp(value) : value;
   };
   function nearest(line, scale, x) {
     const distance = (i) => Math.abs(place(scale, line.x[i]) - place(scale, x));
@@ -126,7 +126,7 @@
       const across = (event.clientX - frame.left) * this.svg.viewBox.baseVal.width / frame.width;
       const share = (across - this.box[0]) / (this.box[2] - this.box[0]);
       if (share < -0.02 || share > 1.02) this.leave();
-      else this.tell(number(this.x, share), event.pageX, event.pageY);
+      else this.showTip(number(this.x, share), event.pageX, event.pageY);
     }
     step(event) {
       const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
@@ -135,9 +135,9 @@
       event.preventDefault();
       this.at = Math.max(0, Math.min(points.length - 1, this.at + by));
       const frame = this.svg.getBoundingClientRect();
-      this.tell(points[this.at], frame.left + window.scrollX, frame.top + window.scrollY + 40);
+      this.showTip(points[this.at], frame.left + window.scrollX, frame.top + window.scrollY + 40);
     }
-    tell(x, pageX, pageY) {
+    showTip(x, pageX, pageY) {
       const [left, low, right, high] = this.box;
       const marks = [];
       const rows = this.shown().map((line) => {
@@ -156,7 +156,7 @@
         return row;
       });
       this.dots.replaceChildren(...marks);
-      if (rows.length) tell(rows, pageX, pageY);
+      if (rows.length) showTip(rows, pageX, pageY);
     }
     leave() {
       this.dots.replaceChildren();
@@ -166,8 +166,8 @@
   for (const svg of all('svg[data-plot]')) new Plot(svg);
   document.addEventListener('pointermove', (event) => {
     if (event.target.closest('svg[data-plot]')) return;
-    const told = event.target.closest('[data-tip]');
-    if (told) tell([told.dataset.tip], event.pageX, event.pageY);
+    const target = event.target.closest('[data-tip]');
+    if (target) showTip([target.dataset.tip], event.pageX, event.pageY);
     else tip.hidden = true;
   });
   // Expand the collapsed sections for printing.

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from analysis.figures import front, path_bars, traffic_matrix, use_curves
-from analysis.figures.marks import told
+from analysis.figures.marks import metadata
 from analysis.figures.staleness import staleness_shares
 from analysis.figures.style import panel
 from analysis.groups import group
@@ -28,7 +28,7 @@ def test_a_path_is_a_bar_of_its_shares(groups):
 
     widths = np.array([bar.get_width() for bar in ax.patches]).reshape(2, -1)
     np.testing.assert_allclose(widths, [critical_shares(g).to_numpy() for g in groups])
-    assert {told(bar)['v'] for bar in ax.patches} == {0, 1}
+    assert {metadata(bar)['v'] for bar in ax.patches} == {0, 1}
 
 
 @pytest.mark.parametrize('of', ['devices', 'links'])
@@ -37,7 +37,7 @@ def test_use_is_a_line_a_group(groups, of):
 
     for g, line in zip(groups, ax.lines, strict=True):
         np.testing.assert_allclose(line.get_ydata(), use_over_time(g.first, of)['share'])
-        assert told(line) == {'v': g.index, 'name': g.label}
+        assert metadata(line) == {'v': g.index, 'name': g.label}
     assert len(ax.get_legend().get_texts()) == 2
 
 
@@ -48,7 +48,7 @@ def test_marks_on_the_front_are_full(groups):
     for cost, dot in zip(found.values(), ax.lines, strict=True):
         assert dot.get_xdata() == pytest.approx([cost.bytes])
         assert (dot.get_markerfacecolor() == dot.get_color()) is cost.efficient
-        assert ('Pareto-optimal' in told(dot)['tip']) is cost.efficient
+        assert ('Pareto-optimal' in metadata(dot)['tip']) is cost.efficient
 
 
 def test_the_matrix_has_a_cell_for_each_pair(groups):

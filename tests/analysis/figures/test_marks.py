@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from analysis.figures.marks import mark, plotted, told, trace
+from analysis.figures.marks import mark, metadata, plotted, trace
 from analysis.figures.style import fit, measure, panel, styled
 from analysis.figures.svg import alone, inline
 
@@ -75,4 +75,4 @@ def test_what_was_never_marked_tells_nothing():
     _, ax = panel()
     [line] = ax.plot([1], [2])
     line.set_gid('mine')
-    assert told(line) == {}
+    assert metadata(line) == {}

@@ -14,9 +14,9 @@ from analysis.metrics.robustness import (
     bound,
     byzantine,
     condition,
+    configured_f,
     is_resilience,
     resilience,
-    told,
     voters,
 )
 
@@ -38,18 +38,18 @@ def test_the_rule_and_what_it_is_told(run):
     wrapped = {'nearest_neighbour_mixing': {'f': 3, 'rule': {'median': {}}}}
     found = run(server(wrapped), manifest={'promises': {'rule': wrapped, 'n': 9, 'f': 3}})
     assert aggregation(found) == wrapped
-    assert (told(found), voters(found)) == (3, 9)
+    assert (configured_f(found), voters(found)) == (3, 9)
 
 
 def test_what_takes_no_f_is_told_of_nobody(run):
-    assert told(run(server({'median': {}}))) is None
+    assert configured_f(run(server({'median': {}}))) is None
 
 
 def test_without_a_rule_there_is_none(run):
     found = run({'all_reduce': {'algorithm': {'ring': {}}}})
     assert aggregation(found) is None
     assert attacks(found) == ()
-    assert (byzantine(found), told(found), voters(found)) == (0, None, None)
+    assert (byzantine(found), configured_f(found), voters(found)) == (0, None, None)
     assert np.isnan(bound(found))
     assert np.isnan(condition(found).typical)
 

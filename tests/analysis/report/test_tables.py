@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from analysis.figures.marks import plotted, told
+from analysis.figures.marks import metadata, plotted
 from analysis.figures.measured import along
 from analysis.figures.style import panel, styled
 from analysis.load import load
@@ -158,7 +158,7 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
         along(ax, study.design, study.yardstick)
         drawing = json.loads(plotted(figure))
     assert [line['at'] for line in drawing['lines']] == [list(rates)] * 2
-    assert [told(line)['tip'] for line in ax.lines if 'tip' in told(line)] == [
+    assert [metadata(line)['tip'] for line in ax.lines if 'tip' in metadata(line)] == [
         'tree overtakes ring at 3.16 GB/s'
     ]
 
