@@ -20,9 +20,10 @@ _COLUMNS = {'device': (), 'from': (), 'to': ()}
 
 
 def read_trace(file: str, *, failures: bool = False) -> Trace:
-    """Return each device's windows from a table with the columns device, from and to.
+    """Read an availability trace, and return the time windows listed for each device.
 
-    In a log of *failures*, windows may be empty or overlap: each is still a crash.
+    The table must have the columns `device`, `from` and `to`. If *failures* is true, windows may be
+    empty or overlap, and each of them counts as a crash.
 
     Raises
     ------
@@ -32,16 +33,19 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
     table = read_table(file, DataError, expected=_COLUMNS, prefer_point=True)
     records = table.records(_COLUMNS)
     if not records:
-        raise DataError(f'{file}: the trace lists no devices')
+        raise DataError(
+            f'{file}: The trace lists no devices. Add at least one row with `device`, `from` '
+            'and `to`.'
+        )
     if ignored := [name for name in records[0] if name not in _COLUMNS]:
-        warn(f'{table.name}: ignored the columns {preview(ignored)}')
+        warn(f'{table.name}: Ignored the unknown columns {preview(ignored)}.')
     windows = defaultdict[int, list[tuple[float, float, int]]](list)
     for record, line in zip(records, table.lines, strict=True):
         place = f'{file}:{line}'
         device = table.plain(record['device'])
         if not device.isdecimal():
             raise DataError(
-                f'{place}: device must be a non-negative integer, found {record["device"]!r:.40}'
+                f'{place}: `device` must be a non-negative integer, found {record["device"]!r:.40}.'
             )
         start = _time(f'{place}: from', table.plain(record['from']))
         end = math.inf
@@ -49,8 +53,8 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
             end = _time(f'{place}: to', table.plain(record['to']))
         if not 0 <= start <= end or (start == end and not failures):
             raise DataError(
-                f'{place}: from (={record["from"]}) must be at least 0 and less than '
-                f'to (={record["to"]})'
+                f'{place}: `from` must be at least 0 and less than `to`, found '
+                f'{record["from"]} and {record["to"]}.'
             )
         windows[int(device)].append((start, end, line))
     if failures:
@@ -59,7 +63,7 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
 
 
 def _time(place: str, cell: str) -> float:
-    """Return the seconds in a cell that holds a bare number or a time with a unit."""
+    """Parse a time in seconds from a plain number or a string with a unit."""
     try:
         return number_of(cell)
     except ValueError:
@@ -75,7 +79,7 @@ def _ordered(file: str, windows: list[tuple[float, float, int]]) -> list[Window]
     for (_, end, _), (start, _, line) in pairwise(windows):
         if start < end:
             raise DataError(
-                f'{file}:{line}: from (={start:g}) is inside another window, which ends at '
-                f'{end:g}; merge the overlapping windows'
+                f'{file}:{line}: The window that starts at {start:g} s overlaps another '
+                f'window, which ends at {end:g} s. Merge the overlapping windows.'
             )
     return [(start, end) for start, end, _ in windows]

@@ -8,12 +8,13 @@ __all__ = ['Checkpointing']
 
 
 class Checkpointing(NamedTuple):
-    """The scenario section `checkpoint`. Times are in seconds.
+    """The settings in the `checkpoint` section of a scenario, with times in seconds.
 
     Attributes
     ----------
     seconds, steps : optional
-        The training time or the steps between checkpoints. With neither, Young's interval is used.
+        The training time or the number of steps between checkpoints. If neither is set, Young's
+        optimal interval is used.
     """
 
     save: float

@@ -1,4 +1,4 @@
-"""Churn: devices that crash, recover, join and leave, at random or following a trace."""
+"""Device churn: crashes, recoveries, joins and departures, either random or from a trace."""
 
 from __future__ import annotations
 
@@ -36,19 +36,19 @@ def check_churn(
     trace: str | None = None,
     listed: str = 'absences',
 ) -> None:
-    """Reject contradictory options and unreadable traces."""
+    """Check that the `churn` options are consistent and that the trace file can be read."""
     by_time = (at, until, up, down)
     if trace is None:
         if devices is None:
-            raise ValueError('either `devices` or `trace` is required')
+            raise ValueError('Either `devices` or `trace` is required.')
         if listed != 'absences':
-            raise ValueError('`listed` requires `trace`. Set `trace` or remove `listed`')
+            raise ValueError('`listed` requires `trace`. Set `trace` or remove `listed`.')
         check_times(at=at, until=until, up=up, down=down)
         return
     if devices is not None or any(value is not None for value in by_time):
         raise ValueError(
             '`trace` cannot be combined with `devices`, `at`, `until`, `up` or `down`. '
-            'Remove them or remove `trace`'
+            'Remove these options or remove `trace`.'
         )
     read_trace(trace)
 
@@ -90,13 +90,15 @@ def churn(
         Whether the rows of the trace list when a device is absent or when it is present. Devices
         without a row are always present.
     """
-    for device, times in _planned(cluster, seeds, devices, at, until, up, down, trace, listed):
+    for device, times in _absences_by_device(
+        cluster, seeds, devices, at, until, up, down, trace, listed
+    ):
         cluster.mortal.add(device)
         outage = Outage(cluster, device, crashes=True)
         act(cluster, times, outage.begin, outage.end, revives=True)
 
 
-def _planned(
+def _absences_by_device(
     cluster: Cluster,
     seeds: Seeds,
     devices: Names | None,
@@ -107,7 +109,7 @@ def _planned(
     trace: str | None,
     listed: str,
 ) -> Iterator[tuple[int, Iterator[Window]]]:
-    """Yield each affected device with its windows of absence."""
+    """Yield each affected device and the time windows in which it is absent."""
     if trace is None:
         for device in devices_in(cluster, [] if devices is None else devices):
             yield device, windows(seeds, 'device', device, at, until, up, down)
@@ -115,10 +117,10 @@ def _planned(
     listings = read_trace(trace)
     for number, device in enumerate(cluster.workers):
         if times := listings.get(number):
-            yield device, iter(times if listed == 'absences' else _between(times))
+            yield device, iter(times if listed == 'absences' else _gaps(times))
 
 
-def _between(sessions: list[Window]) -> Iterator[Window]:
+def _gaps(sessions: list[Window]) -> Iterator[Window]:
     """Yield the gaps between *sessions*."""
     before = 0.0
     for start, end in sessions:

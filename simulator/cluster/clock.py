@@ -1,4 +1,7 @@
-"""One clock for two engines: SimPy runs the node programs, and the fabric runs the network."""
+"""The simulation clock, which synchronizes SimPy with the compiled network simulator.
+
+SimPy runs the node programs, and the fabric runs the network.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +19,15 @@ if TYPE_CHECKING:
 
 __all__ = ['Clock', 'Completion']
 
-NOBODY = -1
 LOST = KINDS.index('lost')  # followed by 'gone'
 
-PATIENCE = 200  # average restarts per device without progress before the run counts as stalled
+MAX_FUTILE_RESTARTS = (
+    200  # average restarts per device without progress before the run counts as stalled
+)
 
 
 class Completion(Event):
-    """A SimPy event that fires when the fabric completes a task or opens a gate."""
+    """A SimPy event that fires when the fabric completes a task or a set of dependencies (gate)."""
 
     def __init__(self, clock: Clock):
         super().__init__(clock)
@@ -31,7 +35,7 @@ class Completion(Event):
 
 
 class _Repeating:
-    """A reusable event, shared by many gates, that keeps its callback after firing."""
+    """A reusable event that keeps its callback after firing, so it can fire many times."""
 
     __slots__ = ('_callbacks',)
 
@@ -48,7 +52,7 @@ class _Repeating:
 
 
 class Clock(simpy.Environment):
-    """A SimPy environment that advances the fabric before each of its own events.
+    """A SimPy environment that keeps the network simulator (the fabric) in sync with its events.
 
     Before SimPy processes its next event at time t, the fabric runs its events up to and including
     t, stopping after the first instant that a process waits for. The awaited completions become
@@ -103,26 +107,32 @@ class Clock(simpy.Environment):
         return event
 
     def opening(self, gate: int, event: Completion | None = None) -> Event:
-        """Return the event (a new one, or *event*) that fires when *gate* opens."""
+        """Return an event that fires when all dependencies of *gate* are complete.
+
+        If *event* is given, it is used instead of a new event.
+        """
         event = self.completions[GATES + gate] = event or Completion(self)
         return event
 
     def on_each_opening(self, gates: Iterable[int], callback: Callable[[Any], None]) -> None:
-        """Call *callback* each time one of *gates* opens, without an event per gate."""
+        """Register *callback* to be called whenever one of the dependency *gates* opens.
+
+        This avoids creating an event per gate.
+        """
         keys = [GATES + gate for gate in gates]
         self.completions.update(dict.fromkeys(keys, _Repeating(callback)))
 
     def forget(self, gates: Iterable[int]) -> None:
-        """Stop waiting for *gates*."""
+        """Discard the events that are registered for the given dependency *gates*."""
         for gate in gates:
             self.completions.pop(GATES + gate, None)
 
     def progress(self) -> None:
-        """Record that the run has made progress."""
+        """Record that the run has made progress, which resets stall detection."""
         self._revived = 0
 
     def nap(self, delay: float, *, heals: bool = False, revives: bool = False) -> Event:
-        """Return a background timeout, which does not keep a stalled run alive.
+        """Return a background timeout that does not prevent a deadlock from being detected.
 
         Parameters
         ----------
@@ -152,7 +162,7 @@ class Clock(simpy.Environment):
         self.steps(1, self._never)
 
     def steps(self, most: int, over: Any) -> None:
-        """Run up to *most* steps, stopping early if the event *over* fires."""
+        """Process up to *most* events, stopping early if the event *over* fires."""
         queue, due, completions, run = self._queue, self._due, self.completions, self.fabric.run
         now, next_ = self.fabric.hands
         for _ in range(most):
@@ -184,14 +194,14 @@ class Clock(simpy.Environment):
                 callback(event)
 
     def _take_next(self) -> None:
-        """Process SimPy's next event."""
-        hopeless = self._revived > PATIENCE * len(self.fabric.devices)
+        """Process SimPy's next event, or raise `EmptySchedule` if the run has stalled."""
+        hopeless = self._revived > MAX_FUTILE_RESTARTS * len(self.fabric.devices)
         if hopeless or (len(self._queue) == self._naps and not self._can_heal()):
             raise simpy.core.EmptySchedule
         super().step()
 
     def _can_heal(self) -> bool:
-        """Return whether the fabric has pending events now or after a fault or crash ends."""
+        """Return whether the fabric has pending events, or may have some once a fault ends."""
         ends = self._reviving or (self._healing and self.fabric.active)
         return self.fabric.next < Infinity or bool(ends)
 
@@ -202,7 +212,7 @@ class Clock(simpy.Environment):
         self._revived += revives
 
     def _missed(self, event: Event, why: int) -> None:
-        """Handle an awaited event that will never fire: a lost message or discarded work."""
+        """Handle an event that will never fire because its task was lost or canceled."""
         if why == LOST:  # discarded work needs no handling, because its process crashed too
             self.on_loss(event)
 

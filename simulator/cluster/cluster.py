@@ -1,4 +1,4 @@
-"""A cluster: devices and a network that share one simulated clock."""
+"""A simulated cluster of devices and network links that share one clock."""
 
 from __future__ import annotations
 
@@ -26,12 +26,14 @@ __all__ = ['MAX_RESEND', 'Cluster', 'Devices', 'LinkSettings']
 Floats = NDArray[np.float64]
 
 MAX_RESEND = 2.0  # seconds: default cap on the retransmission timeout
-SHOWN = 8  # blocked processes listed in a deadlock report
+MAX_WAITS_SHOWN = 8  # blocked processes listed in a deadlock report
 
 
 @dataclass(frozen=True)
 class Devices:
-    """The capabilities of the devices, which are the hosts of the topology.
+    """The compute speed, memory and kind of each device.
+
+    The devices are the hosts of the topology.
 
     Attributes
     ----------
@@ -42,7 +44,7 @@ class Devices:
     memory : array, shape (hosts,)
         The capacity in bytes; infinity means no limit.
     kinds : tuple of str, length hosts
-        Such as ``'gpu'``; empty where none was given.
+        The kind of each device, such as ``'gpu'``, or an empty string if it has none.
     profile : DeviceProfile, optional
         The fitted constants of the preset or profile in `cluster.device`.
     """
@@ -222,7 +224,7 @@ class Cluster:
         step: int,
         done: Any = None,
     ) -> Any:
-        """Occupy *device* for exactly *seconds*, and return the completion event.
+        """Keep *device* busy for exactly *seconds*, and return the completion event.
 
         If *done* is given, it is used instead of a new event.
         """
@@ -236,9 +238,10 @@ class Cluster:
         return done
 
     def stop(self, device: int, *, crashes: bool) -> None:
-        """Pause *device*. If it *crashes*, it also loses its work and its messages.
+        """Take *device* down at the start of a fault.
 
-        Several faults may affect a device at once; it resumes when all have ended.
+        If *crashes* is true, the device loses its work and its messages. Otherwise it only pauses.
+        Several faults may affect a device at once, and it resumes when all have ended.
         """
         now = self.clock.now
         self._stops[device] += 1
@@ -271,16 +274,19 @@ class Cluster:
         return self._crashes[device] > 0
 
     def diagnosis(self) -> str:
-        """Describe a deadlock: the blocked processes, and the devices and links that are down."""
+        """Return a deadlock report that lists blocked processes and failed devices and links."""
         waits = [text for ask in self.diagnoses for text in ask()]
-        more = [f'and {len(waits) - SHOWN} more'] if len(waits) > SHOWN else []
-        down = [f'device {device} is down since {t:.6g} s' for device, t in self.down.items()]
-        down += [f'link {link} is down' for link in self._cut()[:SHOWN]]
-        details = '; '.join([*telling(waits), *more, *down]) or 'no node waits for a message'
-        return f'the simulation stalled at {self.clock.now:.6g} s: {details}'
+        more = [f'and {len(waits) - MAX_WAITS_SHOWN} more'] if len(waits) > MAX_WAITS_SHOWN else []
+        down = [f'device {device} has been down since {t:.6g} s' for device, t in self.down.items()]
+        down += [f'link {link} is down' for link in self._failed_links()[:MAX_WAITS_SHOWN]]
+        details = (
+            '; '.join([*_most_informative(waits), *more, *down])
+            or 'no node is waiting for a message'
+        )
+        return f'The simulation stalled at {self.clock.now:.6g} s: {details}.'
 
-    def _cut(self) -> list[str]:
-        """Return the names of the links that are down although both their ends are up."""
+    def _failed_links(self) -> list[str]:
+        """Return the names of the failed links whose endpoints are both up."""
         ends = zip(self.network.source.tolist(), self.network.target.tolist(), strict=True)
         failed = [two for two, faults in zip(ends, self.outages, strict=True) if faults]
         pairs = dict.fromkeys(
@@ -289,7 +295,7 @@ class Cluster:
         return [f'{a}-{b}' for a, b in pairs]
 
     def record_world(self) -> None:
-        """At the end of a run, record the `nodes` and `links` tables and any ongoing outages."""
+        """Record the `nodes` and `links` tables and any ongoing outages at the end of a run."""
         for device, since in self.down.items():
             self.recorder.span(device, 'down', 'fault', -1, since, self.clock.now)
         links = self.fabric.links
@@ -313,7 +319,9 @@ class Cluster:
             self.recorder.extend('routes', self.fabric.table.used())
         nodes = sorted(self.graph.nodes)
         data = [self.graph.nodes[node] for node in nodes]
-        roles = np.where(self._took_part(), [attributes.get('role', '') for attributes in data], '')
+        roles = np.where(
+            self._active_hosts(), [attributes.get('role', '') for attributes in data], ''
+        )
         places = positions(self.graph)
         self.recorder.extend(
             'nodes',
@@ -326,7 +334,7 @@ class Cluster:
             },
         )
 
-    def _took_part(self) -> NDArray[np.bool_]:
+    def _active_hosts(self) -> NDArray[np.bool_]:
         """Return a mask of the hosts that have computed, sent or received anything."""
         network, carried = self.network, self.fabric.links['bytes'] > 0
         active = np.zeros(network.nodes, np.bool_)
@@ -340,15 +348,16 @@ class Cluster:
         return [node for node in hosts if self.graph.nodes[node].get('role') == role]
 
 
-def telling(waits: list[str]) -> list[str]:
-    """Select a few wait descriptions, keeping their order and preferring distinct ones.
+def _most_informative(waits: list[str]) -> list[str]:
+    """Select the most informative descriptions of blocked processes for a deadlock report.
 
-    For example, if all workers wait for a server, the server's own wait is the most informative.
+    The order is kept, and distinct descriptions are preferred. For example, if all workers wait for
+    a server, the server's own wait is the most informative.
 
     Examples
     --------
     >>> workers = [f'device {k} waits for model since {k} s' for k in range(9)]
-    >>> telling([*workers, 'device 9 waits for change since 5 s'])[-2:]
+    >>> _most_informative([*workers, 'device 9 waits for change since 5 s'])[-2:]
     ['device 6 waits for model since 6 s', 'device 9 waits for change since 5 s']
     """
     seen, again = set[str](), list[bool]()
@@ -356,14 +365,15 @@ def telling(waits: list[str]) -> list[str]:
         pattern = re.sub(r'device \d+|since \S+', '', text)
         again.append(pattern in seen)
         seen.add(pattern)
-    shown = sorted(range(len(waits)), key=again.__getitem__)[:SHOWN]
+    shown = sorted(range(len(waits)), key=again.__getitem__)[:MAX_WAITS_SHOWN]
     return [waits[place] for place in sorted(shown)]
 
 
 def positions(graph: nx.Graph[int]) -> dict[int, tuple[float, float]]:
-    """Return the drawing position of each node: its ``x`` and ``y``, or a fixed layout.
+    """Return the coordinates at which to draw each node of the topology.
 
-    In the fixed layout, hosts are on an outer circle and switches on an inner one.
+    The ``x`` and ``y`` attributes are used if all nodes have them. Otherwise, hosts are placed on
+    an outer circle and switches on an inner one.
     """
     if all('x' in data and 'y' in data for _, data in graph.nodes(data=True)):
         return {node: (float(data['x']), float(data['y'])) for node, data in graph.nodes(data=True)}

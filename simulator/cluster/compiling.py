@@ -1,4 +1,7 @@
-"""Compile the kernel in two parallel processes, and cache it for later runs."""
+"""Compile the simulation kernel with numba and cache it for later runs.
+
+The work is split between two parallel processes.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ def is_compiled() -> bool:
 
 @rare_collections()
 def compile_kernel(*, rare: bool = False) -> None:
-    """Compile and cache the entry points that every run needs.
+    """Compile and cache the kernel functions that every run uses.
 
     With *rare*, also compile the rarely used ones, which is much cheaper in the same process.
     """
@@ -44,7 +47,10 @@ def compile_kernel(*, rare: bool = False) -> None:
 
 @rare_collections()
 def compile_beside() -> None:
-    """Compile link sharing, route search and schedule layout."""
+    """Compile the kernel functions for link sharing, routing and loading schedules.
+
+    `compile_kernel` runs this in a subprocess while it compiles the other functions.
+    """
     fair.refill.compile((from_dtype(WORLD),))
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=1.0, latency=0.0)
     store = Store(network, RouteTable(network), fifo=False, traces=())

@@ -1,4 +1,4 @@
-"""Availability that follows the time of day."""
+"""Device availability that follows a daily cycle."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ def _resolve(
 
 def _check(*, period: float, online: float | None, **_: object) -> None:
     if online is not None and online >= period:
-        raise ValueError(f'online ({online:g} s) must be shorter than the period ({period:g} s)')
+        raise ValueError(
+            f'`online` must be shorter than `period` ({period:g} s), found {online:g} s.'
+        )
 
 
 @Properties(valid=_check, resolve=_resolve)
@@ -75,7 +77,7 @@ def day_night(
 
 
 def _absences(first_start: float, online: float, period: float) -> Iterator[Window]:
-    """Yield the gaps between sessions that begin at *first_start* plus whole periods."""
+    """Yield the time windows in which a device is offline between its daily sessions."""
     for day in count():
         next_start = first_start + day * period
         if next_start > 0:

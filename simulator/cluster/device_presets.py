@@ -1,4 +1,4 @@
-"""Named devices: GPUs fitted to measurements, and GPUs known only from their data sheets."""
+"""GPU presets, either calibrated against measurements or derived from data sheets."""
 
 from __future__ import annotations
 
@@ -120,11 +120,12 @@ INTRA_NODE_BANDWIDTH = {
     'l40s': 32e9,
     'rtx_4090': 32e9,
 }
-"""Bytes per second and direction of each GPU's NVLink or, without one, its PCIe link."""
+"""The NVLink bandwidth of each GPU (PCIe if it has no NVLink), in bytes per second per direction.
+"""
 
 
 def settings_of(profile: DeviceProfile) -> dict[str, Any]:
-    """Return the keys of `cluster.device` that a profile supplies."""
+    """Return the `cluster.device` settings (speed and memory) defined by a device profile."""
     return {
         'speed': format_quantity(profile.sustained_flops, FlopsPerSecond),
         'memory': format_quantity(profile.memory, Bytes),
@@ -147,7 +148,9 @@ _ALIASES = {
 
 
 def preset_name(written: str) -> str | None:
-    """Return the preset that a name refers to, ignoring case, punctuation and the vendor.
+    """Return the name of the preset that matches a GPU name, or None if there is none.
+
+    Case, punctuation and the vendor name are ignored.
 
     Examples
     --------

@@ -9,16 +9,16 @@ __all__ = ['DeviceProfile']
 
 @dataclass(frozen=True)
 class DeviceProfile:
-    """Data-sheet values of a GPU, and the constants that are fitted to measurements.
+    """The data-sheet specifications of a GPU and its calibrated performance constants.
 
     The defaults are rough values for an A100. The fitted presets are in `device_presets`.
 
     Attributes
     ----------
     name : str
-        The GPU, as a preset's name if there is one.
+        The name of the GPU, which is the preset name if there is a preset.
     calibration : str
-        What the constants were fitted to, and how far off they may be.
+        A description of the measurements that the constants were fitted to, and the expected error.
     sustained_flops : float
         FLOP/s of a typical training run: the device speed outside `parallelism`.
     peak_flops : float

@@ -33,12 +33,12 @@ from simulator.cluster.tasks import (
 
 __all__ = ['Fabric', 'Launched', 'LaunchedGraph']
 
-FINEST = 1e-100  # seconds: a finer tolerance has no effect, and dividing by it may overflow
+MIN_TOLERANCE = 1e-100  # seconds: a finer tolerance has no effect, and dividing by it may overflow
 SHARING = {'fair': words.FAIR, 'fifo': words.FIFO, 'none': words.UNSHARED}
 
 
 class Fabric:
-    """Simulates the transfers and computations of a network and its devices.
+    """A discrete-event simulator for the transfers and computations in a cluster.
 
     Parameters
     ----------
@@ -122,7 +122,7 @@ class Fabric:
             store.set('quantiles', np.sort(np.asarray(jitter, float)))
         self._world = world = store.world
         world['sharing'] = SHARING[sharing]
-        world['tolerance'] = tolerance if tolerance > FINEST else 0.0
+        world['tolerance'] = tolerance if tolerance > MIN_TOLERANCE else 0.0
         world['seed'] = np.uint64(seed & 0xFFFFFFFFFFFFFFFF)
         world['timeout'] = resend
         world['max_timeout'] = max(max_resend, resend)
@@ -152,18 +152,21 @@ class Fabric:
 
     @property
     def totals(self) -> dict[str, float]:
-        """The transmission attempts, lost messages and bytes so far, including random losses."""
+        """The total numbers of transmission attempts, lost messages and bytes so far.
+
+        Attempts that were lost at random are included.
+        """
         world = self._world[0]
         return {name: world[name].item() for name in ('messages', 'lost', 'bytes')}
 
     @property
     def links(self) -> Records:
-        """A view of the link records (``state.LINK``). Do not modify it."""
+        """A view of the per-link records (``state.LINK``), which must not be modified."""
         return self._store.arrays['links'][: len(self.network.source)]
 
     @property
     def devices(self) -> Records:
-        """A view of the device records (``state.DEVICE``). Do not modify it."""
+        """A view of the per-device records (``state.DEVICE``), which must not be modified."""
         return self._store.arrays['devices']
 
     def send(
@@ -179,7 +182,7 @@ class Fabric:
         reliable: bool = True,
         reduce: bool = False,
     ) -> int:
-        """Send *size* bytes from one device to another; return the message's id."""
+        """Send *size* bytes from one device to another, and return the message's ID."""
         flags = watch * WATCH | reliable * RELIABLE | reduce * REDUCE
         return self.number(now, TRANSFER, self.route(source, target), size, tag, step, 0, flags)
 
@@ -198,7 +201,7 @@ class Fabric:
         return self.number(now, COMPUTATION, device, seconds, tag, step, priority, watch * WATCH)
 
     def number(self, *task: Any) -> int:
-        """Submit a task given as raw arguments, and return its ID.
+        """Submit a task from the kernel's low-level arguments, and return its ID.
 
         The arguments are the start time, `TRANSFER` or `COMPUTATION`, the route or device, the size
         in bytes or seconds, a tag, a step, a priority, and the sum of the flags `WATCH`, `RELIABLE`
@@ -210,32 +213,39 @@ class Fabric:
             self._store.make_room()
             number = self.submit(*task)
         if number < 0:
-            self._refuse(number, task[0], f'size(={task[3]}) must be >= 0 and finite.')
+            self._raise_error(
+                number, task[0], f'`size` must be finite and non-negative, found {task[3]}.'
+            )
         return number  # type: ignore[no-any-return]
 
     def advance(self, until: float) -> list[Woken]:
-        """Run all events up to and including *until*, stopping at the first awaited one."""
+        """Advance the simulation to time *until*, stopping early when a watched task completes.
+
+        Events at exactly *until* are included. Returns the awaited events that occurred.
+        """
         woken = self.woken(self.run(until), until)
         return [Woken(KINDS[why], key & ~GATES) for key, why in reversed(woken)]
 
-    def woken(self, told: int, until: float) -> list[tuple[int, int]]:
-        """Decode the return value *told* of `run` into wake-ups, in reverse order.
+    def woken(self, code: int, until: float) -> list[tuple[int, int]]:
+        """Convert the return value of `run` into the list of awaited events that occurred.
+
+        The list is in reverse order.
 
         Returns
         -------
         list of (int, int)
             Each task, or `GATES` + a gate, with the index of the reason in `KINDS`.
         """
-        while told <= words.DRAIN:
-            if told == words.IDLE:
+        while code <= words.DRAIN:
+            if code == words.IDLE:
                 return []
             self.flush()
-            if told == words.GROW:
+            if code == words.GROW:
                 self._store.reserve_slots(self._ready)
-            told = self.run(until)
-        if told >= 0:
-            return [(told, int(told >= GATES))]
-        pairs = self._store.woken[: -2 * told].tolist()
+            code = self.run(until)
+        if code >= 0:
+            return [(code, int(code >= GATES))]
+        pairs = self._store.woken[: -2 * code].tolist()
         return list(zip(pairs[-2::-2], pairs[::-2], strict=True))
 
     def rewind(self) -> None:
@@ -248,7 +258,8 @@ class Fabric:
         """
         if self.active:
             raise ValueError(
-                f'{self.active} tasks are still in progress; advance until they are done.'
+                f'Cannot rewind while {self.active} tasks are still in progress. Call '
+                '`advance` until they are complete.'
             )
         self.flush()
         self._world['now'] = 0.0
@@ -261,7 +272,7 @@ class Fabric:
                 records[name] = 0
 
     def tap(self, **takers: Callable[[Records], None]) -> None:
-        """Add consumers of the *messages* or *spans* trace rows, from now on."""
+        """Register callbacks that receive all future rows of the *messages* or *spans* trace."""
         self.flush()
         for name, take in takers.items():
             if not self._takers[name]:
@@ -269,7 +280,7 @@ class Fabric:
             self._takers[name].append(take)
 
     def flush(self) -> None:
-        """Pass the buffered trace rows to their consumers."""
+        """Pass the buffered trace rows to the registered callbacks."""
         for name, counter in (('messages', 'message_rows'), ('spans', 'span_rows')):
             count, self._world[counter] = int(self._world[counter][0]), 0
             rows = self._store.arrays[name][:count].copy()
@@ -286,7 +297,9 @@ class Fabric:
         reliable: bool = True,
         more: bool = False,
     ) -> Launched:
-        """Submit a schedule, or a piece of one. Its transfers start only when ranks enter.
+        """Submit the transfers of a collective schedule, or of a batch of its steps.
+
+        The transfers start only when their ranks enter the collective.
 
         Parameters
         ----------
@@ -304,14 +317,14 @@ class Fabric:
         )
 
     def abandon(self, now: float, launched: Launched | LaunchedGraph) -> None:
-        """Cancel all remaining tasks of a schedule, a piece of one, or a graph."""
+        """Cancel all remaining tasks of a submitted schedule or task graph."""
         self._prepare()
         first = launched.entry if isinstance(launched, LaunchedGraph) else launched.entries.min()
         tasks, gates = launched.ends
         self._change('abandon', now, launched.first_task, tasks, int(first), gates)
 
     def wipe(self, now: float, device: int, *, messages: bool) -> None:
-        """Discard the computations of *device* and, if *messages* is true, its messages too.
+        """Cancel all computations on *device*, and also its messages if *messages* is true.
 
         A process that waits for one of these messages is notified as if it were lost.
         """
@@ -319,9 +332,12 @@ class Fabric:
         self._change('wipe', now, device, messages)
 
     def chain(self, now: float, exits: NDArray[np.int64], entries: NDArray[np.int64]) -> None:
-        """Connect the *exits* of one piece of a schedule to the *entries* of the next."""
+        """Link two consecutive batches of a schedule, so that each rank runs them in order.
+
+        *exits* are the exit gates of the first batch, and *entries* the entry gates of the second.
+        """
         if kernel.chain(self._store.address, now, exits, entries) < 0:
-            self._refuse(int(words.EARLY), now, '')
+            self._raise_error(int(words.EARLY), now, '')
 
     def launch_graph(self, graph: TaskGraph, *, reliable: bool = True) -> LaunchedGraph:
         """Submit a task graph, which starts when its entry gate is opened.
@@ -335,37 +351,43 @@ class Fabric:
         return lay_graph(self._store, graph, reliable=reliable)
 
     def flows(self) -> Records:
-        """Return the active flows, with their task, route (``path`` and ``hops``) and rate.
+        """Return the task, route and rate of each active network flow.
 
-        This applies only to `fair` sharing. The rates are those of the last instant that `advance`
-        completed.
+        The route is given by the fields ``path`` and ``hops``. This applies only to `fair` sharing.
+        The rates are those of the last instant that `advance` completed.
         """
         slots = self._store.arrays['slots'][: self._world['fresh_slot'][0]]
         flows: Records = slots[slots['phase'] == words.DRAINING].copy()
         return flows
 
     def open(self, now: float, gate: int) -> None:
-        """Open *gate*, for example when a rank enters a collective."""
+        """Release the tasks that wait on *gate*, for example when a rank enters a collective."""
         self._change('open_gate', now, gate)
 
     def set_device_rate(self, now: float, device: int, rate: float) -> None:
-        """Run *device* at *rate* times its nominal speed from now on; 0 pauses it."""
+        """Set the speed of *device* to *rate* times its nominal speed.
+
+        A rate of 0 pauses the device.
+        """
         self._change('set_device_rate', now, device, rate)
         for notify in self.on_device_rate:
             notify(device, rate)
 
     def set_bandwidth(self, now: float, link: int, bandwidth: float) -> None:
-        """Set a link's bandwidth, in bytes per second (> 0)."""
+        """Set the bandwidth of a link to a positive number of bytes per second."""
         if not bandwidth > 0:
             raise ValueError(
-                f'link {link}: bandwidth must be positive, found {bandwidth}. Use `fail` to '
+                f'link {link}: `bandwidth` must be positive, found {bandwidth}. Use `fail` to '
                 'take a link down.'
             )
         self._change('set_bandwidth', now, link, bandwidth)
         self._link_changed(link)
 
     def fail(self, now: float, link: int) -> None:
-        """Take a link down. Messages in flight on it, and new ones until it is up, are lost."""
+        """Take a link down.
+
+        Messages in flight on the link are lost, and so are new ones until it is restored.
+        """
         self._change('fail', now, link)
         self._link_changed(link)
 
@@ -376,7 +398,7 @@ class Fabric:
         self._link_changed(link)
 
     def restore(self, link: int, now: float | None = None) -> None:
-        """Bring a link back up at time *now*, by default that of the last event."""
+        """Bring a failed link back up at time *now* (default: the time of the last event)."""
         down = self._store.arrays['links']['down']
         self._world['failed'] -= bool(down[link])
         down[link] = 0
@@ -384,7 +406,7 @@ class Fabric:
         self._link_changed(link)
 
     def never_restore(self, now: float, links: ArrayLike) -> None:
-        """Declare that these failed *links* stay down, so that messages do not wait for them."""
+        """Mark failed *links* as permanently down, so that messages stop waiting for them."""
         self._store.arrays['links']['down'][np.asarray(links, np.int64)] = words.DOWN_FOREVER
         self._resume(now)
 
@@ -395,7 +417,7 @@ class Fabric:
     def _resume(self, now: float) -> None:
         """Reschedule the retransmissions that were waiting for the end of an outage."""
         if self._world['lost'][0] and self._store.call('resume')(now) < 0:
-            self._refuse(int(words.EARLY), now, '')
+            self._raise_error(int(words.EARLY), now, '')
 
     def _prepare(self) -> None:
         """Reserve space for the trace rows of lost messages and for the list of ready tasks."""
@@ -405,12 +427,12 @@ class Fabric:
     def _change(self, call: str, now: float, which: int, *value: float) -> None:
         why = self._store.call(call)(now, which, *value)
         if why < 0:
-            self._refuse(why, now, f'gate {which} is already open, or does not exist.')
+            self._raise_error(why, now, f'Gate {which} is already open or does not exist.')
 
-    def _refuse(self, why: int, now: float, wrong: str) -> None:
-        if why == words.EARLY:
+    def _raise_error(self, code: int, now: float, message: str) -> None:
+        if code == words.EARLY:
             raise ValueError(
-                f'now(={now}) must be in {self.now}..{self.next}, from the last event to the next; '
-                'advance first.'
+                f'`now` must be between the last event ({self.now}) and the next event '
+                f'({self.next}), found {now}. Call `advance` first.'
             )
-        raise ValueError(wrong)
+        raise ValueError(message)

@@ -98,13 +98,13 @@ def slow_link(
         *at*.
     """
 
-    def paced(link: int, by: float) -> Callable[[], None]:
+    def rate_setter(link: int, by: float) -> Callable[[], None]:
         rate = float(cluster.network.bandwidth[link]) / by
         return lambda: cluster.fabric.set_bandwidth(cluster.clock.now, link, rate)
 
     for link in links_in(cluster, links):
         times = windows(seeds, 'link', link, at, until, up, down)
-        act(cluster, times, paced(link, factor), paced(link, 1.0))
+        act(cluster, times, rate_setter(link, factor), rate_setter(link, 1.0))
 
 
 @Properties(valid=check_times, example={'links': '0-4', 'probability': 0.01, 'at': '1 s'})
@@ -133,13 +133,13 @@ def loss(
         Mean durations without and with loss, for repeated episodes; an alternative to *at*.
     """
 
-    def losing(link: int, chance: float) -> Callable[[], None]:
+    def loss_setter(link: int, chance: float) -> Callable[[], None]:
         return lambda: cluster.fabric.set_loss(link, chance)
 
     for link in links_in(cluster, links):
         times = windows(seeds, 'link', link, at, until, up, down)
         usual = float(cluster.network.loss[link])
-        act(cluster, times, losing(link, probability), losing(link, usual))
+        act(cluster, times, loss_setter(link, probability), loss_setter(link, usual))
 
 
 @Properties(valid=check_times, example={'devices': 1, 'factor': 10, 'at': '1 s'})
@@ -168,12 +168,12 @@ def slow_device(
         Mean durations at full and at reduced speed, for repeated slowdowns; an alternative to *at*.
     """
 
-    def paced(device: int, rate: float) -> Callable[[], None]:
+    def rate_setter(device: int, rate: float) -> Callable[[], None]:
         return lambda: cluster.fabric.set_device_rate(cluster.clock.now, device, rate)
 
     for device in devices_in(cluster, devices):
         times = windows(seeds, 'device', device, at, until, up, down)
-        act(cluster, times, paced(device, 1.0 / factor), paced(device, 1.0))
+        act(cluster, times, rate_setter(device, 1.0 / factor), rate_setter(device, 1.0))
 
 
 @Properties(valid=check_times, example={'devices': 1, 'at': '1 s', 'until': '2 s'})

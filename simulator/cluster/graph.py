@@ -1,4 +1,4 @@
-"""Task graphs that the fabric executes on its own: computations, transfers and dependencies."""
+"""Dependency graphs of computations and transfers, which the fabric executes without Python."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class TaskGraph:
         The priority of a computation. A device runs the lowest value first, and breaks ties by the
         time they became ready.
     tag, step : arrays of int32, shape (tasks,), or int
-        For the traces.
+        Labels that are recorded in the traces.
     watch : array of bool, shape (tasks,), or bool
         Whether the completion is reported to Python.
 
@@ -80,26 +80,29 @@ def _column(values: ArrayLike, kind: type, shape: tuple[int, ...]) -> NDArray[An
     array: NDArray[Any] = np.asarray(values, kind)
     if array.shape not in ((), shape) or len(shape) != 1:
         raise ScheduleError(
-            'task graph: all columns must be one-dimensional and of equal length, but found '
-            f'{array.shape} and {shape}'
+            'task graph: All columns must be one-dimensional and of equal length, found '
+            f'shapes {array.shape} and {shape}.'
         )
     return np.ascontiguousarray(np.broadcast_to(array, shape))
 
 
 def _check(graph: TaskGraph) -> None:
     tasks = len(graph)
-    wrong = ~((graph.size >= 0) & (graph.size < np.inf))
-    if wrong.any():
-        k = int(np.flatnonzero(wrong)[0])
-        raise ScheduleError(f'task graph: task {k}: size(={graph.size[k]}) must be >= 0 and finite')
+    invalid = ~((graph.size >= 0) & (graph.size < np.inf))
+    if invalid.any():
+        k = int(np.flatnonzero(invalid)[0])
+        raise ScheduleError(
+            f'task graph: task {k}: `size` must be finite and non-negative, found {graph.size[k]}.'
+        )
     if graph.before.ndim != 1 or graph.before.shape != graph.after.shape:
         raise ScheduleError(
-            'task graph: before and after must be one-dimensional and of equal length'
+            'task graph: `before` and `after` must be one-dimensional and of equal length, '
+            f'found shapes {graph.before.shape} and {graph.after.shape}.'
         )
     ends = np.concatenate([graph.before, graph.after])
     if len(ends) and not 0 <= ends.min() <= ends.max() < tasks:
         e = int(np.flatnonzero((ends < 0) | (ends >= tasks))[0] % len(graph.before))
         raise ScheduleError(
-            f'task graph: edge {e} joins tasks {graph.before[e]} and {graph.after[e]}, but '
-            f'the tasks are 0..{tasks - 1}'
+            f'task graph: Edge {e} connects tasks {graph.before[e]} and {graph.after[e]}, but '
+            f'tasks are numbered from 0 to {tasks - 1}.'
         )

@@ -45,7 +45,7 @@ Floats = NDArray[np.float64]
 
 def _valid_uniform(*, low: float, high: float) -> None:
     if low > high:
-        raise ValueError(f'low(={low:g}) must be at most high(={high:g})')
+        raise ValueError(f'`low` must be at most `high`, found {low:g} and {high:g}.')
 
 
 @Properties(valid=_valid_uniform, example={'low': '20 us', 'high': '80 us'})
@@ -72,7 +72,7 @@ def uniform(rng: np.random.Generator, size: int, *, low: Value, high: Value) -> 
 
 def _valid_normal(*, mean: float, std: float) -> None:
     if mean <= 0:
-        raise ValueError(f'mean(={mean:g}) must be more than 0 (std={std:g})')
+        raise ValueError(f'`mean` must be greater than 0, found {mean:g} (with `std` {std:g}).')
 
 
 @Properties(valid=_valid_normal, example={'mean': '50 us', 'std': '10 us'})
@@ -153,10 +153,10 @@ def exponential(rng: np.random.Generator, size: int, *, mean: Value) -> Floats:
 def _valid_choice(*, values: list[float], weights: list[float] | None) -> None:
     if weights is not None and len(weights) != len(values):
         raise ValueError(
-            f'got {len(weights)} weights for {len(values)} values; give one weight per value'
+            f'Expected one weight per value, found {len(weights)} weights and {len(values)} values.'
         )
     if weights is not None and not sum(weights) > 0:
-        raise ValueError('all weights are 0; at least one must be positive')
+        raise ValueError('All `weights` are 0. At least one weight must be positive.')
 
 
 @Properties(valid=_valid_choice)
@@ -184,8 +184,8 @@ def choice(
     -------
     array, shape (size,)
     """
-    shares = None if weights is None else np.asarray(weights) / np.sum(weights)
-    return rng.choice(np.asarray(values, dtype=float), size, p=shares)
+    probabilities = None if weights is None else np.asarray(weights) / np.sum(weights)
+    return rng.choice(np.asarray(values, dtype=float), size, p=probabilities)
 
 
 @Properties(valid=_valid_choice)
@@ -246,7 +246,7 @@ class ValueOrLaw(Plain):
         return value.plain() if isinstance(value, Choice) else self._value.dump_python(value)
 
     def for_editors(self) -> dict[str, Any]:
-        """Return a JSON Schema that accepts both forms."""
+        """Return a JSON Schema that accepts either a fixed value or a distribution."""
         return {'anyOf': [self._value.json_schema(), {'x-catalogue': self.catalogue}]}
 
 
@@ -281,12 +281,12 @@ KindOrLaw: TypeAlias = Annotated[
 
 
 def drawn_kinds(kind: str | Choice, rng: np.random.Generator, size: int) -> list[str]:
-    """Return the kinds of *size* devices: a fixed kind, or samples of a distribution."""
+    """Return the kind of each of *size* devices, sampling it if *kind* is a distribution."""
     return list(kind(rng, size)) if isinstance(kind, Choice) else [kind] * size
 
 
 def drawn(value: float | Choice, rng: np.random.Generator, size: int) -> Floats:
-    """Return *size* values: copies of a fixed value, or samples of a distribution.
+    """Sample *size* values from a distribution, or repeat *value* if it is a constant.
 
     Parameters
     ----------

@@ -30,17 +30,22 @@ def nodes_named(name: str, nodes: int, what: str = 'node') -> NDArray[np.int64]:
     """
     match = _NODES.fullmatch(name.strip())
     if match is None:
-        raise ScenarioError(f'{name!r} is not a valid {what} selector; write 3, 0..7 or *')
+        raise ScenarioError(
+            f'{name!r} is not a valid {what} selector. Use a number (3), a range (0..7) or * '
+            'for all.'
+        )
     if match[3]:
         return np.arange(nodes)
     first, last = int(match[1]), int(match[2] or match[1])
     if not first <= last < nodes:
-        raise ScenarioError(f'no {what} {name!r}: valid numbers are 0..{nodes - 1}')
+        raise ScenarioError(f'Unknown {what} {name!r}. Valid {what} numbers are 0..{nodes - 1}.')
     return np.arange(first, last + 1)
 
 
 def links_named(name: str, network: Network) -> NDArray[np.int64]:
-    """Return the links that a selector refers to: ``a-b`` (both directions) or ``a>b`` (one).
+    """Return the links that a selector such as ``a-b`` or ``a>b`` refers to.
+
+    ``a-b`` selects both directions, and ``a>b`` only the direction from a to b.
 
     Raises
     ------
@@ -56,11 +61,13 @@ def links_named(name: str, network: Network) -> NDArray[np.int64]:
     """
     ends = re.split(r'([->])', name.strip())
     if len(ends) != 3:
-        raise ScenarioError(f'{name!r} is not a valid link selector; write 0-16, 0>16 or 0..7-16')
+        raise ScenarioError(
+            f'{name!r} is not a valid link selector. Use a form such as 0-16, 0>16 or 0..7-16.'
+        )
     one, other = (nodes_named(end, network.nodes) for end in (ends[0], ends[2]))
     chosen = np.isin(network.source, one) & np.isin(network.target, other)
     if ends[1] == '-':
         chosen |= np.isin(network.source, other) & np.isin(network.target, one)
     if not chosen.any():
-        raise ScenarioError(f'no link {name!r}: no edge of the topology joins these nodes')
+        raise ScenarioError(f'Unknown link {name!r}. No edge of the topology connects these nodes.')
     return np.flatnonzero(chosen)

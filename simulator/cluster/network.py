@@ -1,4 +1,4 @@
-"""A topology as flat arrays, with two directed links per edge."""
+"""An array representation of the network topology, with two directed links per edge."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Integers = NDArray[np.int64]
 
 
 class FixedRoutes(NamedTuple):
-    """Routes that the topology specifies, instead of shortest paths.
+    """Explicit routes from the topology, which are used instead of shortest paths.
 
     Attributes
     ----------
@@ -39,9 +39,10 @@ class FixedRoutes(NamedTuple):
 
 @dataclass(frozen=True)
 class Network:
-    """A network of hosts and switches connected by directed links; hosts are numbered first.
+    """A network of hosts and switches connected by directed links.
 
-    Edge k of the sorted edge list gives links 2k (from the lower node) and 2k + 1 (back).
+    Hosts are numbered before switches. Edge k of the sorted edge list gives links 2k (from the
+    lower node) and 2k + 1 (back).
 
     Attributes
     ----------
@@ -89,11 +90,12 @@ class Network:
         latency: float | NDArray[np.float64],
         loss: float | NDArray[np.float64] = 0.0,
     ) -> Network:
-        """Convert *graph*. Each quantity is a scalar or one value per edge, in sorted order.
+        """Build a network from a networkx graph.
 
-        An edge's own ``bandwidth`` and ``latency`` override these values, and its ``scale``
-        multiplies the bandwidth. Its ``back`` attribute holds the values that differ in the
-        direction from the higher to the lower node.
+        Each of *bandwidth*, *latency* and *loss* is a scalar or has one value per edge, in sorted
+        order. An edge's ``bandwidth`` and ``latency`` attributes override these values, and its
+        ``scale`` multiplies the bandwidth. Its ``back`` attribute holds the values that differ in
+        the direction from the higher to the lower node.
 
         Raises
         ------
@@ -108,8 +110,8 @@ class Network:
         back = dict[int, tuple[float, float]]()
         for k, data in attributes.items():
             if 'back' in data:
-                back[2 * k + 1] = _own(data['back'], rates[k], delays[k])
-            rates[k], delays[k] = _own(data, rates[k], delays[k])
+                back[2 * k + 1] = _edge_values(data['back'], rates[k], delays[k])
+            rates[k], delays[k] = _edge_values(data, rates[k], delays[k])
         source, target = pairs.ravel(), pairs[:, ::-1].ravel()
         nodes = graph.number_of_nodes()
         order = np.argsort(source, kind='stable')
@@ -123,7 +125,7 @@ class Network:
             loss=np.repeat(losses, 2),
             first=np.searchsorted(source[order], np.arange(nodes + 1)),
             links_by_source=order,
-            fixed=_fixed(graph, source, target),
+            fixed=_fixed_routes(graph, source, target),
             attributes=attributes,
         )
         for link, (rate, delay) in back.items():
@@ -156,12 +158,12 @@ def edge_table(graph: nx.Graph[int]) -> tuple[Integers, dict[int, Mapping[str, A
     return pairs, {edge: adjacency[u][v] for edge, (u, v) in rows}
 
 
-def _own(data: Mapping[str, Any], rate: float, delay: float) -> tuple[float, float]:
-    """Return an edge's bandwidth and latency, falling back to the general values."""
+def _edge_values(data: Mapping[str, Any], rate: float, delay: float) -> tuple[float, float]:
+    """Return the bandwidth and latency of an edge, using the defaults where it sets none."""
     return data.get('bandwidth', rate * data.get('scale', 1.0)), data.get('latency', delay)
 
 
-def _fixed(graph: nx.Graph[int], source: Integers, target: Integers) -> FixedRoutes | None:
+def _fixed_routes(graph: nx.Graph[int], source: Integers, target: Integers) -> FixedRoutes | None:
     """Convert the topology's routes from node sequences to link sequences."""
     if 'routes' not in graph.graph:
         return None
@@ -180,14 +182,19 @@ def _check(graph: nx.Graph[int], network: Network) -> None:
     if graph.number_of_nodes() == 0 or not nx.is_connected(graph):
         parts = nx.number_connected_components(graph)
         raise TopologyError(
-            f'the graph is not connected: it has {parts} components; connect them, or remove some.'
+            f'The topology graph is not connected: it has {parts} components. Add edges '
+            'between them or remove the disconnected nodes.'
         )
     rates, delays, losses = network.bandwidth, network.latency, network.loss
-    fine = np.isfinite(rates) & (rates > 0) & np.isfinite(delays) & (delays >= 0)
-    for k in np.flatnonzero(~(fine & (losses >= 0) & (losses <= 1))):
+    valid = np.isfinite(rates) & (rates > 0) & np.isfinite(delays) & (delays >= 0)
+    for k in np.flatnonzero(~(valid & (losses >= 0) & (losses <= 1))):
         link, rate, delay = f'{network.source[k]}-{network.target[k]}', rates[k], delays[k]
         if not (np.isfinite(rate) and rate > 0):
-            raise TopologyError(f'link {link}: bandwidth(={rate} B/s) must be > 0.')
+            raise TopologyError(
+                f'link {link}: `bandwidth` must be finite and positive, found {rate} B/s.'
+            )
         if not (np.isfinite(delay) and delay >= 0):
-            raise TopologyError(f'link {link}: latency(={delay} s) must be >= 0.')
-        raise TopologyError(f'link {link}: loss(={losses[k]}) must be in 0..1.')
+            raise TopologyError(
+                f'link {link}: `latency` must be finite and non-negative, found {delay} s.'
+            )
+        raise TopologyError(f'link {link}: `loss` must be between 0 and 1, found {losses[k]}.')

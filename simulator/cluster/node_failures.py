@@ -26,11 +26,12 @@ def check_node_failures(
 ) -> None:
     """Check that either `mtbf` and `repair` or a readable `trace` is given."""
     if trace is None and (mtbf is None or repair is None):
-        raise ValueError('expected both mtbf and repair, or a trace')
+        raise ValueError('Either both `mtbf` and `repair`, or `trace`, must be set.')
     if trace is not None:
         if mtbf is not None or repair is not None:
             raise ValueError(
-                '`trace` cannot be combined with `mtbf` or `repair`. Remove them or remove `trace`'
+                '`trace` cannot be combined with `mtbf` or `repair`. Remove these options or '
+                'remove `trace`.'
             )
         read_trace(trace, failures=True)
 
@@ -63,7 +64,10 @@ def node_failures(
     if trace is not None:
         listed = read_trace(trace, failures=True)
         if beyond := sum(node >= len(nodes) for node in listed):
-            warn(f'ignored {plural(beyond, "node")} of the failure trace beyond {len(nodes) - 1}')
+            warn(
+                f'Ignored {plural(beyond, "node")} in the failure trace, because the cluster '
+                f'has only nodes 0..{len(nodes) - 1}.'
+            )
         failures = sorted(
             (start, end, node)
             for node, times in listed.items()
@@ -83,7 +87,7 @@ def node_failures(
 
 
 def _nodes(cluster: Cluster) -> list[list[int]]:
-    """Return the GPUs of each node: the workers that share an intra-node switch."""
+    """Group the GPUs into nodes by the intra-node switch that they are connected to."""
     graph, nodes = cluster.graph, dict[int, list[int]]()
     for host in range(cluster.network.hosts):
         if graph.nodes[host].get('role') in ('worker', 'gpu'):
@@ -95,7 +99,10 @@ def _nodes(cluster: Cluster) -> list[list[int]]:
 def _poisson(
     seeds: Seeds, nodes: int, mtbf: float, repair: float, stream: str
 ) -> Iterator[tuple[float, float, int]]:
-    """Yield the time of each failure, the end of its repair, and the node."""
+    """Sample node failures from a Poisson process.
+
+    Yields the time of each failure, the time at which its repair ends, and the failed node.
+    """
     rng, now = seeds.stream('node failures', after=stream), 0.0
     while True:
         now += rng.exponential(mtbf / nodes)
@@ -105,7 +112,7 @@ def _poisson(
 def _inject(
     cluster: Cluster, nodes: list[list[int]], failures: Iterator[tuple[float, float, int]]
 ) -> Generator[Event, Any, None]:
-    """Crash nodes at their failure times, skipping those that still await replacement."""
+    """Crash each node at its failure time, unless it is still down from an earlier failure."""
     clock = cluster.clock
     for start, end, node in failures:
         if start > clock.now:
@@ -128,7 +135,10 @@ def _add_node_after(cluster: Cluster, delay: float) -> None:
 
 
 def _add_node(cluster: Cluster, _: Event) -> None:
-    """Replace the node that has been down longest, or add a spare if none is down."""
+    """Use a newly available node to replace the node that has been down longest.
+
+    If no node is down, it becomes a spare.
+    """
     if not cluster.vacancies:
         cluster.spare_nodes += 1
         return

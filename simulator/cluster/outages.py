@@ -1,4 +1,4 @@
-"""Building blocks of faults: time windows, link failures and device outages."""
+"""Helpers for fault injection: time windows, link failures and device outages."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def act(
     *,
     revives: bool = False,
 ) -> None:
-    """Start a background process that begins and ends a fault in each window."""
+    """Start a background process that activates a fault during each time window."""
 
     def process() -> Generator[Event, Any, None]:
         for start, stop in times:
@@ -128,7 +128,7 @@ def windows(
 
 
 def fail(cluster: Cluster, link: int) -> None:
-    """Take a link down. Overlapping faults are counted."""
+    """Start a fault on *link*, and take the link down if it is the first active fault."""
     cluster.outages[link] += 1
     if cluster.outages[link] == 1:
         cluster.fabric.fail(cluster.clock.now, link)
@@ -166,10 +166,10 @@ def check_times(
     down: float | None = None,
     **_: Any,
 ) -> None:
-    """Reject contradictory timing options."""
+    """Check that the timing options of a fault are consistent."""
     if (at is None) == (up is None):
-        raise ValueError('give either at (with optional until), or up and down')
+        raise ValueError('Specify either `at` (optionally with `until`) or both `up` and `down`.')
     if (up is None) != (down is None):
-        raise ValueError('up and down must be given together')
+        raise ValueError('`up` and `down` must be specified together.')
     if until is not None and (at is None or until <= at):
-        raise ValueError('until must come after at')
+        raise ValueError('`until` requires `at` and must be later than `at`.')

@@ -1,4 +1,4 @@
-"""Apply a topology file's speed, bandwidth and state profiles as faults."""
+"""Apply the time-varying speeds, bandwidths and on/off states from a topology file as faults."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ Events = Sequence[tuple[float, float]]
 
 
 def apply_profiles(cluster: Cluster) -> None:
-    """Start the processes that follow ``graph.graph['profiles']``; see `topologies.readers`.
+    """Start the background processes that apply the topology's time-varying profiles.
 
-    A host whose state is 0 crashes, and one whose speed is 0 pauses. A link whose state or
-    bandwidth is 0 is down.
+    The profiles are in ``graph.graph['profiles']`` (see `topologies.readers`). A host whose state
+    is 0 crashes, and one whose speed is 0 pauses. A link whose state or bandwidth is 0 is down.
     """
     network = cluster.network
     for quantity, nodes, events, period in cluster.graph.graph.get('profiles', ()):
@@ -74,14 +74,14 @@ def _follow(
 
 
 def _timeline(events: Events, period: float) -> Iterator[tuple[float, float]]:
-    """Yield the events, repeated every *period* seconds if that is positive."""
+    """Yield the (time, value) events of a profile, repeating them if *period* is positive."""
     for repetition in count() if period else (0,):
         for time, value in events:
             yield repetition * period + time, value
 
 
 def _zero_windows(events: Events, period: float) -> Iterator[Window]:
-    """Yield the time windows in which the value is zero.
+    """Yield the time windows in which the value of a profile is zero.
 
     Examples
     --------

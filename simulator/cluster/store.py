@@ -39,7 +39,7 @@ _BY_SLOT = ('slots', 'cargo', 'buckets', 'heap', 'work', 'ready')
 
 
 class Store:
-    """All arrays of one fabric.
+    """The owner of all arrays that the compiled kernel uses for one fabric.
 
     Attributes
     ----------
@@ -79,14 +79,14 @@ class Store:
         self._lengthen({name: max(1024, 2 * len(self.arrays['slots']))})
 
     def expect(self, count: int) -> None:
-        """Reserve space for *count* more wake-ups."""
+        """Reserve space for the notifications of *count* more watched tasks or gates."""
         self.world['watched'] += count
         watched = int(self.world['watched'][0])
         if watched > len(self.arrays['woken']):
             self._lengthen({'woken': 2 * watched})
 
     def call(self, name: str) -> Callable[..., Any]:
-        """Return an entry point of the kernel, compiling or loading it on first use."""
+        """Return the kernel function *name* bound to this store, compiling it on first use."""
         if name not in self._calls:
             self._calls[name] = MethodType(entry_point(name), self.address)
         return self._calls[name]
@@ -100,7 +100,10 @@ class Store:
         self.world['watched'] -= 1
 
     def widen_rings(self, tasks: int, gates: int, opens: int) -> None:
-        """Grow the ring buffers to fit this many more tasks, gates and releases."""
+        """Grow the ring buffers to hold the given numbers of additional entries.
+
+        *opens* is the number of dependents (tasks or gates) that the new gates release.
+        """
         world = self.world[0]
         task, gate = int(world['oldest_laid']), int(world['oldest_gate'])
         live_tasks, live_gates = int(world['laid']) - task, int(world['gates']) - gate
@@ -120,14 +123,17 @@ class Store:
             self._add_slots(max(wanted, min(2**20, 1 << (wanted - 1).bit_length())))
 
     def route(self, source: int, target: int) -> int:
-        """Return the number of the route between two devices, and expose it to the kernel."""
+        """Return the ID of the route between two devices, and make it available to the kernel."""
         number = self.table.of(source, target)
         if number >= self._routes:
             self.take_routes()
         return number
 
     def take_routes(self) -> None:
-        """Expose newly found routes to the kernel, widening the per-hop arrays if necessary."""
+        """Make newly computed routes available to the kernel.
+
+        The per-hop arrays are widened if a new route is longer than all previous ones.
+        """
         self._routes = self.table.count
         old, bits = int(self.world['hop_bits'][0]), (self.table.hops - 1).bit_length()
         if bits > old:
@@ -147,7 +153,7 @@ class Store:
         """Widen the per-hop arrays from 2**old to 2**bits hops per slot."""
         for name in self._by_hop:
             narrow = self.arrays[name].reshape(-1, 1 << old)
-            wide = _room(len(narrow) << bits, narrow.dtype)
+            wide = _allocate(len(narrow) << bits, narrow.dtype)
             wide.reshape(-1, 1 << bits)[:, : 1 << old] = narrow
             self.set(name, wide)
         if not self._fifo:
@@ -175,25 +181,26 @@ class Store:
         self.arrays['stamps'][:] = 0
 
     def _lengthen(self, sizes: dict[str, int]) -> None:
-        """Grow arrays to the given sizes, allocating them in one block."""
+        """Grow arrays to the given sizes, allocating them in one block of memory."""
         for name in ('work', 'woken'):  # sorting these needs equally large scratch space
             if sizes.get(name, 0) > len(self.arrays['spare']):
                 sizes['spare'] = sizes[name]
         old = {name: self.arrays[name] for name in sizes if sizes[name] > len(self.arrays[name])}
         more = sum((sizes[name] - len(array)) * array.itemsize for name, array in old.items())
         refuse_above(more, 'the set of active tasks')
-        for name, new in _rooms({name: (sizes[name], old[name].dtype) for name in old}).items():
+        grown = _allocate_block({name: (sizes[name], old[name].dtype) for name in old})
+        for name, new in grown.items():
             new[: len(old[name])] = old[name]
             self.set(name, new)
 
     def _widen_ring(self, name: str, oldest: int, live: int, wanted: int) -> None:
-        """Double a ring buffer until *wanted* entries fit, moving the live ones."""
+        """Grow a ring buffer to hold at least *wanted* entries, keeping its contents."""
         old = self.arrays[name]
         size = max(len(old), 1 << (wanted - 1).bit_length() if wanted else 0)
         if size == len(old):
             return
         refuse_above((wanted - live) * old.itemsize, 'the set of blocked tasks')
-        new = _room(size, old.dtype)
+        new = _allocate(size, old.dtype)
         done = 0
         while done < live:  # copy in segments that wrap around in neither ring buffer
             source, target = (oldest + done) % len(old), (oldest + done) % size
@@ -205,7 +212,10 @@ class Store:
             self._move_ready(oldest, len(old), size)
 
     def _move_ready(self, oldest: int, old: int, size: int) -> None:
-        """Update the positions of the ready tasks after the ring has grown from *old* entries."""
+        """Update the positions of the ready tasks after the task ring buffer has grown.
+
+        *old* and *size* are its previous and new capacities.
+        """
 
         def moved(place: Any) -> Any:
             return (oldest + ((place - oldest) & (old - 1))) & (size - 1)
@@ -220,7 +230,7 @@ class Store:
                 place = moved(after)
 
     def _bind(self, name: str) -> None:
-        """Store the array's current address and length in the kernel's `world` record."""
+        """Write the current address and length of an array to the kernel's state record."""
         array = self.arrays[name]
         self.world[name + '_at'] = array.ctypes.data
         self.world[name + '_size'] = len(array)
@@ -228,12 +238,12 @@ class Store:
             self.woken = array.view(np.int64).data
 
 
-def _rooms(wanted: dict[str, tuple[int, np.dtype[Any]]]) -> dict[str, Records]:
+def _allocate_block(wanted: dict[str, tuple[int, np.dtype[Any]]]) -> dict[str, Records]:
     """Allocate cache-line-aligned arrays of the given lengths and dtypes in one block.
 
     Large blocks get huge pages, which causes far fewer page faults on first use.
     """
-    ends = np.cumsum([0, *(_lines(size * kind.itemsize) for size, kind in wanted.values())])
+    ends = np.cumsum([0, *(_padded_size(size * kind.itemsize) for size, kind in wanted.values())])
     block = np.empty(int(ends[-1]) + state.LINE, np.uint8)
     ends += -block.ctypes.data % state.LINE
     return {
@@ -242,7 +252,7 @@ def _rooms(wanted: dict[str, tuple[int, np.dtype[Any]]]) -> dict[str, Records]:
     }
 
 
-def _lines(size: int) -> int:
+def _padded_size(size: int) -> int:
     """Round *size* bytes up to whole cache lines, plus padding.
 
     The padding keeps entries with the same index in different arrays out of the same cache set.
@@ -250,12 +260,12 @@ def _lines(size: int) -> int:
     return (size // state.LINE + 9) * state.LINE
 
 
-def _room(size: int, kind: np.dtype[Any]) -> Records:
-    return _rooms({'': (size, kind)})['']
+def _allocate(size: int, kind: np.dtype[Any]) -> Records:
+    return _allocate_block({'': (size, kind)})['']
 
 
 def _zeros(size: int, kind: np.dtype[Any]) -> Records:
-    records = _room(size, kind)
+    records = _allocate(size, kind)
     records[:] = 0
     return records
 
@@ -285,9 +295,10 @@ def _initial(network: Network) -> dict[str, Records]:
 
 @cache
 def entry_point(name: str) -> Callable[..., Any]:
-    """Return a compiled function that bypasses numba's dispatcher. It takes the world first.
+    """Return a compiled kernel function that can be called without numba's dispatcher.
 
-    The dispatcher's argument type check costs more than the call itself.
+    The dispatcher's argument type check costs more than the call itself. The function's first
+    argument is the address of the kernel's state record (`world`).
     """
     dispatcher: Any = getattr(engine, name, None) or getattr(crashes, name)
     signature = tuple(map(numba.typeof, (0, *CALLS[name])))

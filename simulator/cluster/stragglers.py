@@ -1,4 +1,4 @@
-"""Straggler models, which lengthen the time that a device takes for a step.
+"""Straggler models, which increase the duration of a device's compute steps.
 
 Each device has its own random stream and uses one number per step. Its k-th step therefore takes
 the same time under every algorithm, which makes comparisons paired.
@@ -35,15 +35,20 @@ _BLOCK = 16
 
 
 class Straggler(Protocol):
-    """The actual duration of a step: ``(device, start, seconds) -> seconds``."""
+    """A callable that maps the nominal duration of a compute step to its actual duration."""
 
     def __call__(self, device: int, start: float, seconds: float) -> float:
         """Return the duration of a step of nominal length *seconds* that begins at *start*."""
         ...
 
 
-def _drawn(seeds: Seeds, law: Callable[[np.random.Generator], NDArray[np.float64]]) -> Straggler:
-    """Return a straggler model that multiplies each step by a factor sampled per device."""
+def _random_slowdown(
+    seeds: Seeds, law: Callable[[np.random.Generator], NDArray[np.float64]]
+) -> Straggler:
+    """Create a straggler model that multiplies the duration of each step by a random factor.
+
+    Each device samples its factors from its own random stream.
+    """
     stream = cache(lambda device: seeds.stream('stragglers', device=device))
     factors = defaultdict[int, list[float]](list)  # in reverse order
 
@@ -74,7 +79,7 @@ def exponential(seeds: Seeds, devices: int, *, mean: Annotated[float, Gt(0)] = 1
     .. [1] Lee et al., "Speeding Up Distributed Machine Learning Using Codes", IEEE Transactions
        on Information Theory 64(3), 2018 (the shifted exponential model).
     """
-    return _drawn(seeds, lambda rng: 1.0 + rng.exponential(mean, _BLOCK))
+    return _random_slowdown(seeds, lambda rng: 1.0 + rng.exponential(mean, _BLOCK))
 
 
 def lognormal(seeds: Seeds, devices: int, *, sigma: Annotated[float, Ge(0)]) -> Straggler:
@@ -85,7 +90,7 @@ def lognormal(seeds: Seeds, devices: int, *, sigma: Annotated[float, Ge(0)]) -> 
     sigma : float
         Standard deviation of the factor's logarithm.
     """
-    return _drawn(seeds, lambda rng: rng.lognormal(0.0, sigma, _BLOCK))
+    return _random_slowdown(seeds, lambda rng: rng.lognormal(0.0, sigma, _BLOCK))
 
 
 def pareto(seeds: Seeds, devices: int, *, shape: Annotated[float, Gt(0)]) -> Straggler:
@@ -97,14 +102,14 @@ def pareto(seeds: Seeds, devices: int, *, shape: Annotated[float, Gt(0)]) -> Str
         Tail index: the factor exceeds x with probability x ** -shape; for shape <= 1 its mean is
         infinite.
     """
-    return _drawn(seeds, lambda rng: 1.0 + rng.pareto(shape, _BLOCK))
+    return _random_slowdown(seeds, lambda rng: 1.0 + rng.pareto(shape, _BLOCK))
 
 
 def _valid_slow_nodes(
     *, factor: float, nodes: list[int] | None = None, count: int | None = None
 ) -> None:
     if (nodes is None) == (count is None):
-        raise ValueError('set exactly one of `nodes` and `count`')
+        raise ValueError('Exactly one of `nodes` and `count` must be set.')
 
 
 @Properties(valid=_valid_slow_nodes, example={'factor': 4, 'count': 1})
@@ -123,7 +128,7 @@ def slow_nodes(
     factor : float
         Factor by which their steps take longer.
     nodes : list of int, optional
-        The slow devices. Give either this or *count*.
+        The slow devices. Set either this or *count*.
     count : int, optional
         Number of slow devices, chosen at random.
 
@@ -133,10 +138,12 @@ def slow_nodes(
         If the cluster does not have the requested devices.
     """
     if nodes is not None and (unknown := [node for node in nodes if node >= devices]):
-        raise ScenarioError(f'slow_nodes: no device {unknown[0]}; devices are 0..{devices - 1}')
+        raise ScenarioError(
+            f'slow_nodes: Unknown device {unknown[0]}. Valid device numbers are 0..{devices - 1}.'
+        )
     if count is not None and count > devices:
         raise ScenarioError(
-            f'slow_nodes: `count` ({count}) must not exceed the number of devices ({devices})'
+            f'slow_nodes: `count` must be at most the number of devices ({devices}), found {count}.'
         )
     if nodes is None:
         nodes = seeds.stream('slow_nodes').permutation(devices)[:count].tolist()
@@ -145,7 +152,10 @@ def slow_nodes(
 
 
 class _Intermittent:
-    """Devices that alternate between nominal and slow periods, independently of their work."""
+    """A straggler model in which devices alternate between normal and slow periods.
+
+    The periods do not depend on the work that a device does.
+    """
 
     def __init__(self, seeds: Seeds, factor: float, up: float, down: float):
         self._seeds = seeds

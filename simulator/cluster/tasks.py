@@ -1,4 +1,4 @@
-"""Constants for submitting tasks to the fabric, and the type of its wake-ups."""
+"""Constants and types for submitting tasks to the fabric and receiving their outcomes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ KINDS: tuple[Kind, ...] = ('done', 'gate', 'lost', 'gone')
 
 
 class Woken(NamedTuple):
-    """An awaited outcome: a completed task, an opened gate, a lost message or discarded work."""
+    """A notification that a task completed, a gate opened, or a task was lost or canceled."""
 
     kind: Kind
     id: int

@@ -1,4 +1,4 @@
-"""Convert the fabric's raw rows to trace table rows."""
+"""Convert the fabric's raw trace records into rows of the recorded tables."""
 
 from __future__ import annotations
 
@@ -20,14 +20,17 @@ __all__ = ['Tags', 'Tracer']
 
 
 class Tag(NamedTuple):
-    """A task's trace label: the kind of a message, or a computation's activity and operation."""
+    """The label of a task in the trace tables.
+
+    It holds the kind of a message, or the activity and operation of a computation.
+    """
 
     name: str
     detail: str = ''
 
 
 class Tags:
-    """The integer codes under which the fabric stores trace labels.
+    """A mapping from trace labels to the integer codes that the fabric stores.
 
     Attributes
     ----------
@@ -46,7 +49,7 @@ class Tags:
 
     @property
     def all(self) -> list[Tag]:
-        """The tags, by number."""
+        """All labels, ordered by their integer code."""
         return [Tag(*key) for key in self.numbers]
 
     def number(self, name: str, detail: str = '') -> int:
@@ -55,7 +58,7 @@ class Tags:
 
 
 class Tracer:
-    """Write the fabric's message and span rows to a recorder.
+    """An adapter that writes the fabric's message and computation records to a recorder.
 
     Parameters
     ----------
@@ -110,7 +113,7 @@ class Tracer:
         )
 
     def _collectives(self, tasks: NDArray[np.int64]) -> NDArray[np.int64]:
-        """Return the number of the collective each task belongs to, -1 for none."""
+        """Return the index of the collective call of each task, or -1 if it has none."""
         if not self._ends:
             return np.full(len(tasks), -1)
         piece = np.searchsorted(self._first_tasks, tasks, side='right') - 1
@@ -118,7 +121,7 @@ class Tracer:
         return np.where(inside, np.array(self._calls)[piece], -1)
 
     def spans(self, rows: Records) -> None:
-        """Record computations and reductions, ``state.SPAN_ROW``."""
+        """Record computations and reductions, given as ``state.SPAN_ROW`` rows."""
         tags = self._tags.all
         names = [tag.name for tag in tags] + ['reduce']
         details = [tag.detail or tag.name for tag in tags]

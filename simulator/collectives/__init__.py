@@ -1,7 +1,8 @@
-"""Collectives as schedules of transfers, which can be verified, counted, applied and timed.
+"""Collective operations, represented as schedules of point-to-point transfers.
 
-Each builder is a component of `simulator.registry.COLLECTIVES`, and is defined next to its
-closed-form cost and its postcondition.
+A schedule can be verified, applied to arrays, timed, and used to count traffic. Each schedule
+builder is a component of `simulator.registry.COLLECTIVES`, and is defined next to its closed-form
+cost and its postcondition.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Apply a schedule to real vectors, optionally corrupting what Byzantine ranks send."""
+"""Execute a schedule on NumPy arrays, optionally corrupting the data that Byzantine ranks send."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from simulator.errors import ScheduleError
 
 __all__ = ['Corrupt', 'Reduction', 'apply']
 
-SMALL = 2**17  # schedules with up to this many rows have their rounds cached
-LONG = 2**11  # minimum elements per chunk for one NumPy call per transfer to be faster
+MAX_CACHED_ROWS = 2**17  # schedules with up to this many rows have their rounds cached
+LONG_CHUNK = 2**11  # minimum elements per chunk for one NumPy call per transfer to be faster
 
 Array = NDArray[Any]
 Reduction = Callable[[Array, Array], Array]
@@ -32,7 +32,7 @@ def apply(
     *,
     byzantine: Collection[int] | None = None,
 ) -> Array:
-    """Return each rank's vector after the collective.
+    """Execute a schedule on the input vectors, and return each rank's resulting vector.
 
     Parameters
     ----------
@@ -54,7 +54,7 @@ def apply(
     Returns
     -------
     array, shape (m, d)
-        It has the dtype of *values*.
+        The result of each rank, with the dtype of *values*.
 
     Raises
     ------
@@ -75,9 +75,10 @@ def apply(
     """
     if values.ndim != 2 or len(values) != schedule.ranks:
         raise ScheduleError(
-            f'apply: values must be ({schedule.ranks}, d), one row per rank, not {values.shape}'
+            f'apply: `values` must have shape ({schedule.ranks}, d) with one row per rank, '
+            f'found shape {values.shape}.'
         )
-    replayed = _by_transfer if values.shape[1] >= LONG * schedule.chunks else _by_round
+    replayed = _by_transfer if values.shape[1] >= LONG_CHUNK * schedule.chunks else _by_round
     return replayed(schedule, values, reduction, corrupt, byzantine)
 
 
@@ -88,7 +89,10 @@ def _by_transfer(
     corrupt: Corrupt | None,
     byzantine: Collection[int] | None,
 ) -> Array:
-    """Apply the transfers one at a time to a copy of *values*. This is faster for long chunks."""
+    """Execute the schedule one transfer at a time, which is faster for long chunks.
+
+    The array *values* is not modified.
+    """
     state = values.copy()
     sent_from = values if schedule.inputs else state
     starts = _starts(values.shape[1], schedule.chunks)
@@ -102,7 +106,8 @@ def _by_transfer(
             part = slice(starts[first], starts[first + schedule.count[row]])
             payload = sent_from[schedule.source[row], part]
             if corrupt is not None and row in corrupted:
-                payload = _forged(schedule, row, part, payload.copy(), corrupt).astype(state.dtype)
+                payload = _corrupt_payload(schedule, row, part, payload.copy(), corrupt)
+                payload = payload.astype(state.dtype)
             elif row in overwritten:  # a rank sends what it held before the step
                 payload = payload.copy()
             messages.append((state[schedule.target[row], part], payload, schedule.reduce[row]))
@@ -115,7 +120,10 @@ def _by_transfer(
 
 
 def _overwritten(rounds: list[Round]) -> set[int]:
-    """Return the rows of a step that send a chunk which the same step also writes."""
+    """Return the transfers whose source chunk is also written during the same step.
+
+    Transfers are identified by their row in the schedule.
+    """
     written = {cell for transfers in rounds for cell in transfers.target.tolist()}
     return {
         row
@@ -132,7 +140,7 @@ def _by_round(
     corrupt: Corrupt | None,
     byzantine: Collection[int] | None,
 ) -> Array:
-    """Apply each round as one vectorized operation. This is faster for short chunks."""
+    """Execute the schedule in vectorized batches of transfers, which is faster for short chunks."""
     state = _padded(values, schedule.chunks)
     own = state.copy() if schedule.inputs else state
     for rounds in _steps(schedule):
@@ -142,7 +150,8 @@ def _by_round(
         if corrupt is not None:
             rows = _byzantine_rows(schedule, rounds, byzantine)
             corrupted = {
-                row: _corrupted(schedule, row, before, values.shape[1], corrupt) for row in rows
+                row: _corrupt_chunks(schedule, row, before, values.shape[1], corrupt)
+                for row in rows
             }
         for transfers in rounds:
             _deliver(schedule, state, before, transfers, reduction, corrupted)
@@ -150,12 +159,15 @@ def _by_round(
 
 
 def _steps(schedule: Schedule) -> Iterable[list[Round]]:
-    """Return the rounds of each step, cached for small schedules."""
-    return _remembered(schedule) if len(schedule) <= SMALL else replay(schedule)
+    """Return the conflict-free batches of transfers (`Round`) in each step of the schedule.
+
+    The result is cached for small schedules.
+    """
+    return _cached_replay(schedule) if len(schedule) <= MAX_CACHED_ROWS else replay(schedule)
 
 
 @lru_cache(maxsize=16)
-def _remembered(schedule: Schedule) -> list[list[Round]]:
+def _cached_replay(schedule: Schedule) -> list[list[Round]]:
     return list(replay(schedule))
 
 
@@ -167,7 +179,7 @@ def _deliver(
     reduction: Reduction,
     corrupted: dict[int, Array],
 ) -> None:
-    """Apply one round of transfers, substituting the corrupted values."""
+    """Apply a batch of transfers to *state*, using the *corrupted* values where there are any."""
     arrived = before.take(transfers.source, axis=0)  # faster than indexing
     for row, sent in corrupted.items():
         mine = np.flatnonzero(transfers.row == row)
@@ -185,52 +197,61 @@ def _deliver(
 def _byzantine_rows(
     schedule: Schedule, rounds: list[Round], byzantine: Collection[int] | None
 ) -> list[int]:
-    """Return the sorted, distinct rows of a step that *byzantine* ranks send."""
+    """Return the sorted row indices of a step's transfers that are sent by Byzantine ranks."""
     rows = np.unique(np.concatenate([r.row for r in rounds])) if rounds else np.empty(0, int)
     if byzantine is not None:
         rows = rows[np.isin(schedule.source[rows], list(byzantine))]
     return [int(row) for row in rows]
 
 
-def _corrupted(schedule: Schedule, row: int, before: Array, d: int, corrupt: Corrupt) -> Array:
-    """Return the padded chunks of the transfer in *row* after *corrupt*."""
+def _corrupt_chunks(schedule: Schedule, row: int, before: Array, d: int, corrupt: Corrupt) -> Array:
+    """Apply *corrupt* to the transfer in *row*, and return its zero-padded chunks."""
     first, count = int(schedule.first_chunk[row]), int(schedule.count[row])
     cell = int(schedule.source[row]) * schedule.chunks + first
     chunks = before[cell : cell + count].copy()
-    is_real = _real(d, schedule.chunks)
+    is_real = _element_mask(d, schedule.chunks)
     real, start = is_real[first : first + count], int(is_real[:first].sum())
     truth = chunks[real]
-    chunks[real] = _forged(schedule, row, slice(start, start + len(truth)), truth, corrupt)
+    chunks[real] = _corrupt_payload(schedule, row, slice(start, start + len(truth)), truth, corrupt)
     return chunks
 
 
-def _forged(schedule: Schedule, row: int, part: slice, truth: Array, corrupt: Corrupt) -> Array:
-    """Return the corrupted values that replace *truth* in the transfer in *row*."""
+def _corrupt_payload(
+    schedule: Schedule, row: int, part: slice, truth: Array, corrupt: Corrupt
+) -> Array:
+    """Call *corrupt* on the payload of one transfer, and check the shape of the result."""
     source, target = int(schedule.source[row]), int(schedule.target[row])
     sent = np.asarray(corrupt(source, int(schedule.step[row]), target, part, truth))
     if sent.shape != truth.shape:
         raise ScheduleError(
-            f'apply: corrupt returned {sent.shape} for a transfer from rank {source}, '
-            f'expected {truth.shape}'
+            f'apply: `corrupt` must return an array of shape {truth.shape} for the transfer '
+            f'from rank {source}, found shape {sent.shape}.'
         )
     return sent
 
 
 def _starts(d: int, chunks: int) -> list[int]:
-    """Return the index at which each chunk of *d* elements starts, followed by *d*."""
+    """Return the chunk boundaries of a vector of *d* elements, from 0 to *d*."""
     shortest, longer = divmod(d, chunks)
     return [chunk * shortest + min(chunk, longer) for chunk in range(chunks + 1)]
 
 
-def _real(d: int, chunks: int) -> NDArray[np.bool_]:
-    """Return a mask (chunks, longest) of real elements; the first chunks may be one longer."""
+def _element_mask(d: int, chunks: int) -> NDArray[np.bool_]:
+    """Return a mask that is True for vector elements and False for padding.
+
+    The mask has shape (chunks, longest chunk). The first chunks may be one element longer than the
+    others.
+    """
     least, larger = divmod(d, chunks)
     lengths = least + (np.arange(chunks) < larger)
     return np.arange(max(lengths)) < lengths[:, None]
 
 
 def _padded(values: Array, chunks: int) -> Array:
-    """Cut each row into chunks padded to one length, shape (ranks * chunks, longest)."""
+    """Split each rank's vector into chunks, and zero-pad the chunks to equal length.
+
+    The result has shape (ranks * chunks, longest chunk).
+    """
     ranks, d = values.shape
     shortest, longer = divmod(d, chunks)
     if not longer:
@@ -243,7 +264,7 @@ def _padded(values: Array, chunks: int) -> Array:
 
 
 def _unpadded(state: Array, ranks: int, d: int) -> Array:
-    """Undo `_padded`."""
+    """Remove the padding from the chunks, and concatenate them into one vector per rank."""
     chunks = len(state) // ranks
     longer = d % chunks
     if not longer:

@@ -1,4 +1,4 @@
-"""The all-reduce that picks a ring or a tree for each call."""
+"""All-reduce that selects the ring or tree algorithm for each call."""
 
 from __future__ import annotations
 
@@ -14,24 +14,31 @@ __all__ = ['AutoSchedule', 'auto']
 
 
 class AutoSchedule(Schedule):
-    """A schedule that only defines the summation order. Calls are timed as pipelined flows."""
+    """The schedule of an `auto` all-reduce, which defines only the summation order.
+
+    Calls are timed as pipelined network flows instead of by the transfers of this schedule.
+    """
 
 
 def predict_auto(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
 ) -> Prediction:
-    """Return the traffic. The time depends on the device profile; see `PipelinedAllReduce`."""
+    """Predict the traffic of an `auto` all-reduce.
+
+    No time is predicted, because it depends on the device profile (see `PipelinedAllReduce`).
+    """
     tree = predict_double_binary_tree(ranks, n, alpha, beta, gamma, segments=1, channels=1)
     return tree._replace(seconds=None)
 
 
 @CollectiveProperties(predict=predict_auto)
 def auto(ranks: Ranks) -> Schedule:
-    """Choose a ring or a double binary tree for each call by message size and topology, like NCCL.
+    """NCCL-style all-reduce: choose a ring or a double binary tree by message size and topology.
 
-    A call starts when all ranks have entered. It is simulated as concurrent flows over all network
-    links of each node. The fixed cost per call and the link efficiencies come from the preset or
-    profile in `cluster.device`; without one, the links are ideal.
+    The algorithm is chosen for each call. A call starts when all ranks have entered. It is
+    simulated as concurrent flows over all network links of each node. The fixed cost per call and
+    the link efficiencies come from the preset or profile in `cluster.device`. If there is none, the
+    links are ideal.
 
     Parameters
     ----------

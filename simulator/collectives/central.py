@@ -1,4 +1,4 @@
-"""Master-worker all-reduce: one rank gathers, reduces and sends back."""
+"""Master-worker all-reduce, in which one rank sums all vectors and sends the result back."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ __all__ = ['check_root', 'master_worker']
 def predict_master_worker(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0, *, root: int = 0
 ) -> Prediction:
-    """Predict 2 alpha + 2(m-1) n beta: the master's port carries all vectors twice.
+    """Predict the time and traffic of a master-worker all-reduce.
+
+    The time is 2 alpha + 2(m-1) n beta, because the master's port carries all vectors twice.
 
     Examples
     --------
@@ -36,7 +38,7 @@ def predict_master_worker(
 @CollectiveProperties(predict=predict_master_worker)
 @assembled
 def master_worker(ranks: Ranks, *, root: Annotated[int, Ge(0)] = 0) -> Steps:
-    """Send all vectors to a master, which sums them and sends the result back.
+    """Master-worker all-reduce: a master receives all vectors, sums them and returns the result.
 
     The total traffic is the minimum for an all-reduce, but all of it crosses one port.
 
@@ -65,16 +67,16 @@ def master_worker(ranks: Ranks, *, root: Annotated[int, Ge(0)] = 0) -> Steps:
     """
     m = ranks.count
     check_root('master_worker', root, m)
-    return Steps(m, 1, 2 * (m - 1), _there_and_back(m, root) if m > 1 else iter(()))
+    return Steps(m, 1, 2 * (m - 1), _gather_and_broadcast(m, root) if m > 1 else iter(()))
 
 
 def check_root(name: str, root: int, ranks: int) -> None:
     """Check that *root* is a valid rank."""
     if not 0 <= root < ranks:
-        raise ScheduleError(f'{name}: root(={root}) must be in 0..{ranks - 1}')
+        raise ScheduleError(f'{name}: `root` must be between 0 and {ranks - 1}, found {root}.')
 
 
-def _there_and_back(m: int, root: int) -> Iterator[Transfers]:
+def _gather_and_broadcast(m: int, root: int) -> Iterator[Transfers]:
     others = np.delete(np.arange(m, dtype=np.int32), root)
     master = np.full_like(others, root)
     yield Transfers(others, master, 0, 1, reduce=True)

@@ -1,4 +1,4 @@
-"""Assemble a schedule from unordered groups of rows."""
+"""Build a schedule from unordered groups of transfers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Integers = NDArray[np.int32]
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Columns:
-    """Rows of a schedule in any order; the columns are those of `Schedule`."""
+    """An unordered group of transfers, stored in the same columns as a `Schedule`."""
 
     step: Integers
     source: Integers
@@ -28,19 +28,19 @@ class Columns:
 
 
 def merged(ranks: int, chunks: int, parts: Sequence[Columns]) -> Schedule:
-    """Return the schedule with the rows of all *parts*, stably sorted by step.
+    """Merge groups of transfers into one schedule, stably sorted by step.
 
     Parameters
     ----------
     ranks, chunks : int
         The dimensions of the schedule.
     parts : sequence of Columns
-        At least one.
+        The groups of transfers. There must be at least one.
 
     Returns
     -------
     Schedule
-        Empty steps are omitted.
+        The merged schedule, without empty steps.
     """
     step = np.concatenate([part.step for part in parts])
     order = np.argsort(step, kind='stable')

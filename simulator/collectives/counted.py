@@ -21,7 +21,7 @@ _BLOCK_ROWS = 2**20  # keeps temporaries small for schedules with millions of ro
 
 @dataclass(frozen=True, eq=False)
 class Traffic:
-    """Bytes that each rank sends and receives.
+    """The number of bytes that each rank sends and receives.
 
     Attributes
     ----------
@@ -96,10 +96,10 @@ def least_traffic(promise: Postcondition, ranks: int) -> float:
 
 
 def _blocks(schedule: Schedule, sizes: ArrayLike) -> Iterator[tuple[slice, Floats]]:
-    """Yield blocks of rows, with the size of each row in bytes."""
+    """Yield the schedule's rows in blocks, together with the size of each transfer in bytes."""
     chunk = np.broadcast_to(np.asarray(sizes, np.float64), (schedule.chunks,))
     if (chunk < 0).any():
-        raise ScheduleError(f'traffic: sizes must be >= 0, but the minimum is {chunk.min()}')
+        raise ScheduleError(f'traffic: `sizes` must be non-negative, found {chunk.min()}.')
     ends = np.concatenate(([0.0], np.cumsum(chunk)))
     for begin in range(0, len(schedule), _BLOCK_ROWS):
         rows = slice(begin, begin + _BLOCK_ROWS)

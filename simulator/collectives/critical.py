@@ -1,4 +1,4 @@
-"""The critical-path time of a schedule without port contention."""
+"""Compute the critical-path time of a schedule on a network without contention."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ['critical_path']
 def critical_path(
     schedule: Schedule | Steps, sizes: ArrayLike, alpha: float, beta: float, gamma: float = 0.0
 ) -> float | None:
-    """Return the time on an uncontended network, if no port is shared within a step.
+    """Return the completion time of a schedule on a network without contention.
 
     Parameters
     ----------
@@ -45,7 +45,7 @@ def critical_path(
     ready = np.zeros(schedule.ranks)
     for transfers in steps_of(schedule).transfers:
         source, target = np.broadcast_arrays(transfers.source, transfers.target)
-        if _twice(source) or _twice(target):
+        if _has_duplicates(source) or _has_duplicates(target):
             return None
         first = transfers.first_chunk
         size = ends[first + transfers.count] - ends[first]
@@ -56,5 +56,5 @@ def critical_path(
     return float(ready.max())
 
 
-def _twice(ranks: NDArray[np.int32]) -> bool:
+def _has_duplicates(ranks: NDArray[np.int32]) -> bool:
     return bool(np.bincount(ranks).max(initial=0) > 1)

@@ -1,4 +1,4 @@
-"""Double binary tree all-reduce: two trees carry half of the vector each, using all ports."""
+"""Double binary tree all-reduce, in which two trees each carry half of the vector."""
 
 from __future__ import annotations
 
@@ -29,9 +29,11 @@ def predict_double_binary_tree(
     overlap: bool = False,
     channels: int | None = None,
 ) -> Prediction:
-    """Predict about 4 log2(m) alpha + 2 n beta + O(sqrt(n alpha beta log m)) if well segmented.
+    """Predict the time and traffic of a double binary tree all-reduce.
 
-    The returned time is exact for these trees. It is None with *overlap* or several channels.
+    With a good number of segments, the time is about 4 log2(m) alpha + 2 n beta + O(sqrt(n alpha
+    beta log m)). The returned time is exact for these trees. It is None with *overlap* or several
+    channels.
 
     Examples
     --------
@@ -51,19 +53,20 @@ def double_binary_tree(
     overlap: bool = False,
     channels: Channels | None = None,
 ) -> Schedule:
-    """Reduce each half of the vector over its own binary tree, with complementary leaves.
+    """Double binary tree all-reduce: reduce each half of the vector over a separate binary tree.
 
-    The edges are colored so that no rank sends or receives twice in a step, which gives full
-    bandwidth in a logarithmic number of steps. The optimal number of segments is about sqrt(n beta
-    log2(m) / (2 alpha)). Several channels split the vector, as in `ring`.
+    The two trees have complementary leaves, so all ports are used. The edges are colored so that no
+    rank sends or receives twice in a step, which gives full bandwidth in a logarithmic number of
+    steps. The optimal number of segments is about sqrt(n beta log2(m) / (2 alpha)). Several
+    channels split the vector, as in `ring`.
 
     Parameters
     ----------
     ranks : Ranks
         The participants.
     segments : int, optional
-        Number of pipelined segments per half. By default it is chosen from the vector's size, or 32
-        if that is unknown.
+        Number of pipelined segments per half of the vector. By default it is chosen from the
+        vector's size, or is 32 if the size is unknown.
     overlap : bool
         Broadcast finished segments while others are still being reduced. This takes fewer steps,
         but both directions share the ports.
@@ -100,7 +103,7 @@ def double_binary_tree(
 
 
 def twins(m: int) -> tuple[Tree, Tree]:
-    """Return the two trees over *m* ranks.
+    """Build the two complementary trees of a double binary tree over *m* ranks.
 
     The first is an in-order tree with rank 0 above the root, whose leaves are the odd ranks. The
     second is its mirror image or, if m is odd, the first shifted by one rank.
@@ -124,7 +127,7 @@ def twins(m: int) -> tuple[Tree, Tree]:
     low = label & -label
     up_right = (label ^ low) | (low << 1)
     above = np.where(up_right < m, up_right, label ^ low)
-    other = _turned if m % 2 else _mirrored
+    other = _shifted if m % 2 else _mirrored
     ends = [(label, above), (other(label, m), other(above, m))]
     colors = _colors(*(np.concatenate(sides) for sides in zip(*ends, strict=True)))
     first, second = (
@@ -138,12 +141,12 @@ def _mirrored(label: Integers, m: int) -> Integers:
     return np.int32(m - 1) - label
 
 
-def _turned(label: Integers, m: int) -> Integers:
+def _shifted(label: Integers, m: int) -> Integers:
     return (label + np.int32(1)) % np.int32(m)
 
 
 def _colors(child: Integers, parent: Integers) -> Integers:
-    """Two-color the edges, so that edges with the same child or the same parent differ.
+    """Color the edges with two colors, so that edges that share a child or a parent differ.
 
     Each input and output port has at most two edges, so the edges form paths and even cycles, which
     are colored by walking along them.

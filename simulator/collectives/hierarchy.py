@@ -1,4 +1,4 @@
-"""Hierarchical all-reduce: reduce within groups, all-reduce among their leaders, broadcast."""
+"""Hierarchical all-reduce over groups of ranks, such as the GPUs of each node."""
 
 from __future__ import annotations
 
@@ -58,10 +58,11 @@ def predict_hierarchical(
     segments: int | None = None,
     channels: int | None = None,
 ) -> Prediction:
-    """Predict the sum of the phases: group reduce, all-reduce among leaders, and broadcast.
+    """Predict the time and traffic of a hierarchical all-reduce.
 
-    There is no closed form if ports are shared within a step and either the groups differ in size
-    or there are several channels.
+    The time is the sum of three phases: the reduce within groups, the all-reduce among leaders, and
+    the broadcast. There is no closed form if ports are shared within a step and either the groups
+    differ in size or there are several channels.
 
     Examples
     --------
@@ -99,7 +100,7 @@ def hierarchical(
     segments: Segments | None = None,
     channels: Channels | None = None,
 ) -> Steps:
-    """Reduce within each group, all-reduce among the groups' leaders, broadcast within each group.
+    """Hierarchical all-reduce: reduce within groups, all-reduce among leaders, then broadcast.
 
     This keeps most traffic inside the groups, where links are fast. The leader is a group's first
     rank. Several channels split the vector, and each has its own leader.
@@ -109,8 +110,8 @@ def hierarchical(
     ranks : Ranks
         The participants.
     size : int, optional
-        Number of consecutive ranks per group; the last group may be smaller. The default is the
-        topology's groups or, if it has none, about sqrt(m).
+        Number of consecutive ranks per group. The last group may be smaller. By default, the
+        topology's groups are used or, if it has none, groups of about sqrt(m) ranks.
     inner : {'binomial', 'binary', 'chain', 'flat'}
         Shape of the tree within a group.
     outer : str
@@ -167,7 +168,10 @@ def hierarchical(
 def _within_groups(
     trees: dict[int, Steps], rotated: list[list[NDArray[np.int32]]], chunks: int
 ) -> Iterator[Transfers]:
-    """Yield the steps of all groups and channels, given the tree for each group size."""
+    """Yield the steps of an intra-group reduce or broadcast, combined over groups and channels.
+
+    *trees* maps each group size to the schedule for a group of that size.
+    """
     for steps in zip_longest(*(tree.transfers for tree in trees.values())):
         by_size = dict(zip(trees, steps, strict=True))
         parts = [
@@ -181,7 +185,10 @@ def _within_groups(
 
 
 def _among_leaders(among: Steps, leaders: NDArray[np.int32], chunks: int) -> Iterator[Transfers]:
-    """Yield the steps of the outer all-reduce, which each row of *leaders* (a channel) runs."""
+    """Yield the steps of the all-reduce among the group leaders.
+
+    Each row of *leaders* holds the leaders of one channel.
+    """
     finer = chunks // among.chunks
     offsets = np.arange(len(leaders), dtype=np.int32)[:, None] * np.int32(chunks)
     previous: tuple[Transfers, Transfers] | None = None
@@ -195,7 +202,11 @@ def _among_leaders(among: Steps, leaders: NDArray[np.int32], chunks: int) -> Ite
 
 
 def _mapped(step: Transfers, members: NDArray[np.int32], finer: int, offsets: Any) -> Transfers:
-    """Map a step onto each row of *members*, splitting chunks by *finer* and adding *offsets*."""
+    """Replicate one step of a smaller schedule for each group of ranks in *members*.
+
+    Each row of *members* is a group. Every chunk is split into *finer* chunks, and the chunk
+    indices are shifted by *offsets*.
+    """
     source, target, count, reduces = np.broadcast_arrays(
         step.source, step.target, step.count, step.reduce
     )
@@ -209,14 +220,18 @@ def _mapped(step: Transfers, members: NDArray[np.int32], finer: int, offsets: An
 
 
 def _first_chunks(step: Transfers, copies: int, finer: int, offsets: Any) -> NDArray[np.int32]:
-    """Return the first chunk of each transfer of `_mapped`."""
+    """Return the index of the first chunk of each transfer in a replicated step."""
     first = np.empty((copies, len(step.source)), np.int32)
     np.add(step.first_chunk * finer, offsets, out=first)
     return first.ravel()
 
 
 def members_of_groups(ranks: Ranks, size: int | None) -> list[NDArray[np.int32]]:
-    """Group the ranks by *size*, else by topology, else into groups of about sqrt(m)."""
+    """Partition the ranks into the groups of a hierarchical all-reduce.
+
+    Groups have *size* consecutive ranks. If *size* is None, the topology's groups are used or, if
+    it has none, groups of about sqrt(m) ranks.
+    """
     m = ranks.count
     if size is None and ranks.groups is not None:
         members = defaultdict(list)
@@ -226,5 +241,5 @@ def members_of_groups(ranks: Ranks, size: int | None) -> list[NDArray[np.int32]]
     if size is None:
         size = isqrt(m - 1) + 1
     if size < 1:
-        raise ScheduleError(f'hierarchical: size(={size}) must be >= 1')
+        raise ScheduleError(f'hierarchical: `size` must be at least 1, found {size}.')
     return np.split(np.arange(m, dtype=np.int32), range(size, m, size))

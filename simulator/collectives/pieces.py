@@ -1,4 +1,7 @@
-"""Stream a large schedule in pieces of whole steps with a bounded number of transfers."""
+"""Generate large schedules incrementally to limit their memory use.
+
+A *piece* is a batch of consecutive whole steps with a bounded number of transfers.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,7 @@ class Streamed:
 
     @classmethod
     def of(cls, builder: Callable[..., Schedule], ranks: Ranks, **options: Any) -> Streamed:
-        """Return the streamed form of the schedule that the collective *builder* would build."""
+        """Create a lazily generated schedule from a collective's *builder* function."""
 
         def steps() -> Steps:
             return stream(builder)(ranks, **options)
@@ -62,9 +65,10 @@ class Streamed:
 
 
 def in_pieces(schedule: Schedule | Streamed) -> Iterator[Columns]:
-    """Yield the columns of *schedule*: all at once, or in pieces if it is streamed.
+    """Yield the columns of *schedule* in batches of whole steps.
 
-    At least one piece is yielded, even if it is empty.
+    A stored `Schedule` is yielded as a single batch. At least one batch is yielded, even if it is
+    empty.
     """
     if isinstance(schedule, Schedule):
         yield tuple(getattr(schedule, name) for name in ('step', *COLUMNS))
@@ -85,12 +89,12 @@ _NOTHING = (np.empty(0, np.int32),) * 4
 
 
 def _columns(step: int, transfers: Transfers) -> Columns:
-    """Return the columns of one step, with scalars broadcast."""
+    """Return the columns of one step as arrays, broadcasting any scalar values."""
     size = len(transfers.source)
-    given = [np.asarray(step, np.int32)]
-    given += [np.asarray(getattr(transfers, name), np.int32) for name in COLUMNS[:-1]]
-    given.append(np.asarray(transfers.reduce, np.bool_))
-    return tuple(np.broadcast_to(column, size) for column in given)
+    columns = [np.asarray(step, np.int32)]
+    columns += [np.asarray(getattr(transfers, name), np.int32) for name in COLUMNS[:-1]]
+    columns.append(np.asarray(transfers.reduce, np.bool_))
+    return tuple(np.broadcast_to(column, size) for column in columns)
 
 
 def _joined(parts: list[Columns]) -> Columns:

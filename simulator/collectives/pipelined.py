@@ -37,7 +37,7 @@ _IDEAL = DeviceProfile(
 
 
 class Transmission(NamedTuple):
-    """The bytes per schedule row, the initial delay and the total time of one call."""
+    """The flow sizes in bytes, the startup delay and the total time of one all-reduce call."""
 
     sizes: Floats
     delay: float
@@ -45,7 +45,7 @@ class Transmission(NamedTuple):
 
 
 class PipelinedAllReduce:
-    """An all-reduce among *devices* as two phases of concurrent flows.
+    """A timing model that represents an all-reduce as two phases of concurrent network flows.
 
     The flows carry the actual byte counts. Software overhead (latencies, link efficiencies) is
     modeled as a delay before they start, so a call takes the modeled time on an idle network and
@@ -97,7 +97,10 @@ class PipelinedAllReduce:
         )
 
     def transmission(self, size: float) -> Transmission:
-        """Plan the transmission of a vector of *size* bytes with the faster algorithm."""
+        """Compute the flow sizes and timing for an all-reduce of *size* bytes.
+
+        The faster of the ring and tree algorithms is used.
+        """
         links = self._links
         volume = call_volume(True, size, links, self._profile)
         if volume.inside == 2 * size:  # tree: the average node sends less than the busiest one
@@ -110,7 +113,10 @@ class PipelinedAllReduce:
         return Transmission(np.tile(half * self._weight, 2), seconds - flows, seconds)
 
     def _travel(self, source: Integers, target: Integers, weight: Floats) -> tuple[Floats, Floats]:
-        """Return each flow's latency, and the seconds per byte of volume on its busiest link."""
+        """Return the latency of each flow and its transfer time per byte on its bottleneck link.
+
+        The time is in seconds per byte of the collective's `Volume`.
+        """
         table, bandwidth = self._routes, self._routes.network.bandwidth
         source, target = self._devices[source], self._devices[target]
         numbers = table.between(np.arange(table.network.nodes), source, target)
@@ -124,8 +130,9 @@ class PipelinedAllReduce:
 def rail_flows(
     groups: NDArray[Any], node: NDArray[Any]
 ) -> tuple[Integers, Integers, Integers, Floats]:
-    """Return the intra-node and inter-node flows of *groups*, given each member's *node*.
+    """Return the intra-node and inter-node flows of a collective for each group of GPUs.
 
+    Each row of *groups* lists the members of a group, and *node* holds the node of each member.
     Each member sends to its neighbor in the node, and to its counterpart in the next node.
 
     Returns
@@ -159,7 +166,10 @@ def rail_flows(
 def ring_and_tree_latency(
     hops: Floats, leaves_node: NDArray[np.bool_], nodes: int
 ) -> tuple[float, float]:
-    """Return the ring and tree latencies, given hop times of shape (groups, members)."""
+    """Return the total latency of the ring algorithm and of the tree algorithm.
+
+    *hops* holds the time of each hop in an array of shape (groups, members).
+    """
     depth = (nodes - 1).bit_length()
     between_nodes = -np.sort(-hops * leaves_node, axis=1)[:, :depth].sum(axis=1)
     within_node = (hops * ~leaves_node).sum(axis=1) / nodes

@@ -1,7 +1,8 @@
-"""Closed-form costs of collectives, assuming that only the ranks' own ports are contended.
+"""Closed-form cost models (alpha-beta models) of collectives.
 
-Each builder is defined next to its closed form, which takes the context (ranks, n, alpha, beta,
-gamma) and the builder's options:
+The models assume that contention occurs only at each rank's own port. Each builder is defined next
+to its closed form, which takes the context (ranks, n, alpha, beta, gamma) and the builder's
+options:
 
 ranks : Ranks
     The participants; m = ranks.count.
@@ -52,7 +53,7 @@ class Prediction(NamedTuple):
 
 
 def most_sent(schedule: Schedule | Steps, n: float) -> float:
-    """Return the most bytes that any rank sends, for a vector of *n* bytes."""
+    """Return the maximum number of bytes sent by any rank, for a vector of *n* bytes."""
     chunks = np.zeros(schedule.ranks)
     for repeats, transfers in repeated_steps(steps_of(schedule)):
         np.add.at(chunks, transfers.source, np.multiply(transfers.count, repeats, dtype=float))

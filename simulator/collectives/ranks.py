@@ -19,7 +19,7 @@ Channels = Annotated[int, Ge(1), Le(64)]
 
 @dataclass(frozen=True)
 class Ranks:
-    """The participants of a collective, which every builder takes as its context.
+    """The participants of a collective, passed as the first argument to every schedule builder.
 
     Most builders need only the count. The other fields are for topology-aware algorithms.
 
@@ -59,15 +59,15 @@ class Ranks:
 
     def __post_init__(self) -> None:
         if self.count < 1:
-            raise ScheduleError(f'ranks: count(={self.count}) must be >= 1')
+            raise ScheduleError(f'ranks: `count` must be at least 1, found {self.count}.')
         if self.groups is not None and len(self.groups) != self.count:
             raise ScheduleError(
-                f'ranks: groups must have one entry for each of {self.count} ranks, not '
-                f'{len(self.groups)}'
+                f'ranks: `groups` must have one entry for each of the {self.count} ranks, '
+                f'found {len(self.groups)}.'
             )
         if self.order is not None and sorted(self.order) != list(range(self.count)):
             raise ScheduleError(
-                f'ranks: order must contain each of 0..{self.count - 1} exactly once'
+                f'ranks: `order` must contain each rank from 0 to {self.count - 1} exactly once.'
             )
 
     def arranged(self, order: Order) -> NDArray[np.int32]:
@@ -90,14 +90,17 @@ class Ranks:
         if order == 'as_given':
             return np.arange(self.count, dtype=np.int32)
         if self.order is None:
-            raise ScheduleError("order: by_topology needs a topology; use 'as_given' without one")
+            raise ScheduleError(
+                'order: `by_topology` requires a topology. Use `as_given` if there is none.'
+            )
         return np.array(self.order, dtype=np.int32)
 
     def channels(self, count: int | None, order: Order = 'as_given') -> NDArray[np.int32]:
-        """Return the rank order of *count* channels; by default one channel per NIC.
+        """Return the order of the ranks in each of *count* parallel channels.
 
-        Each channel rotates the members of a group by one position, so it enters and leaves the
-        group through different members, and thus different network links.
+        By default there is one channel per NIC. Each channel rotates the members of a group by one
+        position, so it enters and leaves the group through different members, and thus different
+        network links.
 
         Returns
         -------

@@ -1,4 +1,8 @@
-"""Recursive all-reduces in log2 m steps; ranks beyond a power of two fold into partners."""
+"""Recursive doubling and recursive halving-doubling all-reduce.
+
+Both take O(log2 m) steps. If m is not a power of two, the extra ranks first send their vectors to
+partner ranks.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,9 @@ Integers = NDArray[np.int32]
 def predict_butterfly(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
 ) -> Prediction:
-    """Predict k (alpha + n beta) for m = 2^k, and two more steps for other m.
+    """Predict the time and traffic of a recursive doubling (butterfly) all-reduce.
+
+    The time is k (alpha + n beta) for m = 2^k. Other values of m take two more steps.
 
     Examples
     --------
@@ -74,7 +80,9 @@ def butterfly(ranks: Ranks) -> Steps:
 def predict_halving_doubling(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
 ) -> Prediction:
-    """Predict 2k alpha + 2 (m-1)/m n beta for m = 2^k, plus 2 (alpha + n beta) for other m.
+    """Predict the time and traffic of a recursive halving-doubling all-reduce.
+
+    The time is 2k alpha + 2 (m-1)/m n beta for m = 2^k. Other values of m add 2 (alpha + n beta).
 
     Examples
     --------
@@ -129,20 +137,26 @@ def _log2(power: int) -> int:
 
 
 def _core(m: int) -> Integers:
-    """Return the 2^k ranks that remain after folding r odd ranks into their predecessors."""
+    """Return the ranks that take part in the recursive exchange, whose count is a power of two.
+
+    For m = 2^k + r, these are all ranks except the first r odd ones.
+    """
     extra = m - (1 << _log2(m))
     return np.delete(np.arange(m, dtype=np.int32), np.arange(1, 2 * extra, 2))
 
 
 def _partners(power: int) -> Iterator[Integers]:
-    """Yield each member's partner at distance 1, 2, 4, ..."""
+    """Yield the exchange partner of every rank for each step, at distances 1, 2, 4 and so on."""
     member = np.arange(power, dtype=np.int32)
     for bit in range(_log2(power)):
         yield member ^ np.int32(1 << bit)
 
 
 def _folded(m: int, chunks: int, inner: Iterator[Transfers]) -> Iterator[Transfers]:
-    """Send the extra ranks' vectors to their partners before *inner*, and the sums back after."""
+    """Extend the steps *inner* to a number of ranks that is not a power of two.
+
+    The extra ranks send their vectors to their partners first, and receive the sums at the end.
+    """
     odd = np.arange(1, 2 * (m - (1 << _log2(m))), 2, dtype=np.int32)
     if len(odd):
         yield Transfers(odd, odd - 1, 0, chunks, reduce=True)
@@ -167,6 +181,6 @@ def _halve_and_double(core: Integers) -> Iterator[Transfers]:
 
 
 def _powers(m: int) -> tuple[int, int, int]:
-    """Return k = floor(log2 m), 2^k, and 1 if ranks are left over, else 0."""
+    """Return floor(log2 m), the largest power of two up to *m*, and whether *m* exceeds it."""
     k = m.bit_length() - 1
     return k, 1 << k, int(m > 1 << k)

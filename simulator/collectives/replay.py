@@ -1,4 +1,4 @@
-"""Replay a schedule step by step, in rounds without conflicting writes."""
+"""Split each step of a schedule into batches of transfers that can be applied at once."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ Indices = NDArray[np.int64]
 
 
 class Round(NamedTuple):
-    """Single-chunk transfers of one step, no two of which write the same chunk of a rank.
+    """A batch of single-chunk transfers from one step that all write to different locations.
 
     Attributes
     ----------
     row : array of int64, shape (k,)
         Row of the schedule.
     source, target : array of int64, shape (k,)
-        Cells read and written: rank * chunks + chunk, chunks counted within the block.
+        The locations read and written, as rank * chunks + chunk. Chunks are counted within the
+        block.
     reduce : array of bool, shape (k,)
         Whether the target reduces instead of overwriting.
     """
@@ -37,9 +38,10 @@ class Round(NamedTuple):
 
 
 def replay(schedule: Schedule, first: int = 0, last: int | None = None) -> Iterator[list[Round]]:
-    """Yield the rounds of each step, for the chunks *first* .. *last* - 1 only.
+    """Yield the conflict-free batches of transfers (rounds) for each step of a schedule.
 
-    Chunks are independent, so a large schedule can be replayed in blocks of chunks.
+    Only the chunks from *first* to *last* - 1 are included. Chunks are independent, so a large
+    schedule can be replayed in blocks of chunks.
 
     Parameters
     ----------
@@ -67,7 +69,10 @@ def replay(schedule: Schedule, first: int = 0, last: int | None = None) -> Itera
 
 
 def _chunk_transfers(schedule: Schedule, begin: int, end: int, first: int, last: int) -> Round:
-    """Split rows begin..end-1 into single-chunk transfers within the block."""
+    """Split the rows from *begin* to *end* - 1 into one transfer per chunk.
+
+    Only the chunks from *first* to *last* - 1 are included.
+    """
     low = np.maximum(schedule.first_chunk[begin:end], first)
     high = np.minimum(schedule.first_chunk[begin:end] + schedule.count[begin:end], last)
     counts = np.maximum(high - low, 0)
@@ -81,27 +86,30 @@ def _chunk_transfers(schedule: Schedule, begin: int, end: int, first: int, last:
 
 
 def _rounds(transfers: Round, step: int) -> list[Round]:
-    """Split *transfers* so that round j has the j-th transfer into each cell, in row order."""
+    """Split the transfers of a step into batches that write each location at most once.
+
+    Batch j contains the j-th transfer to each location, in row order.
+    """
     order = np.argsort(transfers.target, kind='stable')
     target = transfers.target[order]
     same = target[1:] == target[:-1]
     if not same.any():
         return [transfers] if len(target) else []
     crowded = np.concatenate(([False], same)) | np.concatenate((same, [False]))
-    if (wrong := crowded & ~transfers.reduce[order]).any():
-        row = transfers.row[order][wrong][0]
+    if (conflicts := crowded & ~transfers.reduce[order]).any():
+        row = transfers.row[order][conflicts][0]
         raise ScheduleError(
-            f'schedule: row {row}: step {step} overwrites a chunk that receives another '
-            'transfer in the same step'
+            f'schedule: row {row}: Step {step} overwrites a chunk that receives another '
+            'transfer in the same step. Move one of the transfers to a different step.'
         )
     places = np.arange(len(target))
     opens = np.concatenate(([True], ~same))
     turn = places - np.maximum.accumulate(np.where(opens, places, 0))
     by_turn = np.argsort(turn, kind='stable')
     cuts = np.cumsum(np.bincount(turn))[:-1]
-    return [_taken(transfers, part) for part in np.split(order[by_turn], cuts)]
+    return [_subset(transfers, part) for part in np.split(order[by_turn], cuts)]
 
 
-def _taken(transfers: Round, part: Indices) -> Round:
+def _subset(transfers: Round, part: Indices) -> Round:
     row, source, target, reduce = transfers
     return Round(row[part], source[part], target[part], reduce[part])

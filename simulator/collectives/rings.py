@@ -1,4 +1,4 @@
-"""Ring all-reduce: each rank sends only to its successor, and all links stay busy."""
+"""Ring all-reduce, in which each rank sends only to its successor."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ def predict_ring(
     order: Order = 'as_given',
     channels: int | None = None,
 ) -> Prediction:
-    """Predict 2(m-1)(alpha + n beta/m); each rank sends 2(m-1) n/m bytes.
+    """Predict the time and traffic of a ring all-reduce.
 
-    With several channels, 1/beta is the combined bandwidth of a rank's links.
+    The time is 2(m-1)(alpha + n beta/m), and each rank sends 2(m-1) n/m bytes. With several
+    channels, 1/beta is the combined bandwidth of a rank's links.
 
     Examples
     --------
@@ -43,12 +44,12 @@ def predict_ring(
 @CollectiveProperties(predict=predict_ring)
 @assembled
 def ring(ranks: Ranks, *, order: Order = 'as_given', channels: Channels | None = None) -> Steps:
-    """Reduce-scatter, then all-gather, around a ring: bandwidth-optimal for any number of ranks.
+    """Ring all-reduce: a reduce-scatter followed by an all-gather around a ring.
 
-    The vector is split into m chunks. In each of m - 1 steps, every rank sends one chunk to its
-    successor, which adds it to its own. In m - 1 further steps, the reduced chunks circulate.
-    Several channels split the vector among rings that enter and leave each group through different
-    members.
+    It is bandwidth-optimal for any number of ranks. The vector is split into m chunks. In each of m
+    - 1 steps, every rank sends one chunk to its successor, which adds it to its own. In m - 1
+    further steps, the reduced chunks circulate. Several channels split the vector among rings that
+    enter and leave each group through different members.
 
     Parameters
     ----------
@@ -84,7 +85,9 @@ def ring(ranks: Ranks, *, order: Order = 'as_given', channels: Channels | None =
 
 
 def around(rings: NDArray[np.int32], first: int, *, reduce: bool) -> Iterator[Transfers]:
-    """Pass chunks around *rings* for m - 1 steps, one chunk per rank, ring and step.
+    """Yield the m - 1 steps of a ring reduce-scatter or all-gather.
+
+    In each step, every rank sends one chunk per ring to its successor.
 
     Parameters
     ----------

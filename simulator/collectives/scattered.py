@@ -32,7 +32,9 @@ def predict_reduce_scatter(
     order: Order = 'as_given',
     channels: int | None = None,
 ) -> Prediction:
-    """Predict k alpha + (m-1)/m n beta; k is m-1 (ring), 1 (direct) or ceil(log2 m) (bruck).
+    """Predict the time and traffic of a reduce-scatter.
+
+    The time is k alpha + (m-1)/m n beta, where k is m-1 (ring), 1 (direct) or ceil(log2 m) (bruck).
 
     Examples
     --------
@@ -91,7 +93,7 @@ def reduce_scatter(
     """
     _check_ring('reduce_scatter', algorithm, order, channels)
     if algorithm == 'ring':
-        return _round(ranks.channels(channels, order), -1, reduce=True)
+        return _ring_steps(ranks.channels(channels, order), -1, reduce=True)
     m = ranks.count
     steps = _bruck(m, reduce=True) if algorithm == 'bruck' else all_at_once(m, 'target')
     rows = _rows(m, algorithm)
@@ -109,7 +111,9 @@ def predict_all_gather(
     order: Order = 'as_given',
     channels: int | None = None,
 ) -> Prediction:
-    """Predict k alpha + (m-1)/m n beta; k is m-1 (ring), 1 (direct) or ceil(log2 m) (bruck).
+    """Predict the time and traffic of an all-gather.
+
+    The time is k alpha + (m-1)/m n beta, where k is m-1 (ring), 1 (direct) or ceil(log2 m) (bruck).
 
     Examples
     --------
@@ -165,7 +169,7 @@ def all_gather(
     """
     _check_ring('all_gather', algorithm, order, channels)
     if algorithm == 'ring':
-        return _round(ranks.channels(channels, order), 0, reduce=False)
+        return _ring_steps(ranks.channels(channels, order), 0, reduce=False)
     m = ranks.count
     steps = _bruck(m, reduce=False) if algorithm == 'bruck' else all_at_once(m, 'source')
     rows = _rows(m, algorithm)
@@ -174,13 +178,14 @@ def all_gather(
 
 def _check_ring(name: str, algorithm: Algorithm, order: Order, channels: int | None) -> None:
     if algorithm != 'ring' and (order != 'as_given' or channels is not None):
-        option = f'order(={order})' if channels is None else f'channels(={channels})'
+        option = f'`order: {order}`' if channels is None else f'`channels: {channels}`'
         raise ScheduleError(
-            f'{name}: {option} applies only to the ring algorithm, not to {algorithm}'
+            f'{name}: {option} applies only to the ring algorithm, found `algorithm: '
+            f'{algorithm}`. Remove it or set `algorithm: ring`.'
         )
 
 
-def _round(rings: NDArray[np.int32], first: int, *, reduce: bool) -> Steps:
+def _ring_steps(rings: NDArray[np.int32], first: int, *, reduce: bool) -> Steps:
     m = rings.shape[1]
     steps, widest = around(rings, first, reduce=reduce), rings.size * (len(rings) > 1)
     return Steps(m, rings.size, (m - 1) * rings.size, steps, widest=widest)
@@ -198,7 +203,7 @@ def _rows(m: int, algorithm: Algorithm) -> int:
 
 
 def _bruck(m: int, *, reduce: bool) -> Iterator[Transfers]:
-    """Yield the steps of Bruck's all-gather, or of its reverse as a reduce-scatter."""
+    """Yield the steps of Bruck's all-gather, or of the corresponding reduce-scatter."""
     rank = np.arange(m, dtype=np.int32)
     for distance in reversed(_distances(m)) if reduce else _distances(m):
         run = min(distance, m - distance)

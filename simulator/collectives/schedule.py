@@ -38,7 +38,7 @@ __all__ = [
 ]
 
 MAX_TRANSFERS = 2**27  # 21 bytes each: 2.8 GB
-IN_USE = 70  # bytes per transfer while a schedule is built and executed
+BYTES_PER_TRANSFER = 70  # bytes per transfer while a schedule is built and executed
 
 _BLOCK_ROWS = 2**20  # keeps temporaries small for schedules with millions of rows
 
@@ -51,7 +51,7 @@ Context = ParamSpec('Context')
 
 @dataclass(frozen=True, eq=False)
 class Schedule:
-    """A collective over *ranks* ranks and *chunks* chunks, with one row per transfer.
+    """The transfers that make up a collective, stored as a table with one row per transfer.
 
     Attributes
     ----------
@@ -105,13 +105,15 @@ class Schedule:
         return int(self.step[-1]) + 1 if len(self) else 0
 
     def bounds(self) -> NDArray[np.int64]:
-        """Return the first row of each step, followed by the row count: shape (steps + 1,)."""
+        """Return the row index at which each step begins, followed by the total number of rows."""
         return np.searchsorted(self.step, np.arange(self.steps + 1, dtype=np.int32))
 
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Transfers:
-    """The transfers of one step. A scalar represents a constant column.
+    """The transfers of one step of a schedule.
+
+    A scalar attribute applies to all transfers of the step.
 
     Attributes
     ----------
@@ -131,7 +133,7 @@ class Transfers:
 
 
 class Steps(NamedTuple):
-    """A schedule that is generated lazily, step by step, as builders return it.
+    """A schedule whose steps are generated lazily by an iterator.
 
     Attributes
     ----------
@@ -161,7 +163,10 @@ class Steps(NamedTuple):
 
 
 def assembled(builder: Callable[Context, Steps]) -> Callable[Context, Schedule]:
-    """Convert a builder of `Steps` to a builder of a `Schedule`; `stream` undoes this."""
+    """Decorate a function that returns lazy `Steps` so that it returns a stored `Schedule`.
+
+    Use `stream` to recover the lazy version.
+    """
 
     @wraps(builder)
     def build(*context: Context.args, **options: Context.kwargs) -> Schedule:
@@ -171,7 +176,9 @@ def assembled(builder: Callable[Context, Steps]) -> Callable[Context, Schedule]:
 
 
 def stream(builder: Callable[Context, Schedule]) -> Callable[Context, Steps]:
-    """Return the lazy form of a *builder*, for schedules that are too large to store.
+    """Return a version of *builder* that generates its schedule lazily.
+
+    Use it for schedules that are too large to store.
 
     Parameters
     ----------
@@ -202,7 +209,7 @@ def stream(builder: Callable[Context, Schedule]) -> Callable[Context, Steps]:
 
 
 def chunk_sizes(total: float, chunks: int, *, whole: bool = False) -> NDArray[np.float64]:
-    """Return the size of each of *chunks* parts of *total*.
+    """Split the size *total* evenly into *chunks* parts, and return their sizes.
 
     Parameters
     ----------
@@ -229,7 +236,10 @@ def chunk_sizes(total: float, chunks: int, *, whole: bool = False) -> NDArray[np
     ([2.5, 2.5, 2.5, 2.5], [3.0, 3.0, 2.0, 2.0])
     """
     if total < 0 or (whole and total != int(total)):
-        raise ScheduleError(f'chunk_sizes: total(={total}) must be a whole number >= 0')
+        raise ScheduleError(
+            'chunk_sizes: `total` must be non-negative, and an integer if `whole` is set, '
+            f'found {total}.'
+        )
     if not whole:
         return np.full(chunks, total / chunks)
     least, larger = divmod(int(total), chunks)
@@ -237,7 +247,7 @@ def chunk_sizes(total: float, chunks: int, *, whole: bool = False) -> NDArray[np
 
 
 def own_chunk_sizes(parts: NDArray[np.float64], chunks: int) -> NDArray[np.float64]:
-    """Return the chunk sizes when each rank's part is split into the same number of chunks.
+    """Split each rank's shard into the same number of equal chunks, and return their sizes.
 
     Parameters
     ----------
@@ -256,17 +266,18 @@ def own_chunk_sizes(parts: NDArray[np.float64], chunks: int) -> NDArray[np.float
 
 
 def check_rows(name: str, rows: int, ranks: int) -> None:
-    """Reject a schedule that is too large to store, before it is built."""
+    """Raise an error if a schedule with *rows* transfers would be too large to store."""
     if rows > MAX_TRANSFERS:
         raise ScheduleError(
-            f'{name}: {rows:,} transfers over {ranks:,} ranks exceed the limit of '
-            f'{MAX_TRANSFERS:,}; use fewer ranks or segments, or a tree'
+            f'{name}: The schedule has {rows:,} transfers over {ranks:,} ranks, which exceeds '
+            f'the limit of {MAX_TRANSFERS:,}. Use fewer ranks or segments, or a tree '
+            'algorithm.'
         )
-    refuse_above(IN_USE * rows, f'{name} over {ranks:,} ranks')
+    refuse_above(BYTES_PER_TRANSFER * rows, f'{name} over {ranks:,} ranks')
 
 
 def _assemble(name: str, steps: Steps) -> Schedule:
-    """Fill the columns of a schedule step by step, without any other full-size copy."""
+    """Collect lazily generated steps into a `Schedule`, without making intermediate copies."""
     check_rows(name, steps.rows, steps.ranks)
     columns = {name: np.empty(steps.rows, np.int32) for name in ('step', *COLUMNS[:-1])}
     reduce = np.empty(steps.rows, np.bool_)
@@ -282,7 +293,9 @@ def _assemble(name: str, steps: Steps) -> Schedule:
 
 
 def repeated_steps(steps: Steps) -> Iterator[tuple[int, Transfers]]:
-    """Merge consecutive steps that differ only in which chunks they carry, as those of a ring do.
+    """Yield each run of consecutive steps with the same communication pattern, and its length.
+
+    Such steps differ only in which chunks they carry, like the steps of a ring.
 
     Yields
     ------
@@ -310,7 +323,7 @@ def repeated_steps(steps: Steps) -> Iterator[tuple[int, Transfers]]:
 
 
 def same_pattern(one: Transfers, other: Transfers) -> bool:
-    """Whether two steps differ at most in which chunks they carry."""
+    """Return whether two steps are identical except for the chunks that they carry."""
     pairs = (
         (getattr(one, name), getattr(other, name)) for name in COLUMNS if name != 'first_chunk'
     )
@@ -318,7 +331,7 @@ def same_pattern(one: Transfers, other: Transfers) -> bool:
 
 
 def steps_of(schedule: Schedule | Steps) -> Steps:
-    """Return a schedule as a sequence of steps, whether it is stored or generated lazily."""
+    """Convert a stored or lazily generated schedule to `Steps`."""
     if isinstance(schedule, Steps):
         return schedule
     columns = [getattr(schedule, name) for name in COLUMNS]
@@ -331,30 +344,37 @@ def steps_of(schedule: Schedule | Steps) -> Steps:
 
 
 def _check(schedule: Schedule) -> None:
-    """Reject inconsistent columns, naming the first invalid row."""
+    """Validate the columns of a schedule, and report the first invalid row."""
     columns = [getattr(schedule, name) for name in ('step', *COLUMNS)]
     if {column.shape for column in columns} != {(len(schedule.step),)}:
-        raise ScheduleError('schedule: all columns must be one-dimensional and of equal length')
+        raise ScheduleError('schedule: All columns must be one-dimensional and of equal length.')
     if schedule.ranks < 1 or schedule.chunks < 1:
         raise ScheduleError(
-            f'schedule: ranks(={schedule.ranks}) and chunks(={schedule.chunks}) must be >= 1'
+            f'schedule: `ranks` and `chunks` must be at least 1, found {schedule.ranks} and '
+            f'{schedule.chunks}.'
         )
     for begin in range(0, len(schedule), _BLOCK_ROWS):
         rows = slice(begin, begin + _BLOCK_ROWS)
-        for what, wrong in _faults(schedule, rows):
-            if wrong.any():
-                raise ScheduleError(f'schedule: row {begin + int(np.argmax(wrong))}: {what}')
+        for message, invalid in _row_checks(schedule, rows):
+            if invalid.any():
+                raise ScheduleError(f'schedule: row {begin + int(np.argmax(invalid))}: {message}')
 
 
-def _faults(schedule: Schedule, rows: slice) -> Iterator[tuple[str, Booleans]]:
-    """Yield each error message with a mask of the rows in the block that it applies to."""
+def _row_checks(schedule: Schedule, rows: slice) -> Iterator[tuple[str, Booleans]]:
+    """Yield an error message and a mask of the offending rows for each validity check."""
     ranks, chunks = schedule.ranks, schedule.chunks
     source, target = schedule.source[rows], schedule.target[rows]
     first, count = schedule.first_chunk[rows], schedule.count[rows]
     before = schedule.step[rows.start - 1 : rows.start] if rows.start else np.zeros(1, np.int32)
-    yield 'steps must ascend from 0', np.diff(schedule.step[rows], prepend=before) < 0
+    yield (
+        '`step` must start at 0 or later and must not decrease.',
+        np.diff(schedule.step[rows], prepend=before) < 0,
+    )
     for name, rank in (('source', source), ('target', target)):
-        yield f'{name} must be in 0..{ranks - 1}', (rank < 0) | (rank >= ranks)
-    yield 'source and target must differ', source == target
-    yield 'count must be >= 1', count < 1
-    yield f'its chunks must lie in 0..{chunks - 1}', (first < 0) | (first > chunks - count)
+        yield f'`{name}` must be between 0 and {ranks - 1}.', (rank < 0) | (rank >= ranks)
+    yield '`source` and `target` must differ.', source == target
+    yield '`count` must be at least 1.', count < 1
+    yield (
+        f'The chunk indices must be between 0 and {chunks - 1}.',
+        (first < 0) | (first > chunks - count),
+    )

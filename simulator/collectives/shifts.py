@@ -1,4 +1,7 @@
-"""All-reduces based on cyclic shifts: in shift s, each rank sends to the rank s ahead."""
+"""All-reduce algorithms in which every rank sends directly to every other rank.
+
+The transfers are ordered by cyclic shift: in shift s, rank r sends to rank r + s (mod m).
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,9 @@ Integers = NDArray[np.int32]
 def predict_all_to_all(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
 ) -> Prediction:
-    """Predict alpha + (m-1) n beta; each rank sends (m-1) n bytes.
+    """Predict the time and traffic of an all-to-all all-reduce.
+
+    The time is alpha + (m-1) n beta, and each rank sends (m-1) n bytes.
 
     Examples
     --------
@@ -37,7 +42,9 @@ def predict_all_to_all(
 @CollectiveProperties(predict=predict_all_to_all)
 @assembled
 def all_to_all(ranks: Ranks) -> Steps:
-    """Send each rank's whole vector to all others at once: minimum latency, maximum traffic.
+    """All-to-all all-reduce: every rank sends its whole vector to all other ranks at once.
+
+    This has the lowest latency and the highest traffic.
 
     Parameters
     ----------
@@ -63,7 +70,9 @@ def all_to_all(ranks: Ranks) -> Steps:
 def predict_round_robin(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
 ) -> Prediction:
-    """Predict (m-1)(alpha + n beta); each rank sends (m-1) n bytes.
+    """Predict the time and traffic of a round-robin all-reduce.
+
+    The time is (m-1)(alpha + n beta), and each rank sends (m-1) n bytes.
 
     Examples
     --------
@@ -78,7 +87,7 @@ def predict_round_robin(
 @CollectiveProperties(predict=predict_round_robin)
 @assembled
 def round_robin(ranks: Ranks) -> Steps:
-    """Send each rank's whole vector to all others, one receiver per step.
+    """Round-robin all-reduce: every rank sends its whole vector to one other rank per step.
 
     Ranks always send their original input. Some authors use the name round-robin for `direct`.
 
@@ -105,7 +114,9 @@ def round_robin(ranks: Ranks) -> Steps:
 def predict_direct(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
 ) -> Prediction:
-    """Predict 2 alpha + 2 (m-1)/m n beta; each rank sends 2(m-1) n/m bytes.
+    """Predict the time and traffic of a direct all-reduce.
+
+    The time is 2 alpha + 2 (m-1)/m n beta, and each rank sends 2(m-1) n/m bytes.
 
     Examples
     --------
@@ -121,7 +132,7 @@ def predict_direct(
 @CollectiveProperties(predict=predict_direct)
 @assembled
 def direct(ranks: Ranks) -> Steps:
-    """Reduce-scatter in one direct all-to-all step, then all-gather in a second one.
+    """Direct all-reduce: a reduce-scatter and an all-gather, each in a single all-to-all step.
 
     This has the traffic of the ring in only two steps, but all pairs communicate at once.
 
@@ -149,7 +160,9 @@ def direct(ranks: Ranks) -> Steps:
 def all_at_once(
     m: int, chunk: Literal['whole', 'source', 'target'] = 'whole'
 ) -> Iterator[Transfers]:
-    """Yield one step in which every rank sends to all others; none for a single rank.
+    """Yield a single step in which every rank sends to all other ranks.
+
+    Nothing is yielded if there is only one rank.
 
     Parameters
     ----------
@@ -169,7 +182,10 @@ def all_at_once(
 
 
 def _shifts(m: int) -> Iterator[tuple[np.ndarray, np.ndarray]]:
-    """Yield the sources and targets of each of the m - 1 shifts, as int32 arrays (m,)."""
+    """Yield the source and target ranks for each of the m - 1 cyclic shifts.
+
+    Both are int32 arrays of shape (m,).
+    """
     source = np.arange(m, dtype=np.int32)
     for shift in range(1, m):
         yield source, np.roll(source, -shift)

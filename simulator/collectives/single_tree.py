@@ -1,4 +1,4 @@
-"""Single-tree collectives: reduce, broadcast, and their combination into an all-reduce."""
+"""Tree-based reduce, broadcast and all-reduce."""
 
 from __future__ import annotations
 
@@ -32,9 +32,10 @@ def predict_tree(
     overlap: bool = False,
     root: int = 0,
 ) -> Prediction:
-    """Predict 2 ceil(log2 m)(alpha + n beta) for a binomial tree, and 2(m-1) n bytes in total.
+    """Predict the time and traffic of a tree all-reduce.
 
-    A chain in s segments takes 2(m + s - 2)(alpha + n beta/s).
+    A binomial tree takes 2 ceil(log2 m)(alpha + n beta), and a chain with s segments takes 2(m + s
+    - 2)(alpha + n beta/s). The total traffic is 2(m-1) n bytes.
 
     Examples
     --------
@@ -60,7 +61,7 @@ def tree(
     overlap: bool = False,
     root: Root = 0,
 ) -> Schedule:
-    """Reduce up a tree to its root, then broadcast the sum back down.
+    """Tree all-reduce: reduce up a tree to its root, then broadcast the sum back down.
 
     Parameters
     ----------
@@ -113,7 +114,9 @@ def predict_reduce(
     segments: int | None = None,
     root: int = 0,
 ) -> Prediction:
-    """Predict ceil(log2 m)(alpha + n beta) for a binomial tree, and (m-1) n bytes in total.
+    """Predict the time and traffic of a tree reduce.
+
+    A binomial tree takes ceil(log2 m)(alpha + n beta). The total traffic is (m-1) n bytes.
 
     Examples
     --------
@@ -132,7 +135,7 @@ def predict_reduce(
 def reduce(
     ranks: Ranks, *, shape: Shape = 'binomial', segments: Segments | None = None, root: Root = 0
 ) -> Schedule:
-    """Sum all vectors on one rank.
+    """Sum the vectors of all ranks onto the root rank.
 
     Parameters
     ----------
@@ -180,7 +183,9 @@ def predict_broadcast(
     segments: int | None = None,
     root: int = 0,
 ) -> Prediction:
-    """Predict ceil(log2 m)(alpha + n beta) for a binomial tree, and (m-1) n bytes in total.
+    """Predict the time and traffic of a tree broadcast.
+
+    A binomial tree takes ceil(log2 m)(alpha + n beta). The total traffic is (m-1) n bytes.
 
     Examples
     --------
@@ -200,7 +205,7 @@ def predict_broadcast(
 def broadcast(
     ranks: Ranks, *, shape: Shape = 'binomial', segments: Segments | None = None, root: Root = 0
 ) -> Schedule:
-    """Copy the vector of one rank to all the others.
+    """Copy the vector of the root rank to all other ranks.
 
     Parameters
     ----------

@@ -1,4 +1,7 @@
-"""Execute schedules in simulated time. Each rank enters and leaves a call independently."""
+"""Execute collective schedules in simulated time.
+
+Each rank enters and leaves a collective call independently.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ __all__ = ['Call', 'Group']
 
 
 class Call:
-    """One call of a collective, which each rank enters once.
+    """A single invocation of a collective operation, shared by all participating ranks.
 
     Attributes
     ----------
@@ -47,11 +50,11 @@ class Call:
         self._devices = np.array(devices, np.int64)
         self._tag = tag
         self._pieces = in_pieces(schedule)
-        self._to_come = len(schedule)  # transfers not yet submitted to the fabric
-        self._laid = 0  # pieces submitted
+        self._unsubmitted = len(schedule)  # transfers not yet submitted to the fabric
+        self._submitted = 0  # pieces submitted
         self._offsets: NDArray[np.float64] = np.zeros(1)
         self._by_row = False
-        self._pieces_laid: list[Launched] = []
+        self._launched: list[Launched] = []
         self._exits = [Completion(cluster.clock) for _ in devices]
         self._entries: NDArray[np.int64] = np.empty(0, np.int64)
         self.number: int | None = None
@@ -62,30 +65,32 @@ class Call:
         self._inside = schedule.ranks  # ranks that have not left
 
     def launch(self, sizes: NDArray[np.float64], *, by_row: bool = False) -> None:
-        """Submit the schedule to the fabric, with chunks of *sizes* (chunks,) bytes.
+        """Submit the transfers of this call to the network simulator.
 
-        If *by_row* is true, *sizes* (rows,) are the bytes of each transfer. This requires a
-        schedule that is not streamed.
+        *sizes* holds the bytes of each chunk, with shape (chunks,). If *by_row* is true, it holds
+        the bytes of each transfer instead, with shape (rows,). This requires a schedule that is not
+        streamed.
 
-        A streamed schedule is kept two pieces ahead of the fastest rank, which therefore never
-        waits for one. Pieces that all ranks have finished are discarded.
+        A streamed schedule is submitted in batches of steps (pieces). It is kept two pieces ahead
+        of the fastest rank, so that rank never waits for a piece. Pieces that all ranks have
+        finished are discarded.
         """
         self._offsets = np.concatenate([[0.0], np.cumsum(sizes)])
         self._by_row = by_row
-        self._lay()
-        if self._to_come:
-            self._lay()
+        self._submit_piece()
+        if self._unsubmitted:
+            self._submit_piece()
         for rank in self.contributions:
             self._open(rank)
 
     def abandon(self) -> None:
-        """Abort the call: cancel its transfers, so that no rank completes it."""
-        for piece in self._pieces_laid:
+        """Abort the call by canceling its transfers, so that no rank completes it."""
+        for piece in self._launched:
             self._fabric.abandon(self._clock.now, piece)
             self._clock.forget(piece.exits.tolist())
 
     def enter(self, rank: int, contribution: Any) -> Event:
-        """Let *rank* enter the call now, and return the event of its exit."""
+        """Start the collective on *rank* and return an event that fires when it completes."""
         self.contributions[rank] = contribution
         self.entered[rank] = self._clock.now
         if self.number is not None:
@@ -101,46 +106,48 @@ class Call:
 
     @property
     def by_rank(self) -> list[Any]:
-        """The contributions, by rank."""
+        """The inputs of the ranks that have entered the call, sorted by rank."""
         return [self.contributions[rank] for rank in sorted(self.contributions)]
 
     @property
     def complete(self) -> bool:
-        """Whether every rank has left."""
+        """Whether every rank has completed the call."""
         return not self._inside
 
     @property
     def staying(self) -> list[int]:
-        """Ranks that have entered and not left."""
+        """The ranks that have entered the call but not yet completed it."""
         return [r for r, t in enumerate(self.entered) if not np.isnan(t) and np.isnan(self.left[r])]
 
-    def _lay(self) -> None:
-        """Submit the next piece to the fabric, chained after the previous one."""
-        columns, before = next(self._pieces), self._pieces_laid[-1:]
+    def _submit_piece(self) -> None:
+        """Submit the next batch of steps to the fabric, to run after the previous batch."""
+        columns, before = next(self._pieces), self._launched[-1:]
         if self._by_row:  # each row is a chunk of its own
             rows = np.arange(len(columns[0]), dtype=np.int32)
             columns = (*columns[:3], rows, np.ones_like(rows), columns[5])
-        self._to_come -= len(columns[0])
-        more = self._to_come > 0
+        self._unsubmitted -= len(columns[0])
+        more = self._unsubmitted > 0
         place = (self._offsets, self._devices)
         piece = self._fabric.launch(columns, *place, tag=self._tag, more=more)
         self.number = self._cluster.tracer.launched(piece.first_task, len(columns[0]), self.number)
-        self._pieces_laid.append(piece)
-        self._laid += 1
+        self._launched.append(piece)
+        self._submitted += 1
         if before:
             self._fabric.chain(self._clock.now, before[0].exits, piece.entries)
         else:
             self._entries = piece.entries
         if more:
-            self._clock.on_each_opening(piece.exits.tolist(), partial(self._passed, self._laid))
+            self._clock.on_each_opening(
+                piece.exits.tolist(), partial(self._on_piece_done, self._submitted)
+            )
             return
         for gate, leaving in zip(piece.exits.tolist(), self._exits, strict=True):
             self._clock.opening(gate, leaving)
 
-    def _passed(self, piece: int, _: Event) -> None:
-        """Handle a rank's completion of a *piece*; the first one triggers the next submission."""
-        if self._to_come and self._laid < piece + 2:
-            self._lay()
+    def _on_piece_done(self, piece: int, _: Event) -> None:
+        """Submit another batch of steps when the first rank finishes batch number *piece*."""
+        if self._unsubmitted and self._submitted < piece + 2:
+            self._submit_piece()
 
     def _leave(self, rank: int) -> None:
         self.left[rank] = self._clock.now
@@ -148,7 +155,7 @@ class Call:
 
 
 class PipelinedCall(Call):
-    """A call of the `auto` all-reduce. Its flows start after the last rank has entered."""
+    """A call of the `auto` all-reduce, whose flows start after the last rank has entered."""
 
     def __init__(
         self,
@@ -189,7 +196,9 @@ class PipelinedCall(Call):
 
 
 class Group:
-    """A group of devices that run collectives together, with calls matched in order.
+    """A process group: a set of devices that run collectives together.
+
+    The calls of different ranks are matched in the order in which they are made.
 
     Parameters
     ----------
@@ -232,7 +241,7 @@ class Group:
         *,
         by_row: bool = False,
     ) -> tuple[Call, Event]:
-        """Enter *rank* into its next collective call.
+        """Start the next collective call on *rank*.
 
         Parameters
         ----------
@@ -262,11 +271,14 @@ class Group:
         if callable(sizes) and len(call.contributions) == self.schedule.ranks:
             call.launch(sizes(call), by_row=by_row)
         assert event.callbacks is not None  # noqa: S101 - as in Call.enter
-        event.callbacks.append(lambda _: self._forget())
+        event.callbacks.append(lambda _: self._drop_completed())
         return call, event
 
     def abandon(self) -> None:
-        """Abort all running calls. The next call of any rank starts a new one for all."""
+        """Abort all running calls of this group.
+
+        The next call by any rank starts a new collective for all ranks.
+        """
         for call in self.running:
             call.abandon()
         self._first += len(self.running)
@@ -274,7 +286,10 @@ class Group:
         self.running.clear()
 
     def diagnosis(self) -> Iterator[str]:
-        """Describe the ranks that are blocked in a call, and those that have not entered it."""
+        """Yield a description of each rank that is blocked in a call, for deadlock reports.
+
+        Each description also lists the ranks that have not entered the call.
+        """
         for call in self.running:
             absent = [r for r, entered in enumerate(call.entered) if np.isnan(entered)]
             missing = f', which ranks {absent} have not entered' if absent else ''
@@ -285,7 +300,7 @@ class Group:
                     f'since {call.entered[rank]:.6g} s{missing}'
                 )
 
-    def _forget(self) -> None:
+    def _drop_completed(self) -> None:
         while self.running and self.running[0].complete:
             del self.running[0]
             self._first += 1

@@ -1,4 +1,4 @@
-"""2D-torus all-reduce: rings along the rows of a grid, then its columns, then its rows again."""
+"""2D-torus all-reduce, which runs rings along the rows and columns of a grid of ranks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ def predict_torus_2d(
     *,
     rows: int | None = None,
 ) -> Prediction:
-    """Predict 2(r-1 + c-1) alpha + 2 (m-1)/m n beta; each rank sends 2(m-1) n/m bytes.
+    """Predict the time and traffic of a 2D-torus all-reduce.
+
+    With r rows and c columns, the time is 2(r-1 + c-1) alpha + 2 (m-1)/m n beta. Each rank sends
+    2(m-1) n/m bytes.
 
     Examples
     --------
@@ -44,10 +47,10 @@ def predict_torus_2d(
 @CollectiveProperties(predict=predict_torus_2d)
 @assembled
 def torus_2d(ranks: Ranks, *, rows: Annotated[int, Ge(1)] | None = None) -> Steps:
-    """Reduce-scatter around each row, all-reduce around each column, all-gather around each row.
+    """2D-torus all-reduce: reduce-scatter in rows, all-reduce in columns, then all-gather in rows.
 
-    This has the bandwidth of the ring with far fewer steps. On a torus of the same shape, all
-    transfers are between neighbors. Ranks fill the grid row by row.
+    Each phase uses rings. This has the bandwidth of a single ring with far fewer steps. On a torus
+    of the same shape, all transfers are between neighbors. Ranks fill the grid row by row.
 
     Parameters
     ----------
@@ -84,16 +87,24 @@ def torus_2d(ranks: Ranks, *, rows: Annotated[int, Ge(1)] | None = None) -> Step
 
 
 def grid_rows(m: int, rows: int | None) -> int:
-    """Return *rows* after validating it, or the row count of the most nearly square grid."""
+    """Return the number of rows in the grid of *m* ranks.
+
+    If *rows* is given, it is validated and returned. Otherwise the grid is as square as possible.
+    """
     if rows is None:
         return max(r for r in range(1, isqrt(m) + 1) if m % r == 0)
     if rows < 1 or m % rows:
-        raise ScheduleError(f'torus_2d: rows(={rows}) must divide the number of ranks, {m}')
+        raise ScheduleError(
+            f'torus_2d: `rows` must divide the number of ranks ({m}), found {rows}.'
+        )
     return rows
 
 
 def _rows_columns_rows(r: int, c: int) -> Iterator[Transfers]:
-    """Yield the steps for a vector of c blocks (one per column) of r chunks (one per row)."""
+    """Yield the steps of a 2D-torus all-reduce on a grid with *r* rows and *c* columns.
+
+    The vector consists of c blocks (one per column) of r chunks (one per row).
+    """
     rank = np.arange(r * c, dtype=np.int32)
     row, column = np.divmod(rank, np.int32(c))
     right = row * c + (column + 1) % c

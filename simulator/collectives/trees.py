@@ -65,7 +65,7 @@ class Tree(NamedTuple):
         return self.depth + (segments - 1) * self.period if self.depth else 0
 
     def fitting(self, length: float | None, unknown: int = 1) -> int:
-        """Return the number of segments that minimizes the time for a vector.
+        """Return the number of pipeline segments that minimizes the time to send a vector.
 
         s segments take (depth + (s - 1) period)(alpha + n beta / s), which is minimal at s^2 =
         (depth / period - 1) n beta / alpha.
@@ -93,12 +93,12 @@ class Tree(NamedTuple):
         return min((near, near + 1), key=lambda s: self.steps(s) * (1 + length / s))
 
     def played_by(self, members: Integers) -> Tree:
-        """Return the same tree with its ranks relabeled by *members* (m,)."""
+        """Return a copy of the tree in which rank i is replaced by ``members[i]``."""
         return self._replace(child=members[self.child], parent=members[self.parent])
 
 
 def plant(shape: Shape, m: int, root: int = 0) -> Tree:
-    """Return the tree of a *shape* over *m* ranks.
+    """Build a tree of the given *shape* over *m* ranks.
 
     Parameters
     ----------
@@ -109,7 +109,7 @@ def plant(shape: Shape, m: int, root: int = 0) -> Tree:
     m : int
         Number of ranks.
     root : int
-        The other ranks follow it in cyclic order.
+        The root rank. The other ranks follow it in cyclic order.
 
     Returns
     -------
@@ -126,25 +126,33 @@ def plant(shape: Shape, m: int, root: int = 0) -> Tree:
 
 
 def up(tree: Tree, segments: int, chunk: int = 0, after: int = 0) -> Columns:
-    """Reduce along *tree*, starting in step *after*. Segment s is chunk *chunk* + s."""
+    """Return the transfers of a pipelined reduce from the leaves of *tree* to its root.
+
+    The reduce starts in step *after*. Segment s is chunk *chunk* + s.
+    """
     first = tree.first + np.int32(after)
     return _pipelined(tree.child, tree.parent, first, tree.period, segments, chunk, reduce=True)
 
 
 def down(tree: Tree, segments: int, chunk: int = 0, after: int = 0, depth: int = 0) -> Columns:
-    """Broadcast along *tree*, as the reverse of an `up` that takes *depth* steps."""
+    """Return the transfers of a pipelined broadcast from the root of *tree* to its leaves.
+
+    The broadcast is the reverse of a reduce (see `up`) that takes *depth* steps.
+    """
     first = np.int32(after + (depth or tree.depth) - 1) - tree.first
     return _pipelined(tree.parent, tree.child, first, tree.period, segments, chunk, reduce=False)
 
 
 def chain(m: int) -> Tree:
-    """Return the chain m - 1, ..., 1, 0."""
+    """Build a chain of *m* ranks, in which the parent of rank i is rank i - 1."""
     child = np.arange(1, m, dtype=np.int32)
     return Tree(child, child - 1, np.int32(m - 1) - child, 1)
 
 
 def with_parity(child: Integers, parent: Integers, colour: Integers, height: Integers) -> Integers:
-    """Return each edge's earliest start step (``first``) whose parity matches its *colour*.
+    """Return the earliest step in which each tree edge can send its first segment.
+
+    Edges of color 0 send only in even steps, and edges of color 1 only in odd steps.
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""A cost model of pipelined collectives, and the choice between a ring and a tree as in NCCL.
+"""A cost model for pipelined collectives that chooses between ring and tree as NCCL does.
 
 Every function also accepts NumPy arrays in place of numbers, including the constants of the
 profile. Calibration uses this to evaluate many candidate profiles at once.
@@ -22,11 +22,11 @@ NVLINK_LATENCY = 2e-6
 RING_CHUNK_BYTES = 2**16
 """Chunk size at which a ring step costs half of the profile's `ring_step_seconds`."""
 SWITCH_REDUCTION_GPUS = 5
-"""NVSwitch reduces in the switch (NVLS) from this group size on."""
+"""Minimum group size at which NVSwitch performs the reduction in the switch (NVLS)."""
 
 
 class Volume(NamedTuple):
-    """Communication volume: intra-node bytes per GPU, inter-node bytes per node, and latency."""
+    """The intra-node bytes per GPU, inter-node bytes per node and latency of a collective."""
 
     inside: Numbers = 0.0
     across: Numbers = 0.0
@@ -62,7 +62,10 @@ class Links(NamedTuple):
 
 
 def hop_seconds(route_latency: Numbers, leaves_node: Numbers, profile: DeviceProfile) -> Numbers:
-    """Return the time of one hop. The measured hop times already include a typical route."""
+    """Return the latency of one hop between neighboring GPUs, in seconds.
+
+    The measured hop times in the profile already include the latency of a typical route.
+    """
     inside = profile.intra_node_hop_seconds + np.maximum(route_latency - NVLINK_LATENCY, 0.0)
     return np.where(leaves_node, np.maximum(route_latency, profile.hop_seconds), inside)
 
@@ -74,7 +77,10 @@ def regular_links(
     network_bandwidth: Numbers,
     profile: DeviceProfile,
 ) -> Links:
-    """Return the links of a group with *per_node* members in each node and a NIC for each GPU."""
+    """Return the link parameters of a GPU group that is spread evenly over its nodes.
+
+    Each node has *per_node* members of the group and one NIC per GPU.
+    """
     nodes = members / per_node
     spans = nodes > 1
     inside_share = np.where(spans, 1 - 1 / per_node, members > 1)
@@ -113,7 +119,7 @@ def call_volume(
 def call_seconds(
     is_all_reduce: Numbers, size: Numbers, links: Links, profile: DeviceProfile
 ) -> Numbers:
-    """Return the time of one call with the faster algorithm on an idle network."""
+    """Return the duration of a collective on an idle network, using the faster of ring and tree."""
     return links.seconds(call_volume(is_all_reduce, size, links, profile))
 
 
@@ -122,7 +128,7 @@ def _depth(nodes: Numbers) -> Numbers:
 
 
 def _startup(phases: Numbers, size: Numbers, links: Links, profile: DeviceProfile) -> Numbers:
-    """Return the cost of a call plus the time to fill the pipeline within a node."""
+    """Return the fixed overhead of a call plus the time to fill the intra-node pipeline."""
     fill = phases * profile.intra_node_fill_seconds * np.sqrt(size / 2**20)
     return profile.call_seconds + fill * (links.nodes == 1)
 
@@ -140,7 +146,10 @@ def _ring(is_all_reduce: Numbers, size: Numbers, links: Links, profile: DevicePr
 
 
 def _tree(size: Numbers, links: Links, profile: DeviceProfile) -> Volume:
-    """Return the volume of a double binary tree between nodes with a chain inside each node."""
+    """Return the communication volume of a tree all-reduce.
+
+    The nodes form a double binary tree, and the GPUs within each node form a chain.
+    """
     across = np.minimum(links.nodes - 1, 2) * size
     # Each level stores and forwards one chunk, and chunks grow with the message up to a limit.
     forwarding = profile.tree_fill_seconds * size / (size + profile.tree_fill_bytes)

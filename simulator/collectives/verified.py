@@ -1,4 +1,7 @@
-"""Verify a schedule's postcondition by replaying it on bit sets of contributions."""
+"""Verify that a schedule correctly implements its collective operation.
+
+The schedule is replayed on bit sets that record which ranks have contributed to each chunk.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,9 @@ Bits = NDArray[np.uint64]
 
 
 def an_all_reduce(result: Any, ranks: Ranks) -> str | None:
-    """Check that *result* is an all-reduce schedule; return what was expected, or None.
+    """Check that a plug-in's *result* is a correct all-reduce schedule for *ranks*.
+
+    Returns None if it is, and otherwise a description of the expected result.
 
     Examples
     --------
@@ -35,14 +40,14 @@ def an_all_reduce(result: Any, ranks: Ranks) -> str | None:
     try:
         verify(result)
     except ScheduleError as error:
-        return f'a Schedule that leaves the sum on every rank; {error}'
+        return f'a Schedule that leaves the sum on every rank ({str(error).removesuffix(".")})'
     return None
 
 
 def verify(
     schedule: Schedule, postcondition: Postcondition = 'all_reduce', *, root: int = 0
 ) -> None:
-    """Replay *schedule* on sets of contributions, and check the final state of each rank.
+    """Check that every rank holds the correct data after *schedule* has run.
 
     Parameters
     ----------
@@ -77,12 +82,13 @@ def verify(
     >>> once = ring(Ranks(2))
     >>> verify(replace(once, reduce=np.ones(4, bool)))
     Traceback (most recent call last):
-    simulator.errors.ScheduleError: row 2, step 1: rank 1 adds chunk 0 from rank 0 but holds ...
+    simulator.errors.ScheduleError: row 2, step 1: Rank 1 adds chunk 0 from rank 0, but ...
     """
     ranks, chunks = schedule.ranks, schedule.chunks
     if postcondition in ('reduce_scatter', 'all_gather') and chunks % ranks:
         raise ScheduleError(
-            f'{postcondition}: {chunks} chunks cannot be divided equally among {ranks} ranks'
+            f'{postcondition}: The number of chunks must be a multiple of the number of '
+            f'ranks, found {chunks} chunks and {ranks} ranks.'
         )
     words = -(-ranks // 64)
     width = max(1, min(chunks, _BLOCK_WORDS // (ranks * words)))
@@ -93,9 +99,12 @@ def verify(
 
 
 def _contributions(schedule: Schedule, block: range) -> Bits:
-    """Replay the chunks of *block*; return the final contributions, (ranks * block, words)."""
+    """Return the set of ranks that have contributed to each chunk in *block* after the last step.
+
+    The sets are bit sets in an array of shape (ranks * len(block), words).
+    """
     ranks, width = schedule.ranks, len(block)
-    own = np.repeat(_singles(ranks), width, axis=0)
+    own = np.repeat(_singleton_sets(ranks), width, axis=0)
     held = own.copy()
     for rounds in replay(schedule, block.start, block.stop):
         # All rounds of a step must read the state from before the step.
@@ -110,8 +119,11 @@ def _contributions(schedule: Schedule, block: range) -> Bits:
     return held
 
 
-def _singles(ranks: int) -> Bits:
-    """Return the singleton set of each rank, shape (ranks, words)."""
+def _singleton_sets(ranks: int) -> Bits:
+    """Return one bit set per rank that contains only that rank.
+
+    The result has shape (ranks, words).
+    """
     rank = np.arange(ranks)
     bits = np.zeros((ranks, -(-ranks // 64)), np.uint64)
     bits[rank, rank // 64] = np.uint64(1) << (rank % 64).astype(np.uint64)
@@ -123,38 +135,38 @@ def _report_double(schedule: Schedule, transfers: Round, block: range, both: Bit
     row = transfers.row[first]
     chunk = block[transfers.target[first] % len(block)]
     raise ScheduleError(
-        f'row {row}, step {schedule.step[row]}: rank {schedule.target[row]} adds chunk '
-        f'{chunk} from rank {schedule.source[row]} but holds the contributions of '
-        f'{_named(both[first])} already'
+        f'row {row}, step {schedule.step[row]}: Rank {schedule.target[row]} adds chunk '
+        f'{chunk} from rank {schedule.source[row]}, but already holds the contributions of '
+        f'{_format_ranks(both[first])}.'
     )
 
 
 def _check_end(
     schedule: Schedule, held: Bits, block: range, postcondition: Postcondition, root: int
 ) -> None:
-    """Compare the final state of the replay with the postcondition."""
+    """Check that the final contributions to each chunk satisfy the postcondition."""
     ranks, width = schedule.ranks, len(block)
     rank, chunk = np.divmod(np.arange(ranks * width), width)
     owner = (chunk + block.start) // max(1, schedule.chunks // ranks)
-    singles = _singles(ranks)
+    singles = _singleton_sets(ranks)
     if postcondition == 'broadcast':
-        wanted = singles[np.full_like(owner, root)]
+        expected = singles[np.full_like(owner, root)]
     elif postcondition == 'all_gather':
-        wanted = singles[owner]
+        expected = singles[owner]
     else:
-        wanted = np.bitwise_or.reduce(singles, axis=0)[None, :]
+        expected = np.bitwise_or.reduce(singles, axis=0)[None, :]
     bound = {'reduce': rank == root, 'reduce_scatter': rank == owner}.get(postcondition, rank >= 0)
-    wrong = (held != wanted).any(axis=1) & bound
-    if wrong.any():
-        cell = int(np.flatnonzero(wrong)[0])
+    mismatch = (held != expected).any(axis=1) & bound
+    if mismatch.any():
+        cell = int(np.flatnonzero(mismatch)[0])
         raise ScheduleError(
-            f'{postcondition}: rank {rank[cell]}, chunk {chunk[cell] + block.start}: ends '
-            f'with the contributions of {_named(held[cell])}, expected '
-            f'{_named(wanted[cell % len(wanted)])}'
+            f'{postcondition}: rank {rank[cell]}, chunk {chunk[cell] + block.start}: Expected '
+            f'the contributions of {_format_ranks(expected[cell % len(expected)])}, found those of '
+            f'{_format_ranks(held[cell])}.'
         )
 
 
-def _named(bits: Bits) -> str:
+def _format_ranks(bits: Bits) -> str:
     """Format a set of ranks, abbreviated if it is large."""
     ranks = [int(r) for r in np.flatnonzero(np.unpackbits(bits.view(np.uint8), bitorder='little'))]
     shown = ', '.join(map(str, ranks[:12]))

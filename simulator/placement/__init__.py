@@ -1,4 +1,4 @@
-"""Operation graphs, their placement on devices, and simulated execution.
+"""Operation graphs, their placement on devices, and their simulated execution.
 
 Graphs, placements and schedulers are registered in `simulator.registry`. A scheduler orders the
 operations on a device. Usage from Python::

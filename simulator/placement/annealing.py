@@ -1,4 +1,7 @@
-"""Placement by simulated annealing: a strong baseline that needs many simulated executions."""
+"""Device placement by simulated annealing.
+
+This is a strong baseline, but it requires many simulated executions.
+"""
 
 from __future__ import annotations
 
@@ -80,7 +83,7 @@ def _initial_placement(
     PlacementError
         If no candidate fits.
     """
-    found: list[tuple[float, Placement]] = []
+    candidates: list[tuple[float, Placement]] = []
     errors: list[PlacementError] = []
     for place in [start] if start else list(STARTS.values())[::-1][:executions]:
         try:
@@ -88,17 +91,20 @@ def _initial_placement(
         except PlacementError as error:
             errors.append(error)
         else:
-            found.append((problem.simulated(placement), placement))
-    if not found:
+            candidates.append((problem.simulated(placement), placement))
+    if not candidates:
         raise errors[0]
-    seconds, best = min(found, key=lambda pair: pair[0])
-    return best, seconds, len(found)
+    seconds, best = min(candidates, key=lambda pair: pair[0])
+    return best, seconds, len(candidates)
 
 
 def _random_move(
     problem: Problem, place: Placement, rng: np.random.Generator, neighbours: float
 ) -> Placement | None:
-    """Return *place* with one unit moved, or None if the move is not feasible."""
+    """Move a random colocation group or single operation to another device.
+
+    Returns the new placement, or None if the move is not feasible.
+    """
     members = problem.members[int(rng.integers(problem.units))]
     device = int(rng.integers(len(problem.platform)))
     if rng.random() < neighbours:

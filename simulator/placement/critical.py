@@ -63,17 +63,20 @@ def critical_path(execution: Execution) -> list[Link]:
 
 
 def _step(execution: Execution, operation: int, before: int) -> tuple[list[Link], int]:
-    """Return the links of *operation*, latest first, and the preceding operation on the path."""
+    """Follow the critical path backward through one operation.
+
+    Returns the path entries for *operation*, latest first, and the preceding operation on the path.
+    """
     start, end = float(execution.start[operation]), float(execution.end[operation])
     device = int(execution.placement[operation])
     edges = execution.problem.graph.predecessors
-    own = edges.edges[edges.first[operation] : edges.first[operation + 1]]
-    ready = float(execution.arrival[own].max(initial=0.0))
+    incoming = edges.edges[edges.first[operation] : edges.first[operation + 1]]
+    ready = float(execution.arrival[incoming].max(initial=0.0))
     if before >= 0 and execution.end[before] > ready:
         return [Link('compute', operation, device, start, end, 'device')], before
-    if not len(own):
+    if not len(incoming):
         return [Link('compute', operation, device, start, end, 'start')], -1
-    edge = int(own[np.argmax(execution.arrival[own])])
+    edge = int(incoming[np.argmax(execution.arrival[incoming])])
     links = [Link('compute', operation, device, start, end, 'input')]
     if execution.transfer[edge] >= 0:
         links.append(_sending(execution, int(execution.transfer[edge])))
@@ -87,7 +90,10 @@ def _sending(execution: Execution, transfer: int) -> Link:
 
 
 def _before_on_device(execution: Execution) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
-    """Return the previous operation on each operation's device, or -1 if there is none."""
+    """Return, for each operation, the operation that ran before it on the same device.
+
+    The value is -1 for the first operation on a device.
+    """
     order = np.lexsort((execution.end, execution.start, execution.placement))
     before = np.full(len(order), -1)
     same = execution.placement[order[1:]] == execution.placement[order[:-1]]

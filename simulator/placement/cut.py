@@ -24,11 +24,12 @@ def min_cut(
     devices: Annotated[int, Gt(0)] | None = None,
     passes: Annotated[int, Ge(0), Le(1000)] = 5,
 ) -> Placement:
-    """Bisect the graph and the devices recursively, minimizing the bytes across each cut.
+    """Min-cut placement: recursively bisect the graph and the devices to minimize traffic.
 
     Each cut first splits the topological order so that work is proportional to speed. It is then
-    refined by swapping operations (Kernighan-Lin). An operation that does not fit its device, by
-    kind or memory, goes to a device of similar speed that has room.
+    refined by swapping operations (Kernighan-Lin) to minimize the bytes that cross it. If an
+    operation's device has the wrong kind or too little memory, the operation goes to a suitable
+    device of similar speed.
 
     Parameters
     ----------
@@ -51,14 +52,14 @@ def min_cut(
         if len(hosts) == 1 or len(units) < 2:
             wanted[units] = hosts[0]
         else:
-            cuts += _halved(problem, units, hosts, passes, rng)
-    return _settled(problem, wanted)
+            cuts += _bisect(problem, units, hosts, passes, rng)
+    return _assign_feasibly(problem, wanted)
 
 
-def _halved(
+def _bisect(
     problem: Problem, units: Integers, hosts: Integers, passes: int, rng: np.random.Generator
 ) -> list[tuple[Integers, Integers]]:
-    """Bisect *units* and *hosts*, giving each half work in proportion to its total speed."""
+    """Split the operations and the devices into two halves with work proportional to speed."""
     speed = problem.platform.speed[hosts]
     here, there = hosts[::2], hosts[1::2]
     work = np.cumsum(problem.of_units(problem.graph.flops)[units])
@@ -77,7 +78,7 @@ def _halved(
 
 
 def _bytes_between(problem: Problem, units: Integers) -> nx.Graph[int]:
-    """Return a graph of *units* whose edge weights are the bytes sent between them."""
+    """Build a graph of colocation groups, with edges weighted by the bytes sent between them."""
     graph = problem.graph
     inside = np.zeros(problem.units, bool)
     inside[units] = True
@@ -93,8 +94,11 @@ def _bytes_between(problem: Problem, units: Integers) -> nx.Graph[int]:
     return joined
 
 
-def _settled(problem: Problem, wanted: Integers) -> Placement:
-    """Place each unit on its *wanted* device, or else on the device closest in speed."""
+def _assign_feasibly(problem: Problem, wanted: Integers) -> Placement:
+    """Assign each colocation group to its preferred device if it fits there.
+
+    A group that does not fit goes to the feasible device whose speed is closest.
+    """
     ledger, speed = Ledger(problem), problem.platform.speed
     for unit in range(problem.units):
         away = np.abs(speed - speed[wanted[unit]])

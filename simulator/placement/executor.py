@@ -1,4 +1,4 @@
-"""Repeated executions on an otherwise idle cluster, for placement searches and learned placers."""
+"""Simulate placed graphs on an idle cluster, for placement searches and learned placers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ __all__ = ['Executor', 'Rows']
 
 
 class Rows:
-    """Collects the trace rows of a fabric and extracts the start and end times of tasks."""
+    """A collector that extracts the start and end times of tasks from the fabric's trace rows."""
 
     def __init__(self, fabric: Fabric):
         self._fabric = fabric
@@ -42,7 +42,7 @@ class Rows:
 
 
 class Executor:
-    """Executes placed graphs on an otherwise idle cluster.
+    """A simulator that executes placed graphs on an otherwise idle cluster.
 
     There are no stragglers, faults, packet loss or jitter. Links are shared as on the original
     cluster. Executions are independent, so a placement always takes the same time.

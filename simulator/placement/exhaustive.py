@@ -1,4 +1,4 @@
-"""Exhaustive search: the optimal placement of a small graph, as a reference for other methods."""
+"""Find the optimal placement of a small graph by exhaustive search, as a reference."""
 
 from __future__ import annotations
 
@@ -22,10 +22,11 @@ def exhaustive(
     *,
     executions: Annotated[int, Ge(1), Le(10_000_000)] = 20_000,
 ) -> Placement:
-    """Simulate every placement and return the fastest, which is optimal for the scheduler.
+    """Exhaustive search: simulate every placement and return the fastest.
 
-    Groups stay together and device kinds are respected. The number of placements is the product of
-    each group's number of allowed devices. Ties go to the first placement.
+    The result is optimal for the chosen scheduler. Groups stay together and device kinds are
+    respected. The number of placements is the product of each group's number of allowed devices.
+    Ties go to the first placement.
 
     Parameters
     ----------
@@ -53,9 +54,9 @@ def exhaustive(
     count = prod(map(len, choices))
     if count > executions:
         raise PlacementError(
-            f'exhaustive: {problem.units} operations or groups can be placed in {count:.6g} '
-            f'ways, which exceeds `executions` ({executions}). Increase `executions` or '
-            'choose another placement method.'
+            f'exhaustive: The {problem.units} operations or groups can be placed in '
+            f'{count:.6g} ways, which exceeds `executions` ({executions}). Increase '
+            '`executions` or use another placement method.'
         )
     best, best_seconds = None, np.inf
     for devices in product(*choices):
@@ -65,7 +66,7 @@ def exhaustive(
             best, best_seconds = place, seconds
     if best is None:
         raise PlacementError(
-            f'exhaustive: none of the {count} placements fits in memory; add devices, or give '
-            'them more memory'
+            f'exhaustive: None of the {count} placements fits in memory. Add devices or '
+            'increase their memory.'
         )
     return best

@@ -1,4 +1,4 @@
-"""Readers for operation graphs: node-link JSON, and CSV files of operations and edges."""
+"""Read operation graphs from node-link JSON files or from CSV files."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from simulator.units import Bytes, FlopCount, InputFile, parse_quantity
 __all__ = ['csv', 'json']
 
 SIZES = {'flops': FlopCount, 'parameters': Bytes, 'output': Bytes}
-WORDS = ('kind', 'group', 'type')
-DRAWN = ('x', 'y', 'key', 'label', 'name')  # written by graph drawing tools
-TRACED = {'dataDeps', 'ctrlDeps', 'durationMicros', 'data_deps', 'ctrl_deps', 'duration_micros'}
+TEXT_KEYS = ('kind', 'group', 'type')
+LAYOUT_KEYS = ('x', 'y', 'key', 'label', 'name')  # written by graph drawing tools
+TRACE_KEYS = {'dataDeps', 'ctrlDeps', 'durationMicros', 'data_deps', 'ctrl_deps', 'duration_micros'}
 
 
 class _Row(NamedTuple):
     """An operation or edge read from a file, with its location in that file."""
 
-    place: str
-    given: Mapping[str, Any]
+    location: str
+    values: Mapping[str, Any]
 
 
 def json(rng: np.random.Generator | None = None, *, path: InputFile) -> OperationGraph:
@@ -66,14 +66,15 @@ def json(rng: np.random.Generator | None = None, *, path: InputFile) -> Operatio
     content = read_json(path, PlacementError)
     if not isinstance(content, dict) or not isinstance(content.get('nodes'), list):
         raise PlacementError(
-            f'{path}: expected a JSON object with a `nodes` list and an `edges` list'
+            f'{path}: Expected a JSON object with a `nodes` list and an `edges` list.'
         )
     links = content.get('edges', content.get('links', []))
     if not isinstance(links, list):
-        raise PlacementError(f'{path}: `edges` must be a list')
-    if any(isinstance(node, dict) and TRACED & node.keys() for node in content['nodes']):
+        raise PlacementError(f'{path}: `edges` must be a list, found {links!r:.40}.')
+    if any(isinstance(node, dict) and TRACE_KEYS & node.keys() for node in content['nodes']):
         raise PlacementError(
-            f'{path}: is an execution trace; replay it with `training: {{execution_trace: ...}}`'
+            f'{path}: This file is an execution trace, not an operation graph. Use `training: '
+            '{execution_trace: ...}` to replay it.'
         )
     nodes = [
         _Row(f'{path}: node {k}', _object(path, 'node', k, n))
@@ -119,32 +120,35 @@ def csv(
     >>> graph.outputs.tolist(), graph.before.tolist(), graph.after.tolist()
     ([10000000.0, 0.0], [0], [1])
     """
-    nodes = _table_rows(operations, {'id': ()}, (*SIZES, *WORDS))
+    nodes = _table_rows(operations, {'id': ()}, (*SIZES, *TEXT_KEYS))
     _report_gaps(operations, nodes)
     return _graph(edges, nodes, _table_rows(edges, EDGE_COLUMNS))
 
 
-def _object(path: str, what: str, number: int, given: Any) -> Mapping[str, Any]:
-    if not isinstance(given, dict):
-        raise PlacementError(f'{path}: {what} {number} must be an object, not {given!r:.40}')
-    return given
+def _object(path: str, what: str, number: int, value: Any) -> Mapping[str, Any]:
+    if not isinstance(value, dict):
+        raise PlacementError(
+            f'{path}: Expected a JSON object for {what} {number}, found {value!r:.40}.'
+        )
+    return value
 
 
 def _table_rows(
     path: str, required: Mapping[str, Sequence[str]], optional: Sequence[str] = ()
 ) -> list[_Row]:
-    """Return the rows of a table. Unknown columns are reported and left out."""
+    """Read the rows of a CSV file, and warn about unknown columns."""
     known = [*required, *optional]
     aliases = [alias for names in required.values() for alias in names]
     table = read_table(path, PlacementError, expected=known + aliases, prefer_point=True)
     if optional and not table.header_line:
         raise PlacementError(
-            f'{path}: has no header; add a first line that names the columns ({", ".join(known)})'
+            f'{path}: The file has no header. Add a first line with the column names '
+            f'({", ".join(known)}).'
         )
     records = table.records(required, optional)
     unknown = [name for name in (records[0] if records else ()) if name not in known]
     if unknown:
-        warn(f'{table.name}: ignored the columns {preview(unknown)}')
+        warn(f'{table.name}: Ignored the unknown columns {preview(unknown)}.')
     # without any cost column, an unknown quantity such as `seconds` is probably meant as the cost
     has_costs = not optional or any(table.find(name) is not None for name in SIZES)
     ignored = {name for name in unknown if has_costs and not resembling(name, known)}
@@ -166,23 +170,25 @@ def _report_gaps(path: str, nodes: Sequence[_Row]) -> None:
     file = Path(path).name
     for quantity in SIZES:
         names = [
-            str(row.given.get('id')) for row in nodes if is_missing(row.given.get(quantity, 0))
+            str(row.values.get('id')) for row in nodes if is_missing(row.values.get(quantity, 0))
         ]
         if names:
             warn(
                 f'{file}: `{quantity}` is missing for {plural(len(names), "operation")} '
-                f'({preview(names)}); assumed 0'
+                f'({preview(names)}). Using 0 instead.'
             )
-    report_similar(f'{file}: operation names', (str(row.given.get('id')) for row in nodes))
+    report_similar(f'{file}: operation names', (str(row.values.get('id')) for row in nodes))
 
 
 def _graph(path: str, nodes: list[_Row], edges: list[_Row]) -> OperationGraph:
     number: dict[str, int] = {}
     for row in nodes:
-        _known(row, ('id', *SIZES, *WORDS), 'operation')
-        name = str(row.given['id'])
+        _check_keys(row, ('id', *SIZES, *TEXT_KEYS), 'operation')
+        name = str(row.values['id'])
         if name in number:
-            raise PlacementError(f'{row.place}: operation {name!r} is defined twice')
+            raise PlacementError(
+                f'{row.location}: Duplicate operation {name!r}. Operation ids must be unique.'
+            )
         number[name] = len(number)
     ends = [_ends(row, number) for row in edges]
     before, after = np.array(ends, np.int64).reshape(-1, 2).T
@@ -190,7 +196,7 @@ def _graph(path: str, nodes: list[_Row], edges: list[_Row]) -> OperationGraph:
         np.array([_size(row, quantity) for row in nodes]) for quantity in SIZES
     )
     kinds, groups, types = (
-        tuple(str(row.given.get(word) or '') for row in nodes) for word in WORDS
+        tuple(str(row.values.get(word) or '') for row in nodes) for word in TEXT_KEYS
     )
     try:
         graph = OperationGraph(
@@ -200,60 +206,65 @@ def _graph(path: str, nodes: list[_Row], edges: list[_Row]) -> OperationGraph:
         raise PlacementError(f'{path}: {error}') from None
     if nodes and not any(map(np.any, (flops, parameters, outputs))):
         raise PlacementError(
-            f'{path}: no operation has `flops`, `parameters` or an `output`; add at least one cost'
+            f'{path}: No operation has a nonzero `flops`, `parameters` or `output`. Specify '
+            'at least one of these costs.'
         )
     return graph
 
 
-def _known(row: _Row, keys: tuple[str, ...], what: str) -> None:
-    """Reject a row that lacks a required key, or has a misspelled key or an unknown quantity."""
+def _check_keys(row: _Row, keys: tuple[str, ...], what: str) -> None:
+    """Check that a row has all required keys and no misspelled or unsupported ones."""
     for needed in keys[: 1 if what == 'operation' else 2]:
-        if row.given.get(needed) in (None, ''):
-            raise PlacementError(f'{row.place}: the {what} has no `{needed}`')
-    for key in row.given:
-        if key not in keys and (suggestion := resembling(key, keys)):
-            raise PlacementError(f'{row.place}: the {what} has an unknown key `{key}`{suggestion}')
-        if key not in (*keys, *DRAWN) and is_quantity(row.given[key]):
+        if row.values.get(needed) in (None, ''):
             raise PlacementError(
-                f'{row.place}: the {what} has an unsupported key `{key}` with value '
-                f'{row.given[key]}; valid keys: {", ".join(keys)}'
+                f'{row.location}: The {what} is missing the required key `{needed}`.'
+            )
+    for key in row.values:
+        if key not in keys and (suggestion := resembling(key, keys)):
+            raise PlacementError(
+                f'{row.location}: The {what} has an unknown key `{key}`{suggestion}'
+            )
+        if key not in (*keys, *LAYOUT_KEYS) and is_quantity(row.values[key]):
+            raise PlacementError(
+                f'{row.location}: The {what} has an unsupported key `{key}` with value '
+                f'{row.values[key]}. Valid keys: {", ".join(keys)}.'
             )
 
 
 def _ends(row: _Row, number: Mapping[str, int]) -> tuple[int, int]:
-    _known(row, ('source', 'target'), 'edge')
-    ends = [str(row.given[end]) for end in ('source', 'target')]
+    _check_keys(row, ('source', 'target'), 'edge')
+    ends = [str(row.values[end]) for end in ('source', 'target')]
     for end in ends:
         if end not in number:
             raise PlacementError(
-                f'{row.place}: the edge {ends[0]} -> {ends[1]} refers to the unknown '
+                f'{row.location}: The edge {ends[0]} -> {ends[1]} refers to the unknown '
                 f'operation {end!r}{did_you_mean(end, number)}'
             )
     return number[ends[0]], number[ends[1]]
 
 
 def _size(row: _Row, quantity: str) -> float:
-    given = row.given.get(quantity)
-    if is_missing(given):
+    value = row.values.get(quantity)
+    if is_missing(value):
         return 0.0
     try:
-        size = _number(given, quantity)
+        size = _number(value, quantity)
     except QuantityError as error:
-        text = f'{row.place}: operation {row.given["id"]!r}: {quantity}: {error}'
+        text = f'{row.location}: operation {row.values["id"]!r}: {quantity}: {error}'
         raise PlacementError(text) from None
     if not 0 <= size < np.inf:
         raise PlacementError(
-            f'{row.place}: operation {row.given["id"]!r}: `{quantity}` must be finite and '
-            f'non-negative, found {given}'
+            f'{row.location}: operation {row.values["id"]!r}: `{quantity}` must be finite and '
+            f'non-negative, found {value}.'
         )
     return size
 
 
-def _number(given: Any, quantity: str) -> float:
-    """Parse a number, or a string with a unit."""
-    if not isinstance(given, bool):
+def _number(value: Any, quantity: str) -> float:
+    """Parse a plain number or a string with a unit, such as '10 MB'."""
+    if not isinstance(value, bool):
         try:
-            return float(given)
+            return float(value)
         except (TypeError, ValueError):
             pass
-    return parse_quantity(given, SIZES[quantity])
+    return parse_quantity(value, SIZES[quantity])

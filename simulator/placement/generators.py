@@ -1,7 +1,8 @@
-"""Random graphs with published structures: layered, convolutional, recurrent, encoder-decoder.
+"""Generate operation graphs of common model architectures with random costs.
 
-The structure is fixed, and the costs of all operations are drawn from the same distributions.
-Graphs with variables are full training steps: forward pass, backward pass and updates.
+The structures (layered, convolutional, recurrent and encoder-decoder) follow published ones. The
+costs of all operations are sampled from the same distributions. Graphs with variables are full
+training steps: forward pass, backward pass and updates.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ def layered(
     output: SizeOrLaw = SIZES,
     kinds: dict[str, Share] = {},  # noqa: B006, read only
 ) -> OperationGraph:
-    """Generate levels of operations that each depend on some of the previous level.
+    """Generate a random layered graph, in which operations depend only on the previous level.
 
     Parameters
     ----------
@@ -53,7 +54,7 @@ def layered(
     output : size
         Output size per operation.
     kinds : mapping of str to float
-        Fraction of operations that need each device kind.
+        Fraction of operations that require each device kind.
 
     References
     ----------
@@ -82,7 +83,7 @@ def layered(
 
 
 def _join(sketch: Sketch, one: int, other: int) -> None:
-    """Add *other* to the group of *one*, creating the group if needed."""
+    """Put operation *other* in the colocation group of operation *one*, creating it if needed."""
     sketch.groups[one] = sketch.groups[one] or sketch.names[one]
     sketch.groups[other] = sketch.groups[one]
 
@@ -115,7 +116,7 @@ def convolutional(
     parameters : size
         Size of each variable.
     kinds : mapping of str to float
-        Fraction of operations that need each device kind.
+        Fraction of operations that require each device kind.
 
     References
     ----------
@@ -141,7 +142,7 @@ def convolutional(
 
 
 def _convolution(sketch: Sketch, name: str, signal: int) -> int:
-    """Add a convolution, its bias and its activation, and return the activation."""
+    """Add a convolution with bias and ReLU, and return the index of the ReLU operation."""
     weighed = sketch.add(f'{name}.convolve', 'conv', [signal, sketch.variable(f'{name}.weights')])
     biased = sketch.add(f'{name}.add', 'add', [weighed, sketch.variable(f'{name}.bias')])
     return sketch.add(f'{name}.relu', 'relu', [biased])
@@ -178,7 +179,7 @@ def recurrent(
     parameters : size
         Size of each variable.
     kinds : mapping of str to float
-        Fraction of operations that need each device kind.
+        Fraction of operations that require each device kind.
 
     References
     ----------
@@ -220,7 +221,7 @@ def encoder_decoder(
     parameters : size
         Size of each variable.
     kinds : mapping of str to float
-        Fraction of operations that need each device kind.
+        Fraction of operations that require each device kind.
 
     References
     ----------
@@ -245,7 +246,10 @@ def encoder_decoder(
 
 
 def _predict(sketch: Sketch, tops: list[int]) -> None:
-    """Add a loss per time step with shared weights, their mean, and the backward pass."""
+    """Add the output layer and loss for each time step, the mean loss, and the backward pass.
+
+    All time steps share the weights of the output layer.
+    """
     weights = sketch.variable('dense.weights')
     losses = []
     for t, top in enumerate(tops):
@@ -260,12 +264,12 @@ def _unrolled(
     """Add unrolled LSTM layers and return the top layer's output at each time step."""
     signals = inputs
     for layer in range(layers):
-        own = f'{name}{layer}'
-        variables = [sketch.variable(f'{own}.{part}') for part in ('weights', 'bias')]
+        prefix = f'{name}{layer}'
+        variables = [sketch.variable(f'{prefix}.{part}') for part in ('weights', 'bias')]
         hidden, cell = state, state
         outputs = []
         for t, signal in enumerate(signals):
-            hidden, cell = _cell(sketch, f'{own}.{t}', variables, signal, hidden, cell)
+            hidden, cell = _cell(sketch, f'{prefix}.{t}', variables, signal, hidden, cell)
             outputs.append(hidden)
         signals = outputs
     return signals

@@ -19,11 +19,13 @@ Floats = NDArray[np.float64]
 Integers = NDArray[np.int64]
 Words = tuple[str, ...]
 
-SHOWN = 6  # operations of a cycle listed in an error message
+MAX_CYCLE_SHOWN = 6  # operations of a cycle listed in an error message
 
 
 class Rows(NamedTuple):
-    """Adjacency in compressed rows: the neighbors of v are ``ends[first[v]:first[v + 1]]``.
+    """Adjacency lists in compressed sparse row (CSR) format.
+
+    The neighbors of operation v are ``ends[first[v]:first[v + 1]]``.
 
     Attributes
     ----------
@@ -133,18 +135,18 @@ class OperationGraph:
 def _same_length(name: str, words: Words, count: int) -> Words:
     if len(words) != count:
         raise PlacementError(
-            f'operation graph: expected {count} {name} (one per operation), found {len(words)}'
+            f'operation graph: Expected {count} `{name}` (one per operation), found {len(words)}.'
         )
     return words
 
 
 def _check_names(names: Words) -> None:
     if not names:
-        raise PlacementError('operation graph: needs at least one operation')
+        raise PlacementError('operation graph: At least one operation is required.')
     if len(set(names)) < len(names):
         seen: set[str] = set()
         twice = next(name for name in names if name in seen or seen.add(name))  # type: ignore[func-returns-value]
-        raise PlacementError(f'operation {twice!r} is defined twice; names must be unique')
+        raise PlacementError(f'Duplicate operation {twice!r}. Operation names must be unique.')
 
 
 def _sizes(what: str, values: ArrayLike, names: Words) -> Floats:
@@ -153,8 +155,8 @@ def _sizes(what: str, values: ArrayLike, names: Words) -> Floats:
     except ValueError:
         shape = np.shape(values)
         text = (
-            f'operation graph: {what} must be a scalar or have one value per operation '
-            f'({len(names)}), found shape {shape}'
+            f'operation graph: `{what}` must be a scalar or have one value per operation '
+            f'({len(names)}), found shape {shape}.'
         )
         raise PlacementError(text) from None
     invalid = np.flatnonzero(~((sizes >= 0) & (sizes < np.inf)))
@@ -162,7 +164,7 @@ def _sizes(what: str, values: ArrayLike, names: Words) -> Floats:
         first = invalid[0]
         raise PlacementError(
             f'operation {names[first]!r}: `{what}` must be finite and non-negative, found '
-            f'{sizes[first]:g}'
+            f'{sizes[first]:g}.'
         )
     return sizes
 
@@ -172,15 +174,18 @@ def _edges(graph: OperationGraph) -> tuple[Integers, Integers]:
     before, after = (np.asarray(ends, np.int64).ravel() for ends in (graph.before, graph.after))
     count = len(graph.names)
     if len(before) != len(after):
-        raise PlacementError('operation graph: before and after must have the same length')
+        raise PlacementError(
+            'operation graph: `before` and `after` must have the same length, found '
+            f'{len(before)} and {len(after)}.'
+        )
     for one, other in ((before, after), (after, before)):
-        wrong = np.flatnonzero((one < 0) | (one >= count))
-        if len(wrong):
-            known = other[wrong[0]]
+        invalid = np.flatnonzero((one < 0) | (one >= count))
+        if len(invalid):
+            known = other[invalid[0]]
             name = repr(graph.names[known]) if 0 <= known < count else f'number {known}'
             raise PlacementError(
-                f'operation {name}: has an edge to the unknown operation number '
-                f'{one[wrong[0]]}; valid numbers: 0..{count - 1}'
+                f'Operation {name} has an edge to the unknown operation number '
+                f'{one[invalid[0]]}. Operations are numbered from 0 to {count - 1}.'
             )
     pairs = np.unique(before * count + after)
     return pairs // count, pairs % count
@@ -190,12 +195,21 @@ def _cycle_message(graph: OperationGraph) -> str:
     stuck = np.ones(len(graph), bool)
     stuck[graph.order] = False
     names = [graph.names[k] for k in _find_cycle(graph, stuck)]
-    shown = [*names[:SHOWN], '...'] if len(names) > SHOWN else [*names, names[0]]
-    return f'operation {names[0]!r} needs its own output: {" -> ".join(shown)}; remove an edge'
+    shown = (
+        [*names[:MAX_CYCLE_SHOWN], '...'] if len(names) > MAX_CYCLE_SHOWN else [*names, names[0]]
+    )
+    return (
+        f'Operation {names[0]!r} is part of a dependency cycle: {" -> ".join(shown)}. Remove '
+        'one of these edges.'
+    )
 
 
 def _find_cycle(graph: OperationGraph, stuck: NDArray[np.bool_]) -> Iterator[int]:
-    """Return a cycle in order, by following *stuck* predecessors until one repeats."""
+    """Return the operations of one dependency cycle, in order.
+
+    *stuck* marks the operations that could not be sorted topologically. Their predecessors are
+    followed until an operation repeats.
+    """
     path: list[int] = [int(np.flatnonzero(stuck)[0])]
     while True:
         back = next(int(u) for u in graph.predecessors.of(path[-1]) if stuck[u])

@@ -1,4 +1,4 @@
-"""List scheduling with HEFT and ETF, which estimate when each operation can run on each device."""
+"""Device placement with the list-scheduling heuristics HEFT and ETF."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ TIE = 1e-6
 
 
 def heft(problem: Problem, rng: np.random.Generator) -> Placement:
-    """HEFT: in order of upward rank, assign each operation to the device that finishes it first.
+    """Heterogeneous earliest finish time (HEFT): place each operation where it finishes first.
 
-    An operation may be inserted into an idle gap. Its group is placed with it. Ties between devices
-    are broken by the time that their groups would take.
+    Operations are placed in order of upward rank, and may be inserted into idle gaps. An
+    operation's group is placed with it. Ties between devices are broken by the time that their
+    groups would take.
 
     References
     ----------
@@ -43,7 +44,11 @@ def heft(problem: Problem, rng: np.random.Generator) -> Placement:
 
 
 def upward_rank(problem: Problem) -> Floats:
-    """Return the longest path from each operation to an exit at mean costs, shape (n,)."""
+    """Return the upward rank of each operation, as defined by HEFT.
+
+    The upward rank is the length of the longest path to an exit operation, using mean compute and
+    transfer times. The result has shape (n,).
+    """
     graph, rows = problem.graph, problem.graph.successors
     latency, per_byte = problem.platform.mean_transfer
     sending = latency + graph.outputs[graph.before] * per_byte
@@ -56,7 +61,7 @@ def upward_rank(problem: Problem) -> Floats:
 
 
 class _Plan:
-    """A tentative schedule: when devices are busy and when outputs are available."""
+    """A partial schedule that tracks when devices are busy and when outputs become available."""
 
     def __init__(self, problem: Problem):
         self._problem = problem
@@ -66,11 +71,11 @@ class _Plan:
         self._free = np.zeros(len(problem.platform))
         self._work = problem.of_units(problem.graph.flops)
         # seconds of group members not yet scheduled
-        self._pledged = np.zeros(len(problem.platform))
-        self._met = np.zeros(problem.units, bool)
+        self._committed = np.zeros(len(problem.platform))
+        self._unit_started = np.zeros(problem.units, bool)
 
     def ready(self, operation: int) -> Floats:
-        """Return when the inputs of *operation* could be on each device, shape (k,)."""
+        """Return the earliest time at which the inputs of *operation* can reach each device."""
         graph, platform = self._problem.graph, self._problem.platform
         inputs = graph.predecessors.of(operation)
         if not len(inputs):
@@ -82,7 +87,7 @@ class _Plan:
         return ready
 
     def starts(self, operation: int) -> Floats:
-        """Return the earliest start of *operation* on each device (k,), using idle gaps."""
+        """Return the earliest start time of *operation* on each device, including in idle gaps."""
         ready, seconds = self.ready(operation), self._problem.compute[operation]
         starts = np.maximum(ready, self._free)
         for device in np.flatnonzero(ready < self._free).tolist():
@@ -90,7 +95,7 @@ class _Plan:
         return starts
 
     def seconds(self, operation: int) -> Floats:
-        """Return the duration of *operation* on each device (k,), with a tiebreak for its group.
+        """Return the duration of *operation* on each device, plus a small tie-breaking term.
 
         An operation that takes no time, such as a variable, is equally fast everywhere. The
         tiebreak is the time of its group plus that of the groups already assigned to the device.
@@ -99,16 +104,16 @@ class _Plan:
         alone: Floats = problem.compute[operation]
         if len(problem.members[unit]) == 1:
             return alone
-        together: Floats = self._pledged + self._work[unit] / problem.platform.speed
+        together: Floats = self._committed + self._work[unit] / problem.platform.speed
         return alone + TIE * together
 
     def run(self, operation: int, device: int, start: float) -> None:
         """Schedule *operation* on *device* at time *start*."""
         unit = self._problem.unit[operation]
-        if not self._met[unit]:
-            self._met[unit] = True
-            self._pledged[device] += self._work[unit] / self._problem.platform.speed[device]
-        self._pledged[device] -= self._problem.compute[operation, device]
+        if not self._unit_started[unit]:
+            self._unit_started[unit] = True
+            self._committed[device] += self._work[unit] / self._problem.platform.speed[device]
+        self._committed[device] -= self._problem.compute[operation, device]
         end = start + float(self._problem.compute[operation, device])
         self._device[operation], self._ends[operation] = device, end
         self._free[device] = max(self._free[device], end)
@@ -140,7 +145,7 @@ def etf(problem: Problem, rng: np.random.Generator) -> Placement:
 
 
 class _Earliest:
-    """The ready operations and their earliest start on each device."""
+    """The state of the ETF heuristic: the ready operations and their earliest start times."""
 
     def __init__(self, problem: Problem):
         self._problem = problem
@@ -194,7 +199,7 @@ class _Earliest:
                 self._add(user)
 
     def _follow(self, unit: int) -> None:
-        """Restrict the other ready members of *unit* to its device."""
+        """Restrict the remaining ready operations of a colocation group to the group's device."""
         device = self._ledger.device[self._problem.members[unit][0]]
         for row, operation in enumerate(self._operations):
             if self._problem.unit[operation] == unit:

@@ -1,4 +1,4 @@
-"""Memory demand of a placement, independent of the schedule.
+"""Compute the memory that a placement requires, regardless of execution order.
 
 A device holds the parameters of its operations, their outputs until all consumers have run, and
 copies of remote inputs. This module counts all of them as live at the same time, so a placement
@@ -22,7 +22,9 @@ Integers = NDArray[np.int64]
 
 
 def copies(graph: OperationGraph, placement: Placement, devices: int) -> tuple[Integers, Integers]:
-    """Return the transfers: each output is sent once to each other device that needs it.
+    """Return the tensor transfers that a placement requires.
+
+    Each output is sent once to every other device that uses it.
 
     Returns
     -------
@@ -34,7 +36,7 @@ def copies(graph: OperationGraph, placement: Placement, devices: int) -> tuple[I
     Examples
     --------
     >>> fork = OperationGraph(['a', 'b', 'c'], 1.0, 0.0, 1.0, [0, 0], [1, 2])
-    >>> [each.tolist() for each in copies(fork, np.array([0, 1, 1]), 2)]
+    >>> [array.tolist() for array in copies(fork, np.array([0, 1, 1]), 2)]
     [[1], [0, 0]]
     """
     there = placement[graph.after]
@@ -47,7 +49,7 @@ def copies(graph: OperationGraph, placement: Placement, devices: int) -> tuple[I
 
 
 def demand(graph: OperationGraph, placement: Placement, devices: int) -> Floats:
-    """Return the bytes that each device must be able to hold, shape (devices,)."""
+    """Return the memory required on each device in bytes, as an array of shape (devices,)."""
     keys, _ = copies(graph, placement, devices)
     producer, device = np.divmod(keys, devices)
     own = np.bincount(placement, graph.parameters + graph.outputs, devices)
@@ -64,7 +66,7 @@ def fits(problem: Problem, placement: Placement) -> bool:
 
 
 def check_placement(problem: Problem, placement: Placement) -> None:
-    """Check that a placement satisfies all constraints.
+    """Check that a placement satisfies the colocation, device kind and memory constraints.
 
     Raises
     ------
@@ -74,26 +76,28 @@ def check_placement(problem: Problem, placement: Placement) -> None:
     """
     graph, platform = problem.graph, problem.platform
     leaders = placement[[members[0] for members in problem.members]][problem.unit]
-    for wrong, why in (
-        (placement != leaders, 'is on another device than its group'),
-        (~problem.allowed[problem.unit, placement], 'is on a device of another kind'),
+    for violations, reason in (
+        (placement != leaders, 'is not on the same device as the rest of its group'),
+        (~problem.allowed[problem.unit, placement], 'is placed on a device of the wrong kind'),
     ):
-        if wrong.any():
-            name = graph.names[int(np.flatnonzero(wrong)[0])]
-            raise PlacementError(f'operation {name!r} {why}')
+        if violations.any():
+            name = graph.names[int(np.flatnonzero(violations)[0])]
+            raise PlacementError(f'Operation {name!r} {reason}.')
     needed = demand(graph, placement, len(platform))
     # allow for rounding: the ledger sums in a different order
     for device in np.flatnonzero(needed > platform.memory * (1 + 1e-9))[:1]:
         largest = np.argmax(np.where(placement == device, graph.parameters + graph.outputs, -1.0))
         raise PlacementError(
-            f'device {platform.nodes[device]} needs {format_bytes(needed[device])} of memory '
-            f'but has only {format_bytes(platform.memory[device])}; its largest operation is '
-            f'{graph.names[int(largest)]!r}'
+            f'Device {platform.nodes[device]} requires {format_bytes(needed[device])} of '
+            f'memory but has only {format_bytes(platform.memory[device])}. Its largest '
+            f'operation is {graph.names[int(largest)]!r}.'
         )
 
 
 class Ledger:
-    """Tracks memory use while units are placed one at a time.
+    """A tracker of each device's memory use while a placement is being built.
+
+    Operations are placed one *unit* at a time. A unit is a colocation group or a single operation.
 
     Parameters
     ----------
@@ -113,11 +117,11 @@ class Ledger:
         self.device = np.full(len(graph), -1)
         self.used = np.zeros(k)
         self._limited = bool(np.isfinite(problem.platform.memory).any())
-        self._own = problem.of_units(graph.parameters + graph.outputs)
-        self._there = np.zeros((len(graph), k), bool)  # outputs reserved on each device
+        self._unit_bytes = problem.of_units(graph.parameters + graph.outputs)
+        self._reserved = np.zeros((len(graph), k), bool)  # outputs reserved on each device
 
     def fitting(self, unit: int) -> NDArray[np.bool_]:
-        """Return a mask (k,) of the allowed devices that have room for *unit*."""
+        """Return a mask of the devices on which the colocation group *unit* can be placed."""
         allowed: NDArray[np.bool_] = self.problem.allowed[unit]
         if not self._limited:
             return allowed
@@ -126,7 +130,9 @@ class Ledger:
         return fits
 
     def choose(self, unit: int, cost: Floats) -> int:
-        """Place *unit* on the device with the lowest *cost* (k,) that fits, and return it.
+        """Assign a colocation group to the feasible device with the lowest cost.
+
+        *cost* has one value per device. Returns the chosen device.
 
         Raises
         ------
@@ -135,46 +141,47 @@ class Ledger:
         """
         fits = self.fitting(unit)
         if not fits.any():
-            raise PlacementError(self._nowhere(unit))
+            raise PlacementError(self._no_fit_message(unit))
         device = int(np.argmin(np.where(fits, cost, np.inf)))
         self.put(unit, device)
         return device
 
     def put(self, unit: int, device: int) -> None:
-        """Put *unit* on *device*."""
+        """Assign the colocation group *unit* to *device*, and reserve its memory."""
         members = self.problem.members[unit]
         if self._limited:
             self.used[device] += self._needed(unit)[device]
-            self._there[self._inputs(unit), device] = True
-            self._there[members, device] = True
+            self._reserved[self._inputs(unit), device] = True
+            self._reserved[members, device] = True
         self.device[members] = device
 
     def _needed(self, unit: int) -> Floats:
-        """Return the bytes that *unit* needs on each device (k,), including its inputs.
+        """Return the additional bytes that a colocation group would use on each device.
 
-        Room for a copy is also reserved for inputs that are not placed yet, so that they can go
-        anywhere later. The room is reused if the input lands on the same device.
+        This includes copies of its inputs. Memory for a copy is also reserved for inputs that are
+        not placed yet, so that they can go anywhere later. That memory is reused if the input is
+        placed on the same device.
         """
         outputs, members = self.problem.graph.outputs, self.problem.members[unit]
         inputs = self._inputs(unit)
-        kept = outputs[members] @ self._there[members]
-        needed: Floats = self._own[unit] - kept + outputs[inputs] @ ~self._there[inputs]
+        kept = outputs[members] @ self._reserved[members]
+        needed: Floats = self._unit_bytes[unit] - kept + outputs[inputs] @ ~self._reserved[inputs]
         return needed
 
     def _inputs(self, unit: int) -> Integers:
-        """Return the operations outside *unit* whose outputs it needs."""
+        """Return the operations outside a colocation group whose outputs the group consumes."""
         members, graph = self.problem.members[unit], self.problem.graph
         inputs = np.unique(np.concatenate([graph.predecessors.of(k) for k in members]))
         outside: Integers = inputs[self.problem.unit[inputs] != unit]
         return outside
 
-    def _nowhere(self, unit: int) -> str:
+    def _no_fit_message(self, unit: int) -> str:
         problem, needed = self.problem, self._needed(unit)
         room = np.where(problem.allowed[unit], problem.platform.memory - self.used, -np.inf)
         best = int(np.argmax(room - needed))
         name = problem.graph.names[problem.members[unit][0]]
         return (
-            f'operation {name!r} needs {format_bytes(needed[best])} including its inputs, but '
-            f'no {problem.kinds[unit] or "device"} has more than {format_bytes(room[best])} '
-            'left; choose another placement, or add memory'
+            f'Operation {name!r} requires {format_bytes(needed[best])} of memory including '
+            f'its inputs, but no {problem.kinds[unit] or "device"} has more than '
+            f'{format_bytes(room[best])} left. Use another placement method or add memory.'
         )

@@ -18,7 +18,9 @@ Floats = NDArray[np.float64]
 
 @dataclass(frozen=True, eq=False)
 class Platform:
-    """The devices available to a placement, numbered 0..k-1 regardless of their node numbers.
+    """The devices available for placement, with their speeds, memory and transfer costs.
+
+    Devices are numbered 0..k-1, regardless of their node numbers in the cluster.
 
     Attributes
     ----------

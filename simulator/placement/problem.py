@@ -22,15 +22,16 @@ Floats = NDArray[np.float64]
 Integers = NDArray[np.int64]
 
 Placement: TypeAlias = Integers
-"""The device 0..k-1 of each operation (n,)."""
+"""An array of shape (n,) with the device index (0..k-1) of each operation."""
 
 
 @dataclass(frozen=True, eq=False)
 class Problem:
-    """The input of a placement method, which must assign each operation to a device.
+    """A device placement problem, which is the input of every placement method.
 
-    A group stays on one device, so methods place *units*: a group or a single operation. Units are
-    numbered by their first operation in topological order.
+    A placement method must assign each operation to a device. A colocation group stays on one
+    device, so methods place *units*: a group or a single operation. Units are numbered by their
+    first operation in topological order.
 
     Attributes
     ----------
@@ -53,8 +54,8 @@ class Problem:
     >>> pair = Platform(np.arange(2), ones, np.array([4.0, 9.0]), ('cpu', 'gpu'), none, none)
     >>> Problem(OperationGraph(['a'], 1.0, 6.0, 0.0, [], [], kinds=['cpu']), pair)
     Traceback (most recent call last):
-    simulator.errors.PlacementError: operation 'a' needs 6 B of memory; the largest cpu holds \
-4 B; give it more, or split the operation
+    simulator.errors.PlacementError: Operation 'a' requires 6 B of memory, but the largest cpu \
+has only 4 B. Increase the device memory or split the operation.
     """
 
     graph: OperationGraph
@@ -68,7 +69,7 @@ class Problem:
 
     @cached_property
     def unit(self) -> Integers:
-        """The unit of each operation, shape (n,)."""
+        """The index of each operation's colocation group, as an array of shape (n,)."""
         numbers: dict[str | int, int] = {}
         unit = np.empty(len(self.graph), np.int64)
         for k in self.graph.order.tolist():
@@ -77,49 +78,49 @@ class Problem:
 
     @cached_property
     def members(self) -> list[Integers]:
-        """The operations of each unit, in topological order."""
+        """The operations in each colocation group, in topological order."""
         first, members = rows_of(self.unit[self.graph.order], int(self.unit.max()) + 1)
         return np.split(self.graph.order[members], first[1:-1])
 
     @property
     def units(self) -> int:
-        """The number of units."""
+        """The number of colocation groups, counting each ungrouped operation as one group."""
         return len(self.members)
 
     def of_units(self, values: Floats) -> Floats:
-        """Return the sum of *values* (n,) over the operations of each unit."""
+        """Sum per-operation *values* within each colocation group."""
         sums: Floats = np.bincount(self.unit, values, self.units).astype(float)
         return sums
 
     @cached_property
     def kinds(self) -> list[str]:
-        """The kind of device that each unit needs, '' for any."""
-        found = [''] * self.units
+        """The device kind that each colocation group requires, or '' if any kind is allowed."""
+        kinds = [''] * self.units
         for unit, kind in zip(self.unit.tolist(), self.graph.kinds, strict=True):
-            found[unit] = found[unit] or kind
-        return found
+            kinds[unit] = kinds[unit] or kind
+        return kinds
 
     @cached_property
     def allowed(self) -> NDArray[np.bool_]:
-        """Whether a unit's kind lets it run on a device, shape (units, k)."""
+        """A mask of the devices whose kind suits each colocation group, of shape (units, k)."""
         kinds = np.array(self.platform.kinds)
         rows = {kind: (kinds == kind) | (kind == '') for kind in set(self.kinds)}
         return np.array([rows[kind] for kind in self.kinds])
 
     @cached_property
     def compute(self) -> Floats:
-        """Seconds of each operation on each device, shape (n, k)."""
+        """The duration of each operation on each device in seconds, as an array of shape (n, k)."""
         return self.graph.flops[:, None] / self.platform.speed
 
     @cached_property
     def mean_compute(self) -> Floats:
-        """Mean duration of each operation over its allowed devices, shape (n,)."""
+        """The mean duration of each operation over the devices that it may run on."""
         seconds = np.where(self.allowed, 1 / self.platform.speed, 0.0).sum(axis=1)
         mean: Floats = self.graph.flops * (seconds / self.allowed.sum(axis=1))[self.unit]
         return mean
 
     def placed(self, device_of_unit: Integers) -> Placement:
-        """Expand the devices of units (units,) to the devices of operations (n,)."""
+        """Convert a device assignment per colocation group into one per operation."""
         placement: Placement = np.asarray(device_of_unit, np.int64)[self.unit]
         return placement
 
@@ -133,13 +134,13 @@ class Problem:
         """
         if self.seconds is None:
             raise PlacementError(
-                'this placement method needs simulated makespans; set `seconds` on the '
-                'problem to a function that computes them'
+                'This placement method requires simulated makespans. Set `Problem.seconds` '
+                'to a function that computes them.'
             )
         return self.seconds(placement)
 
     def tell(self, executions: int, now: float, least: float) -> None:
-        """Report search progress to `watch`: the recent makespan and the best so far."""
+        """Report the current and best makespan of a search to the `watch` callback."""
         if self.watch is not None:
             self.watch(executions, {'trial_seconds': now, 'best_seconds': least})
 
@@ -149,19 +150,21 @@ def _check_kinds(problem: Problem) -> None:
     for k, kind in enumerate(graph.kinds):
         if kind and kind not in available:
             known = ', '.join(sorted(available - {''}))
-            detail = f'available kinds: {known}' if known else 'the devices have no kind'
+            detail = (
+                f'the only available kinds are {known}' if known else 'the devices have no kind'
+            )
             raise PlacementError(
-                f'operation {graph.names[k]!r} needs a {kind!r} device; {detail}; change its kind, '
-                'or that of a device'
+                f'Operation {graph.names[k]!r} requires a {kind!r} device, but {detail}. '
+                'Change the `kind` of the operation or of a device.'
             )
         own = problem.kinds[problem.unit[k]]
         if kind and kind != own:
             members = problem.members[problem.unit[k]]
             other = next(m for m in members if graph.kinds[m] == own)
             raise PlacementError(
-                f'operation {graph.names[k]!r} needs a {kind!r}, but {graph.names[other]!r} '
-                f'in its group {graph.groups[k]!r} needs a {own!r}; a group must share one '
-                'device'
+                f'Operation {graph.names[k]!r} requires a {kind!r} device, but '
+                f'{graph.names[other]!r} in the same group {graph.groups[k]!r} requires a '
+                f'{own!r} device. All operations of a group must run on one device.'
             )
 
 
@@ -172,9 +175,10 @@ def _check_memory(problem: Problem) -> None:
     for unit in np.flatnonzero(needed > capacity)[:1]:
         k = problem.members[unit][0]
         others = len(problem.members[unit]) - 1
-        group = f', with the {others} others of its group,' if others else ''
+        group = f', together with {others} more in its group,' if others else ''
         raise PlacementError(
-            f'operation {graph.names[k]!r}{group} needs {format_bytes(needed[unit])} of memory; '
-            f'the largest {problem.kinds[unit] or "device"} holds {format_bytes(capacity[unit])}; '
-            'give it more, or split the operation'
+            f'Operation {graph.names[k]!r}{group} requires {format_bytes(needed[unit])} of '
+            f'memory, but the largest {problem.kinds[unit] or "device"} has only '
+            f'{format_bytes(capacity[unit])}. Increase the device memory or split the '
+            'operation.'
         )

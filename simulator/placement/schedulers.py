@@ -53,7 +53,9 @@ def most_successors(problem: Problem, placement: Placement) -> Floats:
 
 
 def remaining(problem: Problem, placement: Placement) -> Floats:
-    """Return the longest time from each operation's start to an exit, as placed, shape (n,).
+    """Return the length of the longest path from each operation to an exit under *placement*.
+
+    The length is in seconds and includes the operation itself. The result has shape (n,).
 
     Examples
     --------
@@ -68,12 +70,17 @@ def remaining(problem: Problem, placement: Placement) -> Floats:
     rows, here, there = graph.successors, placement[graph.before], placement[graph.after]
     sending = platform.latency[here, there]
     sending = sending + graph.outputs[graph.before] * platform.seconds_per_byte[here, there]
-    own = graph.flops / platform.speed[placement]
-    length: Floats = upward(graph.order, rows.first, rows.ends, own, sending[rows.edges])[0]
+    compute_seconds = graph.flops / platform.speed[placement]
+    length: Floats = upward(
+        graph.order, rows.first, rows.ends, compute_seconds, sending[rows.edges]
+    )[0]
     return length
 
 
 def priorities(urgency: Floats) -> NDArray[np.int32]:
-    """Return the ranks (n,) of *urgency*: the most urgent has 0, equal ones share a rank."""
+    """Convert urgency scores to integer priorities, where 0 is the most urgent.
+
+    Equal scores get the same priority.
+    """
     ranks = np.unique(-urgency, return_inverse=True)[1]
     return ranks.astype(np.int32)

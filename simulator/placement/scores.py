@@ -38,10 +38,11 @@ def multi_objective(
     execution: Weight = 1.0,
     floor: Share = 0.001,
 ) -> Placement:
-    """Minimize the product of four terms: memory, importance, traffic and execution time.
+    """Place each operation on the device with the best multi-objective (MITE) score.
 
-    Each term is scaled to [0, 1] across devices and raised to the power of its weight. Operations
-    with the longest path to an exit are placed first.
+    The score is the product of four terms (memory, importance, traffic and execution time), and
+    lower is better. Each term is scaled to [0, 1] across devices and raised to the power of its
+    weight. Operations with the longest path to an exit are placed first.
 
     Parameters
     ----------
@@ -79,7 +80,9 @@ def depth_first(
     execution: Weight = 1.0,
     floor: Share = 0.01,
 ) -> Placement:
-    """Score as `multi_objective` does, but in depth-first order so that chains stay together.
+    """Place operations in depth-first order, using the same score as `multi_objective`.
+
+    The depth-first order keeps chains of operations together.
 
     Parameters
     ----------
@@ -124,7 +127,7 @@ def _depth_first(problem: Problem, rank: Floats) -> list[int]:
 
 
 class _Scores:
-    """The cost of placing a unit on each device, given the placement so far."""
+    """The multi-objective cost of each device, updated as operations are placed."""
 
     def __init__(self, problem: Problem, weights: _Weights):
         self.rank = upward_rank(problem)
@@ -136,7 +139,7 @@ class _Scores:
         self._speed = problem.platform.speed / problem.platform.speed.max()
 
     def place(self, unit: int) -> None:
-        """Place *unit* on the device with the lowest cost."""
+        """Assign the colocation group *unit* to the device with the lowest cost."""
         members, weights = self._problem.members[unit], self._weights
         execution = self._load + self._flops[unit] / self._problem.platform.speed
         importance = float(self.importance[members].max())
@@ -159,7 +162,10 @@ class _Scores:
         return filled
 
     def _traffic(self, unit: int) -> Floats:
-        """Return the transfer time to and from neighbors that are already placed, shape (k,)."""
+        """Return the time that a colocation group would spend on transfers on each device.
+
+        Only transfers to and from operations that are already placed are counted.
+        """
         graph, platform = self._problem.graph, self._problem.platform
         seconds = np.zeros(len(platform))
         for operation in self._problem.members[unit]:
@@ -176,7 +182,10 @@ class _Scores:
 
 
 def _importance(problem: Problem) -> Floats:
-    """Return the longest compute path through each operation (n,), relative to the longest."""
+    """Return the length of the longest path through each operation, relative to the critical path.
+
+    Only compute time is counted. The result has shape (n,).
+    """
     graph, free = problem.graph, np.zeros(problem.graph.edges)
     cost, back = problem.mean_compute, graph.order[::-1].copy()
     after, before = graph.successors, graph.predecessors

@@ -14,7 +14,7 @@ __all__ = ['critical_path', 'hash_', 'longest_path', 'single']
 
 
 def single(problem: Problem, rng: np.random.Generator) -> Placement:
-    """Place the whole graph on the fastest device that can run and hold it.
+    """Place the whole graph on the fastest device that has the right kind and enough memory.
 
     Raises
     ------
@@ -41,18 +41,21 @@ def single(problem: Problem, rng: np.random.Generator) -> Placement:
     if allowed.any():
         capacity = np.where(allowed, platform.memory, 0.0).max()
         raise PlacementError(
-            f'single: the graph needs {format_bytes(needed)}, the largest device holds '
-            f'{format_bytes(capacity)}; choose a placement that splits it'
+            f'single: The graph requires {format_bytes(needed)} of memory, but the largest '
+            f'device has only {format_bytes(capacity)}. Use a placement method that splits '
+            'the graph across devices.'
         )
     kinds = ', '.join(sorted(set(problem.kinds) - {''}))
     raise PlacementError(
-        f'single: the operations require different device kinds ({kinds}); choose a placement '
-        'method that uses several devices'
+        f'single: The operations require different device kinds ({kinds}). Use a placement '
+        'method that splits the graph across devices.'
     )
 
 
 def hash_(problem: Problem, rng: np.random.Generator) -> Placement:
-    """Assign operations to random devices, weighted by device speed and ignoring edges.
+    """Assign operations to random devices, with probability proportional to device speed.
+
+    The edges of the graph are ignored.
 
     References
     ----------

@@ -1,4 +1,4 @@
-"""A builder for operation graphs: add operations, derive the backward pass, then sample costs."""
+"""A builder for operation graphs that derives the backward pass and samples random costs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MAX_SIZE = 1_000_000
 
 
 def check_size(count: float) -> None:
-    """Reject a graph with more than `MAX_SIZE` operations and edges.
+    """Raise an error if a graph has more than `MAX_SIZE` operations and edges.
 
     Raises
     ------
@@ -30,12 +30,13 @@ def check_size(count: float) -> None:
     """
     if count > MAX_SIZE:
         raise PlacementError(
-            f'has more than {MAX_SIZE:,} operations and edges; reduce one of its dimensions'
+            f'The graph exceeds the limit of {MAX_SIZE:,} operations and edges. Reduce one of '
+            'its dimensions.'
         )
 
 
 class Costs(NamedTuple):
-    """Operation costs, each a constant or a distribution.
+    """The costs of operations, each given as a constant or a distribution.
 
     Attributes
     ----------
@@ -56,7 +57,7 @@ class Costs(NamedTuple):
 
 
 class Sketch:
-    """An operation graph under construction, without costs yet.
+    """A builder that collects the structure of an operation graph before costs are assigned.
 
     Examples
     --------
@@ -101,79 +102,91 @@ class Sketch:
         return self.add(name, 'constant')
 
     def variable(self, name: str) -> int:
-        """Add a variable and its initializer, and return its read operation.
+        """Add a variable with its initializer, and return the operation that reads it.
 
         The variable, its read operation and its assignments form one group.
         """
-        own = self.add(name, VARIABLE, group=name)
-        drawn = [self.constant(f'{name}/initial/{what}') for what in ('shape', 'mean', 'deviation')]
-        noise = self.add(f'{name}/initial/random', 'random', drawn[:1])
-        scaled = self.add(f'{name}/initial/multiply', 'multiply', [noise, drawn[2]])
-        first = self.add(f'{name}/initial', 'add', [scaled, drawn[1]])
-        self.assigned.append(self.add(f'{name}/assign', 'assign', [own, first], group=name))
-        self.variables.append((own, self.add(f'{name}/read', READ, [own], group=name)))
+        variable = self.add(name, VARIABLE, group=name)
+        constants = [
+            self.constant(f'{name}/initial/{what}') for what in ('shape', 'mean', 'deviation')
+        ]
+        noise = self.add(f'{name}/initial/random', 'random', constants[:1])
+        scaled = self.add(f'{name}/initial/multiply', 'multiply', [noise, constants[2]])
+        first = self.add(f'{name}/initial', 'add', [scaled, constants[1]])
+        self.assigned.append(self.add(f'{name}/assign', 'assign', [variable, first], group=name))
+        self.variables.append((variable, self.add(f'{name}/read', READ, [variable], group=name)))
         return self.variables[-1][1]
 
     def finish(self, loss: int) -> None:
-        """Add the backward pass from *loss*, the updates, and the operations that join them."""
+        """Complete the training step by adding the backward pass and the optimizer updates.
+
+        Two final operations depend on all updates and on all initializers, respectively.
+        """
         gradients = self._backward(loss)
-        rate = self.constant('optimizer/rate')
+        learning_rate = self.constant('optimizer/rate')
         updates = [
-            self._update(self.names[own], own, gradients[read], rate)
-            for own, read in self.variables
+            self._update(self.names[variable], variable, gradients[read], learning_rate)
+            for variable, read in self.variables
             if read in gradients
         ]
         self.add('train', 'group', updates)
         self.add('initialize', 'group', self.assigned)
 
     def _backward(self, loss: int) -> dict[int, int]:
-        """Add gradients in reverse order, and return the gradient of each variable's read.
+        """Add the backward pass, and return the gradient operation for each variable.
 
-        An operation's gradient depends on its inputs and on the summed gradients of its consumers.
-        Operations that depend on no variable have no gradient.
+        The result is keyed by the variable's read operation. An operation's gradient depends on its
+        inputs and on the summed gradients of its consumers. Operations that depend on no variable
+        have no gradient.
         """
-        learns: list[bool] = []
+        requires_grad: list[bool] = []
         for k, inputs in enumerate(self.inputs):
-            learns.append(self.types[k] == READ or any(learns[u] for u in inputs))
+            requires_grad.append(self.types[k] == READ or any(requires_grad[u] for u in inputs))
         upstream: dict[int, list[int]] = {loss: [self.constant(f'{self.names[loss]}/one')]}
         summed = {}
         for k in range(loss, -1, -1):
-            if learns[k] and k in upstream:
+            if requires_grad[k] and k in upstream:
                 name, parts = self.names[k], upstream[k]
                 several = len(parts) > 1
                 summed[k] = self.add(f'{name}/sum', 'add_n', parts) if several else parts[0]
                 if self.types[k] != READ:
-                    for u, gradient in self._gradients(k, summed[k], learns):
+                    for u, gradient in self._gradients(k, summed[k], requires_grad):
                         upstream.setdefault(u, []).append(gradient)
         return {read: summed[read] for _, read in self.variables if read in summed}
 
-    def _gradients(self, k: int, upstream: int, learns: list[bool]) -> list[tuple[int, int]]:
-        """Add the gradients of operation *k* and return (input, gradient) per trainable input."""
+    def _gradients(self, k: int, upstream: int, requires_grad: list[bool]) -> list[tuple[int, int]]:
+        """Add the operations that backpropagate through operation *k*.
+
+        Returns an (input, gradient) pair for each input that requires a gradient.
+        """
         name, type_, inputs = self.names[k], f'{self.types[k]}_gradient', self.inputs[k]
         if len(inputs) == 1:
             return [(inputs[0], self.add(f'{name}/gradient', type_, [upstream, *inputs, k]))]
         shapes = [self.add(f'{name}/shape/{i}', 'shape', [u]) for i, u in enumerate(inputs)]
         sizes = self.add(f'{name}/broadcast', 'broadcast', shapes)
-        found = []
+        gradients = []
         for i, u in enumerate(inputs):
-            if learns[u]:
+            if requires_grad[u]:
                 others = [other for other in inputs if other != u]
                 raw = self.add(f'{name}/gradient/{i}', type_, [upstream, *others])
                 fitted = self.add(f'{name}/gradient/{i}/reduce', 'reduce', [raw, sizes])
-                found.append((u, fitted))
-        return found
+                gradients.append((u, fitted))
+        return gradients
 
-    def _update(self, name: str, own: int, gradient: int, rate: int) -> int:
-        """Add a variable's update operation and its two moment slots; return its index."""
-        needs = [own, gradient, rate]
+    def _update(self, name: str, variable: int, gradient: int, learning_rate: int) -> int:
+        """Add the optimizer update of a variable, including its two moment estimates.
+
+        Returns the index of the update operation.
+        """
+        inputs = [variable, gradient, learning_rate]
         for moment in ('mean', 'square'):
             slot = self.add(f'{name}/{moment}', VARIABLE, group=name)
             zeros = self.constant(f'{name}/{moment}/zeros')
-            needs.append(slot)
+            inputs.append(slot)
             self.assigned.append(
                 self.add(f'{name}/{moment}/assign', 'assign', [slot, zeros], group=name)
             )
-        return self.add(f'{name}/update', 'update', needs, group=name)
+        return self.add(f'{name}/update', 'update', inputs, group=name)
 
     def graph(self, rng: np.random.Generator, costs: Costs) -> OperationGraph:
         """Sample the costs and return the graph.
@@ -187,7 +200,7 @@ class Sketch:
         flops = drawn(costs.flops, rng, count)
         outputs = drawn(costs.output, rng, count)
         held = drawn(costs.parameters, rng, count)
-        variable = np.array([each == VARIABLE for each in self.types])
+        variable = np.array([type_ == VARIABLE for type_ in self.types])
         ends = [(u, k) for k, inputs in enumerate(self.inputs) for u in inputs]
         before, after = np.array(ends, np.int64).reshape(-1, 2).T
         return OperationGraph(
@@ -202,13 +215,16 @@ class Sketch:
             types=tuple(self.types),
         )
 
-    def _kinds(self, rng: np.random.Generator, shares: Mapping[str, float]) -> list[str]:
-        """Sample the device kind of each operation. A group shares one kind."""
-        total = sum(shares.values())
+    def _kinds(self, rng: np.random.Generator, fractions: Mapping[str, float]) -> list[str]:
+        """Sample the device kind that each operation requires.
+
+        All operations in a colocation group get the same kind.
+        """
+        total = sum(fractions.values())
         if total > 1:
-            raise PlacementError(f'kinds: the fractions must sum to at most 1, found {total:g}')
-        names = [*shares, '']
-        drawn_ = rng.choice(len(names), len(self), p=[*shares.values(), max(0.0, 1 - total)])
-        kinds = [names[number] for number in drawn_]
+            raise PlacementError(f'kinds: The fractions must sum to at most 1, found {total:g}.')
+        names = [*fractions, '']
+        indices = rng.choice(len(names), len(self), p=[*fractions.values(), max(0.0, 1 - total)])
+        kinds = [names[number] for number in indices]
         leader = {group: k for k, group in reversed(list(enumerate(self.groups))) if group}
         return [kinds[leader.get(group, k)] for k, group in enumerate(self.groups)]

@@ -1,4 +1,4 @@
-"""Conversion of a placed graph into compute and transfer tasks for the fabric."""
+"""Convert a placed graph into compute and transfer tasks for the network simulator."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ Integers = NDArray[np.int64]
 
 
 class Laid(NamedTuple):
-    """The tasks of a placed graph: first its operations, then its transfers.
+    """The compute and transfer tasks that execute a placed graph.
+
+    The tasks of all operations come first, followed by the transfers.
 
     Attributes
     ----------
@@ -46,7 +48,7 @@ def lay_out(
     tags: NDArray[np.int32] | None = None,
     step: int = 0,
 ) -> Laid:
-    """Return the tasks of a placed graph.
+    """Build the compute and transfer tasks that execute a graph under *placement*.
 
     Parameters
     ----------

@@ -21,7 +21,9 @@ Integers = NDArray[np.int64]
 
 @dataclass(frozen=True, eq=False)
 class Execution:
-    """One execution of a graph. Times are in seconds since its start.
+    """The timeline of one execution of a placed graph.
+
+    Times are in seconds since the start of the execution.
 
     Attributes
     ----------
@@ -55,7 +57,7 @@ class Execution:
         starts: Floats,
         ends: Floats,
     ) -> Execution:
-        """Build an execution from the start and end times of its tasks (n + transfers,)."""
+        """Build an `Execution` from the start and end times of all compute and transfer tasks."""
         count = len(problem.graph)
         return cls(
             problem,
@@ -76,7 +78,7 @@ class Execution:
 
     @cached_property
     def busy(self) -> Floats:
-        """How long each device computed, shape (k,)."""
+        """The total compute time of each device in seconds, as an array of shape (k,)."""
         busy = np.bincount(self.placement, self.end - self.start, len(self.problem.platform))
         return busy.astype(float)
 
@@ -87,14 +89,14 @@ class Execution:
 
     @cached_property
     def ready(self) -> Floats:
-        """The time at which all inputs of each operation had arrived, shape (n,)."""
+        """The time at which the last input of each operation arrived."""
         ready = np.zeros(len(self.problem.graph))
         np.maximum.at(ready, self.problem.graph.after, self.arrival)
         return ready
 
     @cached_property
     def arrival(self) -> Floats:
-        """The time at which each edge's tensor reached its consumer, shape (edges,)."""
+        """The time at which the tensor on each edge reached its consumer."""
         local = self.end[self.problem.graph.before]
         if not len(self.delivered):
             return local
@@ -102,7 +104,7 @@ class Execution:
 
     @cached_property
     def peak(self) -> Floats:
-        """The peak memory use of each device in bytes, shape (k,).
+        """The peak memory use of each device in bytes, as an array of shape (k,).
 
         Parameters are held throughout. An output is held from its operation's start until its local
         consumers have run and its transfers are complete. A copy is held from the start of its
@@ -125,7 +127,7 @@ class Execution:
         return peak + most
 
     def _freed(self) -> Floats:
-        """Return the time at which each output and each copy was freed."""
+        """Return the time at which each output tensor and each of its remote copies was freed."""
         graph, count = self.problem.graph, len(self.problem.graph)
         freed = np.concatenate([self.end, self.delivered])
         holder = np.where(self.transfer < 0, graph.before, count + self.transfer)
@@ -136,7 +138,7 @@ class Execution:
         return freed
 
     def check_memory(self) -> None:
-        """Reject an execution in which a device exceeded its memory.
+        """Check that no device exceeded its memory capacity during this execution.
 
         Raises
         ------
@@ -152,7 +154,7 @@ class Execution:
                 -1.0,
             )
             raise PlacementError(
-                f'device {platform.nodes[device]} used {format_bytes(self.peak[device])} of '
-                f'memory but has only {format_bytes(platform.memory[device])}; its largest '
-                f'operation is {self.problem.graph.names[int(np.argmax(largest))]!r}'
+                f'Device {platform.nodes[device]} used {format_bytes(self.peak[device])} of '
+                f'memory but has only {format_bytes(platform.memory[device])}. Its largest '
+                f'operation is {self.problem.graph.names[int(np.argmax(largest))]!r}.'
             )

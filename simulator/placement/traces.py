@@ -1,4 +1,4 @@
-"""The execution trace of one rank: operations, their queues, collectives and messages."""
+"""Read the Chakra execution trace of one rank."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ _EMPTY: Mapping[Any, Any] = MappingProxyType({})
 
 
 class Collective(NamedTuple):
-    """A collective in a trace: its kind, and the bytes that each rank contributes."""
+    """The kind of a traced collective, and the number of bytes that each rank contributes."""
 
     kind: str
     size: float
 
 
 class Message(NamedTuple):
-    """A send or a receive in a trace.
+    """A point-to-point send or receive in a trace.
 
     Attributes
     ----------
@@ -69,9 +69,9 @@ class ExecutionTrace(NamedTuple):
     seconds : array, shape (n,)
         Measured durations; 0 for communication, whose time is simulated.
     collectives : dict of int to Collective
-        By operation.
+        The collectives, keyed by operation index.
     messages : mapping of int to Message
-        By operation.
+        The sends and receives, keyed by operation index.
     queues : tuple of str
         Where each operation runs: `HOST`, `DEFAULT_STREAM` or a named GPU stream.
     group_names : mapping of int to str
@@ -90,7 +90,7 @@ class ExecutionTrace(NamedTuple):
 
 
 def read_trace(path: str) -> ExecutionTrace:
-    """Read one Chakra execution trace, binary or JSON.
+    """Read a Chakra execution trace from a binary or JSON file.
 
     Raises
     ------
@@ -121,8 +121,9 @@ def read_trace(path: str) -> ExecutionTrace:
     flops[communication] = 0
     if not (seconds.any() or flops.any() or communication):
         raise PlacementError(
-            f'{path}: no node has a duration or num_ops, or communicates; a raw PyTorch trace '
-            'needs chakra_trace_link and chakra_converter first'
+            f'{path}: No node has a duration, a `num_ops` attribute or any communication. If '
+            'this is a raw PyTorch trace, convert it with `chakra_trace_link` and '
+            '`chakra_converter` first.'
         )
     no_bytes = np.zeros(len(nodes))
     names = tuple(node.name for node in nodes)
@@ -138,18 +139,21 @@ def read_trace(path: str) -> ExecutionTrace:
 
 
 def _dependencies(nodes: Sequence[Node]) -> NDArray[np.int64]:
-    """Return the data dependencies as (before, after) rows, ignoring ``ctrl_deps`` (callers)."""
+    """Return the data dependencies as an array of (before, after) pairs.
+
+    Control dependencies (``ctrl_deps``) only identify the calling operation, so they are ignored.
+    """
     indices: dict[str, int] = {}
     for index, node in enumerate(nodes):
         if indices.setdefault(node.id, index) != index:
-            raise node.error('the id is used twice; each node needs its own')
+            raise node.error('Duplicate id. Node ids must be unique.')
     edges = []
     for index, node in enumerate(nodes):
         for dependency in dict.fromkeys(map(str, node.items('data_deps'))):
             if dependency not in indices:
                 raise node.error(
-                    f'data_deps lists {dependency:.40}, which is not in the trace; '
-                    'remove it, or add that node'
+                    f'`data_deps` refers to node {dependency:.40}, which is not in the trace. '
+                    'Remove the dependency or add that node.'
                 )
             edges.append((indices[dependency], index))
     return np.array(edges, np.int64).reshape(-1, 2)
@@ -159,13 +163,19 @@ def _report_ignored(
     name: str, nodes: Sequence[Node], seconds: NDArray[np.float64], *, has_dependencies: bool
 ) -> None:
     if any(node.type in _MEMORY_TYPES and not seconds[index] for index, node in enumerate(nodes)):
-        warn(f'{name}: memory and storage nodes without a duration take no time')
+        warn(f'{name}: Memory and storage nodes without a duration are assumed to take no time.')
     if not has_dependencies and any(node.items('ctrl_deps') for node in nodes):
-        warn(f'{name}: has ctrl_deps but no data_deps; only data_deps make a node wait')
+        warn(
+            f'{name}: The trace has `ctrl_deps` but no `data_deps`. Only `data_deps` are '
+            'treated as dependencies.'
+        )
 
 
 def _queue(node: Node) -> str:
-    """Return the queue of a node. Older converters store a kernel's stream as its ``tid``."""
+    """Return the name of the CPU queue or GPU stream on which a trace node runs.
+
+    Older converters store a kernel's stream as its ``tid``.
+    """
     if node.on_host:
         return HOST
     attributes = node.attributes
@@ -183,24 +193,26 @@ def _collective(node: Node) -> Collective:
         kind = next((name for name in kinds if name.replace('_', '') in letters), '')
     if not kind:
         known = ', '.join(sorted({*_COLLECTIVES}))
-        raise node.error(f'{stated!r:.60} is not a known collective ({known})')
+        raise node.error(f'Unknown collective {stated!r:.60}. Valid collectives: {known}.')
     if kind != 'barrier' and 'comm_size' not in node.attributes:
-        raise node.error(f'the {kind} has no comm_size; add the number of bytes')
+        raise node.error(f'The {kind} has no `comm_size` attribute. Set it to the number of bytes.')
     return Collective(kind, node.number('comm_size'))
 
 
 def _message(node: Node, *, sends: bool) -> Message:
-    peer, own = ('comm_dst', 'comm_src') if sends else ('comm_src', 'comm_dst')
+    peer, self_key = ('comm_dst', 'comm_src') if sends else ('comm_src', 'comm_dst')
     for name in (peer, 'comm_size') if sends else (peer,):
         if name not in node.attributes:
-            raise node.error(f'the {"send" if sends else "receive"} has no {name}; add it')
-    rank = int(node.number(own)) if own in node.attributes else None
+            raise node.error(
+                f'The {"send" if sends else "receive"} is missing the required attribute `{name}`.'
+            )
+    rank = int(node.number(self_key)) if self_key in node.attributes else None
     tag = int(node.number('comm_tag'))
     return Message(sends, int(node.number(peer)), rank, tag, node.number('comm_size'))
 
 
 def _process_groups(node: Node) -> Iterator[tuple[str, tuple[int, ...]]]:
-    """Yield the groups that PyTorch lists in its ``process_group:init`` node."""
+    """Yield the process groups that PyTorch lists in its ``process_group:init`` node."""
     inputs = node.fields.get('inputs')
     if 'process_group:init' not in node.name or not isinstance(inputs, dict):
         return
@@ -212,9 +224,11 @@ def _process_groups(node: Node) -> Iterator[tuple[str, tuple[int, ...]]]:
             name = str(group['pg_name'])
             ranks = tuple(int(rank) for rank in group.get('ranks') or ())
         except (ValueError, KeyError, TypeError):
-            raise node.error(f'cannot read the process group {match[0]:.80}') from None
+            raise node.error(f'Cannot parse the process group definition {match[0]:.80}.') from None
         if len(set(ranks)) < len(ranks) or min(ranks, default=0) < 0:
-            raise node.error(f'process group {name!r} must list distinct ranks from 0')
+            raise node.error(
+                f'The ranks of process group {name!r} must be distinct and non-negative.'
+            )
         is_world = group.get('pg_desc') == 'default_pg' or (
             name == '0' and ranks == tuple(range(len(ranks)))
         )

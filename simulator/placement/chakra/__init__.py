@@ -1,1 +1,4 @@
-"""Chakra execution traces: `binary` and `nodes` decode files, and `ranks` matches them up."""
+"""Read Chakra execution traces.
+
+The modules `binary` and `nodes` decode trace files, and `ranks` matches communication across ranks.
+"""

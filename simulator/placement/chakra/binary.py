@@ -40,7 +40,10 @@ _MAX_VARINT_BYTES = 10
 
 
 def decode_nodes(path: str, raw: bytes) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
-    """Yield each node's fields and attributes. Field names are lowercase without underscores."""
+    """Decode a binary trace, and yield the fields and attributes of each node.
+
+    Field names are lowercase without underscores.
+    """
     classes = _message_classes(path)
     from google.protobuf.message import DecodeError
 
@@ -52,7 +55,8 @@ def decode_nodes(path: str, raw: bytes) -> Iterator[tuple[dict[str, Any], dict[s
             node = classes['Node'].FromString(data)
         except DecodeError:
             raise PlacementError(
-                f'{path}: not a Chakra trace: the message at byte {offset} cannot be decoded'
+                f'{path}: This file is not a Chakra trace. The protobuf message at byte '
+                f'{offset} cannot be decoded.'
             ) from None
         fields = {
             'id': node.id,
@@ -71,7 +75,7 @@ def _value(attribute: Any) -> Any:
 
 
 def _frames(path: str, raw: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the offset and the bytes of each message."""
+    """Yield the byte offset and the contents of each length-prefixed protobuf message."""
     offset = 0
     while offset < len(raw):
         length = 0
@@ -83,8 +87,8 @@ def _frames(path: str, raw: bytes) -> Iterator[tuple[int, bytes]]:
                 break
         if end > len(raw):
             raise PlacementError(
-                f'{path}: the message at byte {offset} is cut off; the file is incomplete or is '
-                'not a Chakra trace'
+                f'{path}: The protobuf message at byte {offset} is truncated. The file is '
+                'incomplete or is not a Chakra trace.'
             )
         yield offset, raw[end - length : end]
         offset = end
@@ -95,8 +99,8 @@ def _message_classes(path: str) -> dict[str, Any]:
         return _build_classes()
     except ImportError:
         raise PlacementError(
-            f'{path}: binary Chakra traces need protobuf; run pip install protobuf, or '
-            'convert the trace with chakra_jsonizer'
+            f'{path}: Reading binary Chakra traces requires protobuf. Run `pip install '
+            'protobuf`, or convert the trace with `chakra_jsonizer`.'
         ) from None
 
 

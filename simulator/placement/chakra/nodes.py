@@ -1,4 +1,4 @@
-"""The nodes of one Chakra trace file, whether it is binary or JSON."""
+"""Read the nodes of a Chakra trace from a binary or JSON file."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Node(NamedTuple):
     ----------
     path : str
     fields : mapping
-        By their names in lowercase without underscores, which covers both JSON spellings.
+        The fields, keyed by lowercase name without underscores, which covers both JSON spellings.
     attributes : mapping
     """
 
@@ -46,21 +46,21 @@ class Node(NamedTuple):
 
     @property
     def id(self) -> str:
-        """The id; protobuf omits an id of 0."""
+        """The node's id, which defaults to 0 because protobuf omits that value."""
         return str(self.fields.get('id') or 0)
 
     @property
     def name(self) -> str:
-        """The name followed by the id, which makes it unique."""
+        """A unique name for the node, made of its recorded name and its id."""
         return f'{self.fields.get("name") or ""} #{self.id}'.strip()
 
     @property
     def type(self) -> str:
-        """The node type, as the schema names it."""
+        """The name of the node's type in the Chakra schema, such as ``COMP_NODE``."""
         kind = str(self.fields.get('type') or 0)
         kind = _TYPES[int(kind)] if kind.isdecimal() and int(kind) < len(_TYPES) else kind.upper()
         if kind not in _TYPES:
-            raise self.error(f'type {kind!r:.40} is not one of {", ".join(_TYPES)}')
+            raise self.error(f'Unknown node type {kind!r:.40}. Valid types: {", ".join(_TYPES)}.')
         return kind
 
     @property
@@ -69,7 +69,7 @@ class Node(NamedTuple):
         return str(self.attributes.get('is_cpu_op')).lower() in ('true', '1')
 
     def error(self, message: str) -> PlacementError:
-        """Return an error that names the file and the node."""
+        """Create an error whose message is prefixed with the file path and the node id."""
         return PlacementError(f'{self.path}: node {self.id}: {message}')
 
     def number(self, key: str) -> float:
@@ -80,19 +80,19 @@ class Node(NamedTuple):
         except (TypeError, ValueError, OverflowError):
             number = inf
         if not 0 <= number < inf:
-            raise self.error(f'{key} must be a number of at least 0, found {value!r:.40}')
+            raise self.error(f'`{key}` must be a non-negative number, found {value!r:.40}.')
         return number
 
     def items(self, key: str) -> Sequence[Any]:
-        """Return a repeated field."""
+        """Return the values of a repeated (list) field, or an empty list if it is absent."""
         values = self.fields.get(key.replace('_', '')) or []
         if not isinstance(values, list):
-            raise self.error(f'{key} must be a list, found {values!r:.40}')
+            raise self.error(f'`{key}` must be a list, found {values!r:.40}.')
         return values
 
 
 def read_nodes(path: str) -> list[Node]:
-    """Return the nodes of a trace. The format is recognized from the contents."""
+    """Read all nodes from a trace file, detecting its format from the contents."""
     check_size(path, PlacementError, MAX_TRACE_BYTES)
     with opened(path, PlacementError) as file:
         head = file.read(_HEAD_BYTES)
@@ -116,19 +116,25 @@ def _is_binary(raw: bytes) -> bool:
 
 
 def _json_objects(path: str, text: str) -> Iterator[dict[str, Any]]:
-    """Yield nodes from concatenated JSON objects, a JSON list, or a ``nodes`` key."""
+    """Parse a JSON trace, and yield the fields of each node.
+
+    The text may be concatenated JSON objects, a JSON list, or an object with a ``nodes`` key.
+    """
     decoder = json.JSONDecoder()
     position = 0
     while (position := _BETWEEN_OBJECTS.match(text, position).end()) < len(text):  # type: ignore[union-attr]
         try:
             value, position = decoder.raw_decode(text, position)
         except (ValueError, RecursionError) as error:
-            raise PlacementError(f'{path}: not a Chakra trace: not valid JSON ({error})') from None
+            raise PlacementError(
+                f'{path}: This file is not a Chakra trace. It is not valid JSON: {error}'
+            ) from None
         if isinstance(value, dict):
             value = value.get('nodes', [value])
         if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
             raise PlacementError(
-                f'{path}: not a Chakra trace: expected JSON objects for nodes, found {value!r:.40}'
+                f'{path}: This file is not a Chakra trace. Expected a JSON object for each '
+                f'node, found {value!r:.40}.'
             )
         for item in value:
             fields = {key.replace('_', '').lower(): field for key, field in item.items()}

@@ -11,9 +11,10 @@ RANK_FILE = re.compile(r'(?P<prefix>.*?)[._-]?(?P<rank>\d+)\.(?:et|json|jsonl)(?
 
 
 def rank_files(path: Path) -> list[tuple[int, Path]]:
-    """Return the ranks and files in a folder, or with a prefix, such as ``run`` for ``run.0.et``.
+    """Find the per-rank trace files at *path*, and return (rank, file) pairs sorted by rank.
 
-    The result is sorted by rank. It is empty if *path* is itself a file.
+    *path* is a folder or a file name prefix, such as ``run`` for ``run.0.et``. The result is empty
+    if *path* is itself a file.
     """
     if path.is_file():
         return []

@@ -28,7 +28,10 @@ class GroupCall(NamedTuple):
 
 
 class Transfer(NamedTuple):
-    """Identifies a message: the *number*-th from one rank to another with one tag."""
+    """The identifier of a point-to-point message.
+
+    *number* counts the messages with the same source, target and tag.
+    """
 
     source: int
     target: int
@@ -37,17 +40,19 @@ class Transfer(NamedTuple):
 
 
 class RankPlan(NamedTuple):
-    """The replay plan of one rank.
+    """The trace that one rank replays, with its communication matched to the other ranks.
 
     Attributes
     ----------
     trace : ExecutionTrace
     successors : list of list of int
-        For each operation, those that wait for it: data dependencies, and the order of collectives.
+        For each operation, the operations that wait for it because of a data dependency or the
+        order of collectives.
     calls : dict of int to GroupCall
-        By operation. Collectives in which the rank takes no part are absent.
+        The collective calls, keyed by operation index. Collectives in which the rank takes no part
+        are absent.
     transfers : dict of int to Transfer
-        By operation.
+        The sends and receives, keyed by operation index.
     """
 
     trace: ExecutionTrace
@@ -57,7 +62,9 @@ class RankPlan(NamedTuple):
 
 
 def read_ranks(path: str | Sequence[str], workers: int) -> list[RankPlan]:
-    """Return each worker's plan, from one trace for all or from one trace per rank.
+    """Read execution traces and build a replay plan for each worker.
+
+    There may be one trace that all workers replay, or one trace per rank.
 
     Parameters
     ----------
@@ -74,8 +81,8 @@ def read_ranks(path: str | Sequence[str], workers: int) -> list[RankPlan]:
     shared = len(files) == 1
     if not shared and len(files) != workers:
         raise PlacementError(
-            f'{files[0]}: the trace has {len(files)} ranks, but the cluster has {workers} workers; '
-            f'give the topology {len(files)} workers'
+            f'{files[0]}: The trace has {len(files)} ranks, but the cluster has {workers} '
+            f'workers. Use a topology with {len(files)} workers.'
         )
     traces = [read_trace(file) for file in files]
     orders = [_issue_order(trace) for trace in traces]
@@ -106,16 +113,18 @@ def _files(path: str | Sequence[str]) -> list[str]:
     numbered = rank_files(Path(path))
     if not numbered:
         if Path(path).is_dir():
-            raise PlacementError(f'{path}: contains no files numbered by rank, such as trace.0.et')
+            raise PlacementError(
+                f'{path}: The folder contains no trace files numbered by rank, such as trace.0.et.'
+            )
         _report_siblings(Path(path))
         return [path]
     for expected, (rank, file) in enumerate(numbered):
         if rank > expected:
-            raise PlacementError(f'{path}: there is no file for rank {expected}')
+            raise PlacementError(f'{path}: The trace file for rank {expected} is missing.')
         if rank < expected:
             raise PlacementError(
-                f'{path}: both {numbered[expected - 1][1].name} and {file.name} are for rank '
-                f'{rank}; give the prefix of one trace, or list the files'
+                f'{path}: Both {numbered[expected - 1][1].name} and {file.name} are traces of '
+                f'rank {rank}. Specify the file name prefix of one trace, or list the files.'
             )
     return [str(file) for _, file in numbered]
 
@@ -124,13 +133,13 @@ def _report_siblings(file: Path) -> None:
     match = RANK_FILE.fullmatch(file.name)
     if match and match['prefix'] and len(rank_files(file.with_name(match['prefix']))) > 1:
         warn(
-            f'{file.name}: all workers replay this one file; to use one file per rank, give the '
-            f'prefix {match["prefix"]!r} or the folder'
+            f'{file.name}: All workers replay this one file. To use one file per rank, '
+            f'specify the prefix {match["prefix"]!r} or the folder.'
         )
 
 
 def _issue_order(trace: ExecutionTrace) -> list[int]:
-    """Return the operations in file order, except that each follows its dependencies."""
+    """Sort the operations topologically, keeping the order in the file where possible."""
     graph = trace.graph
     waiting = Counter(graph.after.tolist())
     ready = [index for index in range(len(graph)) if not waiting[index]]
@@ -145,7 +154,11 @@ def _issue_order(trace: ExecutionTrace) -> list[int]:
 
 
 def _successors(trace: ExecutionTrace, order: list[int]) -> list[list[int]]:
-    """Chain each group's collectives, and all kernels of a named stream that has collectives."""
+    """Return the successors of each operation, including those implied by issue order.
+
+    The collectives of a process group run in order. So do all kernels on a named stream that has
+    collectives.
+    """
     successors = [trace.graph.successors.of(index).tolist() for index in range(len(trace.graph))]
     streams = {trace.queues[index] for index in trace.collectives} - {HOST, DEFAULT_STREAM}
     chains = defaultdict[tuple[str, str], list[int]](list)
@@ -161,21 +174,21 @@ def _successors(trace: ExecutionTrace, order: list[int]) -> list[list[int]]:
 
 
 def _shared_groups(file: str, trace: ExecutionTrace, workers: int) -> list[dict[str, Members]]:
-    """Return each rank's groups when all ranks replay one trace."""
+    """Return the process groups of each rank when all ranks replay the same trace."""
     by_rank: list[dict[str, Members]] = [{} for _ in range(workers)]
     for name in dict.fromkeys(trace.group_names.values()):
-        prefix = f'{Path(file).name}: process group {name!r}'
+        prefix = f'{Path(file).name}: Process group {name!r}'
         if name not in trace.groups and name != '0':
-            warn(f'{prefix} is not declared; assumed that it contains all workers')
+            warn(f'{prefix} is not declared. It is assumed to contain all workers.')
         ranks = trace.groups.get(name) or tuple(range(workers))
         _check_members(file, name, ranks, workers)
         groups = _tile(ranks, workers)
         if len(groups) > 1:
             warn(
-                f'{prefix} has {len(ranks)} ranks; the other workers form groups of the same shape'
+                f'{prefix} has {len(ranks)} ranks. The other workers form groups of the same shape.'
             )
         elif len(ranks) < workers:
-            warn(f'{prefix} has {len(ranks)} ranks; the other workers skip its collectives')
+            warn(f'{prefix} has {len(ranks)} ranks. The other workers skip its collectives.')
         for group in groups:
             for rank in group:
                 by_rank[rank][name] = group
@@ -183,7 +196,9 @@ def _shared_groups(file: str, trace: ExecutionTrace, workers: int) -> list[dict[
 
 
 def _tile(ranks: Members, workers: int) -> list[Members]:
-    """Return shifted copies of a group that partition the workers, or only the group itself.
+    """Partition the workers into shifted copies of the process group *ranks*.
+
+    If that is not possible, the result contains only the group itself.
 
     Examples
     --------
@@ -203,7 +218,10 @@ def _tile(ranks: Members, workers: int) -> list[Members]:
 
 
 def _groups_by_rank(files: list[str], traces: list[ExecutionTrace]) -> list[dict[str, Members]]:
-    """Return each rank's groups. An undeclared group consists of the ranks that use it."""
+    """Return the process groups of each rank when every rank has its own trace.
+
+    An undeclared group consists of the ranks that use it.
+    """
     users = defaultdict[str, list[int]](list)
     for rank, trace in enumerate(traces):
         for name in set(trace.group_names.values()):
@@ -217,8 +235,8 @@ def _groups_by_rank(files: list[str], traces: list[ExecutionTrace]) -> list[dict
             _check_members(files[rank], name, members, len(traces))
             if rank not in members:
                 raise PlacementError(
-                    f'{files[rank]}: rank {rank} uses process group {name!r}, but is not in it; '
-                    'check the order of the files'
+                    f'{files[rank]}: Rank {rank} uses process group {name!r} but is not a '
+                    'member of it. Check the order of the files.'
                 )
             by_rank[rank][name] = members
     return by_rank
@@ -227,13 +245,16 @@ def _groups_by_rank(files: list[str], traces: list[ExecutionTrace]) -> list[dict
 def _check_members(file: str, name: str, ranks: Members, workers: int) -> None:
     if max(ranks) >= workers:
         raise PlacementError(
-            f'{file}: process group {name!r} contains rank {max(ranks)}, but the cluster has only '
-            f'{workers} workers; add workers'
+            f'{file}: Process group {name!r} contains rank {max(ranks)}, but the cluster has '
+            f'only {workers} workers. Add more workers.'
         )
 
 
 def _match_collectives(file: str, plans: list[RankPlan]) -> None:
-    """Require the same sequence of collectives on all members; use the largest of their sizes."""
+    """Check that all members of a process group call the same sequence of collectives.
+
+    If their sizes differ, the plans are updated to use the largest size.
+    """
     operations = defaultdict[tuple[str, Members], dict[int, list[int]]](dict)
     for rank, plan in enumerate(plans):
         for index, call in plan.calls.items():
@@ -247,13 +268,14 @@ def _match_collectives(file: str, plans: list[RankPlan]) -> None:
         for rank, own in zip(members, kinds, strict=True):
             if own != kinds[0]:
                 raise PlacementError(
-                    f'{file}: ranks {members[0]} and {rank} call different collectives in process '
-                    f'group {name!r} ({len(kinds[0])} and {len(own)} calls); all members must call '
-                    'the same ones in the same order'
+                    f'{file}: Ranks {members[0]} and {rank} call different collectives in '
+                    f'process group {name!r} ({len(kinds[0])} and {len(own)} calls). All '
+                    'members must call the same collectives in the same order.'
                 )
         if any(sequence != sequences[0] for sequence in sequences):
             warn(
-                f'{Path(file).name}: ranks give different sizes for a collective; used the largest'
+                f'{Path(file).name}: The ranks specify different sizes for the same '
+                'collective. The largest size is used.'
             )
             largest = [max(versions) for versions in zip(*sequences, strict=True)]
             for rank, indices in by_rank.items():
@@ -264,7 +286,10 @@ def _match_collectives(file: str, plans: list[RankPlan]) -> None:
 def _transfers(
     file: str, trace: ExecutionTrace, order: list[int], rank: int, workers: int, *, shared: bool
 ) -> Iterator[tuple[int, Transfer]]:
-    """Yield a rank's sends and receives. In a shared trace, peer ranks are relative offsets."""
+    """Yield the operation index and message identifier of each send and receive of a rank.
+
+    If all ranks share one trace, peer ranks are treated as relative offsets.
+    """
     numbered = RANK_FILE.fullmatch(Path(file).name)
     file_rank = int(numbered['rank']) if numbered else 0
     counts = Counter[tuple[int, int, int]]()
@@ -274,13 +299,15 @@ def _transfers(
         place = f'{file}: {trace.graph.names[index]}'
         if message.peer >= workers:
             raise PlacementError(
-                f'{place}: names rank {message.peer}, but the cluster has only {workers} workers'
+                f'{place}: The operation communicates with rank {message.peer}, but the '
+                f'cluster has only {workers} workers.'
             )
         recorded_by = file_rank if message.rank is None else message.rank
         peer = (message.peer - recorded_by + rank) % workers if shared else message.peer
         if peer == rank:
             raise PlacementError(
-                f'{place}: rank {rank} communicates with itself; give one file per rank, in order'
+                f'{place}: Rank {rank} communicates with itself. Specify one file per rank, '
+                'in rank order.'
             )
         channel = (rank, peer, message.tag) if message.sends else (peer, rank, message.tag)
         yield index, Transfer(*channel, counts[channel])
@@ -296,11 +323,14 @@ def _match_messages(file: str, plans: list[RankPlan], *, shared: bool) -> None:
     if missing := received - sent:
         source, target, tag, number = min(missing)
         raise PlacementError(
-            f'{file}: rank {target} waits for message {number + 1} with tag {tag} from rank '
-            f'{source}, which is never sent; give one file per rank, all from the same run'
+            f'{file}: Rank {target} waits for message {number + 1} with tag {tag} from rank '
+            f'{source}, which is never sent. Specify one file per rank, all from the same run.'
         )
     name = Path(file).name
     if shared and sent:
-        warn(f'{name}: all workers replay this file, with senders and receivers shifted by rank')
+        warn(f'{name}: All workers replay this file, with senders and receivers shifted by rank.')
     if unclaimed := sent - received:
-        warn(f'{name}: no receive matches {plural(len(unclaimed), "send")}; they are still sent')
+        warn(
+            f'{name}: The trace has {plural(len(unclaimed), "send")} without a matching '
+            'receive. Unmatched messages are still sent.'
+        )

@@ -56,16 +56,16 @@ def test_a_trace_lists_windows_by_device_in_order_of_time(trace):
     ('lines', 'said'),
     [
         (['1,0'], r'trace\.csv:2: 2 cells where the header has 3'),
-        (['0,0,1', 'x,0,1'], r"trace\.csv:3: device must be a non-negative integer, found 'x'"),
+        (['0,0,1', 'x,0,1'], r"trace\.csv:3: `device` must be a non-negative integer, found 'x'"),
         (['1,one,2'], r"trace\.csv:2: from: 'one' is not a valid time"),
-        (['1,5,2'], r'trace\.csv:2: from \(=5\) must be .* less than to \(=2\)'),
-        (['1,-1,2'], r'trace\.csv:2: from'),
-        (['1,nan,2'], r'trace\.csv:2: from'),
+        (['1,5,2'], r'trace\.csv:2: `from` must be .* less than `to`, found 5 and 2'),
+        (['1,-1,2'], r'trace\.csv:2: `from` must'),
+        (['1,nan,2'], r'trace\.csv:2: `from` must'),
         (
             ['1,0,5', '2,0,1', '1,4,6'],
-            r'trace\.csv:4: from \(=4\) is inside another window, which ends at 5',
+            r'trace\.csv:4: The window that starts at 4 s overlaps another window, which ends at 5',
         ),
-        ([], r'trace\.csv: the trace lists no devices'),
+        ([], r'trace\.csv: The trace lists no devices'),
     ],
 )
 def test_bad_traces_are_told_of_by_file_and_line(trace, lines, said):
@@ -116,9 +116,9 @@ def test_times_may_have_units(trace):
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ({'at': '1 s'}, 'either `devices` or `trace`'),
+        ({'at': '1 s'}, 'Either `devices` or `trace`'),
         ({'devices': [], 'at': '1 s'}, 'at least 1 item'),
-        ({'devices': 1}, 'either at'),
+        ({'devices': 1}, 'either `at`'),
         ({'devices': 1, 'at': '1 s', 'listed': 'sessions'}, '`listed` requires `trace`'),
         ({'devices': 1, 'trace': 'x.csv'}, 'cannot be combined with'),
     ],

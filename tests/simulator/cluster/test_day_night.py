@@ -43,5 +43,5 @@ def test_the_defaults_give_the_documented_availability(tmp_path):
 
 
 def test_a_session_must_be_shorter_than_the_day():
-    with pytest.raises(ValueError, match='shorter than the period'):
+    with pytest.raises(ValueError, match='`online` must be shorter than `period`'):
         FAULTS.read({'day_night': {'period': '1 h', 'online': '2 h'}})

@@ -17,16 +17,18 @@ def fabric():
 
 @pytest.mark.parametrize('size', [-1.0, np.nan, np.inf])
 def test_sizes_and_times_that_make_no_sense_are_refused(fabric, size):
-    with pytest.raises(ValueError, match=r'size\(=.*\) must be >= 0 and finite'):
+    with pytest.raises(ValueError, match='`size` must be finite and non-negative'):
         fabric.send(0.0, 0, 1, size)
-    with pytest.raises(ValueError, match=r'must be >= 0 and finite'):
+    with pytest.raises(ValueError, match='must be finite and non-negative'):
         fabric.compute(0.0, 0, size)
     assert fabric.active == 0
 
 
 def test_nothing_can_be_done_before_what_is_still_to_happen(fabric):
     fabric.send(0.0, 0, 1, 100.0)
-    with pytest.raises(ValueError, match=r'now\(=5.0\) must be in 0.0..0.0'):
+    with pytest.raises(
+        ValueError, match=r'`now` must be between .*\(0\.0\) .*\(0\.0\), found 5\.0'
+    ):
         fabric.send(5.0, 0, 1, 100.0)
     fabric.advance(1.5)
     for act in (
@@ -37,7 +39,7 @@ def test_nothing_can_be_done_before_what_is_still_to_happen(fabric):
         lambda: fabric.fail(2.1, 0),
         lambda: fabric.wipe(2.1, 0, messages=True),
     ):
-        with pytest.raises(ValueError, match='advance first'):
+        with pytest.raises(ValueError, match='`advance` first'):
             act()
 
 
@@ -46,7 +48,7 @@ def test_a_gate_opens_once(fabric):
     launched = fabric.launch(columns, [0.0, 100.0], [0, 1])
     fabric.open(0.0, int(launched.entries[0]))
     for gate in (int(launched.entries[0]), int(launched.exits[1]) + 1, -1):
-        with pytest.raises(ValueError, match=f'gate {gate} is already open'):
+        with pytest.raises(ValueError, match=f'Gate {gate} is already open'):
             fabric.open(0.0, gate)
     fabric.open(0.0, int(launched.entries[1]))
     assert [what.id for what in fabric.advance(np.inf)] == launched.exits.tolist()
@@ -56,7 +58,7 @@ def test_a_gate_opens_once(fabric):
 
 @pytest.mark.parametrize('bandwidth', [0.0, -1.0, np.nan])
 def test_a_link_can_not_stand_still_without_failing(fabric, bandwidth):
-    with pytest.raises(ValueError, match=r'bandwidth must be positive.*Use `fail`'):
+    with pytest.raises(ValueError, match=r'`bandwidth` must be positive.*Use `fail`'):
         fabric.set_bandwidth(0.0, 0, bandwidth)
 
 

@@ -109,11 +109,14 @@ def test_one_graph_after_another_and_beside_messages(pair):
 @pytest.mark.parametrize(
     ('columns', 'message'),
     [
-        (([0], [-1], [np.nan], [], []), r'task 0: size\(=nan\) must be >= 0 and finite'),
-        (([0, 0], [-1, -1], [1.0, -1.0], [], []), r'task 1: size\(=-1.0\)'),
-        (([0], [-1], [1.0], [0], [1]), r'edge 0 joins tasks 0 and 1, but the tasks are 0..0'),
-        (([0], [-1], [1.0], [0], []), 'before and after must be'),
-        (([0, 1], [-1], [1.0], [], []), 'all columns must be one-dimensional and of equal length'),
+        (
+            ([0], [-1], [np.nan], [], []),
+            'task 0: `size` must be finite and non-negative, found nan',
+        ),
+        (([0, 0], [-1, -1], [1.0, -1.0], [], []), r'task 1: `size` .* found -1\.0'),
+        (([0], [-1], [1.0], [0], [1]), 'Edge 0 connects tasks 0 and 1, but .* from 0 to 0'),
+        (([0], [-1], [1.0], [0], []), '`before` and `after` must be'),
+        (([0, 1], [-1], [1.0], [], []), 'All columns must be one-dimensional and of equal length'),
     ],
 )
 def test_columns_that_do_not_fit_are_refused(columns, message):

@@ -92,10 +92,14 @@ def test_a_value_is_the_same_everywhere():
     [
         (RateOrLaw, {'uniform': {'low': '1 s', 'high': '2 b/s'}}, 'a rate such as'),
         (RateOrLaw, 5, 'no unit; write'),
-        (TimeOrLaw, {'uniform': {'low': '2 s', 'high': '1 s'}}, 'at most high'),
-        (TimeOrLaw, {'normal': {'mean': '0 s', 'deviation': '1 s'}}, 'more than 0'),
-        (TimeOrLaw, {'choice': {'values': ['1 s'], 'weights': [1.0, 2.0]}}, '2 weights for 1'),
-        (TimeOrLaw, {'choice': {'values': ['1 s'], 'weights': [0.0]}}, 'all weights are 0'),
+        (TimeOrLaw, {'uniform': {'low': '2 s', 'high': '1 s'}}, 'at most `high`'),
+        (
+            TimeOrLaw,
+            {'normal': {'mean': '0 s', 'deviation': '1 s'}},
+            '`mean` must be greater than 0',
+        ),
+        (TimeOrLaw, {'choice': {'values': ['1 s'], 'weights': [1.0, 2.0]}}, '2 weights and 1'),
+        (TimeOrLaw, {'choice': {'values': ['1 s'], 'weights': [0.0]}}, 'All `weights` are 0'),
         (TimeOrLaw, {'choice': {'values': []}}, 'at least 1 item'),
         (TimeOrLaw, {'gauss': {'mean': '1 s'}}, "unknown time distribution 'gauss'"),
         (ChanceOrLaw, 1.0, 'less than 1'),

@@ -143,11 +143,11 @@ def test_links_are_laid_out_in_pairs():
 @pytest.mark.parametrize(
     ('options', 'message'),
     [
-        ({'bandwidth': 0.0}, r'link 0-1: bandwidth\(=0.0 B/s\) must be > 0'),
-        ({'bandwidth': np.inf}, r'link 0-1: bandwidth\(=inf B/s\)'),
-        ({'latency': -1.0}, r'link 0-1: latency\(=-1.0 s\) must be >= 0'),
-        ({'latency': np.nan}, r'link 0-1: latency\(=nan s\)'),
-        ({'loss': 1.5}, r'link 0-1: loss\(=1.5\) must be in 0..1'),
+        ({'bandwidth': 0.0}, 'link 0-1: `bandwidth` must be finite and positive, found 0'),
+        ({'bandwidth': np.inf}, r'link 0-1: `bandwidth` .* found inf B/s'),
+        ({'latency': -1.0}, r'link 0-1: `latency` .* non-negative, found -1\.0 s'),
+        ({'latency': np.nan}, r'link 0-1: `latency` .* found nan s'),
+        ({'loss': 1.5}, r'link 0-1: `loss` must be between 0 and 1, found 1\.5'),
     ],
 )
 def test_links_that_make_no_sense_are_refused(options, message):

@@ -73,7 +73,7 @@ def test_slow_nodes_are_the_given_ones_or_so_many():
 
 
 def test_slow_nodes_that_are_not_there_are_refused():
-    with pytest.raises(ScenarioError, match=r'no device 4; devices are 0\.\.3'):
+    with pytest.raises(ScenarioError, match=r'Unknown device 4\. .* 0\.\.3'):
         slow_nodes(Seeds(0), 4, nodes=[1, 4], factor=2.0)
     with pytest.raises(ScenarioError, match=r'`count` \(5\) must not exceed .* \(4\)'):
         slow_nodes(Seeds(0), 4, count=5, factor=2.0)

@@ -77,12 +77,12 @@ def test_how_far_an_attack_in_a_ring_reaches_depends_on_when_it_is_told():
 
 @pytest.mark.parametrize('shape', [(3,), (2, 5), (4, 5)])
 def test_values_must_have_a_row_for_each_rank(shape):
-    with pytest.raises(ScheduleError, match=r'values must be \(3, d\)'):
+    with pytest.raises(ScheduleError, match=r'`values` must have shape \(3, d\)'):
         apply(ring(Ranks(3)), np.zeros(shape))
 
 
 def test_an_attack_of_another_size_is_refused():
-    with pytest.raises(ScheduleError, match='rank 0, expected'):
+    with pytest.raises(ScheduleError, match='from rank 0, found shape'):
         apply(ring(Ranks(3)), np.zeros((3, 3)), corrupt=lambda *_: np.zeros(7))
 
 
@@ -102,7 +102,7 @@ def test_long_chunks_give_the_same_bits_as_short_ones(monkeypatch, name, reducti
     values = np.random.default_rng(0).normal(size=(6, d)).astype(np.float32)
     schedule, before = COLLECTIVES[name](Ranks(6)), values.copy()
     short = apply(schedule, values, reduction, corrupt, byzantine=[1, 4])
-    monkeypatch.setattr('simulator.collectives.applied.LONG', 0)
+    monkeypatch.setattr('simulator.collectives.applied.LONG_CHUNK', 0)
     long = apply(schedule, values, reduction, corrupt, byzantine=[1, 4])
     np.testing.assert_array_equal(long, short)
     np.testing.assert_array_equal(values, before)

@@ -33,5 +33,5 @@ def test_blocks_of_rows_change_nothing(monkeypatch):
 
 
 def test_negative_sizes_are_refused():
-    with pytest.raises(ScheduleError, match='sizes must be >= 0'):
+    with pytest.raises(ScheduleError, match='`sizes` must be non-negative'):
         traffic(COLLECTIVES['ring'](Ranks(2)), [1.0, -1.0])

@@ -173,22 +173,22 @@ def test_halves_of_an_all_reduce_make_a_whole(algorithm):
 @pytest.mark.parametrize(
     ('name', 'options', 'said'),
     [
-        ('torus_2d', {'rows': 5}, r'rows\(=5\) must divide the number of ranks, 12'),
-        ('torus_2d', {'rows': 0}, r'rows\(=0\)'),
-        ('hierarchical', {'size': 0}, r'size\(=0\) must be >= 1'),
-        ('tree', {'root': 12}, r'tree: root\(=12\) must be in 0\.\.11'),
-        ('reduce', {'root': -1}, r'reduce: root\(=-1\)'),
-        ('broadcast', {'root': 12}, r'broadcast: root'),
-        ('master_worker', {'root': 12}, r'master_worker: root'),
+        ('torus_2d', {'rows': 5}, r'`rows` must divide .* \(12\), found 5'),
+        ('torus_2d', {'rows': 0}, r'`rows` .* found 0'),
+        ('hierarchical', {'size': 0}, r'`size` .* at least 1, found 0'),
+        ('tree', {'root': 12}, 'tree: `root` must be between 0 and 11, found 12'),
+        ('reduce', {'root': -1}, r'reduce: `root` .* found -1'),
+        ('broadcast', {'root': 12}, r'broadcast: `root`'),
+        ('master_worker', {'root': 12}, r'master_worker: `root`'),
         ('all_gather', {'algorithm': 'direct', 'order': 'by_topology'}, 'to the ring'),
         (
             'reduce_scatter',
             {'algorithm': 'bruck', 'channels': 2},
-            r'channels\(=2\) applies only to the ring',
+            r'`channels: 2` applies only to the ring',
         ),
-        ('tree', {'segments': 10**8}, 'use fewer ranks or segments,'),
-        ('double_binary_tree', {'segments': 10**8}, 'use fewer'),
-        ('hierarchical', {'segments': 10**8}, 'use fewer'),
+        ('tree', {'segments': 10**8}, 'Use fewer ranks or segments,'),
+        ('double_binary_tree', {'segments': 10**8}, 'Use fewer'),
+        ('hierarchical', {'segments': 10**8}, 'Use fewer'),
     ],
 )
 def test_options_that_fit_nothing_are_refused(name, options, said):
@@ -198,6 +198,6 @@ def test_options_that_fit_nothing_are_refused(name, options, said):
 
 def test_rings_among_the_leaders_of_very_many_boxes_are_refused_before_they_are_built():
     boxes = Ranks(65_536, groups=tuple(k // 8 for k in range(65_536)), nics=8)
-    with pytest.raises(ScheduleError, match='hierarchical: 1,074,528,256 transfers over 65,536'):
+    with pytest.raises(ScheduleError, match=r'hierarchical: .* 1,074,528,256 transfers .*65,536'):
         COLLECTIVES['hierarchical'](boxes)
     assert len(COLLECTIVES['hierarchical'](boxes, outer='tree')) < 2_000_000

@@ -10,9 +10,9 @@ from simulator.errors import ScheduleError
 @pytest.mark.parametrize(
     ('given', 'said'),
     [
-        ({'count': 0}, r'count\(=0\)'),
-        ({'count': 3, 'groups': (0, 1)}, 'one entry for each of 3 ranks'),
-        ({'count': 3, 'order': (0, 1, 1)}, r'each of 0\.\.2 exactly once'),
+        ({'count': 0}, r'`count` .* found 0'),
+        ({'count': 3, 'groups': (0, 1)}, 'one entry for each of the 3 ranks'),
+        ({'count': 3, 'order': (0, 1, 1)}, r'each rank from 0 to 2 exactly once'),
     ],
 )
 def test_what_does_not_fit_is_refused(given, said):
@@ -21,7 +21,7 @@ def test_what_does_not_fit_is_refused(given, said):
 
 
 def test_a_ring_by_topology_needs_a_topology():
-    with pytest.raises(ScheduleError, match='needs a topology'):
+    with pytest.raises(ScheduleError, match='requires a topology'):
         ring(Ranks(3), order='by_topology')
 
 

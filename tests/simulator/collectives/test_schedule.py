@@ -37,16 +37,16 @@ def test_columns_become_small_integers():
 @pytest.mark.parametrize(
     ('changed', 'said'),
     [
-        ({'step': [1, 0]}, 'row 1: steps must ascend'),
-        ({'step': [-1, 0]}, 'row 0: steps must ascend'),
-        ({'source': [0, 3]}, r'row 1: source must be in 0\.\.2'),
-        ({'target': [-1, 2]}, r'row 0: target must be in 0\.\.2'),
-        ({'target': [1, 1]}, 'row 1: source and target must differ'),
-        ({'count': [0, 1]}, 'row 0: count must be >= 1'),
-        ({'count': [4, 3]}, r'row 1: its chunks must lie in 0\.\.3'),
-        ({'first_chunk': [-1, 2]}, r'row 0: its chunks must lie in 0\.\.3'),
+        ({'step': [1, 0]}, 'row 1: `step` must start at 0'),
+        ({'step': [-1, 0]}, 'row 0: `step` must start at 0'),
+        ({'source': [0, 3]}, r'row 1: `source` must be between 0 and 2\.'),
+        ({'target': [-1, 2]}, r'row 0: `target` must be between 0 and 2\.'),
+        ({'target': [1, 1]}, 'row 1: `source` and `target` must differ'),
+        ({'count': [0, 1]}, 'row 0: `count` must be at least 1'),
+        ({'count': [4, 3]}, r'row 1: The chunk indices must be between 0 and 3\.'),
+        ({'first_chunk': [-1, 2]}, r'row 0: The chunk indices must be between 0 and 3\.'),
         ({'source': [0]}, 'of equal length'),
-        ({'ranks': 0}, r'ranks\(=0\)'),
+        ({'ranks': 0}, r'`ranks` .* found 0 and'),
     ],
 )
 def test_columns_that_describe_no_transfers_are_refused(changed, said):

@@ -47,27 +47,27 @@ def test_a_ring_with_a_reduction_turned_into_a_copy_or_back_is_broken(m, data):
 
 def test_what_is_missing_is_named():
     gathered = schedule(3, 2, (0, 1, 0, 0, 2, True), (0, 2, 0, 0, 1, True))
-    said = r'rank 0, chunk 1: ends with the contributions of ranks 0, 1, expected ranks 0, 1, 2'
-    with pytest.raises(ScheduleError, match=said):
+    message = r'rank 0, chunk 1: Expected .* of ranks 0, 1, 2, found those of ranks 0, 1\.'
+    with pytest.raises(ScheduleError, match=message):
         verify(gathered, 'reduce')
 
 
 def test_a_double_reduction_is_named():
     twice = schedule(2, 3, (0, 1, 0, 0, 3, True), (1, 1, 0, 2, 1, True))
-    said = 'row 1, step 1: rank 0 adds chunk 2 from rank 1 but holds the contributions of rank 1'
-    with pytest.raises(ScheduleError, match=said):
+    message = 'row 1, step 1: Rank 0 adds chunk 2 from rank 1, but already holds .* of rank 1'
+    with pytest.raises(ScheduleError, match=message):
         verify(twice, 'reduce')
 
 
 def test_a_double_reduction_within_one_step_is_caught():
     twice = schedule(2, 1, (0, 1, 0, 0, 1, True), (0, 1, 0, 0, 1, True))
-    with pytest.raises(ScheduleError, match='row 1, step 0: rank 0 adds chunk 0 from rank 1'):
+    with pytest.raises(ScheduleError, match='row 1, step 0: Rank 0 adds chunk 0 from rank 1'):
         verify(twice, 'reduce')
 
 
 def test_two_arrivals_of_which_one_overwrites_are_refused():
     race = schedule(3, 1, (0, 1, 0, 0, 1, True), (0, 2, 0, 0, 1, False))
-    with pytest.raises(ScheduleError, match='step 0 overwrites'):
+    with pytest.raises(ScheduleError, match='Step 0 overwrites'):
         verify(race, 'reduce')
 
 
@@ -75,7 +75,7 @@ def test_sends_read_what_was_held_before_the_step():
     swap = schedule(2, 1, (0, 0, 1, 0, 1, True), (0, 1, 0, 0, 1, True))
     verify(swap)
     chain = schedule(3, 1, (0, 2, 1, 0, 1, True), (0, 1, 0, 0, 1, True))
-    with pytest.raises(ScheduleError, match='ends with the contributions of ranks 0, 1'):
+    with pytest.raises(ScheduleError, match='found those of ranks 0, 1'):
         verify(chain, 'reduce')
 
 
@@ -100,13 +100,13 @@ def test_each_postcondition_is_its_own():
     verify(gathered, 'all_gather')
     with pytest.raises(
         ScheduleError,
-        match='all_gather: rank 0, chunk 0: ends with the contributions of ranks 0, 1',
+        match=r'all_gather: rank 0, chunk 0: Expected .*, found those of ranks 0, 1',
     ):
         verify(scattered, 'all_gather')
 
 
 def test_chunks_that_belong_to_nobody_in_particular_are_refused():
-    with pytest.raises(ScheduleError, match='2 chunks cannot be divided equally among 3 ranks'):
+    with pytest.raises(ScheduleError, match=r'the number of ranks, found 2 chunks and 3 ranks\.'):
         verify(schedule(3, 2), 'reduce_scatter')
 
 
@@ -115,10 +115,10 @@ def test_blocks_of_chunks_change_nothing(m, monkeypatch):
     monkeypatch.setattr(module, '_BLOCK_WORDS', 14 * m)
     verify(ring(Ranks(m)))
     broken = without(ring(Ranks(m)), m * m)
-    with pytest.raises(ScheduleError, match='ends with the contributions of'):
+    with pytest.raises(ScheduleError, match='Expected the contributions of'):
         verify(broken)
 
 
 def test_many_ranks_are_named_in_short():
-    with pytest.raises(ScheduleError, match=r'9, 10, 11, \.\.\. \(99 in total\), expected'):
+    with pytest.raises(ScheduleError, match=r'9, 10, 11, \.\.\. \(99 in total\)\.'):
         verify(without(master_worker(Ranks(100)), 98))

@@ -219,12 +219,12 @@ def test_operation_lists_in_any_dialect_agree(write, warnings):
         [1.5e9, 2000],
         [1],
     )
-    assert "operations.csv: ignored the columns 'Line'" in warnings
-    with pytest.raises(PlacementError, match='has no header; add a first line'):
+    assert "operations.csv: Ignored the unknown columns 'Line'" in warnings
+    with pytest.raises(PlacementError, match=r'has no header\. Add a first line'):
         OPERATION_GRAPHS['csv'](None, operations=write('a,5\nb,7\n', 'o.csv'), edges=write('a,b\n'))
 
 
 def test_a_null_cost_is_reported(write, warnings):
     content = {'nodes': [{'id': 'a', 'flops': None}, {'id': 'b', 'flops': '1 Gflop'}]}
     OPERATION_GRAPHS['json'](None, path=write(json.dumps(content), 'ops.json'))
-    assert warnings == ["ops.json: `flops` is missing for 1 operation ('a'); assumed 0"]
+    assert warnings == ["ops.json: `flops` is missing for 1 operation ('a'). Using 0 instead."]

@@ -160,5 +160,5 @@ def test_an_execution_over_memory_is_refused():
     apart = 1.0 - np.eye(2)
     small = Platform(np.arange(2), np.ones(2), np.full(2, 30.0), ('', ''), apart, 0.1 * apart)
     chain = OperationGraph(('a', 'b'), 1.0, 0.0, 20.0, [0], [1])
-    with pytest.raises(PlacementError, match=r"device 0 used 40 B .* only 30 B; .* is 'a'"):
+    with pytest.raises(PlacementError, match=r"Device 0 used 40 B .* only 30 B.* is 'a'"):
         run(chain, small, [0, 0]).check_memory()

@@ -24,16 +24,16 @@ def graph(names='abc', flops=1.0, parameters=0.0, outputs=0.0, edges=(), **words
 @pytest.mark.parametrize(
     ('given', 'message'),
     [
-        ({'names': ''}, 'needs at least one operation'),
-        ({'names': 'aba'}, "operation 'a' is defined twice"),
+        ({'names': ''}, 'At least one operation is required'),
+        ({'names': 'aba'}, "Duplicate operation 'a'"),
         ({'flops': [1.0, -2.0, 1.0]}, r"operation 'b': `flops` must be finite .*, found -2"),
         ({'outputs': [1.0, 2.0, np.nan]}, r"operation 'c': `outputs` .* found nan"),
-        ({'parameters': [1.0, 2.0]}, r'parameters must .* \(3\), found shape \(2,\)'),
-        ({'edges': [(0, 3)]}, "'a': has an edge to the unknown operation number 3;"),
-        ({'edges': [(-1, 1)]}, "'b': has an edge to the unknown operation number -1;"),
-        ({'edges': [(0, 0)]}, "operation 'a' needs its own output: a -> a"),
-        ({'edges': [(0, 1), (1, 2), (2, 1)]}, 'needs its own output: (b -> c -> b|c -> b -> c)'),
-        ({'kinds': ['cpu']}, 'expected 3 kinds .*, found 1'),
+        ({'parameters': [1.0, 2.0]}, r'`parameters` must .* \(3\), found shape \(2,\)'),
+        ({'edges': [(0, 3)]}, r"'a' has an edge to the unknown operation number 3\."),
+        ({'edges': [(-1, 1)]}, r"'b' has an edge to the unknown operation number -1\."),
+        ({'edges': [(0, 0)]}, "'a' is part of a dependency cycle: a -> a."),
+        ({'edges': [(0, 1), (1, 2), (2, 1)]}, 'cycle: (b -> c -> b|c -> b -> c)'),
+        ({'kinds': ['cpu']}, 'Expected 3 `kinds` .*, found 1'),
     ],
 )
 def test_graphs_that_make_no_sense_are_refused(given, message):
@@ -52,7 +52,7 @@ def test_order_and_circles_are_those_of_networkx(seed, count):
     edges = rng.integers(count, size=(int(rng.integers(count + 1)), 2)).tolist()
     wanted = nx.DiGraph(edges)
     if not nx.is_directed_acyclic_graph(wanted):
-        with pytest.raises(PlacementError, match='needs its own output'):
+        with pytest.raises(PlacementError, match='part of a dependency cycle'):
             graph([f'n{k}' for k in range(count)], edges=edges)
         return
     made = graph([f'n{k}' for k in range(count)], edges=edges)
@@ -72,19 +72,23 @@ def platform(memory=np.inf, kinds=('cpu', 'gpu')):
         (
             {'kinds': ['', 'gpi', '']},
             {},
-            "operation 'b' needs a 'gpi' device; available kinds: cpu, gpu",
+            "'b' requires a 'gpi' device, .* available kinds are cpu, gpu",
         ),
-        ({'kinds': ['', 'gpu', '']}, {'kinds': ('', '')}, "'b' needs a 'gpu' device; the devices"),
-        ({'parameters': [1.0, 9.0, 1.0]}, {'memory': 8.0}, "'b' needs 9 B of memory; .* 8 B"),
+        (
+            {'kinds': ['', 'gpu', '']},
+            {'kinds': ('', '')},
+            "'b' requires a 'gpu' device, .* no kind",
+        ),
+        ({'parameters': [1.0, 9.0, 1.0]}, {'memory': 8.0}, "'b' requires 9 B of memory, .* 8 B"),
         (
             {'parameters': 3.0, 'groups': ['g', 'g', 'g']},
             {'memory': 8.0},
-            "operation 'a', with the 2 others of its group, needs 9 B",
+            "Operation 'a', together with 2 more in its group, requires 9 B",
         ),
         (
             {'kinds': ['cpu', 'gpu', ''], 'groups': ['g', 'g', '']},
             {},
-            "operation 'b' needs a 'gpu', but 'a' in its group 'g' needs a 'cpu'",
+            "'b' requires a 'gpu' device, but 'a' in the same group 'g' requires a 'cpu'",
         ),
     ],
 )
@@ -172,25 +176,25 @@ NODE = '"nodes": [{"id": "conv"}, {"id": "b"}]'
     [
         ('{', 'not valid JSON'),
         ('[]', 'with a `nodes` list'),
-        ('{"nodes": [3]}', 'node 0 must be an object, not 3'),
-        ('{"nodes": [{"flops": 1}]}', 'node 0: the operation has no `id`'),
+        ('{"nodes": [3]}', 'Expected a JSON object for node 0, found 3'),
+        ('{"nodes": [{"flops": 1}]}', 'node 0: The operation is missing .* `id`'),
         ('{"nodes": [{"id": "a", "flop": 1}]}', "unknown key `flop`. Did you mean 'flops'"),
-        ('{"nodes": [{"id": "a"}, {"id": "a"}]}', "operation 'a' is defined twice"),
+        ('{"nodes": [{"id": "a"}, {"id": "a"}]}', "Duplicate operation 'a'"),
         ('{"nodes": [{"id": "a", "output": -3}]}', r"operation 'a': `output` .* found -3"),
         ('{"nodes": [{"id": "a", "output": "3 km"}]}', "operation 'a': output: "),
         ('{"nodes": [{"id": "a", "output": true}]}', "operation 'a': output"),
         (f'{{{NODE}, "edges": 3}}', '`edges` must be a list'),
-        (f'{{{NODE}, "edges": [{{"source": "b"}}]}}', 'edge 0: the edge has no `target`'),
+        (f'{{{NODE}, "edges": [{{"source": "b"}}]}}', 'edge 0: The edge is missing .* `target`'),
         (
             f'{{{NODE}, "edges": [{{"source": "b", "target": "comv"}}]}}',
             (
-                "edge 0: the edge b -> comv refers to the unknown operation 'comv'. Did you mean "
+                "edge 0: The edge b -> comv refers to the unknown operation 'comv'. Did you mean "
                 "'conv'"
             ),
         ),
         (
             f'{{{NODE}, "edges": [{{"source": "b", "target": "b"}}]}}',
-            "operation 'b' needs its own output",
+            "'b' is part of a dependency cycle:",
         ),
     ],
 )
@@ -210,11 +214,11 @@ def test_json_files_that_make_no_sense_are_refused(tmp_path, content, message):
             'source,target\n',
             r'operations.csv:3: 1 cell where the header has 2',
         ),
-        ('id,seconds\na,3.5\n', 'source,target\n', r'key `seconds` with value 3\.5;'),
-        ('id,type\na,conv\n', 'source,target\n', ': no operation has'),
+        ('id,seconds\na,3.5\n', 'source,target\n', r'key `seconds` with value 3\.5\.'),
+        ('id,type\na,conv\n', 'source,target\n', ': No operation has'),
         ('id,flops\na,1\nb,-1\n', 'source,target\n', r"operations.csv:3: operation 'b': `flops"),
-        ('id\na\nb\n', 'source,target\na,b\nb,c\n', r'edges\.csv:3: the edge b -> c refers'),
-        ('id\na\nb\n', 'source,target\na,b\nb,a\n', r'edges.csv: operation .* its own output'),
+        ('id\na\nb\n', 'source,target\na,b\nb,c\n', r'edges\.csv:3: The edge b -> c refers'),
+        ('id\na\nb\n', 'source,target\na,b\nb,a\n', r'edges.csv: Operation .* dependency cycle'),
     ],
 )
 def test_csv_files_that_make_no_sense_are_refused(tmp_path, operations, edges, message):

@@ -53,7 +53,7 @@ def test_in_tight_memory_it_fits_or_is_refused_by_name(name, seed):
     try:
         placement = place(name, problem, seed)
     except PlacementError as error:
-        assert "operation 'op" in str(error) or name == 'single'
+        assert "Operation 'op" in str(error) or name == 'single'
         return
     check_placement(problem, placement)
     assert (executor.run(placement).peak <= memory).all()
@@ -105,7 +105,7 @@ def test_who_tries_all_does_not_begin_what_it_can_not_end():
 def test_nothing_that_is_tried_fits():
     lone = OperationGraph(list('abc'), 1e9, 10.0, 0.0, [], [])
     problem, _ = make_world(np.random.default_rng(0), lone, 2, memory=14.0)
-    with pytest.raises(PlacementError, match=': none of the 8 placements fits in memory'):
+    with pytest.raises(PlacementError, match=': None of the 8 placements fits in memory'):
         exhaustive(problem, np.random.default_rng(0))
 
 
@@ -128,7 +128,7 @@ def test_its_options_are_its_schema(name):
 def test_who_tries_executions_out_says_so():
     rng = np.random.default_rng(0)
     problem, _ = make_world(rng, random_graph(rng, 5), 2)
-    with pytest.raises(PlacementError, match='`seconds` on the problem'):
+    with pytest.raises(PlacementError, match=r'Set `Problem\.seconds` to'):
         place('simulated_annealing', Problem(problem.graph, problem.platform))
 
 

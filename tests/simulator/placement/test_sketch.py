@@ -19,5 +19,5 @@ from simulator.registry import OPERATION_GRAPHS
     ],
 )
 def test_a_graph_that_explodes_is_refused(name, options):
-    with pytest.raises(PlacementError, match='has more than 1,000,000 operations and edges'):
+    with pytest.raises(PlacementError, match='limit of 1,000,000 operations and edges'):
         OPERATION_GRAPHS[name](np.random.default_rng(0), **options)

@@ -58,16 +58,16 @@ def test_what_is_right_passes(runs):
             'learning:\n',
             '  stragglers: {slow_nodes: {factor: 2.0, count: 6}}\nlearning:\n',
             (
-                'x.yaml:7:16: error: cluster.stragglers.slow_nodes: `count` (6) must not exceed '
-                'the number of devices (5)'
+                'x.yaml:7:16: error: cluster.stragglers.slow_nodes: `count` must be at most the '
+                'number of devices (5), found 6.'
             ),
         ),
         (
             'learning:\n',
             '  stragglers: {slow_nodes: {factor: 2.0}}\nlearning:\n',
             (
-                'x.yaml:7:16: error: cluster.stragglers.slow_nodes: set exactly one of `nodes` and '
-                '`count`'
+                'x.yaml:7:16: error: cluster.stragglers.slow_nodes: Exactly one of `nodes` and '
+                '`count` must be set.'
             ),
         ),
     ],

@@ -137,7 +137,7 @@ def test_binary_traces_are_read(tmp_path, metadata, pack):
 
 def test_a_cut_off_binary_trace_and_a_missing_protobuf_are_explained(tmp_path, monkeypatch):
     (tmp_path / 'a.et').write_bytes(framed(field(1, b'0.0.4'), KERNEL)[:-1])
-    with pytest.raises(PlacementError, match='the message at byte 8 is cut off'):
+    with pytest.raises(PlacementError, match=r'message at byte 8 is truncated\.'):
         read_trace(str(tmp_path / 'a.et'))
     binary._build_classes.cache_clear()
     monkeypatch.setitem(sys.modules, 'google.protobuf', None)
@@ -251,11 +251,11 @@ def test_a_deadlock_names_the_receives(replay):
 @pytest.mark.parametrize(
     ('ranks', 'workers', 'message'),
     [
-        ([[node(1, ms=1)]] * 2, 3, 'the trace has 2 ranks, but the cluster has 3 workers'),
+        ([[node(1, ms=1)]] * 2, 3, 'The trace has 2 ranks, but the cluster has 3 workers'),
         ([[receive(1, 1)], [node(1, ms=1)]], 2, 'from rank 1, which is never sent'),
         ([[all_reduce(1)], [all_reduce(1), all_reduce(2)]], 2, 'call different collectives'),
         ([[groups(g=[0, 5]), all_reduce(1, pg_name='g')]], 2, 'contains rank 5'),
-        ([[send(1, 4)]], 2, 'names rank 4, but the cluster has only 2 workers'),
+        ([[send(1, 4)]], 2, 'with rank 4, but the cluster has only 2 workers.'),
     ],
 )
 def test_traces_that_do_not_fit_together_are_rejected(write, ranks, workers, message):

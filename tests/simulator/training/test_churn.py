@@ -66,7 +66,9 @@ def test_a_scenario_may_name_a_trace_of_more_devices_than_it_has_workers(tmp_pat
 @pytest.mark.parametrize('clock', WAITING)
 def test_who_waits_for_a_dead_worker_says_so(make_experiment, train, clock):
     experiment = churn(make_experiment(stop={'rounds': 50}), devices=2, at='30 ms')
-    with pytest.raises(StalledError, match=r'device 4 waits .*device 2 is down since 0\.03 s'):
+    with pytest.raises(
+        StalledError, match=r'device 4 waits .*device 2 has been down since 0\.03 s'
+    ):
         train(experiment, 'parameter_server', clock=clock)
 
 
@@ -233,7 +235,9 @@ def test_without_a_timeout_a_group_waits_and_begins_its_round_anew(make_experime
 
 def test_a_group_that_waits_for_ever_says_for_whom(make_experiment, train):
     experiment = churn(make_experiment(stop={'rounds': 10}), devices=1, at='30 ms')
-    with pytest.raises(StalledError, match=r'waits in all_reduce .*device 1 is down since 0\.03 s'):
+    with pytest.raises(
+        StalledError, match=r'waits in all_reduce .*device 1 has been down since 0\.03 s'
+    ):
         train(experiment, 'all_reduce')
 
 

@@ -277,7 +277,7 @@ def test_ranks_come_and_go(reduce_, timeout, options):
 
 def test_a_crashed_rank_cannot_forward(reduce_):
     fault = {'churn': {'devices': 1, 'at': '30 ms'}}
-    with pytest.raises(StalledError, match=r'device 1 is down since 0\.03 s'):
+    with pytest.raises(StalledError, match=r'device 1 has been down since 0\.03 s'):
         reduce_((), wait_for=3, faults=fault)
     run = reduce_((), wait_for=3, faults=fault, timeout='20 ms')
     assert run.summary['rounds'] == 12

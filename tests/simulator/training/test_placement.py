@@ -99,7 +99,7 @@ def test_memory_forces_a_split(tmp_path):
     enough, tight = {'device': {'memory': '160 MB'}}, {'device': {'memory': '100 MB'}}
     assert run(scenario(graph=graph, method='single', cluster=enough), tmp_path / 'a')
     [error] = messages(scenario(graph=graph, method='single', cluster=tight))
-    assert error.startswith('single: the graph needs 160 MB')
+    assert error.startswith('single: The graph requires 160 MB')
     summary = run(scenario(graph=graph, method='heft', cluster=tight), tmp_path / 'c')
     assert summary['placement']['devices'] > 1
     assert summary['placement']['peak_memory'] <= 100e6
@@ -121,7 +121,7 @@ def test_kinds_come_by_law_and_by_override(tmp_path):
 def test_what_no_device_can_hold_is_told_before_the_run():
     graph = {'layered': {'output': '10 MB'}}
     [told] = messages(scenario(graph=graph, cluster={'device': {'memory': '9 MB'}}))
-    assert "operation '0.0' needs 10 MB of memory; the largest device holds 9 MB" in told
+    assert "Operation '0.0' requires 10 MB of memory, but the largest device has only 9 MB" in told
     [told] = messages(scenario(graph={'json': {'path': 'nowhere.json'}}))
     assert 'nowhere.json: No such file' in told
 

@@ -140,7 +140,7 @@ def test_check_rejects_an_operation_graph_that_does_not_fit(tmp_path, method):
 cluster: {{topology: {{star: {{workers: 2}}}}, device: {{memory: 200 MB}}}}
 training: {{placement: {{graph: {{layered: {{levels: 4, width: 4}}}}, method: {method}}}}}
 """
-    assert 'another placement, or add memory' in str(checked(tmp_path, text).exception)
+    assert 'another placement method or add memory' in str(checked(tmp_path, text).exception)
     assert checked(tmp_path, text, '--set', 'cluster.device.memory=10 GB').exit_code == 0
 
 

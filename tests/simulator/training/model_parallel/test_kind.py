@@ -65,7 +65,7 @@ def test_memory_that_no_placement_fits():
 def test_a_single_device_holds_all():
     tiny = {'device': {'speed': SPEED, 'memory': '1 kB'}}
     [message] = messages(scenario(placement='single', cluster=tiny))
-    assert 'of memory; the largest device holds 1 kB' in message
+    assert 'of memory, but the largest device has only 1 kB' in message
 
 
 @pytest.mark.parametrize(('detail', 'needed'), [('layer', 76_408), ('operation', 84_128)])
@@ -75,7 +75,7 @@ def test_what_the_check_lets_pass_fits_in_the_run(tmp_path, detail, needed):
         return scenario(placement='single', detail=detail, cluster=cluster)
 
     [message] = messages(single(needed - 1))
-    assert 'choose a placement that splits it' in message
+    assert 'Use a placement method that splits the graph' in message
     assert not messages(single(needed))
     assert run(single(needed), tmp_path)['placement']['peak_memory'] <= needed
 
