@@ -420,7 +420,7 @@ def test_a_search_begins_nothing_that_does_not_fit(place):
     result = bosphorus('run', 'tuned.yaml', '--no-report')
     assert result.exit_code == 0, result.output
     assert 'tuned: base: training.pipeline.stages = 1' in result.stderr
-    wrong = 'error: training.pipeline: 4 workers are not whole pipelines of stages(=3); change'
+    wrong = 'error: training.pipeline: 4 workers cannot be divided into pipelines of 3 devices'
     assert 'search: base: seed = 2147483648, training.pipeline.stages = 3: ' in result.stderr
     assert result.stderr.count(wrong) == 1
     (place / 'tuned.yaml').write_text(

@@ -134,14 +134,20 @@ def test_every_key_changes_time_or_memory(run, key):
     ('settings', 'expected'),
     [
         ({'parallelism.pipeline': 3}, "2 x 3 = 6 does not divide the cluster's 16 GPUs"),
-        ({'parallelism.global_batch_size': 30}, '4 x 1 = 4. Use 32'),
+        ({'parallelism.global_batch_size': 30}, '4 x 1 = 4, found 30. Use 32'),
         ({'parallelism.layers': [10, 10]}, "model's 24 layers, found 20"),
         ({'parallelism.virtual_stages': 13}, "26 exceeds the model's 24 layers"),
         ({'parallelism.virtual_stages': 2, 'parallelism.global_batch_size': 12}, 'multiple of 8'),
-        ({'parallelism.virtual_stages': 2, 'parallelism.schedule': 'gpipe'}, 'needs schedule 1f1b'),
-        ({'learning.simulate_as': 'gpt2_xl'}, 'cannot share 25 attention heads'),
+        (
+            {'parallelism.virtual_stages': 2, 'parallelism.schedule': 'gpipe'},
+            'requires `schedule: 1f1b`',
+        ),
+        (
+            {'learning.simulate_as': 'gpt2_xl'},
+            '25 attention heads (25 key-value heads) cannot be split',
+        ),
         ({'learning.simulate_as': 'resnet50'}, 'decoder-only transformer'),
-        ({'learning.simulate_as': 'gpt3_175b'}, 'raise tensor or pipeline'),
+        ({'learning.simulate_as': 'gpt3_175b'}, 'Increase `tensor` or `pipeline`'),
         ({'parallelism.data': 2}, '2 workers of 8 GPUs'),
         ({'parallelism.expert': 2}, 'Expert parallelism is not supported'),
         ({'stop.accuracy': 0.9}, 'requires a trained model'),
@@ -152,7 +158,7 @@ def test_every_key_changes_time_or_memory(run, key):
                 'parallelism.micro_batch_size': 32,
                 'parallelism.global_batch_size': 256,
             },
-            'recompute: full (',
+            '`recompute: full` (',
         ),
     ],
 )
