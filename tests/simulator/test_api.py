@@ -323,7 +323,7 @@ def unsafe():
         (
             plugin('compressor')(unsafe),
             ['training.parameter_server.compression=[unsafe]'],
-            '(compressor): a vector of zeros decodes to one of which 6 of 6 are NaN',
+            'decoding a vector of zeros produced non-finite values (6 of 6',
         ),
     ],
 )

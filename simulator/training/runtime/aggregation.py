@@ -46,7 +46,7 @@ __all__ = ['Aggregation']
 
 
 class Aggregation:
-    """Implements `Node.aggregate`, and holds the state of the scenario's rule at each node.
+    """Aggregates received vectors, and holds the state of the aggregation rule at each node.
 
     Attributes
     ----------
@@ -101,7 +101,10 @@ class Aggregation:
             usage.on_first_use('mix', partial(self._select, MEAN))
 
     def _flops(self, choice: Choice, count: int, length: int) -> float:
-        """Return the FLOP count of a rule, before it is scaled to the simulated model's size."""
+        """Return the FLOP count of applying a rule to *count* vectors of the given *length*.
+
+        The count is not yet scaled to the size of the simulated model.
+        """
         total = flops(choice, count, length)
         if nested(choice)[-1].builtin != 'smea':
             return total
@@ -172,7 +175,7 @@ class Aggregation:
         return self.rule_at(server).trial(vectors, known)
 
     def record_detection(self, senders: Sequence[int], selected: Indices) -> None:
-        """Record which of the given senders an honest peer's gossip rule accepted."""
+        """Record which senders a gossip rule accepted, for the Byzantine detection metrics."""
         is_byzantine = [self._roster.nodes[sender].byzantine is not None for sender in senders]
         record_detection(self._summary, is_byzantine, selected)
 
@@ -199,7 +202,7 @@ class Aggregation:
         weights: Sequence[float] | None,
         own: Vector | None,
     ) -> Work:
-        """Start aggregating *messages*, and return the pending work; see `Node.aggregate`."""
+        """Start aggregating the vectors in *messages*, as described in `Node.aggregate`."""
         if not messages and own is None:
             raise StalledError(
                 f'Device {node.device} has nothing to aggregate at {node.clock.now:.6g} s, '

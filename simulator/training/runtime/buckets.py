@@ -43,7 +43,7 @@ class Buckets:
         return self.are_several and self._usage.has('all_reduce')
 
     def start_backward_pass(self, node: NodeState, gradient: Vector) -> Work:
-        """Start the backward pass, and return work that ends when the first bucket is ready."""
+        """Start the backward pass, and return a `Work` that ends when the first bucket is ready."""
         stages = self._costs.run_step_in_stages(node, [bucket.share for bucket in self._buckets])
         first = next(stages)
         first.result = gradient
@@ -53,7 +53,7 @@ class Buckets:
         return first
 
     def parts(self, node: NodeState, vector: Vector | None) -> Iterable[tuple[slice, Work]]:
-        """Return the gradient slices to all-reduce, each paired with the work that computes it."""
+        """Return the gradient slices to all-reduce, each with the `Work` that computes it."""
         if not self.are_several or 'contribution' not in node.calls:
             return [(slice(None), finished('contribution'))]
         if vector is None or (node.byzantine and not node.backward_pass):

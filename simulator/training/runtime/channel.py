@@ -159,7 +159,7 @@ class Channel:
         return compressor
 
     def flops(self, node: NodeState, content: Mapping[str, Any]) -> float:
-        """Return the FLOP count of compressing the vectors in a message."""
+        """Return the FLOP count required to compress the vectors in a message."""
         total = 0.0
         for value in content.values():
             if isinstance(value, Vector) and (compression := self._compression(node, value)):
@@ -240,7 +240,7 @@ class Channel:
         node.outgoing['reached', place, target.id, target.life] = -np.inf
 
     def count(self, node: NodeState, length: int, size: float) -> None:
-        """Add a compressed vector to the totals used for the compression ratio."""
+        """Add a compressed vector's size to the totals used for the compression ratio."""
         self._usage.applied.add(OPTION[node.host])
         self._totals[node.host] += self.bytes_per_element * length, size
 

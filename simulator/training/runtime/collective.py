@@ -176,7 +176,7 @@ class Collectives:
                 )
 
     def _members(self, node: NodeState, group: Peers) -> tuple[int, ...]:
-        """Return the members of a group, without those that the node has excluded."""
+        """Return the ids of a collective's members, omitting peers that *node* has excluded."""
         members = node.members
         node.last_group = set() if group is None else {*map(int, group)}
         if group is not None:

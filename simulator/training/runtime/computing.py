@@ -51,7 +51,7 @@ class TrainingRequest:
 
 
 class LocalTraining:
-    """Implements `Node.gradient`, `Node.contribution` and `Node.train`.
+    """Computes gradients and runs local training on behalf of `Node`.
 
     Batches are sampled when a program requests a computation, so they do not depend on when its
     result is evaluated.
@@ -118,7 +118,7 @@ class LocalTraining:
     def train(
         self, node: NodeState, model: Vector, request: TrainingRequest, method: str = 'train'
     ) -> Work:
-        """Start local training, and return the pending work.
+        """Start local training, and return a `Work` handle.
 
         Its result is the new model, or the model change if *method* is ``'contribution'``.
         """
@@ -243,7 +243,7 @@ class LocalTraining:
         return self._experiment.rate_factors(node.round, positions, round_steps or steps)
 
     def _rushed_result(self, node: NodeState, method: str, model: Vector) -> Work | None:
-        """Return finished work if a rushing attacker skips this computation, otherwise None."""
+        """Return a finished `Work` if a rushing attacker skips this computation, otherwise None."""
         if self._attacks is None or node.host != 'worker':
             return None
         if not node.rushes or node.spins >= MAX_RUSHED:

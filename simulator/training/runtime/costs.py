@@ -33,7 +33,7 @@ class ComputeCosts:
         self._slowest: dict[int, float] = {}
 
     def run_steps(self, node: NodeState, work: Work, steps: int, samples: int | None) -> None:
-        """Start *steps* forward and backward passes, and end *work* after the last one.
+        """Simulate *steps* forward and backward passes, and complete *work* after the last one.
 
         *samples* is their total number of samples; None means full batches of a worker.
         """
@@ -45,7 +45,7 @@ class ComputeCosts:
         self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
 
     def run_step_in_stages(self, node: NodeState, fractions: Sequence[float]) -> Iterator[Work]:
-        """Split one training step into stages, and yield the pending work of each stage.
+        """Split one training step into stages, and yield a `Work` for each stage.
 
         A stage starts when it is requested from the iterator. *fractions* divide the backward pass,
         and the first stage includes the forward pass.
@@ -67,14 +67,14 @@ class ComputeCosts:
         return self._slowest[steps]
 
     def forward_passes(self, node: NodeState, samples: int, name: str, result: Any) -> Work:
-        """Start forward passes over *samples* samples, and return the pending work."""
+        """Simulate forward passes over the given number of *samples* on the node's device."""
         flops = self._forward_flops(samples) / self._experiment.scale.parameters
         return self.vector_operations(node, flops, name, 'compute', result)
 
     def vector_operations(
         self, node: NodeState, flops: float, name: str, activity: str, result: Any = None
     ) -> Work:
-        """Start a vector computation on the node's device, and return the pending work.
+        """Start a vector computation on the node's device, and return a `Work` handle.
 
         *flops* is scaled to the size of the simulated model.
         """

@@ -1,4 +1,4 @@
-"""All-reduce implementations: sum along a schedule, or gather and aggregate."""
+"""All-reduce implementations for uncompressed, compressed and robustly aggregated vectors."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class Exchange:
 
     @cached_property
     def groups(self) -> list[Group]:
-        """The communication groups, one per phase."""
+        """The communication groups of the all-reduce, one per phase."""
         create = self.context.groups.create
         return [create(self.members, self.schedule, 'all_reduce') for _ in self.phases]
 
@@ -111,7 +111,7 @@ class Exchange:
         name: str,
         broadcast: Broadcast,
     ) -> Steps:
-        """Join the next all-reduce, and return work that ends when this member has finished."""
+        """Join the next all-reduce, and return a `Work` that ends when this member has finished."""
         rank = bisect_left(self.members, node.id)
         counts = counts or self._one_each
         entry = Entry(node)
@@ -431,7 +431,7 @@ def exchange_of(context: ExchangeContext, members: tuple[int, ...], length: int)
 
 
 def mean_of_means(counts: Sequence[int], *vectors: Floats) -> Floats:
-    """Return the overall mean of vectors that are themselves means of *counts* vectors."""
+    """Return the mean of *vectors*, weighted by the number of inputs averaged in each."""
     total = np.zeros_like(vectors[0])
     for count, vector in zip(counts, vectors, strict=True):
         total += vector if count == 1 else count * vector

@@ -247,7 +247,7 @@ class Graph:
         return vector
 
     def honest(self, operand: Any) -> Any:
-        """Return a gradient or change as it would be without data poisoning.
+        """Return the value that a gradient or model change would have without data poisoning.
 
         Evaluated vectors and the models that training started from are left unchanged.
         """
@@ -273,7 +273,7 @@ class Graph:
         return vector
 
     def settle_with_honest_version(self, vector: Vector) -> None:
-        """Evaluate *vector* now, and cache its unpoisoned version for `honest`."""
+        """Evaluate *vector* now, and cache the value it would have without data poisoning."""
         honest = self.honest(vector)
         self.settle((vector, honest))
         if honest is not vector:

@@ -26,14 +26,17 @@ class Groups:
         self._groups: list[Group] = []
 
     def create(self, members: tuple[int, ...], schedule: Schedule, name: str) -> Group:
-        """Return a new group whose calls appear in the traces under *name*."""
+        """Create a communication group whose collectives appear in the traces under *name*."""
         devices = [self._nodes[member].device for member in members]
         group = Group(self._experiment.cluster, devices, schedule, name=name)
         self._groups.append(group)
         return group
 
     def ranks(self, members: tuple[int, ...], elements: float = 0.0) -> Ranks:
-        """Return the rank layout of *members* for vectors of *elements* values."""
+        """Return the order and grouping of the ranks in a collective among *members*.
+
+        *elements* is the length of the vectors.
+        """
         experiment = self._experiment
         nodes = [self._nodes[member] for member in members]
         if nodes[0].host != 'worker':
@@ -49,7 +52,7 @@ class Groups:
 
 
 def enter(group: Group, rank: int, sizes: Any, value: Any, *, by_row: bool = False) -> Work:
-    """Join the group's next collective, and return work that ends when *rank* has finished."""
+    """Join the group's next collective, and return a `Work` that ends when *rank* has finished."""
     call, done = group.enter(rank, sizes, value, by_row=by_row)
     work = Work(group.name, call)
     done.callbacks.append(work.end)

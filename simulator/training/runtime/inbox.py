@@ -52,7 +52,7 @@ class Waiting(Work):
         self.blocks_node = node.in_main
 
     def take(self, message: Message) -> None:
-        """Handle a matching message."""
+        """Accept a message that matches this receive operation."""
         raise NotImplementedError
 
     def register(self, timeout: float | None) -> None:
@@ -75,7 +75,7 @@ class Waiting(Work):
             self.finish()
 
     def finish(self, result: Any = None) -> None:
-        """End the wait and record its duration."""
+        """Complete the receive operation with *result*, and record the time spent waiting."""
         inbox = self.inbox
         node = inbox.node
         if inbox.waiting == (self,):  # the common case
@@ -110,7 +110,7 @@ class Waiting(Work):
 
 
 class Reception(Waiting):
-    """Waits for the next message of the given kinds, optionally from a specific sender."""
+    """An operation that waits for the next message of given kinds, optionally from one sender."""
 
     __slots__ = ()
 
@@ -149,7 +149,7 @@ class Inbox:
         self.clear()
 
     def clear(self) -> None:
-        """Drop all messages, and cancel all waits without resuming their programs."""
+        """Drop all messages, and cancel pending receive operations without resuming programs."""
         for waiting in (*self.waiting, *self.asked):
             waiting.callbacks = None
         self.waiting = ()
@@ -256,7 +256,7 @@ class Inbox:
         return any(waiting.would_be_satisfied_by(senders) for waiting in self.waiting)
 
     def stop_expecting(self, sender: int, before: float = inf) -> None:
-        """Stop waiting for a sender, either permanently or only in the rounds before *before*."""
+        """Stop waiting for *sender* in rounds earlier than *before* (by default, in all rounds)."""
         if before == inf:
             self.gone.add(sender)
         for waiting in self.waiting:
@@ -269,7 +269,7 @@ class Inbox:
         return sorted(kinds.union(*(waiting.outdated() for waiting in self.waiting)))
 
     def set_alarm(self, seconds: float, callback: Callable[[], Any]) -> None:
-        """Call *callback* after a timeout, and record the deadline."""
+        """Schedule *callback* to run after *seconds*, and record that time as the deadline."""
         clock = self.node.clock
         self.deadline = clock.now + seconds
         clock.timeout(seconds).callbacks.append(lambda _: callback())

@@ -42,7 +42,7 @@ class Scores(NamedTuple):
 
 
 class Inspection:
-    """Implements `Node.loss`, `Node.evaluate`, `Node.recompute` and `Node.compute`."""
+    """Computes losses, evaluates models and runs user-defined functions on behalf of `Node`."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class Inspection:
         self._usage = usage
 
     def sample(self, rng: np.random.Generator, count: int, of: int | Message | None) -> Indices:
-        """Sample training indices with replacement; see `Node.samples`."""
+        """Sample the indices of *count* training samples, as described in `Node.samples`."""
         if of is None:
             return rng.choice(self._learning.samples_per_epoch, count)
         if isinstance(of, Message) and of.contributions:
@@ -71,7 +71,7 @@ class Inspection:
         return rng.choice(self._data.required_shard(owner, 'samples'), count)
 
     def loss(self, node: NodeState, model: Vector | Sequence[Vector], samples: Any) -> Work:
-        """Start computing the loss of one or more models, and return the pending work."""
+        """Start computing the loss of one or more models, and return a `Work` handle."""
         indices = self._data.indices(samples, 'loss')
         models = [model] if isinstance(model, Vector) else [checked('loss', item) for item in model]
         self._graph.settle(models)
@@ -82,7 +82,7 @@ class Inspection:
         return self._costs.forward_passes(node, len(models) * len(indices), 'evaluate', result)
 
     def evaluate(self, node: NodeState, model: Vector) -> Work:
-        """Start evaluating *model* on the node's test split, and return the pending work."""
+        """Start evaluating *model* on the node's test split, and return a `Work` handle."""
         split = self._data.test_split(node)
         statistics = trained_statistics([checked('evaluate', model)])
         evaluation = self._learning.evaluate_on(split, model.value, statistics)
@@ -90,7 +90,7 @@ class Inspection:
         return self._costs.forward_passes(node, len(split.inputs), 'evaluate', scores)
 
     def recompute(self, node: NodeState, message: Message) -> Work:
-        """Start recomputing the honest vector for *message*, and return the pending work."""
+        """Start recomputing the vector that an honest sender would have put in *message*."""
         honest = message.remarks.get('truth') or getattr(message, first_vector(message))
         passes = 3 * samples_of(message.contributions)
         return self._costs.forward_passes(node, passes, 'recompute', honest)
@@ -106,7 +106,7 @@ class Inspection:
         *,
         pure: bool,
     ) -> Work:
-        """Start applying *function* to *vectors*; see `Node.compute`."""
+        """Start applying *function* to *vectors*, as described in `Node.compute`."""
         if kind is not None and kind not in KINDS:
             raise AlgorithmError(
                 f"node.compute: `kind` must be 'model', 'change' or 'gradient', found {kind!r}."

@@ -69,7 +69,7 @@ class Lifecycle:
             process.resume()
 
     def spawn(self, node: NodeState, work: Work | Steps) -> Work:
-        """Run *work* in the background, and return a `Work` object that yields its result."""
+        """Run *work* in the background, and return a handle to wait for its result."""
         if not isinstance(work, Work | GeneratorType):
             raise AlgorithmError(
                 'node.start: Expected an operation such as `node.all_reduce(...)` or a '
@@ -109,6 +109,6 @@ class Lifecycle:
             self._cluster.fabric.wipe(self._cluster.clock.now, node.device, messages=False)
 
     def generators_of(self, node: NodeState) -> list[Any]:
-        """Return the suspended generators of a node."""
+        """Return the suspended generators of all programs that run on *node*."""
         processes = self.running.get(node.id, ())
         return [generator for process in processes for generator in process.generators]

@@ -59,7 +59,7 @@ class Message:
         def __getattr__(self, name: str) -> Any: ...
 
     def replace(self, **content: Any) -> Message:
-        """Return a copy with some values replaced."""
+        """Return a copy of the message with the given values replaced."""
         return Message({**self.__dict__, **content})
 
     def __setattr__(self, name: str, value: Any) -> NoReturn:
@@ -118,7 +118,7 @@ def first_vector(message: Message) -> str:
 
 
 class Messages(list[Message]):
-    """Messages of one kind and round, sorted by sender."""
+    """A list of messages of the same kind and round, sorted by sender."""
 
     def __init__(self, messages: Iterable[Message], kind: str, round_: int):
         super().__init__(messages)
@@ -127,7 +127,7 @@ class Messages(list[Message]):
 
 
 class Sent(list[Any]):
-    """The arrival events of messages in transit."""
+    """A handle to sent messages, which lists their arrival events."""
 
     __slots__ = ()
 

@@ -60,7 +60,7 @@ class Mixing:
         weights: Sequence[float] | None,
         step: float,
     ) -> Work:
-        """Start mixing *own* with *messages*, and return the pending work; see `Node.mix`."""
+        """Start mixing the node's vector with the received vectors, as described in `Node.mix`."""
         if not messages:
             return finished('mix', own)
         name = name or first_vector(messages[0])

@@ -31,7 +31,7 @@ class Neighbors:
         self._of_period = lru_cache(maxsize=4)(self._build)  # peers may be a few rounds apart
 
     def graph(self, round_: int) -> Neighborhood:
-        """Return the neighbor graph of a round, counted from 1."""
+        """Return the neighbor graph for round *round_* (1-based)."""
         period = self._settings.redraw_every
         return self._of_period((round_ - 1) // period if period else 0)
 

@@ -1,4 +1,4 @@
-"""`Node`: the API that training algorithms are written against."""
+"""The `Node` class, which is the API for writing training algorithms."""
 
 from __future__ import annotations
 
@@ -738,7 +738,7 @@ class Node:
         lost: OnLoss = None,
         **content: Any,
     ) -> Sent:
-        """Send a message to one node or to several.
+        """Send a message to one or more nodes.
 
         Parameters
         ----------
@@ -829,7 +829,7 @@ class Node:
         return self._inbox.take_all(kind)
 
     def latest(self, kind: str) -> Message | None:
-        """Return the newest unread message of a kind, or None, and drop the older ones."""
+        """Return the newest unread message of a kind (or None), and discard the older ones."""
         return next(reversed(self._inbox.take_all(kind)), None)
 
     def pass_on(self, message: Message, kind: str) -> None:
@@ -1035,7 +1035,10 @@ class Node:
         return self._services.experiment.cluster.seeds.stream(name, round=self._state.round)
 
     def common(self, name: str, draw: Callable[[np.random.Generator], T]) -> T:
-        """Return ``draw(node.common_rng(name))``, computed once per round for all nodes."""
+        """Sample a random value that all nodes share in this round.
+
+        The result is ``draw(node.common_rng(name))``, which is computed only once per round.
+        """
         results = self._services.common_results
         round_ = self._state.round
         if (round_, name) not in results:

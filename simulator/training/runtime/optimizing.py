@@ -31,7 +31,7 @@ parameters_of = operator.attrgetter('parameters')
 
 
 class Stepped(NamedTuple):
-    """The parameters and the optimizer state after some steps of a stateful optimizer."""
+    """The parameters and the optimizer state that result from a stateful optimizer's steps."""
 
     parameters: Floats
     state: State

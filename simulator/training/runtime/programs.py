@@ -1,4 +1,4 @@
-"""The programs of an algorithm and the roles that run them."""
+"""Map each role of an algorithm to the programs that its nodes run."""
 
 from __future__ import annotations
 

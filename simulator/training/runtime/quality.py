@@ -60,7 +60,7 @@ class Quality:
         return any(node.byzantine for node in self._nodes.values())
 
     def round_done(self) -> None:
-        """Record the measurements of the round that has just ended."""
+        """Record the aggregation quality metrics of the round that has just ended."""
         metrics = {}
         if self._closeness:
             whole = reduce(add, self._closeness.values())

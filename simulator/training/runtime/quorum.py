@@ -123,7 +123,7 @@ class Quorum(Waiting):
         self._try_to_end(message.round)
 
     def give_up(self) -> None:
-        """End the wait on timeout, and mark senders that are still behind as unreachable."""
+        """End the wait after a timeout, and mark unresponsive senders as unreachable."""
         if self.callbacks is None or (self._yields_to_restart and self._restart_is_pending):
             return
         if not self._awaited <= self._held.get(self._round, {}).keys():

@@ -90,7 +90,7 @@ class Rounds:
         self.on_node_round(node)
 
     def follow(self, node: NodeState, message: Any) -> None:
-        """Move a node to the round of a message that it has received."""
+        """Set a node's round to the round of a message that it has received."""
         is_later = message.round > node.round
         node.round = message.round
         node.done = message.round - 1

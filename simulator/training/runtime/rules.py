@@ -48,7 +48,7 @@ Key: TypeAlias = tuple[Any, int]
 
 @cache
 def takes_context(choice: Choice) -> bool:
-    """Return whether a rule may use the senders, the round, the layers or the model."""
+    """Return whether a rule accepts a `Context` with the senders, round, layers and model."""
     has_parameter = any(rule.is_own and 'context' in rule.context for rule in nested(choice))
     return has_parameter or needs_context(choice)
 
@@ -91,7 +91,7 @@ class Rule:
         self._trial_rng = np.random.default_rng(0)
 
     def __call__(self, key: Key, senders: Sequence[int], weights: Any, *vectors: Floats) -> Floats:
-        """Aggregate one vector per sender."""
+        """Apply the aggregation rule to *vectors*, which hold one vector per sender."""
         is_plain_mean = self.choice.name == 'mean' and self._sparse_form is None
         if is_plain_mean and weights is None and self.quality is None:
             return reduce(add, vectors) / len(vectors)  # avoids stacking them

@@ -120,7 +120,7 @@ class NodeState:
         return self.byzantine.acting(target, (round_ or self.round) - 1, self.clock.now)
 
     def timing(self) -> Timing:
-        """Return the node's timing behavior under its current attacks."""
+        """Return how the node's active timing attacks delay, withhold or flood messages."""
         return reduce(lambda timing, attack: attack(timing), self.attacks('time'), HONEST)
 
     @property

@@ -21,7 +21,7 @@ class Summary:
         self.ignored_rule = False  # whether weights replaced the scenario's rule
 
     def average(self, name: str, value: float) -> None:
-        """Add a value to the mean called *name*."""
+        """Add *value* to the running mean called *name*."""
         self.pool(name, value, 1)
 
     def pool(self, name: str, total: float, count: int) -> None:

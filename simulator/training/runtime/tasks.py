@@ -40,7 +40,7 @@ class Task:
 
 
 class Tasks:
-    """Implements `Node.assign`, `Node.online` and `Node.wait_online`."""
+    """Tracks the tasks assigned with `Node.assign`, and reports which nodes are online."""
 
     def __init__(self, cluster: Cluster, roster: Roster, sender: Sender, wire: Wire):
         self._cluster = cluster
@@ -70,7 +70,7 @@ class Tasks:
         return tuple(sorted(id_ for id_ in workers if not self.is_online(id_)))
 
     def wait_online(self, ids: Sequence[int]) -> Work:
-        """Return work that waits until any node in *ids* is online and yields the online nodes."""
+        """Return a `Work` that ends with the online nodes in *ids* once there are any."""
         if online := self.online(ids):
             return finished('wait_online', online)
         work = Work('wait_online')

@@ -30,7 +30,7 @@ MAX_OPTIMIZERS = 3  # per node; more suggests that a program recreates its optim
 
 
 class ModelUpdates:
-    """Implements `Node.apply` and assignments to `Node.model`."""
+    """Updates a node's model through `Node.apply` or an assignment to `Node.model`."""
 
     def __init__(
         self,

@@ -126,7 +126,7 @@ class Vector:
         return 'model' if self.is_model() else 'gradient' if self.is_gradient else 'change'
 
     def is_model(self) -> bool:
-        """Return whether the vector is a model."""
+        """Return whether the vector holds model parameters, as opposed to a gradient or change."""
         return not self.is_gradient and abs(self.weight) > 1e-6
 
     @property
@@ -147,7 +147,7 @@ class Vector:
         return result
 
     def take_arguments(self) -> list[Any]:
-        """Return the values of the operands and release the operands."""
+        """Return the operands' values, and drop the references to the operands to free memory."""
         values = []
         for item in self.operands:  # a comprehension takes twice as long for so few items
             values.append(item.result if type(item) is Vector else item)  # noqa: PERF401
@@ -162,7 +162,7 @@ class Vector:
         self.level = DONE
 
     def put(self, part: slice, new: Any) -> Vector:
-        """Return a copy in which *part* is replaced by *new*."""
+        """Return a copy of the vector in which the slice *part* is replaced by *new*."""
         length = len(range(*part.indices(self.length)))
         if isinstance(new, Vector) or np.ndim(new):
             if len(new) != length:
@@ -257,7 +257,7 @@ def reject_work(argument: Any) -> None:
 
 
 def cut(length: int, parts: int) -> list[slice]:
-    """Split ``range(length)`` into slices whose lengths differ by at most 1."""
+    """Split ``range(length)`` into *parts* slices whose lengths differ by at most 1."""
     size, remainder = divmod(length, parts)
     ends = [k * size + min(k, remainder) for k in range(parts + 1)]
     return [slice(ends[k], ends[k + 1]) for k in range(parts)]

@@ -1,4 +1,4 @@
-"""`Work`: an operation that takes simulated time."""
+"""The `Work` class, which represents an operation that takes simulated time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ NUMBERS = (int, float, np.number, np.bool_)
 
 
 class Work:
-    """An operation that takes simulated time. Yield it, or pass it to `Node.start`.
+    """A handle to an operation that takes simulated time.
+
+    Yield it to wait for the result, or pass it to `Node.start` to run it in the background.
 
     Attributes
     ----------
@@ -53,7 +55,7 @@ class Work:
         self.end()
 
     def end(self, _: Any = None) -> None:
-        """End the operation now, keeping its result."""
+        """End the operation now, without changing its `result`."""
         callbacks = self.callbacks
         self.callbacks = None
         for callback in callbacks or ():

@@ -90,13 +90,7 @@ def test_steps_may_be_what_their_author_likes(own, tmp_path):
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        (
-            'exchange: merge',
-            (
-                'exchange: merge applies only to compressed vectors. Set `compression`, or remove '
-                '`exchange`'
-            ),
-        ),
+        ('exchange: merge', '`exchange: merge` applies only to compressed vectors'),
         (
             'exchange: merge, compression: [terngrad]',
             'terngrad sends quantized codes. Set `exchange: gather`',

@@ -64,7 +64,7 @@ class Failover:
         copies[server] = max(snapshot, copies.get(server, snapshot), key=attrgetter('round'))
 
     def drop_copies_on(self, device: int) -> None:
-        """Discard the copies stored on a crashed device."""
+        """Discard the server replicas that were stored on a crashed device."""
         self._copies[device].clear()
 
     def crashed(self, node: NodeState) -> None:
@@ -98,7 +98,7 @@ class Failover:
         return max(copies, key=lambda copy: (copy[1].round, -copy[0]))
 
     def _take_over(self, node: NodeState) -> None:
-        """Move a server to the device with its newest copy, and restart all programs."""
+        """Restore a crashed server on the device with its newest replica, and restart programs."""
         node.device, snapshot = self._newest_copy(node)
         node.byzantine = self._experiment.adversary.by_device.get(node.device)
         snapshot.restore(node)

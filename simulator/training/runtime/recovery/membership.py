@@ -76,7 +76,7 @@ class Membership:
             self._skipped_snapshots = True
 
     def crashed(self, device: int) -> None:
-        """Stop the nodes on a device, and erase their memory."""
+        """Stop the nodes on a crashed device, and erase their volatile state."""
         self._failover.drop_copies_on(device)
         for node in self._roster.on_device(device):
             restarts_round = self._restarts_rounds()

@@ -139,7 +139,7 @@ class RestartRound:
             self._lifecycle.start(node)
 
     def _round_to_repeat(self, nodes: Sequence[NodeState]) -> tuple[list[NodeState], int]:
-        """Return the nodes with a snapshot of the round to repeat, and that round's number."""
+        """Find the round to repeat after a crash, and the nodes that have a snapshot of it."""
         saved = [node for node in nodes if node.id in self._snapshots]
         rounds = [node.round for node in saved if node.is_keeper]
         if not rounds:

@@ -109,5 +109,7 @@ def test_where_nobody_is_there_a_round_waits_for_somebody(make_experiment, train
 def test_a_validator_whose_peers_have_all_gone_says_so(make_experiment, train):
     experiment = make_experiment(stop={'rounds': 10})
     FAULTS.read({'churn': {'devices': '0..3', 'at': '30 ms'}})(experiment.cluster, Seeds(7))
-    with pytest.raises(StalledError, match=r'device 4 waits for join .*device 0 is down'):
+    with pytest.raises(
+        StalledError, match=r'device 4 has been waiting for join .*device 0 is down'
+    ):
         train(experiment, 'gauntlet', steps=4)

@@ -137,8 +137,8 @@ def test_an_unknown_input_is_an_error():
 @pytest.mark.parametrize(
     ('training', 'servers', 'expected'),
     [
-        ({'all_reduce': {'aggregation': 'fltrust'}}, 0, 'needs a server with root data'),
-        (server('fltrust'), 2, 'Use shards: 1'),
+        ({'all_reduce': {'aggregation': 'fltrust'}}, 0, 'requires a server with root data'),
+        (server('fltrust'), 2, 'Set `shards: 1`'),
         ({'gossip': {'aggregation': 'fltrust', 'overlay': 'ring'}}, 0, 'gossip does not have'),
         ({'gossip': {'aggregation': 'lasa', 'overlay': 'ring'}}, 0, 'is defined on updates'),
         ({'gossip': {'aggregation': {'cs_plus': {'f': 1}}, 'overlay': 'ring'}}, 0, 'more than 2f'),
@@ -155,7 +155,7 @@ def test_balance_needs_a_number_of_rounds():
 
 
 def test_missing_root_data_names_the_key():
-    assert 'Set learning.server_samples' in str(messages(scenario(server('fltrust'))))
+    assert 'Set `learning.server_samples`' in str(messages(scenario(server('fltrust'))))
 
 
 def test_an_attack_that_needs_the_model_is_rejected_in_a_ring():

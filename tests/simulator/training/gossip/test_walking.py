@@ -95,7 +95,9 @@ def test_when_nothing_arrives_any_more_the_run_ends_with_a_diagnosis(tools, name
     experiment = tools.make('ring', workers=3, rounds=50)
     for link in ('0-1', '1-2', '0-2'):
         tools.faulted(experiment, {'link_down': {'links': link, 'at': '20 ms'}})
-    with pytest.raises(StalledError, match=r'did not finish within .* device 0 waits for model'):
+    with pytest.raises(
+        StalledError, match=r'did not finish within .* device 0 has been waiting for model'
+    ):
         tools.gossip(experiment, name)
 
 

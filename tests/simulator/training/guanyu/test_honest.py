@@ -99,7 +99,7 @@ def test_f_silent_nodes_of_each_role_deadlock_nobody(agree, f):
 
 @pytest.mark.parametrize('first', [0, 6])
 def test_more_silent_nodes_than_f_end_with_a_diagnosis(agree, first):
-    with pytest.raises(StalledError, match=r'device \d+ waits for \w+ since'):
+    with pytest.raises(StalledError, match=r'device \d+ has been waiting for \w+ since'):
         agree(faults=silent(first, first + 1))
 
 

@@ -120,14 +120,14 @@ def test_memory_is_checked_beforehand(tmp_path):
     assert summary['predicted']['peak_memory'] <= 3000
     assert messages(scenario(workers=3, cluster=tight, schedule='fill_drain', **split)) == [
         (
-            'stage 0 needs 4.72 kB at once (weights 440 B, gradients 440 B, activations 3.84 kB),'
-            ' but device 0 has 3 kB. Use more stages, smaller micro-batches with '
-            '`schedule: 1f1b`, or devices with more memory.'
+            'Not enough memory: stage 0 requires 4.72 kB at peak (weights 440 B, gradients 440 B, '
+            'activations 3.84 kB), but device 0 has 3 kB. Use more stages, smaller micro-batches '
+            'with `schedule: 1f1b`, or devices with more memory.'
         )
     ]
     order = {'overrides': {'devices': {'1': {'memory': '1 kB'}}}}
     [message] = messages(scenario(workers=3, cluster=order, devices=[2, 1, 0], **split))
-    assert message.startswith('stage 1 needs 1.52 kB at once')
+    assert 'stage 1 requires 1.52 kB at peak' in message
     assert 'device 1 has 1 kB' in message
 
 

@@ -68,7 +68,7 @@ def test_a_vector_may_bring_an_encoding_of_its_own(play):
 
 
 def test_other_data_without_a_size_are_refused(weighed):
-    with pytest.raises(AlgorithmError, match="the size of 'words' is unknown"):
+    with pytest.raises(AlgorithmError, match="The size of 'words' is unknown"):
         weighed(words='hello')
 
 

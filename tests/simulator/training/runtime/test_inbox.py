@@ -180,7 +180,7 @@ def test_messages_do_not_change(play):
         message = yield node.receive('a')
         other = message.replace(kind='b', more=3)
         log.append((message.kind, other.kind, other.more, other.source))
-        with pytest.raises(AlgorithmError, match=r'\. Use `message\.replace\(kind=\.'):
+        with pytest.raises(AlgorithmError, match=r'Use `message\.replace\(kind=\.'):
             message.kind = 'b'
 
     told(play, [(1, 2, 'a', 1)], read)

@@ -215,9 +215,9 @@ def test_memory_is_shared_out_and_enforced(tmp_path):
     run(scenario(workers=2, hidden=[16], cluster=limit), tmp_path / 'fits')
     (message,) = messages(scenario(workers=1, hidden=[16], cluster=limit))
     assert message == (
-        'Tensor-parallel rank 0 needs 8.384 kB at once (weights 1.12 kB, gradients 1.12 kB, '
-        'activations 6.144 kB), but device 0 has 5.248 kB. Use a larger `degree`, smaller '
-        'mini-batches, or devices with more memory.'
+        'Not enough memory: tensor-parallel rank 0 requires 8.384 kB at peak (weights 1.12 kB, '
+        'gradients 1.12 kB, activations 6.144 kB), but device 0 has 5.248 kB. Use a larger '
+        '`degree`, smaller mini-batches, or devices with more memory.'
     )
 
 
