@@ -58,8 +58,8 @@ def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
 def test_memory_that_no_placement_fits():
     tiny = {'device': {'speed': SPEED, 'memory': '1 kB'}}
     [message] = messages(scenario(placement='critical_path', cluster=tiny))
-    assert message.startswith("the largest device's share needs ")
-    assert 'but device 0 has 1 kB; use more devices, smaller mini-batches,' in message
+    assert message.startswith("Not enough memory: the largest device's share requires ")
+    assert 'but device 0 has 1 kB. Use more devices, smaller mini-batches,' in message
 
 
 def test_a_single_device_holds_all():
