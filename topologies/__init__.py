@@ -1,4 +1,4 @@
-"""Network topologies as plain networkx graphs, one function each.
+"""Network topologies, each built by a function that returns a networkx graph.
 
 Nodes are numbered 0..n-1: hosts before switches and, unless stated otherwise, workers before
 servers. A node has a ``kind`` ('host' or 'switch'), and a host has a ``role`` ('worker' or

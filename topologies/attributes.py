@@ -1,4 +1,4 @@
-"""Quantities on the nodes and edges of a graph file, including other tools' names for them."""
+"""Parse node and edge attributes of graph files, such as bandwidth and latency."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _NAMES = {'id', 'key', 'label', 'name'}
 
 
 def quantities(place: str, given: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, float]:
-    """Return the *known* quantities in *given*, in SI units.
+    """Parse the attributes in *given* that are listed in *known*, and convert them to SI units.
 
     Raises
     ------
@@ -54,12 +54,15 @@ def quantities(place: str, given: Mapping[str, Any], known: Mapping[str, Any]) -
 
 
 def is_gap(value: Any) -> bool:
-    """Return whether an attribute is missing. NaN counts as invalid rather than missing."""
+    """Return whether an attribute value is missing.
+
+    NaN counts as invalid rather than missing.
+    """
     return is_missing(value) and str(value).lower() != 'nan'
 
 
 def sources(items: Iterable[Mapping[str, Any]], known: Iterable[str]) -> dict[str, str]:
-    """Return the attribute names under which the file gives each of the *known* quantities."""
+    """Map each quantity in *known* to the attribute names that the file uses for it."""
     present = {name for item in items for name in item}
     result = {}
     for quantity in known:
@@ -70,9 +73,9 @@ def sources(items: Iterable[Mapping[str, Any]], known: Iterable[str]) -> dict[st
 
 
 def unused(items: Iterable[Mapping[str, Any]], read: Iterable[str]) -> dict[str, Any]:
-    """Return the attributes that look like quantities but are not *read*, with a sample value.
+    """Return the numeric attributes that the simulator ignores, each with an example value.
 
-    Flags, whose values are all 0 or 1, do not count as quantities.
+    Attributes listed in *read* are excluded, as are flags, whose values are all 0 or 1.
 
     Examples
     --------
@@ -91,11 +94,13 @@ def unused(items: Iterable[Mapping[str, Any]], read: Iterable[str]) -> dict[str,
 
 
 def refuse_typos(place: str, given: Iterable[str], known: Iterable[str]) -> None:
-    """Reject attributes that look like a misspelling of a known one."""
+    """Raise an error if an attribute name looks like a misspelling of a supported name."""
     names = tuple(known)
     for name in given:
-        if name not in names and (meant := _closest(str(name), names)):
-            raise TopologyError(f'{place}: no attribute {name!r}, did you mean {meant!r}?')
+        if name not in names and (suggestion := _closest(str(name), names)):
+            raise TopologyError(
+                f'{place}: Unknown attribute {name!r}. Did you mean {suggestion!r}?'
+            )
 
 
 @lru_cache(maxsize=1024)
@@ -104,28 +109,28 @@ def _closest(name: str, known: tuple[str, ...]) -> str:
 
 
 def number(place: str, name: str, value: Any, kind: type[int | float] = float) -> float:
-    """Parse a number, which must be whole if *kind* is int."""
+    """Parse an attribute value as a float, or as an integer if *kind* is int."""
     try:
         if isinstance(value, bool) or (kind is int and float(value) != int(float(value))):
             raise ValueError
         return kind(float(value))
     except (TypeError, ValueError, OverflowError):
-        wanted = 'a whole number' if kind is int else 'a number'
-        raise TopologyError(f'{place}: {name}(={value!r}) must be {wanted}') from None
+        wanted = 'an integer' if kind is int else 'a number'
+        raise TopologyError(f'{place}: `{name}` must be {wanted}, found {value!r}.') from None
 
 
 def _quantity(place: str, name: str, value: Any, unit: Any) -> float:
-    """Parse a bare number, or a string with a unit."""
+    """Parse a physical quantity from a number or from a string with a unit."""
     try:
-        found = number(place, name, value)
+        quantity = number(place, name, value)
     except TopologyError:
         if unit is None or not isinstance(value, str):
             raise
         try:
-            found = float(parse_quantity(value, unit))
+            quantity = float(parse_quantity(value, unit))
         except QuantityError as error:
             raise TopologyError(f'{place}: {name}: {error}') from None
-    if not isfinite(found) or found < 0 or (found == 0 and name != 'latency'):
-        bound = '>= 0' if name == 'latency' else '> 0'
-        raise TopologyError(f'{place}: {name}(={value}) must be {bound}')
-    return found
+    if not isfinite(quantity) or quantity < 0 or (quantity == 0 and name != 'latency'):
+        bound = 'at least 0' if name == 'latency' else 'greater than 0'
+        raise TopologyError(f'{place}: `{name}` must be {bound}, found {value}.')
+    return quantity

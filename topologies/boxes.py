@@ -68,18 +68,28 @@ def gpu_nodes(
     [16, 17]
     """
     hosts = workers + servers
-    boxes = ceil(workers / gpus_per_node)
-    network = hosts + boxes
+    node_count = ceil(workers / gpus_per_node)
+    network = hosts + node_count
     graph = with_hosts(
-        'gpu_nodes', workers=workers, servers=servers, switches=boxes + 1, edges=2 * hosts + boxes
+        'gpu_nodes',
+        workers=workers,
+        servers=servers,
+        switches=node_count + 1,
+        edges=2 * hosts + node_count,
     )
-    inside = {'bandwidth': intra_node_bandwidth, 'latency': intra_node_latency, 'intra_node': True}
-    graph.add_edges_from(((gpu, hosts + gpu // gpus_per_node) for gpu in range(workers)), **inside)
+    intra_node_link = {
+        'bandwidth': intra_node_bandwidth,
+        'latency': intra_node_latency,
+        'intra_node': True,
+    }
+    graph.add_edges_from(
+        ((gpu, hosts + gpu // gpus_per_node) for gpu in range(workers)), **intra_node_link
+    )
     attached = range(workers) if nic == 'per_gpu' else range(hosts, network)
     graph.add_edges_from((node, network) for node in (*attached, *range(workers, hosts)))
     for node in range(network):
-        box = node // gpus_per_node if node < workers else node - workers + boxes
-        graph.nodes[node]['group'] = box if node < hosts else node - hosts
+        group = node // gpus_per_node if node < workers else node - workers + node_count
+        graph.nodes[node]['group'] = group if node < hosts else node - hosts
     on_circle(graph, range(hosts), radius=3.0)
     on_circle(graph, range(hosts, network), radius=1.5)
     graph.nodes[network].update(x=0.0, y=0.0)

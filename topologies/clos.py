@@ -24,7 +24,7 @@ def fat_tree(
     ports: Annotated[int, Ge(2), Le(128)] | None = None,
     oversubscription: Annotated[float, Ge(1)] = 1.0,
 ) -> Graph:
-    """Three layers of identical switches with full bisection bandwidth.
+    """Fat tree: three layers of identical switches with full bisection bandwidth.
 
     With k ports per switch, there are k pods of k/2 edge and k/2 aggregation switches, (k/2)^2 core
     switches, and room for k^3/4 hosts. Hosts fill the edge switches in order, workers first, so
@@ -84,15 +84,18 @@ def fat_tree(
 
 
 def _half_ports(hosts: int, ports: int | None) -> int:
-    """Return k/2, from *ports* or as the smallest value for which 2 (k/2)^3 hosts suffice."""
+    """Return half the number of ports per switch, k/2, for a fat tree with *hosts* hosts.
+
+    If *ports* is None, this is the smallest value for which the capacity 2 (k/2)^3 is sufficient.
+    """
     if ports is None:
         return next(half for half in count(1) if 2 * half**3 >= hosts)
     if ports % 2 or ports < 2:
-        raise TopologyError(f'fat_tree: ports(={ports}) must be even and >= 2')
+        raise TopologyError(f'fat_tree: `ports` must be even and at least 2, found {ports}.')
     if ports**3 // 4 < hosts:
         raise TopologyError(
-            f'fat_tree: switches with {ports} ports support at most {ports**3 // 4} hosts, '
-            f'but workers + servers = {hosts}'
+            f'fat_tree: Switches with {ports} ports support at most {ports**3 // 4} hosts, '
+            f'but workers + servers = {hosts}. Increase `ports`.'
         )
     return ports // 2
 
@@ -130,7 +133,7 @@ def leaf_spine(
     spines: Annotated[int, Ge(1), Le(1024)] = 4,
     oversubscription: Annotated[float, Ge(1)] = 1.0,
 ) -> Graph:
-    """Racks of hosts on leaf switches, with each leaf linked to every spine switch.
+    """Leaf-spine network: one leaf switch per rack, each linked to every spine switch.
 
     Hosts fill the leaves in order, workers first, so servers are in the last rack.
 

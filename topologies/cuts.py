@@ -41,12 +41,12 @@ def hosts_at_the_cut(graph: Graph, hosts: Sequence[int]) -> list[int]:
     >>> hosts_at_the_cut(dumbbell(workers=8, ends='hosts'), range(8))[:2]
     [3, 4]
     """
-    near = host_graph(graph, hosts)
-    order = sorted(near)
-    joined = nx.to_numpy_array(near, nodelist=order)
-    values, vectors = np.linalg.eigh(np.diag(joined.sum(axis=0)) - joined)
+    neighbors = host_graph(graph, hosts)
+    order = sorted(neighbors)
+    adjacency = nx.to_numpy_array(neighbors, nodelist=order)
+    values, vectors = np.linalg.eigh(np.diag(adjacency.sum(axis=0)) - adjacency)
     fiedler = vectors[:, np.argsort(values, kind='stable')[min(1, len(order) - 1)]]
     side = dict(zip(order, (fiedler > 0).tolist(), strict=True))
     depth = dict(zip(order, np.abs(fiedler).round(9).tolist(), strict=True))
-    across = {host: sum(side[host] != side[other] for other in near[host]) for host in order}
+    across = {host: sum(side[host] != side[other] for other in neighbors[host]) for host in order}
     return sorted(order, key=lambda host: (-across[host], depth[host], host))

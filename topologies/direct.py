@@ -12,7 +12,9 @@ __all__ = ['complete', 'line', 'ring']
 
 @accepts_aliases
 def ring(*, workers: Workers, servers: Servers = 0) -> Graph:
-    """Hosts in a circle, each linked to the next. Servers follow the workers.
+    """Ring of hosts, each linked directly to its two neighbors.
+
+    The servers follow the workers on the ring.
 
     Parameters
     ----------
@@ -42,7 +44,7 @@ def ring(*, workers: Workers, servers: Servers = 0) -> Graph:
 
 @accepts_aliases
 def complete(*, workers: Workers, servers: Servers = 0) -> Graph:
-    """Hosts with a direct link between every pair.
+    """Complete graph with a direct link between every pair of hosts.
 
     Parameters
     ----------
@@ -70,7 +72,9 @@ def complete(*, workers: Workers, servers: Servers = 0) -> Graph:
 
 @accepts_aliases
 def line(*, workers: Workers, servers: Servers = 0) -> Graph:
-    """Hosts in a row, each linked to the next. Servers are at the far end.
+    """Chain of hosts, each linked directly to the next.
+
+    The servers are at the end of the chain.
 
     Parameters
     ----------

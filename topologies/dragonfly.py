@@ -28,12 +28,12 @@ def dragonfly(
     global_links: Ports | None = None,
     oversubscription: Annotated[float, Ge(1)] = 1.0,
 ) -> Graph:
-    """Fully connected groups of routers, joined by global links; at most five hops between hosts.
+    """Dragonfly network: fully connected groups of routers, joined by global links.
 
-    With p hosts per router, a routers per group and h global links per router, there can be up to a
-    h + 1 groups, and every two groups are linked. Hosts fill the routers in order, workers first,
-    so servers are in the last group. Empty groups are omitted, and the global links are spread
-    evenly over the remaining groups.
+    Any two hosts are at most five hops apart. With p hosts per router, a routers per group and h
+    global links per router, there can be up to a*h + 1 groups, and every two groups are linked.
+    Hosts fill the routers in order, workers first, so servers are in the last group. Empty groups
+    are omitted, and the global links are spread evenly over the remaining groups.
 
     Parameters
     ----------
@@ -81,7 +81,8 @@ def dragonfly(
     if groups > a * h + 1:
         raise TopologyError(
             f'dragonfly: {p} hosts per router, {a} routers per group and {h} global links '
-            f'support at most {p * a * (a * h + 1)} hosts, but workers + servers = {hosts}'
+            f'support at most {p * a * (a * h + 1)} hosts, but workers + servers = {hosts}. '
+            'Increase `hosts_per_router`, `routers_per_group` or `global_links`.'
         )
     edges = hosts + groups * (a * (a - 1) // 2 + a * h)
     graph = with_hosts(
@@ -94,7 +95,7 @@ def dragonfly(
     for one, two in _global_links(groups, a, h):
         link = graph.get_edge_data(hosts + one, hosts + two, {'scale': 0.0})
         graph.add_edge(hosts + one, hosts + two, scale=link['scale'] + 1 / oversubscription)
-    _describe(graph, hosts, p, a)
+    _set_groups_and_layout(graph, hosts, p, a)
     return graph
 
 
@@ -113,8 +114,8 @@ def _global_links(groups: int, a: int, h: int) -> Iterator[tuple[int, int]]:
                 yield group * a + there // h, other * a + back // h
 
 
-def _describe(graph: Graph, hosts: int, p: int, a: int) -> None:
-    """Set the group attributes, and lay out the routers on a circle inside their hosts."""
+def _set_groups_and_layout(graph: Graph, hosts: int, p: int, a: int) -> None:
+    """Set the `group` attribute and the drawing position of every host and router."""
     routers = range(hosts, len(graph))
     on_circle(graph, routers, radius=2.0)
     on_circle(graph, range(hosts), radius=3.0)

@@ -34,8 +34,8 @@ from topologies.zoo import is_passive, with_label_speeds
 
 __all__ = ['file']
 
-_PLACES = {'x': 'Longitude', 'y': 'Latitude'}
-_OWN = ('kind', 'role', 'group', *_PLACES)
+_COORDINATES = {'x': 'Longitude', 'y': 'Latitude'}
+_NODE_KEYS = ('kind', 'role', 'group', *_COORDINATES)
 
 
 @accepts_aliases
@@ -48,7 +48,7 @@ def file(
     route_factor: Annotated[float, Ge(1), Le(10)] | None = None,
     largest_component: bool = False,
 ) -> Graph:
-    r"""Read a topology: GraphML, GML, node-link JSON, an edge list (.csv) or SimGrid XML.
+    r"""Load a topology from a GraphML, GML, node-link JSON, CSV edge list or SimGrid XML file.
 
     Edges may have ``bandwidth``, ``latency`` and ``scale`` (a factor on the scenario's bandwidth).
     Nodes may have ``kind`` ('host', the default, or 'switch'), ``role`` ('worker' or 'server'),
@@ -56,20 +56,21 @@ def file(
     unit ('10 Gb/s', '50 us') or a number in bytes, seconds or flop/s. From the Internet Topology
     Zoo, speeds (``LinkSpeedRaw`` or ``LinkLabel``) and coordinates are read as well.
 
-    Parallel links are merged: their bandwidths add up, and the lowest latency counts. In an edge
-    list or a directed graph, an edge listed in both directions describes each separately. Nodes
-    are renumbered: workers, servers, other hosts, then switches, each in file order.
+    Parallel links are merged into one link with the sum of their bandwidths and the lowest of their
+    latencies. In an edge list or a directed graph, an edge listed in both directions describes each
+    direction separately. Nodes are renumbered: workers, servers, other hosts, then switches, each
+    in file order.
 
     Parameters
     ----------
     path : str
-        The file.
+        Path of the topology file.
     workers : int, optional
-        Number of hosts, from the first, that are workers; by default, all but the servers. If the
-        file assigns roles, the number of workers it must have.
+        Number of workers, taken from the first hosts in the file. By default, all hosts except the
+        servers. If the file assigns roles, it must define this many workers.
     servers : int
-        Number of hosts after the workers that are servers. If the file assigns roles, the number
-        of servers it must have, or 0 for any number.
+        Number of servers, taken from the hosts after the workers. If the file assigns roles, it
+        must define this many servers; 0 accepts any number.
     switches : list of str, optional
         Ids or labels of the nodes that are switches. By default, the junctions and external
         networks of a Topology Zoo file; a list replaces this default.
@@ -123,7 +124,7 @@ def file(
         ]
     _record_sources(graph, raw)
     if route_factor is not None:
-        _measure(graph, route_factor)
+        _estimate_latencies(graph, route_factor)
     _report_gaps(path, graph, raw, latency_expected=route_factor is not None)
     if not all({'x', 'y'} <= set(node) for node in graph.nodes.values()):
         hosts = hosts_of(graph)  # on a circle around the switches
@@ -134,13 +135,14 @@ def file(
 
 def _labels(path: str, raw: RawGraph) -> dict[Hashable, str]:
     """Return each node's display name: its label if that is unique, and otherwise its id."""
-    given = {name: str(node.get('label', '')).strip() for name, node in raw.nodes.items()}
-    counts = Counter(given.values())
+    file_labels = {name: str(node.get('label', '')).strip() for name, node in raw.nodes.items()}
+    counts = Counter(file_labels.values())
     labels = {
-        name: label if label and counts[label] == 1 else str(name) for name, label in given.items()
+        name: label if label and counts[label] == 1 else str(name)
+        for name, label in file_labels.items()
     }
     if raw.routes is None:
-        report_similar(f'{Path(path).name}: node names', labels.values())
+        report_similar(f'{Path(path).name}: Some node names', labels.values())
     return labels
 
 
@@ -150,7 +152,10 @@ def _switches(path: str, raw: RawGraph, requested: Sequence[str] | None) -> set[
     described = 'junctions and external networks'
     if requested is None:
         if passive:
-            warn(f'{Path(path).name}: {described} are switches, not workers ({len(passive)} nodes)')
+            warn(
+                f'{Path(path).name}: The {described} ({len(passive)} nodes) are treated as '
+                'switches, not workers.'
+            )
         return passive
     by_name = defaultdict[str, set[Hashable]](set)
     for name, node in raw.nodes.items():
@@ -159,13 +164,13 @@ def _switches(path: str, raw: RawGraph, requested: Sequence[str] | None) -> set[
     for name in requested:
         if name not in by_name:
             raise TopologyError(
-                f'{path}: switches: there is no node {name!r}{resembling(name, by_name)}'
+                f'{path}: switches: Unknown node {name!r}{resembling(name, by_name) or "."}'
             )
     switches = {node for name in requested for node in by_name[name]}
     if hosts := [str(name) for name in raw.nodes if name in passive and name not in switches]:
         warn(
-            f'{Path(path).name}: `switches` omits some {described}, which therefore count as '
-            f'hosts (ids {preview(hosts)})'
+            f'{Path(path).name}: `switches` omits some {described}, so they are treated as '
+            f'hosts (ids {preview(hosts)}).'
         )
     return switches
 
@@ -173,15 +178,17 @@ def _switches(path: str, raw: RawGraph, requested: Sequence[str] | None) -> set[
 def _connected(
     path: str, raw: RawGraph, labels: Mapping[Hashable, str], *, keep_largest: bool
 ) -> RawGraph:
-    """Check the ends of all edges, and reject or drop nodes outside the largest component."""
+    """Validate the edges, and reject or drop nodes outside the largest connected component."""
     graph: nx.Graph[Hashable] = nx.Graph()
     graph.add_nodes_from(raw.nodes)
     for edge in raw.edges:
         for end in (edge.source, edge.target):
             if end not in raw.nodes:
-                raise TopologyError(f'{edge.place}: there is no node {end!r}')
+                raise TopologyError(f'{edge.place}: Unknown node {end!r}.')
         if edge.source == edge.target:
-            raise TopologyError(f'{edge.place}: joins {edge.source!r} to itself; remove it')
+            raise TopologyError(
+                f'{edge.place}: The edge connects {edge.source!r} to itself. Remove it.'
+            )
         graph.add_edge(edge.source, edge.target)
     components = list(nx.connected_components(graph))
     if len(components) < 2:
@@ -190,12 +197,13 @@ def _connected(
     strays = [labels[name] for name in raw.nodes if name not in largest]
     if not keep_largest:
         raise TopologyError(
-            f'{path}: is not connected: it has {len(components)} components, and the largest does '
-            f'not include {preview(strays, 10)}; connect them, or set `largest_component: true`'
+            f'{path}: The graph is not connected. It has {len(components)} components, and '
+            f'the largest does not include {preview(strays, 10)}. Connect them, or set '
+            '`largest_component: true`.'
         )
     warn(
-        f'{Path(path).name}: dropped {plural(len(strays), "node")} outside the largest component '
-        f'({preview(strays)})'
+        f'{Path(path).name}: Dropped {plural(len(strays), "node")} outside the largest '
+        f'component ({preview(strays)}).'
     )
     return raw._replace(
         nodes={name: node for name, node in raw.nodes.items() if name in largest},
@@ -208,28 +216,34 @@ def _nodes(
 ) -> dict[Hashable, dict[str, Any]]:
     """Validate each node's attributes and convert them to SI units."""
     nodes = {}
-    for name, given in raw.nodes.items():
+    for name, attributes in raw.nodes.items():
         place = f'{path}: node {name}'
-        refuse_typos(place, given, (*_OWN, *NODE))
-        node = {key: given[key] for key in ('kind', 'role', 'group') if not is_gap(given.get(key))}
+        refuse_typos(place, attributes, (*_NODE_KEYS, *NODE))
+        node = {
+            key: attributes[key]
+            for key in ('kind', 'role', 'group')
+            if not is_gap(attributes.get(key))
+        }
         node.setdefault('kind', 'switch' if name in switches else 'host')
         _check_choice(place, 'kind', node['kind'], ('host', 'switch'))
         if node['kind'] == 'host' and 'role' in node:
             _check_choice(place, 'role', node['role'], ('worker', 'server'))
         if node['kind'] == 'switch' and node.pop('role', None):
-            raise TopologyError(f'{place}: a switch cannot have a `role`')
+            raise TopologyError(f'{place}: A switch cannot have a `role`. Remove the attribute.')
         if 'group' in node:
             node['group'] = number(place, 'group', node['group'], int)
-        for key, foreign in _PLACES.items():
-            if not is_gap(coordinate := given.get(key, given.get(foreign))):
+        for key, foreign in _COORDINATES.items():
+            if not is_gap(coordinate := attributes.get(key, attributes.get(foreign))):
                 node[key] = number(place, key, coordinate)
-        nodes[name] = node | quantities(place, given, NODE) | {'label': labels[name]}
+        nodes[name] = node | quantities(place, attributes, NODE) | {'label': labels[name]}
     return nodes
 
 
 def _check_choice(place: str, name: str, value: Any, known: Sequence[str]) -> None:
     if value not in known:
-        raise TopologyError(f'{place}: {name}(={value!r}) must be one of {", ".join(known)}')
+        raise TopologyError(
+            f'{place}: `{name}` must be one of {", ".join(known)}, found {value!r}.'
+        )
 
 
 def _assign_roles(
@@ -237,26 +251,34 @@ def _assign_roles(
 ) -> None:
     """Check the roles in the file, or assign roles to the first hosts if it has none."""
     hosts = [node for node in nodes if node['kind'] == 'host']
-    named = [node['role'] for node in hosts if 'role' in node]
-    if not named:
+    roles = [node['role'] for node in hosts if 'role' in node]
+    if not roles:
         wanted = len(hosts) - servers if workers is None else workers
         if wanted < 1 or wanted + servers > len(hosts):
             raise TopologyError(
-                f'{path}: has {len(hosts)} hosts, too few for {max(wanted, 1)} workers and '
-                f'{servers} servers'
+                f'{path}: The file has {len(hosts)} hosts, too few for {max(wanted, 1)} '
+                f'workers and {servers} servers. Reduce `workers` or `servers`.'
             )
-        for place, host in enumerate(hosts[: wanted + servers]):
-            host['role'] = 'worker' if place < wanted else 'server'
+        for index, host in enumerate(hosts[: wanted + servers]):
+            host['role'] = 'worker' if index < wanted else 'server'
         return
     for role, count in (('worker', workers), ('server', servers or None)):
-        if count is not None and named.count(role) != count:
-            raise TopologyError(f'{path}: defines {named.count(role)} {role}s, expected {count}')
-    if 'worker' not in named:
-        raise TopologyError(f'{path}: assigns roles, but no node has the role `worker`')
+        if count is not None and roles.count(role) != count:
+            raise TopologyError(
+                f'{path}: Expected {plural(count, role)}, but the file defines {roles.count(role)}.'
+            )
+    if 'worker' not in roles:
+        raise TopologyError(
+            f'{path}: The file assigns roles, but no node has the role `worker`. Add at least '
+            'one worker.'
+        )
 
 
 def _numbered(nodes: dict[Hashable, dict[str, Any]]) -> tuple[Graph, dict[Hashable, int]]:
-    """Return a graph of the nodes, and their numbers: workers, servers, other hosts, switches."""
+    """Build a graph of the nodes, and return it with a mapping from node names to numbers.
+
+    The order is workers, servers, other hosts, then switches.
+    """
     ranks = {'worker': 0, 'server': 1, None: 2}
 
     def rank(node: dict[str, Any]) -> int:
@@ -264,13 +286,13 @@ def _numbered(nodes: dict[Hashable, dict[str, Any]]) -> tuple[Graph, dict[Hashab
 
     graph: Graph = nx.Graph(name='file')
     ordered = sorted(nodes.items(), key=lambda item: rank(item[1]))
-    for place, (_, node) in enumerate(ordered):
-        graph.add_node(place, **node)
+    for index, (_, node) in enumerate(ordered):
+        graph.add_node(index, **node)
     hosts = hosts_of(graph)
     if any('group' not in graph.nodes[host] for host in hosts):
         for host in hosts:  # either all hosts have a group or none does
             graph.nodes[host].pop('group', None)
-    return graph, {name: place for place, (name, _) in enumerate(ordered)}
+    return graph, {name: index for index, (name, _) in enumerate(ordered)}
 
 
 def _add_links(path: str, graph: Graph, raw: RawGraph, numbers: Mapping[Hashable, int]) -> None:
@@ -290,8 +312,8 @@ def _add_links(path: str, graph: Graph, raw: RawGraph, numbers: Mapping[Hashable
             graph.add_edge(one, other, **link, **({'back': reverse} if reverse != link else {}))
     if merged := sum(len(parallel) > 1 for parallel in by_ends.values()):
         warn(
-            f'{Path(path).name}: merged parallel edges into {plural(merged, "link")}, '
-            'adding their bandwidths'
+            f'{Path(path).name}: Merged parallel edges into {plural(merged, "link")} by '
+            'summing their bandwidths.'
         )
 
 
@@ -309,7 +331,7 @@ def _merged(parallel: list[dict[str, float]]) -> dict[str, float]:
 def _renumbered(
     offsets: NDArray[np.int64], nodes: NDArray[np.int64], numbers: Sequence[int]
 ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return routes with the graph's node numbers, sorted by source and target."""
+    """Convert fixed routes to the graph's node numbers, sorted by source and target."""
     nodes = np.asarray(numbers, np.int64)[nodes]
     order = np.lexsort((nodes[offsets[1:] - 1], nodes[offsets[:-1]]))
     lengths = np.diff(offsets)[order]
@@ -318,7 +340,7 @@ def _renumbered(
     return new_offsets, nodes[np.arange(len(nodes)) + shifts]
 
 
-def _measure(graph: Graph, route_factor: float) -> None:
+def _estimate_latencies(graph: Graph, route_factor: float) -> None:
     """Estimate missing link latencies from the distance and the speed of light in fiber."""
     nodes = graph.nodes
     for one, other, link in graph.edges(data=True):
@@ -329,24 +351,25 @@ def _measure(graph: Graph, route_factor: float) -> None:
 
 
 def _record_sources(graph: Graph, raw: RawGraph) -> None:
-    """Record which attributes were read, and report unused ones that look like quantities."""
+    """Record which attributes were read, and warn about unused numeric attributes."""
     links = [edge.attributes for edge in raw.edges]
     nodes = list(raw.nodes.values())
     graph.graph['sources'] = sources(links, EDGE) | sources(nodes, NODE)
     for what, items, known in (
-        ('links', links, EDGE),
-        ('nodes', nodes, (*_OWN, *_PLACES.values(), *NODE)),
+        ('link', links, EDGE),
+        ('node', nodes, (*_NODE_KEYS, *_COORDINATES.values(), *NODE)),
     ):
         listing = ', '.join(f'{name} ({value})' for name, value in unused(items, known).items())
         if listing:
-            graph.graph.setdefault('unused', []).append(f'{what} carry {listing}')
-            warn(f'{what} carry {listing}: not used')
+            message = f'These {what} attributes are not used: {listing}.'
+            graph.graph.setdefault('unused', []).append(message)
+            warn(message)
     if len(links) > (merged := graph.number_of_edges()):
-        graph.graph['merged'] = f'{len(links)} edges make {merged} links'
+        graph.graph['merged'] = f'The {len(links)} edges in the file form {plural(merged, "link")}.'
 
 
 def _report_gaps(path: str, graph: Graph, raw: RawGraph, *, latency_expected: bool) -> None:
-    """Report the links and hosts that lack an expected attribute, such as bandwidth."""
+    """Warn about links and hosts that lack an expected attribute, such as bandwidth."""
     links = [link for *_, link in graph.edges(data=True)]
     hosts = [graph.nodes[host] for host in hosts_of(graph)]
     is_zoo = any('Internal' in node for node in raw.nodes.values())
@@ -360,6 +383,6 @@ def _report_gaps(path: str, graph: Graph, raw: RawGraph, *, latency_expected: bo
         for name in names:
             if name in expected and (count := sum(name not in item for item in items)):
                 warn(
-                    f'{Path(path).name}: no {name} for {count:,} of {plural(len(items), noun)}; '
-                    f'used `cluster.{section}.{name}`'
+                    f'{Path(path).name}: The {name} is missing for {count:,} of '
+                    f'{plural(len(items), noun)}. `cluster.{section}.{name}` is used instead.'
                 )

@@ -34,12 +34,12 @@ def wide_area(
     local_bandwidth: BytesPerSecond = 1.25e9,
     local_latency: Seconds = 50e-6,
 ) -> Graph:
-    """Hosts in named cities, with a link between every two cities at fiber-optic latency.
+    """Wide-area network of hosts in named cities, with latencies based on distance.
 
-    Each city has a switch for its hosts. Workers are split among the cities in nearly equal
-    consecutive blocks, and all servers are in one city. `cluster.link` describes the links between
-    cities. Their latency is replaced by great-circle distance x route factor / (2/3 of the speed of
-    light).
+    Every two cities are linked, and each city has a switch for its hosts. Workers are split among
+    the cities in nearly equal consecutive blocks, and all servers are in one city. `cluster.link`
+    describes the links between cities. Their latency is replaced by great-circle distance x route
+    factor / (2/3 of the speed of light).
 
     Parameters
     ----------
@@ -77,11 +77,11 @@ def wide_area(
     >>> round(graph.edges[2, 3]['latency'] * 1e3)  # milliseconds, one way
     42
     """
-    given = list(CITIES)[:workers] if cities is None else cities
-    chosen = [name for each in given for name in ([each] if isinstance(each, str) else each)]
-    custom = [each for each in given if not isinstance(each, str)]
+    specs = list(CITIES)[:workers] if cities is None else cities
+    chosen = [name for spec in specs for name in ([spec] if isinstance(spec, str) else spec)]
+    custom = [spec for spec in specs if not isinstance(spec, str)]
     places = CITIES | {
-        name: (north, east) for each in custom for name, (north, east) in each.items()
+        name: (north, east) for spec in custom for name, (north, east) in spec.items()
     }
     names = _names(chosen, places, server_city, workers, servers)
     hosts = workers + servers
@@ -97,7 +97,7 @@ def wide_area(
     for (i, one), (j, two) in combinations(enumerate(names), 2):
         meters = route_factor * great_circle(places[one], places[two])
         graph.add_edge(hosts + i, hosts + j, latency=meters / LIGHT_IN_FIBRE)
-    _map(graph, {name: places[name] for name in names}, hosts)
+    _set_positions(graph, {name: places[name] for name in names}, hosts)
     return graph
 
 
@@ -132,28 +132,29 @@ def _names(
     workers: int,
     servers: int,
 ) -> list[str]:
-    """Validate the cities and return those that get a switch."""
+    """Validate the cities, and return the names of all cities that host a worker or server."""
     for name in [*cities, *([server_city] if server_city else [])]:
         if name not in places:
-            known = did_you_mean(name, places)
             raise TopologyError(
-                f'wide_area: no city {name!r}{known}; or give its latitude and longitude: '
-                f'cities: [{{{name}: [42.4, -71.1]}}]'
+                f'wide_area: Unknown city {name!r}{did_you_mean(name, places)} For another city, '
+                f'specify its latitude and longitude: `cities: [{{{name}: [42.4, -71.1]}}]`.'
             )
     if len(set(cities)) < len(cities):
-        raise TopologyError(f'wide_area: cities(={cities}) has a duplicate')
+        raise TopologyError(f'wide_area: `cities` must not contain duplicates, found {cities}.')
     if not 0 < len(cities) <= workers:
         raise TopologyError(
-            f'wide_area: expected 1..{workers} cities, at most one per worker, found {len(cities)}'
+            f'wide_area: Expected 1 to {workers} cities, at most one per worker, found '
+            f'{len(cities)}.'
         )
     if server_city and not servers:
         raise TopologyError(
-            f'wide_area: `server_city` ({server_city!r}) requires at least one server'
+            f'wide_area: `server_city` ({server_city!r}) requires at least one server. Set '
+            '`servers` or remove `server_city`.'
         )
     return cities if server_city is None else list(dict.fromkeys([*cities, server_city]))
 
 
-def _map(graph: Graph, places: Mapping[str, tuple[float, float]], hosts: int) -> None:
+def _set_positions(graph: Graph, places: Mapping[str, tuple[float, float]], hosts: int) -> None:
     """Position each city's switch on the map, with its hosts around it."""
     for number, (name, (north, east)) in enumerate(places.items()):
         graph.nodes[hosts + number].update(x=east, y=north, city=name, group=number)

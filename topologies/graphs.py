@@ -1,4 +1,4 @@
-"""Helpers for all topologies: node numbering, layout, and size limits that catch typos."""
+"""Helpers shared by all topologies: node numbering, layout and size limits."""
 
 from __future__ import annotations
 
@@ -58,17 +58,20 @@ def check_size(name: str, *, nodes: int, edges: int) -> None:
     --------
     >>> check_size('complete', nodes=50_000, edges=1_249_975_000)
     Traceback (most recent call last):
-    simulator.errors.TopologyError: complete: edges(=1249975000) must be at most 5000000
+    simulator.errors.TopologyError: complete: The graph has 1,249,975,000 edges, but the limit ...
     """
     for what, count, limit in (('nodes', nodes, MAX_GRAPH_NODES), ('edges', edges, MAX_EDGES)):
         if count > limit:
-            raise TopologyError(f'{name}: {what}(={count}) must be at most {limit}')
+            raise TopologyError(
+                f'{name}: The graph has {count:,} {what}, but the limit is {limit:,}. Use a '
+                'smaller topology.'
+            )
 
 
 def with_hosts(
     name: str, *, workers: int, servers: int, switches: int = 0, edges: int = 0
 ) -> Graph:
-    """Return a graph without edges: workers, then servers, then switches.
+    """Create a graph with the given numbers of workers, servers and switches, but no edges.
 
     Parameters
     ----------
@@ -97,9 +100,9 @@ def with_hosts(
     ['worker', 'worker', 'server', 'switch']
     """
     if workers < 1:
-        raise TopologyError(f'{name}: workers(={workers}) must be >= 1')
+        raise TopologyError(f'{name}: `workers` must be at least 1, found {workers}.')
     if servers < 0:
-        raise TopologyError(f'{name}: servers(={servers}) must be >= 0')
+        raise TopologyError(f'{name}: `servers` must be at least 0, found {servers}.')
     check_size(name, nodes=workers + servers + switches, edges=edges)
     graph: Graph = nx.Graph(name=name)
     hosts = workers + servers
@@ -136,8 +139,8 @@ def on_circle(
     >>> graph.nodes[0]['x'], graph.nodes[0]['y'], graph.nodes[1]['x']
     (0.0, 1.0, 1.0)
     """
-    for place, node in enumerate(nodes):
-        angle = 2 * pi * place / len(nodes)
+    for index, node in enumerate(nodes):
+        angle = 2 * pi * index / len(nodes)
         x, y = centre[0] + radius * sin(angle), centre[1] + radius * cos(angle)
         graph.nodes[node].update(x=x, y=y)
 
@@ -153,12 +156,12 @@ def on_line(graph: Graph, nodes: Iterable[int], *, y: float = 0.0, width: float 
     [-0.75, -0.25, 0.25, 0.75]
     """
     nodes = list(nodes)
-    for place, node in enumerate(nodes):
-        graph.nodes[node].update(x=width * ((place + 0.5) / len(nodes) - 0.5), y=y)
+    for index, node in enumerate(nodes):
+        graph.nodes[node].update(x=width * ((index + 0.5) / len(nodes) - 0.5), y=y)
 
 
 def balanced(count: int, dimensions: int) -> list[int]:
-    """Split *count* into factors as equal as its divisors allow, smallest first.
+    """Factor *count* into *dimensions* integers that are as equal as possible, smallest first.
 
     Parameters
     ----------

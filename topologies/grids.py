@@ -27,7 +27,7 @@ def mesh(
     dimensions: Dimensions = 2,
     shape: list[int] | None = None,
 ) -> Graph:
-    """Hosts on a grid, each linked to its neighbors along rows and columns.
+    """Mesh network: hosts on a grid, each linked to its neighbors along rows and columns.
 
     Hosts fill the grid row by row, workers first, so servers come last.
 
@@ -63,8 +63,8 @@ def mesh(
     sides = _sides('mesh', workers + servers, dimensions, shape)
     graph = _grid('mesh', workers, servers, sides)
     graph.add_edges_from(
-        (place, place + stride)
-        for place, stride, along, side in _axis_positions(sides)
+        (node, node + stride)
+        for node, stride, along, side in _axis_positions(sides)
         if along + 1 < side
     )
     graph.graph['ring'] = cycle_of_paths(sides)
@@ -79,7 +79,7 @@ def torus(
     dimensions: Dimensions = 2,
     shape: list[int] | None = None,
 ) -> Graph:
-    """Hosts on a grid whose rows and columns wrap around.
+    """Torus network: hosts on a grid whose rows and columns wrap around.
 
     Hosts fill the grid row by row, workers first, so servers come last.
 
@@ -115,17 +115,17 @@ def torus(
     """
     sides = _sides('torus', workers + servers, dimensions, shape)
     graph = _grid('torus', workers, servers, sides)
-    for place, stride, along, side in _axis_positions(sides):
-        after = place + stride if along + 1 < side else place - along * stride
-        if after != place:
-            graph.add_edge(place, after)
+    for node, stride, along, side in _axis_positions(sides):
+        after = node + stride if along + 1 < side else node - along * stride
+        if after != node:
+            graph.add_edge(node, after)
     graph.graph['ring'] = cycle_of_cycles(sides)
     return graph
 
 
 @accepts_aliases
 def hypercube(*, workers: Workers, servers: Servers = 0) -> Graph:
-    """Hosts linked to those whose binary number differs in one bit.
+    """Hypercube network: two hosts are linked if their binary indices differ in one bit.
 
     Parameters
     ----------
@@ -154,8 +154,8 @@ def hypercube(*, workers: Workers, servers: Servers = 0) -> Graph:
     bits = hosts.bit_length() - 1
     if hosts != 1 << bits:
         raise TopologyError(
-            f'hypercube: workers + servers = {hosts} must be a power of two, such as '
-            f'{1 << bits} or {2 << bits}'
+            f'hypercube: The number of hosts must be a power of two, such as {1 << bits} or '
+            f'{2 << bits}, but workers + servers = {hosts}.'
         )
     # Draw half of the bits along each axis, so that linked hosts share a row or column.
     graph = _grid('hypercube', workers, servers, [1 << bits // 2, 1 << (bits + 1) // 2], bits)
@@ -171,14 +171,14 @@ def hypercube(*, workers: Workers, servers: Servers = 0) -> Graph:
 
 
 def _sides(name: str, hosts: int, dimensions: int, shape: list[int] | None) -> list[int]:
-    """Return the validated *shape*, or the most balanced one for *hosts*."""
+    """Validate *shape*, or return the most balanced grid shape for *hosts* if it is None."""
     if shape is None:
         return balanced(hosts, dimensions)
     if not shape or min(shape) < 1 or prod(shape) != hosts:
-        size = ' x '.join(map(str, shape)) or 'nothing'
+        size = ' x '.join(map(str, shape)) or 'an empty shape'
         raise TopologyError(
-            f'{name}: the product of `shape` ({shape}) must equal workers + servers = {hosts}, but '
-            f'{size} gives {prod(shape) if shape else 0}'
+            f'{name}: The product of `shape` ({shape}) must equal workers + servers = '
+            f'{hosts}, but {size} gives {prod(shape) if shape else 0}.'
         )
     return list(shape)
 
@@ -186,15 +186,18 @@ def _sides(name: str, hosts: int, dimensions: int, shape: list[int] | None) -> l
 def _grid(
     name: str, workers: int, servers: int, sides: list[int], degree: int | None = None
 ) -> Graph:
-    """Return a graph of hosts with 2D drawing positions; further dimensions are drawn obliquely."""
+    """Create a graph of unconnected hosts with drawing positions on a grid.
+
+    Dimensions beyond the second are drawn in oblique projection.
+    """
     edges = (workers + servers) * (len(sides) if degree is None else degree)
     graph = with_hosts(name, workers=workers, servers=servers, edges=edges)
     graph.graph['shape'] = sides
-    for place, where in enumerate(product(*map(range, sides))):
-        x, y = float(where[-1]), -float(where[-2]) if len(sides) > 1 else 0.0
-        for depth, along in enumerate(reversed(where[:-2]), start=1):
+    for node, coordinates in enumerate(product(*map(range, sides))):
+        x, y = float(coordinates[-1]), -float(coordinates[-2]) if len(sides) > 1 else 0.0
+        for depth, along in enumerate(reversed(coordinates[:-2]), start=1):
             x, y = x + 0.37 * along / depth, y + 0.23 * along / depth
-        graph.nodes[place].update(x=x, y=y)
+        graph.nodes[node].update(x=x, y=y)
     return graph
 
 
@@ -202,5 +205,5 @@ def _axis_positions(sides: list[int]) -> Iterator[tuple[int, int, int, int]]:
     """Yield (node, stride, coordinate, side length) for every node and dimension."""
     for dimension, side in enumerate(sides):
         stride = prod(sides[dimension + 1 :])
-        for place in range(prod(sides)):
-            yield place, stride, place // stride % side, side
+        for node in range(prod(sides)):
+            yield node, stride, node // stride % side, side

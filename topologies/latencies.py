@@ -27,7 +27,7 @@ def latency_matrix(
     workers: Workers | None = None,
     servers: Servers = 0,
 ) -> Graph:
-    r"""Read a table (.csv) of latencies with one row and one column per host.
+    r"""Build a topology from a CSV matrix of measured latencies between hosts.
 
     The first row and the first column name the hosts; either or both may be absent. Each host has
     one link with the scenario's bandwidth. A message takes the latency in the table, even where a
@@ -36,9 +36,9 @@ def latency_matrix(
     Parameters
     ----------
     path : str
-        The file.
+        Path of the CSV file, which has one row and one column per host.
     measured : str
-        What the numbers are: ``one_way`` latencies from the row's host to the column's host, or
+        Type of measurement: ``one_way`` latencies from the row's host to the column's host, or
         ``round_trip`` times, which are halved.
     unit : str, optional
         Unit of the numbers. Without it, each cell must have a unit, as in 12 ms.
@@ -50,9 +50,10 @@ def latency_matrix(
     zeros : str
         How to handle zeros off the diagonal: ``estimate`` them as unmeasured, or ``keep`` them.
     workers : int, optional
-        Number of hosts, from the first, that are workers. By default, all but the servers.
+        Number of workers, taken from the first hosts in the file. By default, all hosts except the
+        servers.
     servers : int
-        Number of hosts after the workers that are servers.
+        Number of servers, taken from the hosts after the workers.
 
     Returns
     -------
@@ -79,7 +80,10 @@ def latency_matrix(
     names = matrix.names
     hosts = (workers or max(len(names) - servers, 1)) + servers
     if hosts > len(names):
-        raise TopologyError(f'{path}: has {len(names)} hosts, but {hosts} are required')
+        raise TopologyError(
+            f'{path}: The matrix has {len(names)} hosts, but {hosts} are required. Reduce '
+            '`workers` or `servers`.'
+        )
     edges = hosts * (hosts + 1) // 2
     check_size(path, nodes=2 * hosts, edges=edges)
     seconds = matrix.seconds(

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.errors import QuantityError, TopologyError
+from simulator.errors import QuantityError, TopologyError, as_sentence
 from simulator.files import Table, is_missing, is_quantity, number_of, read_table, report_similar
 from simulator.files.names import name_key
 from simulator.files.numbers import is_number
@@ -24,7 +24,7 @@ _UNITS = {'s': 1.0, 'ms': 1e-3, 'us': 1e-6}
 
 @dataclass(frozen=True)
 class Matrix:
-    """A square matrix within a table.
+    """A square latency matrix, located within a parsed table.
 
     Attributes
     ----------
@@ -43,7 +43,7 @@ class Matrix:
     def seconds(
         self, hosts: int, unit: str | None, *, estimate_missing: bool, keep_zeros: bool
     ) -> Floats:
-        """Return the latencies among the first *hosts*, with gaps estimated and reported."""
+        """Return the latencies in seconds between the first *hosts* hosts, estimating any gaps."""
         values = np.array([[self._value(i, j, unit) for j in range(hosts)] for i in range(hosts)])
         empty = np.isnan(values)
         triangle = np.tri(hosts, k=-1, dtype=bool)
@@ -51,30 +51,29 @@ class Matrix:
         if empty.any() and not (estimate_missing or is_triangular):
             source, target = np.argwhere(empty)[0]
             raise TopologyError(
-                f'{self._place(source, target)}: {self._cell(source, target)!r} is not a latency; '
-                'fill it in, or set `missing: estimate`'
+                f'{self._place(source, target)}: {self._cell(source, target)!r} is not a '
+                'latency. Fill in the cell, or set `missing: estimate`.'
             )
         zero = (values == 0) & (triangle | triangle.T) & (not keep_zeros)
         estimated = _estimate(np.where(zero, np.nan, values))
         if np.isinf(estimated).any():
             source, target = np.argwhere(np.isinf(estimated))[0]
+            or_keep = ', or set `zeros: keep` if the zeros are real' if zero.any() else ''
             raise TopologyError(
-                f'{self._place(source, target)}: no latency from {self.names[source]!r} was '
-                'measured, directly or through other hosts; fill it in'
-                + ', or set `zeros: keep` if the zeros are real'
-                * bool(zero.any())
+                f'{self._place(source, target)}: No latency from {self.names[source]!r} was '
+                f'measured, directly or through other hosts. Fill in the cell{or_keep}.'
             )
         self._report(empty, 'empty cell', '')
-        self._report(zero, 'off-diagonal zero', '; set `zeros: keep` if they are real')
+        self._report(zero, 'off-diagonal zero', ' Set `zeros: keep` if the zeros are real.')
         return estimated
 
     def _report(self, gaps: NDArray[np.bool_], noun: str, remedy: str) -> None:
         if gaps.any():
             source, target = np.argwhere(gaps)[0]
             warn(
-                f'{self.table.name}: treated {plural(int(gaps.sum()), noun)} as unmeasured (first: '
-                f'{self.names[source]} to {self.names[target]}) and used the opposite direction '
-                f'or the fastest path through other hosts{remedy}'
+                f'{self.table.name}: Treated {plural(int(gaps.sum()), noun)} as unmeasured '
+                f'(first: {self.names[source]} to {self.names[target]}) and used the opposite '
+                f'direction or the fastest path through other hosts.{remedy}'
             )
 
     def _cell(self, source: int, target: int) -> str:
@@ -100,18 +99,20 @@ class Matrix:
         except QuantityError as error:
             if unit is None:
                 place = self._place(source, target)
-                raise TopologyError(f'{place}: {error}; or set `unit` for all cells') from None
+                raise TopologyError(
+                    f'{place}: {as_sentence(str(error))} Alternatively, set `unit` for all cells.'
+                ) from None
             value = -1.0
         if not 0 <= value < np.inf:
             raise TopologyError(
-                f'{self._place(source, target)}: {cell!r} is not a latency in {unit}; '
-                'correct it, or leave it empty and set `missing: estimate`'
+                f'{self._place(source, target)}: {cell!r} is not a latency in {unit}. Correct '
+                'the cell, or leave it empty and set `missing: estimate`.'
             )
         return value
 
 
 def read_matrix(path: str) -> Matrix:
-    """Read a table and match its rows to its columns.
+    """Read a latency matrix from a file, matching its rows to its columns by host name.
 
     Raises
     ------
@@ -127,7 +128,10 @@ def read_matrix(path: str) -> Matrix:
     if width == height + 1 and not _has_names(first_row[1:]):
         return _checked(Matrix(table, first_column, list(range(height)), list(range(1, width))))
     if height == width and _is_unlabeled(table):
-        warn(f'{table.name}: no host names; numbered the hosts from 0 to {width - 1}')
+        warn(
+            f'{table.name}: The matrix has no host names. The hosts were numbered from 0 to '
+            f'{width - 1}.'
+        )
         hosts = list(range(width))
         return Matrix(table, [str(host) for host in hosts], hosts, hosts)
     return _checked(_match_names(table))
@@ -154,7 +158,10 @@ def _is_unlabeled(table: Table) -> bool:
 
 
 def _name_column(table: Table) -> int:
-    """Return the column with the row names: the first, unless another one repeats the header."""
+    """Return the index of the column that contains the row names.
+
+    This is the first column, unless another column repeats the names in the header.
+    """
     header = set(table.rows[0])
     matches = [len(header.intersection(cells[1:])) for cells in zip(*table.rows, strict=True)]
     best = matches.index(max(matches))
@@ -162,7 +169,10 @@ def _name_column(table: Table) -> int:
 
 
 def _match_names(table: Table) -> Matrix:
-    """Find each row's column by name. Columns without a row, such as comments, are ignored."""
+    """Match each row of the table to the column with the same host name.
+
+    Columns without a matching row, such as comments, are ignored.
+    """
     name_column = _name_column(table)
     column_names = table.rows[0]
     exact = {name: index for index, name in enumerate(column_names) if index != name_column}
@@ -178,36 +188,41 @@ def _match_names(table: Table) -> Matrix:
     without_column = [name for name, column in zip(names, columns, strict=True) if column < 0]
     if without_column or not names or len(set(columns)) < len(columns):
         raise TopologyError(
-            f'{table.path}: rows and columns must have the same names; only in rows: '
-            f'{preview(without_column) or "none"}; only in columns: {preview(extra) or "none"}'
+            f'{table.path}: Rows and columns must have the same names. Only in rows: '
+            f'{preview(without_column) or "none"}. Only in columns: '
+            f'{preview(extra) or "none"}.'
         )
     if extra:
-        warn(f'{table.name}: ignored columns that have no matching row ({preview(extra)})')
+        warn(f'{table.name}: Ignored columns that have no matching row ({preview(extra)}).')
     if respelled := [name for name in names if name not in exact]:
         warn(
-            f'{table.name}: matched rows to columns whose names differ in case, spacing or '
-            f'trailing punctuation ({preview(respelled)})'
+            f'{table.name}: Matched rows to columns whose names differ in case, spacing or '
+            f'trailing punctuation ({preview(respelled)}).'
         )
     return Matrix(table, names, list(range(1, len(table))), columns)
 
 
 def _check_names(table: Table, names: list[str]) -> None:
     if '' in names:
-        raise TopologyError(f'{table.path}: host {names.index("") + 1} has no name; fill it in')
+        raise TopologyError(f'{table.path}: Host {names.index("") + 1} has no name. Add one.')
     if repeated := [name for name, count in Counter(names).items() if count > 1]:
         raise TopologyError(
-            f'{table.path}: host names must be unique, but {preview(repeated)} is repeated'
+            f'{table.path}: Host names must be unique, found duplicates of {preview(repeated)}.'
         )
 
 
 def _checked(matrix: Matrix) -> Matrix:
     _check_names(matrix.table, matrix.names)
-    report_similar(f'{matrix.table.name}: host names', matrix.names)
+    report_similar(f'{matrix.table.name}: Some host names', matrix.names)
     return matrix
 
 
 def _estimate(values: Floats) -> Floats:
-    """Fill NaN from the opposite direction, then by shortest paths; infinite if neither exists."""
+    """Estimate the missing (NaN) entries of a latency matrix.
+
+    An entry is taken from the opposite direction, or else from the shortest path. It is infinite if
+    neither exists.
+    """
     values = np.where(np.isnan(values), values.T, values)
     gaps = np.isnan(values)
     if not gaps.any():

@@ -19,7 +19,7 @@ _MAX_HOSTS = 4096  # the matrices are dense
 
 
 def host_graph(graph: Graph, hosts: Sequence[int] | None = None) -> Graph:
-    """Return the neighbor graph of hosts that are linked directly or through switches only.
+    """Return the graph of hosts that are neighbors, either directly or through switches.
 
     Parameters
     ----------
@@ -39,16 +39,16 @@ def host_graph(graph: Graph, hosts: Sequence[int] | None = None) -> Graph:
     >>> host_graph(star(workers=4)).number_of_edges()
     6
     """
-    taking_part = set(hosts_of(graph) if hosts is None else hosts)
-    direct = graph.subgraph(taking_part)
+    participants = set(hosts_of(graph) if hosts is None else hosts)
+    direct = graph.subgraph(participants)
     near: Graph = nx.Graph()
-    near.add_nodes_from(sorted(taking_part))
+    near.add_nodes_from(sorted(participants))
     near.add_edges_from(direct.edges)
     switches = graph.subgraph(n for n in graph if graph.nodes[n]['kind'] == 'switch')
-    for together in nx.connected_components(switches):
-        around = sorted({host for switch in together for host in graph[switch]} & taking_part)
-        check_size('host_graph', nodes=len(near), edges=len(around) * (len(around) - 1) // 2)
-        near.add_edges_from((u, v) for k, u in enumerate(around) for v in around[k + 1 :])
+    for component in nx.connected_components(switches):
+        attached = sorted({host for switch in component for host in graph[switch]} & participants)
+        check_size('host_graph', nodes=len(near), edges=len(attached) * (len(attached) - 1) // 2)
+        near.add_edges_from((u, v) for k, u in enumerate(attached) for v in attached[k + 1 :])
     return near
 
 
@@ -77,7 +77,7 @@ def metropolis(near: Graph) -> Matrix:
     """
     adjacent = _adjacency(near)
     degree = adjacent.sum(axis=1)
-    return _with_rest(adjacent / (1 + np.maximum(degree[:, None], degree)))
+    return _fill_diagonal(adjacent / (1 + np.maximum(degree[:, None], degree)))
 
 
 def max_degree(near: Graph) -> Matrix:
@@ -104,11 +104,14 @@ def max_degree(near: Graph) -> Matrix:
     [[0.33, 0.33, 0.33], [0.33, 0.67, 0.0], [0.33, 0.0, 0.67]]
     """
     adjacent = _adjacency(near)
-    return _with_rest(adjacent / (1 + adjacent.sum(axis=1).max(initial=0.0)))
+    return _fill_diagonal(adjacent / (1 + adjacent.sum(axis=1).max(initial=0.0)))
 
 
 def spectral_gap(weights: Matrix) -> float:
-    """Return 1 minus the second largest absolute eigenvalue: the contraction per round.
+    """Return the spectral gap of a mixing matrix.
+
+    The gap is 1 minus the second largest absolute eigenvalue. It determines how fast gossip
+    converges.
 
     Parameters
     ----------
@@ -139,15 +142,15 @@ def spectral_gap(weights: Matrix) -> float:
 
 def _adjacency(near: Graph) -> Matrix:
     if len(near) > _MAX_HOSTS:
-        raise TopologyError(f'mixing: hosts(={len(near)}) must be at most {_MAX_HOSTS}')
-    place = {node: k for k, node in enumerate(sorted(near))}
-    adjacent = np.zeros((len(place), len(place)))
+        raise TopologyError(f'mixing: At most {_MAX_HOSTS} hosts are supported, found {len(near)}.')
+    index = {node: k for k, node in enumerate(sorted(near))}
+    adjacent = np.zeros((len(index), len(index)))
     for one, two in near.edges:
-        adjacent[place[one], place[two]] = adjacent[place[two], place[one]] = 1.0
+        adjacent[index[one], index[two]] = adjacent[index[two], index[one]] = 1.0
     return adjacent
 
 
-def _with_rest(weights: Matrix) -> Matrix:
+def _fill_diagonal(weights: Matrix) -> Matrix:
     """Fill the diagonal so that each row sums to 1."""
     np.fill_diagonal(weights, 1 - weights.sum(axis=1))
     return weights

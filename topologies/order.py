@@ -1,4 +1,4 @@
-"""Ring orders of hosts that keep neighbors in the graph adjacent on the ring."""
+"""Order hosts on a logical ring so that consecutive hosts are close in the network."""
 
 from __future__ import annotations
 
@@ -54,14 +54,14 @@ def ring_order(
     (0, 1, 3, 2)
     """
     hosts = hosts_of(graph) if hosts is None else hosts
-    place = {host: number for number, host in enumerate(hosts)}
+    index = {host: number for number, host in enumerate(hosts)}
     rates = bandwidths or {}
-    around = (
+    nodes = (
         _widest_ring(graph, hosts, rates)
         or graph.graph.get('ring')
         or _depth_first(graph, min(hosts), rates)
     )
-    return tuple(place[node] for node in around if node in place)
+    return tuple(index[node] for node in nodes if node in index)
 
 
 def cycle_of_cycles(sides: Sequence[int]) -> list[int]:
@@ -101,11 +101,12 @@ def cycle_of_paths(sides: Sequence[int]) -> list[int]:
 
 
 def _wind(slow: int, fast: int) -> list[tuple[int, int]]:
-    """Traverse *slow* rings of *fast* positions, one ring after another.
+    """Return a Hamiltonian cycle of a 2D torus with *slow* rings of *fast* positions each.
 
-    A lap that starts at s ends at s - 1 going forward, or at s + 1 going backward. The last lap
-    must end where the first began. If *slow* is even, half the laps go in each direction. If both
-    are odd, *fast* more laps go forward, which requires *slow* >= *fast*.
+    The rings are traversed one after another. A lap that starts at s ends at s - 1 going forward,
+    or at s + 1 going backward. The last lap must end where the first began. If *slow* is even, half
+    the laps go in each direction. If both are odd, *fast* more laps go forward, which requires
+    *slow* >= *fast*.
     """
     forward = slow // 2 if slow % 2 == 0 else (slow + fast) // 2
     path, start = [], 0
@@ -117,7 +118,10 @@ def _wind(slow: int, fast: int) -> list[tuple[int, int]]:
 
 
 def _comb(slow: int, fast: int) -> list[tuple[int, int]]:
-    """Sweep back and forth over all columns but the first, then return along the first."""
+    """Return a Hamiltonian cycle of a 2D mesh with an even number of rows.
+
+    The cycle sweeps back and forth over all columns but the first, then returns along the first.
+    """
     path = []
     for along in range(slow):
         columns = range(1, fast) if along % 2 == 0 else range(fast - 1, 0, -1)
@@ -146,7 +150,7 @@ def _widest_ring(
         for near in graph[host]
         if near in wanted
     }
-    widths, found = sorted(set(rates.values())), None
+    widths, best_ring = sorted(set(rates.values())), None
     if len(widths) < 2:
         return None
     low, high = 0, len(widths)
@@ -157,10 +161,10 @@ def _widest_ring(
             if rate >= widths[middle]:
                 near[host].append(other)
         if ring := _ring_through(near):
-            found, low = ring, middle + 1
+            best_ring, low = ring, middle + 1
         else:
             high = middle
-    return found
+    return best_ring
 
 
 def _ring_through(near: Mapping[int, Sequence[int]]) -> list[int] | None:

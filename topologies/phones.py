@@ -1,4 +1,4 @@
-"""Smartphones around a server, with the measured spread of speeds and bandwidths.
+"""A cross-device topology of smartphones with heterogeneous speeds and bandwidths.
 
 The percentiles are computed from the data of FLASH (github.com/PKU-Chengxu/FLASH): AI Benchmark
 scores of 307 devices, and the bandwidths of 19 users.

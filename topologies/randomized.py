@@ -1,4 +1,4 @@
-"""Random graphs. Each function takes a random number generator."""
+"""Random graph topologies, sampled with a given random number generator."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Degree = Annotated[int, Ge(1), Le(1000)]
 Share = Annotated[float, Ge(0), Le(1)]
 Pairs = NDArray[np.int64]
 
-_DRAWS = 100  # attempts to draw a connected graph
+_DRAWS = 100  # attempts to sample a connected graph
 
 
 @accepts_aliases
@@ -37,7 +37,7 @@ def random_regular(
     Parameters
     ----------
     rng : numpy.random.Generator
-        Used to draw graphs until one is connected.
+        Used to sample graphs until one is connected.
     workers : int
         Number of workers, nodes 0..workers-1.
     servers : int
@@ -77,14 +77,15 @@ def expander(
     degree: Annotated[int, Ge(3), Le(1000)] = 4,
     slack: Annotated[float, Gt(0), Le(1)] = 0.1,
 ) -> Graph:
-    """Sparse graph without bottlenecks: a random regular graph with a verified spectral gap.
+    """Sparse expander: a random regular graph with a verified spectral gap.
 
-    Almost all random regular graphs are expanders. A sample that is not one is redrawn.
+    An expander has no bottlenecks. Almost all random regular graphs are expanders.
+    Any other graph is resampled.
 
     Parameters
     ----------
     rng : numpy.random.Generator
-        Used to draw the graph.
+        Used to sample the graph.
     workers : int
         Number of workers, nodes 0..workers-1.
     servers : int
@@ -133,12 +134,14 @@ def erdos_renyi(
     servers: Servers = 0,
     probability: Share | None = None,
 ) -> Graph:
-    """Random graph that links each pair of hosts with equal probability, redrawn until connected.
+    """Erdos-Renyi graph: each pair of hosts is linked independently with the same probability.
+
+    The graph is resampled until it is connected.
 
     Parameters
     ----------
     rng : numpy.random.Generator
-        Used to draw graphs until one is connected.
+        Used to sample graphs until one is connected.
     workers : int
         Number of workers, nodes 0..workers-1.
     servers : int
@@ -167,7 +170,7 @@ def erdos_renyi(
     hosts = workers + servers
     p = min(1.0, 2 * log(max(2, hosts)) / hosts) if probability is None else probability
     check_size('erdos_renyi', nodes=hosts, edges=int(p * hosts * (hosts - 1) / 2))
-    hint = f'; probability(={p:.3g}) should be well above ln(n)/n = {log(hosts) / hosts:.3g}'
+    hint = f' Increase `probability` from {p:.3g} to well above ln(n)/n = {log(hosts) / hosts:.3g}.'
     return _connected('erdos_renyi', workers, servers, lambda n: _gilbert(rng, n, p), hint=hint)
 
 
@@ -180,12 +183,14 @@ def small_world(
     neighbors: Annotated[Degree, Alias(was='neighbours')] = 4,
     rewiring: Share = 0.1,
 ) -> Graph:
-    """Ring lattice with randomly rewired links: high clustering and short paths.
+    """Watts-Strogatz small-world graph: a ring lattice with randomly rewired links.
+
+    It has high clustering and short paths.
 
     Parameters
     ----------
     rng : numpy.random.Generator
-        Used to draw graphs until one is connected.
+        Used to sample graphs until one is connected.
     workers : int
         Number of workers, nodes 0..workers-1.
     servers : int
@@ -218,7 +223,8 @@ def small_world(
     check_size('small_world', nodes=hosts, edges=hosts * neighbors // 2)
     if neighbors % 2 or neighbors >= hosts > 1:
         raise TopologyError(
-            f'small_world: neighbors(={neighbors}) must be even and below the {hosts} hosts'
+            'small_world: `neighbors` must be even and less than the number of hosts '
+            f'({hosts}), found {neighbors}.'
         )
 
     def draw(n: int) -> Pairs:
@@ -234,7 +240,7 @@ def _check_degree(name: str, hosts: int, degree: int) -> None:
     if degree >= hosts or hosts * degree % 2:
         raise TopologyError(
             f'{name}: `degree` ({degree}) must be less than the number of hosts ({hosts}), '
-            'and degree x hosts must be even'
+            'and their product must be even.'
         )
 
 
@@ -246,7 +252,7 @@ def _connected(
     accept: Callable[[Pairs, int], bool] = lambda pairs, n: True,
     hint: str = '',
 ) -> Graph:
-    """Draw edge sets until one is connected and accepted."""
+    """Sample random graphs until one is connected and passes *accept*."""
     hosts = workers + servers
     for _ in range(_DRAWS):
         pairs = draw(hosts)
@@ -256,7 +262,7 @@ def _connected(
             on_circle(graph, range(hosts))
             return graph
     raise TopologyError(
-        f'{name}: none of {_DRAWS} random graphs over {hosts} hosts is suitable{hint}'
+        f'{name}: No suitable graph with {hosts} hosts was found in {_DRAWS} random samples.{hint}'
     )
 
 
@@ -275,7 +281,7 @@ def _add_edges(graph: Graph, pairs: Pairs) -> None:
 
 
 def _pairs(graph: Graph) -> Pairs:
-    """Return the edges, each as (lower, higher), in ascending order."""
+    """Return the edges of a graph as a sorted array of (lower, higher) node pairs."""
     edges = sorted((min(u, v), max(u, v)) for u, v in graph.edges)
     return np.array(edges, np.int64).reshape(-1, 2)
 
@@ -285,17 +291,17 @@ def _regular(rng: np.random.Generator, hosts: int, degree: int) -> Pairs:
 
 
 def _gilbert(rng: np.random.Generator, hosts: int, p: float) -> Pairs:
-    """Select each pair with probability *p*, by sampling the gaps between selected pairs."""
-    every = hosts * (hosts - 1) // 2
-    if not p or not every:
+    """Sample the edges of a G(n, p) random graph by skipping geometrically distributed gaps."""
+    total_pairs = hosts * (hosts - 1) // 2
+    if not p or not total_pairs:
         return np.empty((0, 2), np.int64)
     chosen, last = [np.empty(0, np.int64)], -1
-    while last < every:
-        gaps = rng.geometric(p, ceil(1.1 * every * p) + 10)
+    while last < total_pairs:
+        gaps = rng.geometric(p, ceil(1.1 * total_pairs * p) + 10)
         chosen.append(last + np.cumsum(gaps))
         last = int(chosen[-1][-1])
     number = np.concatenate(chosen)
-    number = number[number < every]
+    number = number[number < total_pairs]
     # pair (u, v), v < u, is number u(u - 1)/2 + v; the root may be off by one either way
     u = ((1 + np.sqrt(1 + 8 * number.astype(np.float64))) / 2).astype(np.int64)
     u -= u * (u - 1) // 2 > number

@@ -1,4 +1,7 @@
-"""Parse graph files into names and attributes. `topologies.files` interprets and checks them."""
+"""Parse graph files into raw nodes, edges and attributes.
+
+`topologies.files` interprets and validates the result.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +62,7 @@ class RawEdge(NamedTuple):
 
 
 class RawProfile(NamedTuple):
-    """A quantity of a host or link that changes over time.
+    """A time series of one property of a host or link, such as its speed.
 
     Attributes
     ----------
@@ -128,7 +131,7 @@ def read(path: str, hosts: int | None = None) -> RawGraph:
     }
     reader = readers.get(Path(path).suffix.lower())
     if reader is None:
-        raise TopologyError(f'{path}: must end in {", ".join(readers)}')
+        raise TopologyError(f'{path}: Unsupported file extension. Use one of {", ".join(readers)}.')
     check_size(path, TopologyError, MAX_BYTES)
     return reader(path)
 
@@ -146,11 +149,13 @@ def _graphml(path: str) -> RawGraph:
         value = re.search(r"'([^']+)'$", str(error))
         position = text.find(f'>{value[1]}<') if value else -1
         line = f':{1 + text.count(chr(10), 0, position)}' if position >= 0 else ''
-        raise TopologyError(f'{path}{line}: not valid GraphML: {error}') from None
+        raise TopologyError(f'{path}{line}: The file is not valid GraphML: {error}') from None
     if not parsed:
-        raise TopologyError(f'{path}: not valid GraphML: it contains no <graph>')
+        raise TopologyError(
+            f'{path}: The file is not valid GraphML, because it contains no <graph> element.'
+        )
     if len(parsed) > 1:
-        warn(f'{Path(path).name}: contains {len(parsed)} graphs; used the first')
+        warn(f'{Path(path).name}: The file contains {len(parsed)} graphs. Only the first is used.')
     graph = parsed[0]
     attributes = {
         'node': list(graph.nodes.values()),
@@ -176,13 +181,13 @@ def _gml(path: str) -> RawGraph:
     except (
         nx.NetworkXError, ValueError, TypeError, AttributeError, IndexError, RecursionError,
     ) as error:  # fmt: skip
-        raise TopologyError(f'{path}: not valid GML: {error!s:.200}') from None
+        raise TopologyError(f'{path}: The file is not valid GML: {error!s:.200}') from None
     return _from_networkx(path, graph)
 
 
 def _from_networkx(path: str, graph: nx.Graph[Any]) -> RawGraph:
     if loops := nx.number_of_selfloops(graph):
-        warn(f'{Path(path).name}: dropped {plural(loops, "edge")} from a node to itself')
+        warn(f'{Path(path).name}: Dropped {plural(loops, "edge")} from a node to itself.')
     edges = [
         RawEdge(source, target, data, f'{path}: edge {source}-{target}')
         for source, target, data in graph.edges(data=True)
@@ -194,14 +199,16 @@ def _from_networkx(path: str, graph: nx.Graph[Any]) -> RawGraph:
 def _json(path: str) -> RawGraph:
     data = read_json(path, TopologyError)
     if not isinstance(data, dict):
-        raise TopologyError(f'{path}: must be an object with nodes and links')
+        raise TopologyError(f'{path}: Expected a JSON object with `nodes` and `links`.')
     nodes = _objects(path, data, 'nodes', ('id',))
     links = _objects(path, data, 'edges' if 'edges' in data else 'links', ('source', 'target'))
     graphs.check_size(path, nodes=len(nodes), edges=len(links))
     names: dict[Hashable, Mapping[str, Any]] = {}
     for number, node in enumerate(nodes):
         if node['id'] in names:
-            raise TopologyError(f'{path}: nodes[{number}]: duplicate node id {node["id"]!r}')
+            raise TopologyError(
+                f'{path}: nodes[{number}]: Duplicate node id {node["id"]!r}. Ids must be unique.'
+            )
         names[node['id']] = {
             key: value for key, value in node.items() if key != 'id' and value is not None
         }
@@ -215,12 +222,12 @@ def _objects(
     """Return the list ``data[key]``, checking that each item has the ID fields in *names*."""
     items = data.get(key)
     if not isinstance(items, list):
-        raise TopologyError(f'{path}: must have a list of {key}')
+        raise TopologyError(f'{path}: Expected a list under the key `{key}`.')
     for number, item in enumerate(items):
         named = isinstance(item, dict) and all(isinstance(item.get(n), str | int) for n in names)
         if not named or any(not str(item[name]).strip() for name in names):
-            wanted = ' and '.join(names)
-            raise TopologyError(f'{path}: {key}[{number}]: must be an object with {wanted}')
+            wanted = ' and '.join(f'`{name}`' for name in names)
+            raise TopologyError(f'{path}: {key}[{number}]: Expected an object with {wanted}.')
     return items
 
 
@@ -230,7 +237,8 @@ def _edge_list(path: str) -> RawGraph:
     table = read_table(path, TopologyError, expected=expected, prefer_point=True)
     if table.header_line and len(table.header) == len(table) + 1 > 2 and not table.header[0]:
         raise TopologyError(
-            f'{path}: looks like a matrix, not an edge list; use the topology latency_matrix'
+            f'{path}: The file looks like a matrix, not an edge list. Use the '
+            '`latency_matrix` topology.'
         )
     _check_edge_count(table)
     records = table.records(EDGE_COLUMNS, EDGE)
@@ -239,7 +247,7 @@ def _edge_list(path: str) -> RawGraph:
     for record, line in zip(records, table.lines, strict=True):
         for end in EDGE_COLUMNS:
             if not record[end]:
-                raise TopologyError(f'{path}:{line}: the {end} is empty; name a node')
+                raise TopologyError(f'{path}:{line}: The `{end}` cell is empty. Specify a node.')
         for column, (name, unit) in columns.items():
             cell = table.plain(record.pop(column))
             record[name] = f'{cell} {unit}' if unit and is_number(cell) else cell
@@ -247,12 +255,12 @@ def _edge_list(path: str) -> RawGraph:
     # columns of quantities are reported later, together with those of the other formats
     other = [name for name in (records[0] if records else ()) if name not in (*EDGE_COLUMNS, *EDGE)]
     if ignored := [name for name in other if not any(is_quantity(row[name]) for row in records)]:
-        warn(f'{table.name}: ignored the columns {preview(ignored)}')
+        warn(f'{table.name}: Ignored the columns {preview(ignored)}.')
     return RawGraph({name: {} for edge in edges for name in edge[:2]}, edges, directed=True)
 
 
 def _check_edge_count(table: Table) -> None:
-    """Reject too many edges or nodes before any row is converted."""
+    """Check the graph size limits on an edge list before converting its rows."""
     graphs.check_size(table.path, nodes=0, edges=len(table))
     for position, (name, aliases) in enumerate(EDGE_COLUMNS.items()):
         index = table.find(name, *aliases) if table.header_line else position
@@ -261,7 +269,7 @@ def _check_edge_count(table: Table) -> None:
 
 
 def _quantity_columns(table: Table, records: list[dict[str, str]]) -> dict[str, tuple[str, str]]:
-    """Return the quantity in each column that has one, and the unit given in its header."""
+    """Map each bandwidth, latency or scale column to its quantity and the unit in its header."""
     columns = {}
     for column in list(records[0] if records else ()):
         match = _UNIT_IN_HEADER.fullmatch(column)
@@ -274,12 +282,16 @@ def _quantity_columns(table: Table, records: list[dict[str, str]]) -> dict[str, 
             columns[column] = (_quantity_by_unit(table, column, cells), '')
     names = [name for name, _ in columns.values()]
     if len(set(names)) < len(names):
-        raise TopologyError(f'{table.path}: several columns hold the same quantity; keep one')
+        duplicates = [column for column, (name, _) in columns.items() if names.count(name) > 1]
+        raise TopologyError(
+            f'{table.path}: Several columns specify the same quantity ({preview(duplicates)}). '
+            'Keep only one of them.'
+        )
     return columns
 
 
 def _quantity_by_unit(table: Table, column: str, cells: list[str]) -> str:
-    """Identify a column without a header by the unit of its first value."""
+    """Infer whether an unnamed column holds bandwidths or latencies from its first value's unit."""
     first = next((cell for cell in cells if not is_missing(cell)), '')
     for name in ('bandwidth', 'latency'):
         try:
@@ -288,11 +300,11 @@ def _quantity_by_unit(table: Table, column: str, cells: list[str]) -> str:
             continue
         return name
     raise TopologyError(
-        f'{table.path}: has no header, and column {column} ({first!r}) has no unit that identifies '
-        'it; add a first line such as source,target,bandwidth,latency'
+        f'{table.path}: The file has no header, and column {column} ({first!r}) has no unit '
+        'that identifies it. Add a header such as `source,target,bandwidth,latency`.'
     )
 
 
-def _edge(given: Mapping[str, Any], place: str) -> RawEdge:
-    attributes = {key: given[key] for key in given if key not in ('source', 'target')}
-    return RawEdge(given['source'], given['target'], attributes, place)
+def _edge(record: Mapping[str, Any], place: str) -> RawEdge:
+    attributes = {key: record[key] for key in record if key not in ('source', 'target')}
+    return RawEdge(record['source'], record['target'], attributes, place)

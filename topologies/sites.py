@@ -28,8 +28,8 @@ def multi_site(
 ) -> Graph:
     """GPU clusters at several sites, with a wide-area link between every two sites.
 
-    Each site is built like `gpu_nodes`, and `cluster.link` describes the network link of each GPU.
-    With `parallelism`, each site is one worker by default. Without it, each GPU is one.
+    With `parallelism`, each site is one worker by default. Otherwise, each GPU is one worker. Each
+    site is built like `gpu_nodes`, and `cluster.link` describes the network link of each GPU.
 
     Parameters
     ----------
@@ -64,7 +64,7 @@ def multi_site(
     ([50, 55], 0.02)
     """
     if not wan_bandwidth > 0:
-        raise TopologyError(f'multi_site: wan_bandwidth must be positive, found {wan_bandwidth}')
+        raise TopologyError(f'multi_site: `wan_bandwidth` must be positive, found {wan_bandwidth}.')
     gpus = sites * gpus_per_site
     hosts = gpus + servers
     nodes_per_site = -(-gpus_per_site // gpus_per_node)
@@ -77,7 +77,11 @@ def multi_site(
         edges=2 * hosts + sites * (sites - 1) // 2,
     )
     graph.graph['gpus_per_site'] = gpus_per_site
-    inside = {'bandwidth': intra_node_bandwidth, 'latency': intra_node_latency, 'intra_node': True}
+    intra_node_link = {
+        'bandwidth': intra_node_bandwidth,
+        'latency': intra_node_latency,
+        'intra_node': True,
+    }
 
     def place(node: int, site: int, position: float, radius: float) -> None:
         angle = 2 * pi * (site + 0.1 + 0.8 * position) / sites
@@ -92,7 +96,7 @@ def multi_site(
         for index in range(gpus_per_site):
             gpu = site * gpus_per_site + index
             place(gpu, site, (index + 0.5) / gpus_per_site, radius=3.0)
-            graph.add_edge(gpu, first_switch + index // gpus_per_node, **inside)
+            graph.add_edge(gpu, first_switch + index // gpus_per_node, **intra_node_link)
             graph.add_edge(gpu, gateway)
     for server in range(servers):
         place(gpus + server, server % sites, server / servers, radius=1.6)

@@ -16,7 +16,7 @@ __all__ = ['dumbbell', 'star', 'tree']
 
 @accepts_aliases
 def star(*, workers: Workers, servers: Servers = 0) -> Graph:
-    """All hosts on one switch, each with its own full-duplex link.
+    """Star network: every host has its own full-duplex link to one central switch.
 
     Textbook cost formulas assume this network: the only contention is at the hosts' own ports.
 
@@ -54,7 +54,7 @@ def tree(
     arity: Annotated[int, Ge(2), Le(1024)] = 2,
     oversubscription: Annotated[float, Ge(1)] | None = None,
 ) -> Graph:
-    """Hosts at the leaves of a k-ary tree of switches.
+    """Tree network: the hosts are the leaves of a k-ary tree of switches.
 
     Hosts fill the lowest switches in order, workers first, so servers are at the far end.
 
@@ -113,7 +113,7 @@ def dumbbell(
     bottleneck: Annotated[float, Gt(0), Le(1000)] = 0.1,
     ends: Literal['switches', 'hosts'] = 'switches',
 ) -> Graph:
-    """Two groups of hosts joined by one bottleneck link.
+    """Dumbbell network: two groups of hosts joined by one bottleneck link.
 
     The first half of the hosts, rounded up, is on the left. Workers come first, so servers are on
     the right.

@@ -1,4 +1,4 @@
-"""Conventions of the Internet Topology Zoo: link speeds in labels, junctions, external nodes."""
+"""Interpret Internet Topology Zoo files: link speed labels, junctions and external nodes."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ _INEXACT = re.compile(r'[<>~]|\d\s*[A-Za-z/]*\s*(?:-|to)\s*\d+(?:\.\d+)?\s*[kKMG
 
 
 def is_passive(node: Mapping[str, Any]) -> bool:
-    """Return whether a node is a junction of lines or belongs to another network."""
+    """Return whether a Topology Zoo node is a link junction or part of an external network."""
     return str(node.get('hyperedge')) == '1' or str(node.get('Internal')) == '0'
 
 
 def bits_per_second(label: str) -> float | None:
-    """Parse the speed in a link label (the lower bound of a range), or return None.
+    """Parse a link label into a speed in bits per second, or return None if it has no speed.
 
-    The Zoo gives all speeds in bits, whatever the letter case.
+    A range gives its lower bound. The Zoo gives all speeds in bits, regardless of letter case.
 
     Examples
     --------
@@ -69,23 +69,22 @@ def with_label_speeds(path: str, raw: RawGraph) -> RawGraph:
     if labels:
         distinct = list(dict.fromkeys(labels))
         inexact = any(_INEXACT.search(label) for label in distinct)
+        note = ' A bound is used as the speed, and a range as its lower end.' if inexact else ''
         warn(
-            f'{Path(path).name}: took the bandwidth of {plural(len(labels), "link")} from labels '
-            f'({preview(distinct, 3)})'
-            + '; a bound counts as the speed, and a range as its lower end'
-            * inexact
+            f'{Path(path).name}: The bandwidth of {plural(len(labels), "link")} was read from '
+            f'labels ({preview(distinct, 3)}).{note}'
         )
     return raw._replace(edges=edges)
 
 
 def _label_speed(edge: RawEdge) -> tuple[str, float | None]:
-    given = edge.attributes
-    if any(given.get(name) not in (None, '') for name in ('bandwidth', 'LinkSpeedRaw')):
+    attributes = edge.attributes
+    if any(attributes.get(name) not in (None, '') for name in ('bandwidth', 'LinkSpeedRaw')):
         return '', None
-    stated = f'{given.get("LinkSpeed", "")} {given.get("LinkSpeedUnits", "")}'
+    stated = f'{attributes.get("LinkSpeed", "")} {attributes.get("LinkSpeedUnits", "")}'
     for label in (
         stated,
-        *(str(given.get(name, '')) for name in ('LinkLabel', 'LinkNote', 'LinkType')),
+        *(str(attributes.get(name, '')) for name in ('LinkLabel', 'LinkNote', 'LinkType')),
     ):
         if label.strip() and (speed := bits_per_second(label)) is not None:
             return label, speed

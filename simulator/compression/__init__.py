@@ -1,8 +1,8 @@
 """Gradient compression: how vectors are encoded for transmission and decoded again.
 
 This package is pure NumPy and has no notion of time or networks. A `Compressor` is a pair of pure
-functions. `composed` builds one from a scenario's list, and `gathered` and `merged` compute the
-traffic and the result of an all-reduce of compressed vectors.
+functions. `composed` builds a compressor from the `compression` list of a scenario. `gathered` and
+`merged` compute the traffic and the result of an all-reduce of compressed vectors.
 """
 
 from __future__ import annotations
@@ -65,8 +65,8 @@ __all__ = [
 ]
 
 
-def _together(choices: list[Choice]) -> list[Choice]:
-    faults = [
+def _check_compatible(choices: list[Choice]) -> list[Choice]:
+    errors = [
         InitErrorDetails(
             type=PydanticCustomError('value_error', '{error}', {'error': text}),
             loc=(number,),
@@ -74,10 +74,12 @@ def _together(choices: list[Choice]) -> list[Choice]:
         )
         for number, text in problems(choices)
     ]
-    if faults:
-        raise ValidationError.from_exception_data('compression', faults)
+    if errors:
+        raise ValidationError.from_exception_data('compression', errors)
     return choices
 
 
-Compression: TypeAlias = Annotated[list[Annotated[Choice, COMPRESSORS]], AfterValidator(_together)]
+Compression: TypeAlias = Annotated[
+    list[Annotated[Choice, COMPRESSORS]], AfterValidator(_check_compatible)
+]
 """The type of an algorithm's `compression` option: a list of compatible compressors."""

@@ -17,7 +17,7 @@ PADDING_ITERATIONS = 6
 
 
 def is_sparse(form: Form | None) -> bool:
-    """Return whether packets of this form hold only some entries or frequencies."""
+    """Return whether the wire format transmits only a subset of the entries or DCT coefficients."""
     return isinstance(form, Sparse | Frequencies)
 
 
@@ -27,14 +27,15 @@ def mean_over_senders(
 ) -> Vector:
     """Average each entry over only the vectors that contain it.
 
-    The code of DeMo and SparseLoCo aggregates this way. An entry counts as sent if it is not zero.
+    The reference implementations of DeMo and SparseLoCo aggregate this way. An entry counts as sent
+    if it is not zero.
 
     Parameters
     ----------
     vectors : sequence of array, shape (d,)
         Decoded packets.
     form : Form
-        Their encoding. For `Frequencies`, the mean is taken per DCT coefficient.
+        Wire format of the packets. For `Frequencies`, the mean is taken per DCT coefficient.
     weights : sequence of float, optional
         One per vector; equal by default.
 
@@ -57,10 +58,10 @@ def mean_over_senders(
 
 
 def _sent_coefficients(vector: Vector, form: Frequencies) -> Vector:
-    """Return the coefficients of a decoded packet, without the transform's rounding errors.
+    """Recover the DCT coefficients that were transmitted for a decoded vector.
 
-    Decoding cuts off the padding of the last block. A few iterations restore it from the largest
-    coefficients.
+    Rounding errors of the transform are removed. Decoding cuts off the padding of the last block,
+    so a few iterations restore it from the largest coefficients.
     """
     dimension = len(vector)
     padded = np.zeros(form.coefficients(dimension), np.float32)

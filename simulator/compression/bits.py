@@ -27,7 +27,7 @@ def width(choices: int) -> int:
 
 
 def packed_bytes(count: int, choices: int) -> int:
-    """Return the size in bytes of *count* numbers after `pack`.
+    """Return the size in bytes of *count* integers packed with `pack`.
 
     Examples
     --------
@@ -38,9 +38,10 @@ def packed_bytes(count: int, choices: int) -> int:
 
 
 def pack(numbers: Integers, choices: int) -> bytes:
-    """Pack *numbers*, each in 0 .. choices - 1, into bytes.
+    """Pack integers in the range [0, choices) into bytes.
 
-    Each takes `width` bits. With three choices, five numbers share a byte as base-3 digits.
+    Each integer takes ``width(choices)`` bits. With three choices, five integers share a byte as
+    base-3 digits.
 
     Examples
     --------

@@ -20,7 +20,7 @@ __all__ = ['Codebook', 'Coded', 'float4', 'two_bit']
 Rows = NDArray[np.float32]
 
 POWERS = np.array([0.0, *2.0 ** np.arange(-6, 1)], np.float32)
-"""The eight magnitudes of a 3-bit exponent, relative to the largest."""
+"""The eight magnitudes that a 3-bit exponent encodes, relative to the largest magnitude."""
 
 
 class Coded(NamedTuple):
@@ -40,7 +40,7 @@ class Coded(NamedTuple):
 
 @dataclass(frozen=True)
 class Codebook:
-    """A wire format: the scales of each chunk, then one codebook index per entry.
+    """Wire format with per-chunk scales followed by one codebook index per entry.
 
     Parameters
     ----------
@@ -64,11 +64,11 @@ class Codebook:
         return 4 * self.scales * chunks_of(kept, self.chunk) + packed_bytes(kept, self.choices)
 
     def encode(self, content: Coded, d: int) -> bytes:
-        """Return the scales, then the packed codes."""
+        """Serialize the scales, followed by the packed codes."""
         return content.scales.astype('<f4').tobytes() + pack(content.codes, self.choices)
 
     def decode(self, data: bytes, d: int) -> Coded:
-        """Return codes and scales."""
+        """Deserialize the codes and scales."""
         count = self.scales * chunks_of(d, self.chunk)
         scales = np.frombuffer(data, '<f4', count).astype(np.float32)
         return Coded(unpack(data[4 * count :], d, self.choices), scales.reshape(-1, self.scales))
@@ -112,7 +112,7 @@ def float4(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256) -> Compres
 
     def content(numbers: Vector, rng: np.random.Generator) -> Coded:
         rows = chunked(numbers, width)
-        scales = _finite(np.abs(rows).max(axis=1, keepdims=True))
+        scales = _float32_or_nan(np.abs(rows).max(axis=1, keepdims=True))
         parts = np.abs(rows) / np.where(scales > 0, scales, 1)
         codes = np.searchsorted(between, parts, side='right') % 8  # NaN sorts last
         return Coded(_signed(codes, rows, 8, len(numbers)), scales)
@@ -157,13 +157,15 @@ def two_bit(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 4096) -> Compr
         sizes, is_real = np.abs(rows, dtype=np.float64), chunked(np.ones(len(numbers), bool), width)
         above = sizes > _mean(sizes, is_real)
         scales = [_mean(sizes, is_real & ~above), _mean(sizes, is_real & above)]
-        return Coded(_signed(above, rows, 2, len(numbers)), _finite(np.concatenate(scales, axis=1)))
+        return Coded(
+            _signed(above, rows, 2, len(numbers)), _float32_or_nan(np.concatenate(scales, axis=1))
+        )
 
     def error(d: int) -> float:
         # At most the error with a single mean; see `sign`.
         return 1 - 1 / min(width or d, d)
 
-    form = Codebook(width, 2, 4, _same)
+    form = Codebook(width, 2, 4, _identity)
     return quantizer(form, content, passes=6, promises=Promises(unbiased=False, error=error))
 
 
@@ -181,12 +183,12 @@ def _mean(sizes: NDArray[np.float64], where: NDArray[np.bool_]) -> NDArray[np.fl
     return mean
 
 
-def _finite(scales: NDArray[Any]) -> Rows:
-    """Convert scales to float32, setting all of a chunk's to NaN if one is not finite."""
+def _float32_or_nan(scales: NDArray[Any]) -> Rows:
+    """Convert scales to float32, marking chunks that have a non-finite scale with NaN."""
     converted = scales.astype(np.float32)
     converted[~np.isfinite(converted).all(axis=1)] = np.nan
     return converted
 
 
-def _same(scales: Rows) -> Rows:
+def _identity(scales: Rows) -> Rows:
     return scales

@@ -1,4 +1,4 @@
-"""Combine a scenario's list of compressors into one."""
+"""Combine a list of compressors into a single compressor."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from simulator.registry.communication import ExchangeKind
 __all__ = ['chained', 'composed', 'default_exchange', 'problems']
 
 _STAGES = ('selection', 'code', 'wrapper')
-_DUTIES = {
+_PURPOSES = {
     'selection': 'select the entries to send',
     'code': 'quantize the values',
     'wrapper': 'apply error feedback',
@@ -36,7 +36,7 @@ _DUTIES = {
 def composed(
     choices: Sequence[Choice], *, shapes: Shapes | None = None, workers: int = 1
 ) -> Compressor:
-    """Build the compressor for a list in a scenario.
+    """Build a single compressor from the `compression` list of a scenario.
 
     The list has at most one sparsifier or low-rank method (top_k, random_k, threshold, dgc,
     powersgd), then at most one quantizer (float16, int8, qsgd, ...), then error_feedback.
@@ -48,7 +48,7 @@ def composed(
     shapes : sequence of tuple of int, optional
         The shapes of the model's arrays, in the order of the flat vector. Required by powersgd.
     workers : int
-        Number of senders, on which the clipping of dgc depends.
+        Number of senders. It determines the clipping threshold of dgc.
 
     Raises
     ------
@@ -58,8 +58,8 @@ def composed(
     Examples
     --------
     >>> from simulator.registry import COMPRESSORS
-    >>> choices = [COMPRESSORS.read(each) for each in ({'top_k': {'fraction': 0.1}}, 'float16')]
-    >>> composed(choices).size(1000)
+    >>> specs = {'top_k': {'fraction': 0.1}}, 'float16'
+    >>> composed([COMPRESSORS.read(spec) for spec in specs]).size(1000)
     329
     """
     for number, text in problems(choices):
@@ -73,10 +73,10 @@ def composed(
 
 
 def default_exchange(choices: Sequence[Choice[CompressorProperties]]) -> ExchangeKind:
-    """Return the default all-reduce exchange for the listed compressors, following their papers.
+    """Return the default all-reduce exchange mode for a list of compressors.
 
-    Any packets can be gathered, so gathering is the default if the compressors specify different
-    exchanges.
+    Each compressor declares the mode that its paper uses. If they declare different modes, the
+    result is 'gather', which works for all packets.
 
     Examples
     --------
@@ -95,24 +95,25 @@ def default_exchange(choices: Sequence[Choice[CompressorProperties]]) -> Exchang
 
 
 def problems(choices: Sequence[Choice]) -> Iterator[tuple[int, str]]:
-    """Yield the index and an error message for each incompatibility in a list.
+    """Yield an index and an error message for each conflict in a list of compressors.
 
     Examples
     --------
     >>> from simulator.registry import COMPRESSORS
-    >>> list(problems([COMPRESSORS.read(each) for each in ('float16', 'top_k')]))
-    [(1, 'top_k must come before float16: sparsify, then quantize, then error_feedback')]
+    >>> list(problems([COMPRESSORS.read(name) for name in ('float16', 'top_k')]))
+    [(1, 'top_k must come before float16. Use the order sparsifier, quantizer, error_feedback.')]
     """
     for number, (before, after) in enumerate(pairwise(choices), start=1):
         first, second = _stage(before), _stage(after)
         if first == second:
-            yield number, f'{before.name} and {after.name} both {_DUTIES[first]}; use only one'
+            message = f'{before.name} and {after.name} both {_PURPOSES[first]}.'
+            yield number, f'{message} Use only one of them.'
         elif _STAGES.index(first) > _STAGES.index(second):
-            order = 'sparsify, then quantize, then error_feedback'
-            yield number, f'{after.name} must come before {before.name}: {order}'
+            order = 'Use the order sparsifier, quantizer, error_feedback.'
+            yield number, f'{after.name} must come before {before.name}. {order}'
     for number, choice in enumerate(choices):
         if _stage(choice) == 'wrapper':
-            yield from ((number, text) for text in _unfed(choice, choices[:number]))
+            yield from ((number, text) for text in _feedback_problems(choice, choices[:number]))
 
 
 def chained(first: Compressor, second: Compressor) -> Compressor:
@@ -137,8 +138,8 @@ def chained(first: Compressor, second: Compressor) -> Compressor:
     """
     if not isinstance(first.form, Choosing) or second.form is None:
         raise CompressionError(
-            'chained: the first compressor must be a sparsifier or low-rank method, and the '
-            'second must define a wire format (`form`)'
+            'chained: The first compressor must be a sparsifier or low-rank method, and the '
+            'second must define a wire format (`form`).'
         )
     chosen, written = first.form, first.form.holding(second.form)
 
@@ -171,41 +172,44 @@ def chained(first: Compressor, second: Compressor) -> Compressor:
         written,
         first.kept,
         flops=lambda d: first.flops(d) + second.flops(first.kept(d, 0) or d),
-        promises=_together(first, second),
+        promises=_combined_promises(first, second),
         stack=stack,
     )
 
 
-def _together(first: Compressor, second: Compressor) -> Promises:
+def _combined_promises(first: Compressor, second: Compressor) -> Promises:
     """Return the combined guarantees of a sparsifier followed by a quantizer."""
-    mine, its = first.promises, second.promises
-    unbiased = mine.unbiased and its.unbiased
-    memory = mine.memory or its.memory
-    if isinstance(first.form, Factors) or mine.error is None or its.error is None:
+    outer, inner = first.promises, second.promises
+    unbiased = outer.unbiased and inner.unbiased
+    memory = outer.memory or inner.memory
+    if isinstance(first.form, Factors) or outer.error is None or inner.error is None:
         return Promises(unbiased, None, memory)
-    chosen, written = mine.error, its.error
+    selection_error, quantization_error = outer.error, inner.error
 
     def error(d: int) -> float:
-        left_out, off = chosen(d), written(first.kept(d, 0) or d)
-        if mine.unbiased:
-            return (1 + left_out) * (1 + off) - 1
-        # Kept and dropped entries sum to the vector; take the worst case of how it splits.
-        return left_out + off * (1 - left_out) if off < 1 else off
+        dropped, noise = selection_error(d), quantization_error(first.kept(d, 0) or d)
+        if outer.unbiased:
+            return (1 + dropped) * (1 + noise) - 1
+        # The kept and dropped entries sum to the vector. Assume the worst-case split.
+        return dropped + noise * (1 - dropped) if noise < 1 else noise
 
     return Promises(unbiased, error, memory)
 
 
 def _stage(choice: Choice[CompressorProperties]) -> str:
-    """Return a compressor's stage. Plug-ins that declare none count as quantizers."""
+    """Return the pipeline stage of a compressor, which defaults to quantization."""
     return choice.properties.stage
 
 
-def _unfed(
+def _feedback_problems(
     choice: Choice[CompressorProperties], before: Sequence[Choice[CompressorProperties]]
 ) -> Iterator[str]:
-    """Yield the reasons why the wrapper *choice* cannot be applied to the preceding stages."""
+    """Yield an error message for each reason why error feedback cannot wrap *before*."""
     if not before:
-        yield f'{choice.name} must follow another compressor, whose error it feeds back'
+        yield (
+            f'{choice.name} requires a compressor whose error it can feed back. Add a '
+            'compressor before it.'
+        )
     for stage in before:
         if reason := stage.properties.unfit(**stage.options):
             yield f'{choice.name} cannot be combined with {stage.name}: {reason}'
@@ -215,11 +219,11 @@ def _context(
     choice: Choice, inner: Compressor | None, shapes: Shapes | None, workers: int
 ) -> Iterator[Any]:
     """Yield the values of a compressor's positional parameters, matched by name."""
-    known = {'inner': inner, 'shapes': shapes, 'workers': workers}
+    available = {'inner': inner, 'shapes': shapes, 'workers': workers}
     for name in choice.context:
-        if known.get(name) is None:
+        if available.get(name) is None:
             raise CompressionError(
-                f'{choice.name}: its parameter {name!r} is not available; a compressor may '
-                f'ask for {", ".join(known)}'
+                f'{choice.name}: The positional parameter `{name}` is not available. A '
+                f'compressor can request: {", ".join(available)}.'
             )
-        yield known[name]
+        yield available[name]

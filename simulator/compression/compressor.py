@@ -60,20 +60,20 @@ class Form(Protocol):
         ...
 
     def vector(self, content: Any, d: int) -> Vector:
-        """Reconstruct the vector (d,) from *content*."""
+        """Reconstruct the vector of dimension *d* from *content*."""
         ...
 
 
 @runtime_checkable
 class Choosing(Form, Protocol):
-    """A wire format that carries selected values, which may have a format of their own."""
+    """Wire format for a selection of values, which a second wire format can quantize."""
 
     def overhead(self, d: int, kept: int) -> int:
         """Return the size in bytes of everything except the kept values."""
         ...
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this form with another format for the values."""
+        """Return a copy of this wire format that encodes its values with *numbers*."""
         ...
 
 
@@ -83,7 +83,7 @@ class Packet(NamedTuple):
     Attributes
     ----------
     vector : array of float32, shape (d,)
-        What the receiver decodes.
+        The vector that the receiver decodes.
     bytes : int
         The size on the wire, including headers.
     indices : array of int, shape (k,), optional
@@ -121,7 +121,7 @@ class Promises(NamedTuple):
 
 
 class Compressor(NamedTuple):
-    """A pair of pure functions, `init` and `apply`, and their static properties.
+    """A gradient compressor: the pure functions `init` and `apply`, and their metadata.
 
     Attributes
     ----------
@@ -153,7 +153,7 @@ class Compressor(NamedTuple):
     stack: Callable[..., list[tuple[Packet, State]]] | None = None
 
     def size(self, d: int, step: int = 0) -> int | None:
-        """Return the size in bytes of the packet of *step*, or None if it is data-dependent."""
+        """Return the packet size in bytes at *step*, or None if it is data-dependent."""
         kept = self.kept(d, step)
         return None if kept is None or self.form is None else self.form.size(d, kept)
 
@@ -163,7 +163,7 @@ class Compressor(NamedTuple):
         states: Sequence[State],
         rngs: Sequence[np.random.Generator],
     ) -> list[tuple[Packet, State]]:
-        """Compress one vector per sender (W, d), each with its own state and generator."""
+        """Compress each sender's row of *vectors*, using that sender's state and generator."""
         if self.stack is not None:
             return self.stack(vectors, states, rngs)
         return [self.apply(*arguments) for arguments in zip(vectors, states, rngs, strict=True)]
@@ -186,18 +186,20 @@ def encode(packet: Packet) -> bytes:
     ('0100000002000080c0', 9)
     """
     if packet.form is None:
-        raise CompressionError('encode: this packet has no form; its compressor must provide one')
+        raise CompressionError(
+            'encode: The packet has no wire format. Set its `form` in the compressor.'
+        )
     return packet.form.encode(packet.content, len(packet.vector))
 
 
 @QUIET
 def decode(data: bytes, form: Form, d: int) -> Vector:
-    """Reconstruct the vector (d,) from a packet that was encoded in the format *form*."""
+    """Reconstruct a vector of dimension *d* from bytes in the wire format *form*."""
     return form.vector(form.decode(data, d), d)
 
 
 def contraction(compressor: Compressor, dimension: int) -> tuple[float, float | None]:
-    """Return the scaling factor that makes a compressor a contraction, and its delta.
+    """Return the scaling factor and the contraction parameter delta of a compressor.
 
     In expectation, ||x - factor C(x)||^2 <= (1 - delta) ||x||^2. An unbiased C with variance omega
     ||x||^2 is scaled by 1 / (1 + omega) [1]_. Delta is None if there is no guarantee.
@@ -229,5 +231,5 @@ def no_state(d: int) -> State:
 
 
 def everything(d: int, step: int) -> int:
-    """Return *d*: a dense compressor keeps all entries."""
+    """Return the number of entries that a dense compressor sends, which is always *d*."""
     return d

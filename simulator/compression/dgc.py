@@ -37,7 +37,7 @@ class DgcState(NamedTuple):
 
 
 def _unfit_dgc(**_: Any) -> str:
-    return 'it already accumulates its own error; remove one of them'
+    return 'DGC already accumulates its own compression error. Remove one of them.'
 
 
 @CompressorProperties(stage='selection', unfit=_unfit_dgc)
@@ -68,7 +68,7 @@ def dgc(
     momentum : float
         Momentum factor of the local accumulator u.
     clip : float, optional
-        Maximum L2 norm of the summed gradient. Each worker clips its own to clip / sqrt(N).
+        Maximum L2 norm of the summed gradient. Each worker clips its gradient to clip / sqrt(N).
     warmup : int
         Number of steps over which the fraction falls to its final value, in four stages: 1/4,
         1/16, 1/64, 1/256. The paper uses one epoch per stage.
@@ -103,12 +103,12 @@ def dgc(
         gradient = np.asarray(vector, np.float32)
         if clip is not None:
             gradient = _clipped(gradient, clip / sqrt(workers))
-        held = np.float32(momentum) * state[0] + gradient
-        velocity = state[1] + held
+        local_momentum = np.float32(momentum) * state[0] + gradient
+        velocity = state[1] + local_momentum
         chosen = largest(velocity, kept(len(velocity), state[2]))
         packet = sparse_packet(velocity, chosen)
-        held[chosen] = velocity[chosen] = 0
-        return packet, DgcState(held, velocity, state[2] + 1)
+        local_momentum[chosen] = velocity[chosen] = 0
+        return packet, DgcState(local_momentum, velocity, state[2] + 1)
 
     return Compressor(
         init,

@@ -15,10 +15,11 @@ __all__ = ['EliasLevels', 'omega', 'omega_bits', 'read_omega']
 
 @dataclass(frozen=True)
 class EliasLevels(Levels):
-    """A wire format: a float32 step per chunk, then gap, sign and level per nonzero entry.
+    """Wire format that encodes the nonzero quantization levels with Elias codes.
 
-    The gap is the distance to the previous nonzero entry, at least 1. Gaps and levels use the Elias
-    omega code. A final gap points past the end of the vector.
+    It holds one float32 step size per chunk, followed by the gap, sign and level of each nonzero
+    entry. The gap is the distance to the previous nonzero entry, at least 1. Gaps and levels use
+    the Elias omega code. A final gap points past the end of the vector.
     """
 
     def size(self, d: int, kept: int) -> int | None:
@@ -26,13 +27,13 @@ class EliasLevels(Levels):
         return None
 
     def measure(self, content: Counted) -> int:
-        """Return the length of the output of `encode` without encoding."""
+        """Return the encoded size in bytes without encoding *content*."""
         gaps, counts = _gaps_and_counts(content.counts)
         bits = int(omega_bits(gaps).sum() + omega_bits(np.abs(counts)).sum()) + len(counts)
         return content.steps.nbytes + -(-bits // 8)
 
     def encode(self, content: Counted, d: int) -> bytes:
-        """Return the steps, then the codes."""
+        """Serialize the step sizes, followed by the Elias codes."""
         gaps, counts = _gaps_and_counts(content.counts)
         codes = [
             f'{omega(gap)}{int(count < 0)}{omega(abs(count))}'
@@ -43,16 +44,16 @@ class EliasLevels(Levels):
         return content.steps.astype('<f4').tobytes() + packed.tobytes()
 
     def decode(self, data: bytes, d: int) -> Counted:
-        """Return the counts and steps."""
+        """Deserialize the quantization levels and step sizes."""
         chunks = chunks_of(d, self.chunk)
         steps = np.frombuffer(data, '<f4', chunks).astype(np.float32)
         bits = iter(np.unpackbits(np.frombuffer(data[4 * chunks :], np.uint8)).tolist())
         counts = np.zeros(d, np.int64)
-        place = read_omega(bits) - 1
-        while place < d:
+        position = read_omega(bits) - 1
+        while position < d:
             sign = -1 if next(bits) else 1
-            counts[place] = sign * read_omega(bits)
-            place += read_omega(bits)
+            counts[position] = sign * read_omega(bits)
+            position += read_omega(bits)
         return Counted(counts, steps)
 
 
@@ -107,7 +108,10 @@ def read_omega(bits: Iterator[int]) -> int:
 
 
 def _gaps_and_counts(counts: NDArray[np.integer]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return the gaps between nonzero counts, including a final gap, and those counts."""
-    places = np.flatnonzero(counts)
-    gaps = np.diff(places, prepend=-1, append=len(counts))
-    return gaps.astype(np.int64), counts[places].astype(np.int64)
+    """Return the gaps between the nonzero quantization levels, and their values.
+
+    A final gap points past the end of the vector.
+    """
+    positions = np.flatnonzero(counts)
+    gaps = np.diff(positions, prepend=-1, append=len(counts))
+    return gaps.astype(np.int64), counts[positions].astype(np.int64)

@@ -1,6 +1,6 @@
 """All-reduce of compressed vectors, by gathering packets or by merging them in transit.
 
-Schedules are plain columns, so the size of each transfer is known before it is simulated.
+A schedule is a table of transfers, so the size of each transfer is known before it is simulated.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Exchanged(NamedTuple):
 
 @QUIET
 def added(packets: Sequence[Packet]) -> Vector:
-    """Return the sum of the packets' vectors (d,), accumulated in order.
+    """Return the sum of the decoded vectors of *packets*, accumulated in order.
 
     Examples
     --------
@@ -80,7 +80,7 @@ def gathered(columns: Columns, packets: Sequence[Packet]) -> Exchanged:
         return Exchanged(sizes[columns.source], vectors)
     if columns.chunks != columns.ranks or columns.reduce.any():
         raise CompressionError(
-            'gathered: the schedule must be an all-gather with one chunk per rank'
+            'gathered: The schedule must be an all-gather with one chunk per rank.'
         )
     ends = np.concatenate(([0], np.cumsum(sizes)))
     last = columns.first_chunk + columns.count
@@ -124,7 +124,8 @@ def merged(
     numbers = form.numbers if isinstance(form, Sparse) else form
     if not isinstance(numbers, Floats) or any(packet.form != form for packet in packets):
         raise CompressionError(
-            'merged: only floating-point packets of the same form can be summed in transit'
+            'merged: Only floating-point packets with the same wire format can be summed in '
+            'transit.'
         )
     merging = Merging(columns, packets, numbers, scale)
     sizes = merging.play()
@@ -132,7 +133,7 @@ def merged(
 
 
 def all_send_their_own(columns: Columns) -> bool:
-    """Return whether each rank sends only its own whole vector to every other rank."""
+    """Return whether every rank sends its whole input directly to every other rank."""
     own = columns.inputs or not columns.step.any()
     pairs = columns.ranks * (columns.ranks - 1)
     return bool(own and len(columns.step) == pairs and (columns.count == columns.chunks).all())
@@ -141,6 +142,7 @@ def all_send_their_own(columns: Columns) -> bool:
 def _check(columns: Columns, packets: Sequence[Packet]) -> None:
     if len(packets) != columns.ranks or len({len(packet.vector) for packet in packets}) != 1:
         raise CompressionError(
-            f'got {len(packets)} packets for {columns.ranks} ranks; expected one per rank, '
-            'all of the same dimension'
+            f'Expected one packet per rank, all of the same dimension, found {len(packets)} '
+            f'packets for {columns.ranks} ranks with dimensions '
+            f'{sorted({len(packet.vector) for packet in packets})}.'
         )

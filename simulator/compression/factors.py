@@ -1,4 +1,4 @@
-"""The wire format of parameter arrays as products of two low-rank factors."""
+"""Wire format that represents parameter arrays as products of two low-rank factors."""
 
 from __future__ import annotations
 
@@ -45,14 +45,17 @@ class Piece(NamedTuple):
 
 
 class Factored(NamedTuple):
-    """The transmitted values: per array, its left and right factors, or the array itself."""
+    """The values of a low-rank packet, concatenated over all parameter arrays.
+
+    Each array contributes its left and right factors, or its entries if it is not compressed.
+    """
 
     numbers: Vector
 
 
 @dataclass(frozen=True)
 class Factors:
-    """A wire format: per array, the factors P and Q of P Q^T, without a header.
+    """Wire format that stores each parameter array as the factors P and Q of P Q^T.
 
     Parameters
     ----------
@@ -75,7 +78,7 @@ class Factors:
 
     @cached_property
     def pieces(self) -> tuple[Piece, ...]:
-        """The arrays as matrices."""
+        """The matrix layout of each parameter array."""
         return tuple(_pieces(self.shapes, self.rank))
 
     @cached_property
@@ -121,21 +124,21 @@ class Factors:
         return vector
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this form with another format for the values."""
+        """Return a copy of this wire format that encodes its values with *numbers*."""
         return replace(self, numbers=numbers)
 
 
 def _pieces(shapes: Shapes, rank: int) -> Iterator[Piece]:
     begin = 0
     for shape in shapes:
-        rows, columns = min(_cuts(shape), key=sum)
+        rows, columns = min(_matrix_shapes(shape), key=sum)
         capped = min(rank, rows, columns)
         shorter = capped * (rows + columns) < rows * columns
         yield Piece(slice(begin, begin + rows * columns), rows, columns, capped if shorter else 0)
         begin += rows * columns
 
 
-def _cuts(shape: tuple[int, ...]) -> list[tuple[int, int]]:
+def _matrix_shapes(shape: tuple[int, ...]) -> list[tuple[int, int]]:
     """Return the matrix shapes obtained by splitting an array's axes at each position."""
     return [(prod(shape[:axis]), prod(shape[axis:])) for axis in range(1, max(len(shape), 2))]
 

@@ -15,7 +15,7 @@ __all__ = ['FeedbackState', 'error_feedback']
 
 
 class FeedbackState(NamedTuple):
-    """The residual (d,), and the state of the wrapped compressor."""
+    """State of error feedback: the residual vector and the state of the wrapped compressor."""
 
     residual: Vector
     inner: State
@@ -65,18 +65,19 @@ def error_feedback(inner: Compressor, *, decay: Annotated[float, Gt(0), Le(1)] =
 
     @QUIET
     def apply(vector: Vector, state: State, rng: np.random.Generator) -> tuple[Packet, State]:
-        wanted = np.asarray(vector, np.float32) + kept(state)
-        return _remembered(wanted, *inner.apply(wanted, state[1], rng))
+        target = np.asarray(vector, np.float32) + kept(state)
+        return _with_residual(target, *inner.apply(target, state[1], rng))
 
     @QUIET
     def stack(
         vectors: Vector, states: Sequence[State], rngs: Sequence[np.random.Generator]
     ) -> list[tuple[Packet, State]]:
-        wanted = np.stack([kept(state) for state in states])
-        wanted += vectors
-        sent = inner.apply_all(wanted, [state[1] for state in states], rngs)
+        target = np.stack([kept(state) for state in states])
+        target += vectors
+        sent = inner.apply_all(target, [state[1] for state in states], rngs)
         return [
-            _remembered(corrected, *result) for corrected, result in zip(wanted, sent, strict=True)
+            _with_residual(corrected, *result)
+            for corrected, result in zip(target, sent, strict=True)
         ]
 
     return Compressor(
@@ -90,7 +91,7 @@ def error_feedback(inner: Compressor, *, decay: Annotated[float, Gt(0), Le(1)] =
     )
 
 
-def _remembered(wanted: Vector, packet: Packet, inner: State) -> tuple[Packet, State]:
+def _with_residual(wanted: Vector, packet: Packet, inner: State) -> tuple[Packet, State]:
     residual = wanted - packet.vector
     finite = np.isfinite(residual)
     if not finite.all():

@@ -37,7 +37,7 @@ _OVERFLOWS: ContextVar[Counter[str] | None] = ContextVar('overflows', default=No
 
 @contextmanager
 def counted_overflows() -> Iterator[Counter[str]]:
-    """Count the finite values that overflow to infinity within the block, by format.
+    """Count the float overflows that occur inside the `with` block, per number format.
 
     Like the IEEE 754 overflow flag, this does not interrupt the computation.
 
@@ -58,7 +58,7 @@ def counted_overflows() -> Iterator[Counter[str]]:
 
 @dataclass(frozen=True)
 class Floats:
-    """A wire format of plain floats without a header, which can be summed in transit.
+    """Wire format of raw floats without a header, which can be summed in transit.
 
     Parameters
     ----------
@@ -78,9 +78,10 @@ class Floats:
         return self.itemsize * kept
 
     def content(self, numbers: Vector) -> NDArray[Any]:
-        """Round to nearest, ties to even. Half-precision values are returned as uint16 bits.
+        """Round float32 values to this format, to nearest with ties to even.
 
-        Values out of range become infinite, as in hardware.
+        Half-precision values are returned as uint16 bit patterns. Values out of range become
+        infinite, as in hardware.
         """
         if self.kind == 'float32':
             return numbers
@@ -101,7 +102,7 @@ class Floats:
         return np.frombuffer(data, wire).astype(wire.newbyteorder('='), copy=False)
 
     def vector(self, content: NDArray[Any], d: int) -> Vector:
-        """Widen to float32, which is exact."""
+        """Convert the values to float32 without loss."""
         if self.kind == 'float16':
             return content.view(np.float16).astype(np.float32)
         if self.kind == 'bfloat16':
@@ -195,6 +196,6 @@ def _bfloat16(numbers: Vector) -> NDArray[np.uint16]:
     rounded += bits
     rounded += np.uint32(0x7FFF)
     halves = (rounded >> np.uint32(16)).astype(np.uint16)
-    if (lost := np.isnan(numbers)).any():
-        halves[lost] = np.uint16(0x7FC0)  # rounding can turn some NaN bit patterns into numbers
+    if (is_nan := np.isnan(numbers)).any():
+        halves[is_nan] = np.uint16(0x7FC0)  # rounding can turn some NaN bit patterns into numbers
     return halves

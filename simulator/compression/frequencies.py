@@ -30,7 +30,7 @@ __all__ = ['Frequencies', 'dct']
 
 @dataclass(frozen=True)
 class Frequencies:
-    """A wire format: selected DCT coefficients of each block, laid out like `Chunked`.
+    """Wire format that stores selected DCT coefficients per block, in the `Chunked` layout.
 
     A block has side x side entries. The remainder forms a smaller block, padded with zeros.
 
@@ -45,13 +45,13 @@ class Frequencies:
     chosen: Chunked
 
     def rest(self, d: int) -> tuple[int, int]:
-        """Return the rows and columns of the final partial block."""
+        """Return the shape of the final partial block."""
         left = d % self.side**2
         columns = min(self.side, ceil(sqrt(left)))
         return (-(-left // columns) if left else 0), columns
 
     def coefficients(self, d: int) -> int:
-        """Return the number of coefficients of a vector: d plus any padding."""
+        """Return the number of DCT coefficients for *d* entries, including padding."""
         rows, columns = self.rest(d)
         return d - d % self.side**2 + rows * columns
 
@@ -81,19 +81,19 @@ class Frequencies:
         return self.transformed(self.chosen.vector(content, self.coefficients(d)), d, back=True)[:d]
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this form with another format for the values."""
+        """Return a copy of this wire format that encodes its values with *numbers*."""
         return replace(self, chosen=self.chosen.holding(numbers))
 
     def transformed(self, vector: Vector, d: int, *, back: bool = False) -> Vector:
         """Apply the blockwise DCT to a vector, or its inverse if *back* is true."""
         whole = d - d % self.side**2
         blocks = vector[:whole].reshape(-1, self.side, self.side)
-        parts = [_turned(blocks, back=back).reshape(-1)]
+        parts = [_dct_2d(blocks, back=back).reshape(-1)]
         rows, columns = self.rest(d)
         if rows:
             last = np.zeros(rows * columns, np.float32)
             last[: len(vector) - whole] = vector[whole:]
-            parts.append(_turned(last.reshape(1, rows, columns), back=back).reshape(-1))
+            parts.append(_dct_2d(last.reshape(1, rows, columns), back=back).reshape(-1))
         return np.concatenate(parts)
 
 
@@ -151,8 +151,11 @@ def dct(
     )
 
 
-def _turned(blocks: Any, *, back: bool) -> Vector:
-    """Return C x C^T for each block x (n, rows, columns), or the inverse C^T x C."""
+def _dct_2d(blocks: Any, *, back: bool) -> Vector:
+    """Apply the 2D DCT to a stack of blocks, or its inverse if *back* is true.
+
+    The transform of a block x is C x C^T, and the inverse is C^T x C.
+    """
     left, right = _cosines(blocks.shape[1]), _cosines(blocks.shape[2])
     result: Vector = left.T @ blocks @ right if back else left @ blocks @ right.T
     return result
@@ -160,14 +163,14 @@ def _turned(blocks: Any, *, back: bool) -> Vector:
 
 @cache
 def _cosines(n: int) -> Vector:
-    """Return the orthonormal DCT-II matrix (n, n).
+    """Return the orthonormal DCT-II matrix of size *n*.
 
     Examples
     --------
     >>> np.round(_cosines(2), 3).tolist()
     [[0.7070000171661377, 0.7070000171661377], [0.7070000171661377, -0.7070000171661377]]
     """
-    places = np.arange(n)
-    matrix = np.cos(np.pi / n * np.outer(places, places + 0.5)) * sqrt(2 / n)
+    indices = np.arange(n)
+    matrix = np.cos(np.pi / n * np.outer(indices, indices + 0.5)) * sqrt(2 / n)
     matrix[0] /= sqrt(2)
     return matrix.astype(np.float32)

@@ -1,4 +1,4 @@
-"""Top-k selection by magnitude, in linear time and identical on all processors."""
+"""Linear-time top-k selection by magnitude, with the same result on every CPU."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ def largest(vector: Vector, count: int) -> Indices:
     array([1, 2, 4])
     """
     if len(vector) <= _BLOCK:
-        return _of_group(vector[None], count)[0]
-    candidates = _above(vector, _low_guess(vector, count))
+        return _largest_per_row(vector[None], count)[0]
+    candidates = _above(vector, _estimate_threshold(vector, count))
     if len(candidates) < count:
         candidates = np.arange(len(vector))
-    return candidates[_of_group(vector[None, candidates], count)[0]]
+    return candidates[_largest_per_row(vector[None, candidates], count)[0]]
 
 
 def largest_of_each(vectors: Vector, count: int) -> list[Indices]:
-    """Apply `largest` to each row of (W, d), processing short rows in batches.
+    """Return the indices of the *count* largest magnitudes in each row of *vectors*.
 
     Examples
     --------
@@ -42,7 +42,7 @@ def largest_of_each(vectors: Vector, count: int) -> list[Indices]:
     if not rows:
         return [largest(vector, count) for vector in vectors]
     groups = [vectors[start : start + rows] for start in range(0, len(vectors), rows)]
-    return [indices for group in groups for indices in _of_group(group, count)]
+    return [indices for group in groups for indices in _largest_per_row(group, count)]
 
 
 def largest_in_chunks(vector: Vector, chunk: int, count: int) -> Indices:
@@ -65,43 +65,46 @@ def largest_in_chunks(vector: Vector, chunk: int, count: int) -> Indices:
     return np.concatenate([indices + chunk * number for number, indices in enumerate(selected)])
 
 
-def _low_guess(vector: Vector, count: int) -> np.uint32:
-    """Estimate a threshold, as float bits, that selects slightly more than *count* entries."""
+def _estimate_threshold(vector: Vector, count: int) -> np.uint32:
+    """Estimate a magnitude threshold that selects slightly more than *count* entries."""
     sample = _bits(vector[::_STRIDE])
-    few = count / _STRIDE
-    rank = min(int(few + 4 * few**0.5 + 8), len(sample))
+    expected = count / _STRIDE
+    rank = min(int(expected + 4 * expected**0.5 + 8), len(sample))
     sample.partition(len(sample) - rank)
     return np.uint32(sample[len(sample) - rank])
 
 
 def _above(vector: Vector, threshold: np.uint32) -> Indices:
-    """Return the indices of magnitudes of at least *threshold*, scanning in cache-sized blocks."""
+    """Return the indices of the entries whose magnitude is at least *threshold*."""
     starts = range(0, len(vector), _BLOCK)
     indices = [np.flatnonzero(_bits(vector[s : s + _BLOCK]) >= threshold) + s for s in starts]
     return np.concatenate(indices)
 
 
-def _of_group(vectors: Vector, count: int) -> list[Indices]:
+def _largest_per_row(vectors: Vector, count: int) -> list[Indices]:
     bits = _bits(vectors)
     rows, width = bits.shape
     thresholds = np.partition(bits, width - count, axis=1)[:, width - count]
     selected = np.flatnonzero(bits >= thresholds[:, None])
     if len(selected) == rows * count:
-        places = selected.reshape(rows, count)
-        places -= width * np.arange(rows)[:, None]
-        return list(places)
+        indices = selected.reshape(rows, count)
+        indices -= width * np.arange(rows)[:, None]
+        return list(indices)
     return [
-        _first_of_equals(row, limit, count) for row, limit in zip(bits, thresholds, strict=True)
+        _largest_with_ties(row, limit, count) for row, limit in zip(bits, thresholds, strict=True)
     ]
 
 
 def _bits(vector: Vector) -> NDArray[np.uint32]:
-    """Return magnitudes as integers, which keep the order (NaN above inf) and select faster."""
+    """Return the bit patterns of the magnitudes as unsigned integers.
+
+    They have the same order as the magnitudes, with NaN above inf, and are faster to partition.
+    """
     return np.ascontiguousarray(vector).view(np.uint32) & _MAGNITUDE
 
 
-def _first_of_equals(bits: NDArray[np.uint32], threshold: np.uint32, count: int) -> Indices:
-    """Return *count* indices: all entries above the threshold, then the first ties."""
+def _largest_with_ties(bits: NDArray[np.uint32], threshold: np.uint32, count: int) -> Indices:
+    """Return the indices of the *count* largest entries, breaking ties by the lowest index."""
     above = np.flatnonzero(bits > threshold)
     equal = np.flatnonzero(bits == threshold)[: count - len(above)]
     return np.sort(np.concatenate((above, equal)))

@@ -50,7 +50,7 @@ class Counted(NamedTuple):
 
 @dataclass(frozen=True)
 class Levels:
-    """A wire format: a float32 step per chunk, then a fixed-width level per entry.
+    """Wire format with one float32 step size per chunk and one fixed-width level per entry.
 
     Parameters
     ----------
@@ -68,19 +68,19 @@ class Levels:
         return 4 * chunks_of(kept, self.chunk) + packed_bytes(kept, 2 * self.levels + 1)
 
     def encode(self, content: Counted, d: int) -> bytes:
-        """Return the steps, then the packed counts."""
+        """Serialize the step sizes, followed by the packed quantization levels."""
         counts = pack(content.counts.astype(np.int64) + self.levels, 2 * self.levels + 1)
         return content.steps.astype('<f4').tobytes() + counts
 
     def decode(self, data: bytes, d: int) -> Counted:
-        """Return the counts and steps."""
+        """Deserialize the quantization levels and step sizes."""
         chunks = chunks_of(d, self.chunk)
         steps = np.frombuffer(data, '<f4', chunks).astype(np.float32)
         counts = unpack(data[4 * chunks :], d, 2 * self.levels + 1) - self.levels
         return Counted(counts, steps)
 
     def vector(self, content: Counted, d: int) -> Vector:
-        """Reconstruct the vector by multiplying counts and steps."""
+        """Reconstruct the vector by multiplying each quantization level by its step size."""
         rows = chunked(content.counts, self.chunk)
         products: Vector = np.multiply(rows, content.steps[:, None], dtype=np.float32)
         return products.reshape(-1)[:d]
@@ -103,7 +103,10 @@ def chunks_of(count: int, chunk: int | None) -> int:
 
 
 def chunked(numbers: NDArray[Any], chunk: int | None) -> NDArray[Any]:
-    """Reshape *numbers* to one row per chunk, padded with zeros; a view if none are needed."""
+    """Reshape *numbers* to one row per chunk, padding the last row with zeros.
+
+    The result is a view if no padding is needed.
+    """
     chunks, width = chunks_of(len(numbers), chunk), chunk or max(len(numbers), 1)
     if len(numbers) == chunks * width:
         return numbers.reshape(chunks, width)

@@ -24,9 +24,10 @@ __all__ = ['LowRankState', 'powersgd']
 
 
 class LowRankState(NamedTuple):
-    """The right factors (columns, rank) of the last packet, which warm-start the next one.
+    """State of PowerSGD: the right factors of the last packet, used as a warm start.
 
-    Empty before the first packet. An array that is sent uncompressed has None.
+    Each factor has shape (columns, rank), or is None for an array that is sent uncompressed. The
+    tuple is empty before the first packet.
     """
 
     rights: tuple[Matrix | None, ...]
@@ -71,16 +72,15 @@ def powersgd(shapes: Shapes, *, rank: Annotated[int, Ge(1)] = 2) -> Compressor:
         expected = sum(map(prod, form.shapes))
         if d != expected:
             raise CompressionError(
-                f'powersgd: the model has {expected} parameters, but the vector has {d}; it needs '
-                'the whole model, so it cannot be used with a model that is sharded over '
-                'servers'
+                f'powersgd: Expected a vector with all {expected} model parameters, found '
+                f'{d}. PowerSGD does not support a model that is sharded over servers.'
             )
         return LowRankState(())
 
     @QUIET
     def apply(vector: Vector, state: State, rng: np.random.Generator) -> tuple[Packet, State]:
         vector = np.asarray(vector, np.float32)
-        before = state[0] or tuple(_drawn(piece, rng) for piece in form.pieces)
+        before = state[0] or tuple(_random_factor(piece, rng) for piece in form.pieces)
         factored = [
             _factored(piece, vector[piece.place], right, rng)
             for piece, right in zip(form.pieces, before, strict=True)
@@ -103,19 +103,19 @@ def powersgd(shapes: Shapes, *, rank: Annotated[int, Ge(1)] = 2) -> Compressor:
 def _factored(
     piece: Piece, numbers: Vector, right: Matrix | None, rng: np.random.Generator
 ) -> tuple[Vector, Matrix | None]:
-    """Return the values sent for one array, and its next right factor."""
+    """Factorize one parameter array, and return the values to send and the new right factor."""
     if right is None:
         return numbers, None
     matrix = numbers.reshape(piece.rows, piece.columns)
     product = matrix @ right
     if not np.isfinite(product).all():
-        return np.full(piece.numbers, np.nan, np.float32), _drawn(piece, rng)
+        return np.full(piece.numbers, np.nan, np.float32), _random_factor(piece, rng)
     left = np.linalg.qr(product).Q
     right = matrix.T @ left
     return np.concatenate((left.ravel(), right.ravel())), right
 
 
-def _drawn(piece: Piece, rng: np.random.Generator) -> Matrix | None:
+def _random_factor(piece: Piece, rng: np.random.Generator) -> Matrix | None:
     if not piece.rank:
         return None
     return rng.standard_normal((piece.columns, piece.rank), np.float32)

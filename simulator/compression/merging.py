@@ -21,7 +21,7 @@ Booleans = NDArray[np.bool_]
 
 
 class Columns(Protocol):
-    """A schedule with one row per transfer, ordered by step.
+    """A collective schedule as a table with one row per transfer, ordered by step.
 
     A rank sends the data that it held before the step.
 
@@ -66,7 +66,7 @@ class _Transfers(NamedTuple):
     begins : array of int, shape (rows,)
         The offset of each row's first chunk in the other columns.
     source, target : array of int, shape (k,)
-        Cells read and written: rank * chunks + chunk.
+        Indices of the buffers that are read and written, computed as rank * chunks + chunk.
     reduce : array of bool, shape (k,)
     """
 
@@ -77,7 +77,7 @@ class _Transfers(NamedTuple):
 
 
 class Merging:
-    """The partial sums of all ranks, with one row per cell (rank * chunks + chunk).
+    """The partial sums of all ranks during an all-reduce, with one buffer per rank and chunk.
 
     Parameters
     ----------
@@ -101,8 +101,8 @@ class Merging:
         self._length_scale, self._entry_scale = scale
         self._columns = columns
         self._numbers = numbers
-        least, larger = divmod(len(packets[0].vector), columns.chunks)
-        self._lengths = least + (np.arange(columns.chunks) < larger).astype(np.int64)
+        base_length, remainder = divmod(len(packets[0].vector), columns.chunks)
+        self._lengths = base_length + (np.arange(columns.chunks) < remainder).astype(np.int64)
         # Chunks are padded to the same length.
         self._real = np.arange(self._lengths.max()) < self._lengths[:, None]
         self._sums = self._cells([packet.vector for packet in packets])
@@ -116,7 +116,7 @@ class Merging:
         inputs = self._copies() if columns.inputs else None
         bounds = np.flatnonzero(np.diff(columns.step, prepend=-1, append=-1))
         for begin, end in pairwise(bounds.tolist()):
-            transfers = _apart(columns, begin, end)
+            transfers = _single_chunk_transfers(columns, begin, end)
             rounds = list(_rounds(transfers.target))
             # All rounds of a step must read the state from before the step.
             sums, held = inputs or (self._copies() if len(rounds) > 1 else self._own())
@@ -126,7 +126,7 @@ class Merging:
         return sizes
 
     def vectors(self) -> Vector:
-        """Return the vector of each rank, shape (m, d)."""
+        """Return the final vectors as an array with one row per rank."""
         cells: Vector = self._sums.reshape(self._columns.ranks, *self._real.shape)
         return cells[:, self._real]
 
@@ -154,7 +154,7 @@ class Merging:
     def _deliver(
         self, transfers: _Transfers, selected: Any, sums: Vector, held: Booleans | None
     ) -> None:
-        """Apply one round of transfers, in which no two have the same target cell."""
+        """Apply a set of transfers that all write to different buffers."""
         source, target = transfers.source[selected], transfers.target[selected]
         adds = transfers.reduce[selected][:, None]
         arrived = sums[source]
@@ -172,7 +172,7 @@ def _scaled(counts: Sizes, factor: float) -> Sizes:
     return counts if factor == 1.0 else np.rint(counts * factor).astype(np.int64)
 
 
-def _apart(columns: Columns, begin: int, end: int) -> _Transfers:
+def _single_chunk_transfers(columns: Columns, begin: int, end: int) -> _Transfers:
     counts = columns.count[begin:end].astype(np.int64)
     begins = np.cumsum(counts) - counts
     row = np.repeat(np.arange(begin, end), counts)
@@ -183,11 +183,11 @@ def _apart(columns: Columns, begin: int, end: int) -> _Transfers:
 
 
 def _rounds(target: Sizes) -> Iterator[Any]:
-    """Split transfers into rounds, such that each round writes a cell at most once."""
+    """Split transfers into rounds in which each buffer is written at most once."""
     order = np.argsort(target, kind='stable')
-    places = np.arange(len(target))
+    positions = np.arange(len(target))
     opens = np.diff(target[order], prepend=-1) != 0
-    turns = places - np.maximum.accumulate(np.where(opens, places, 0))
+    turns = positions - np.maximum.accumulate(np.where(opens, positions, 0))
     if opens.all():
         yield slice(None)
         return

@@ -32,7 +32,10 @@ def _unfit_int8(*, chunk_size: int | str, rounding: str, **_: Any) -> str:
     max_chunk = 4 * 127**2
     wide = rounding == 'stochastic' and (isinstance(chunk_size, str) or chunk_size > max_chunk)
     return (
-        f"its error can exceed the vector's norm; set chunk_size: {max_chunk} or less"
+        (
+            'the quantization error can exceed the norm of the vector. Set `chunk_size` to at '
+            f'most {max_chunk}.'
+        )
         if wide
         else ''
     )
@@ -45,10 +48,11 @@ def int8(
     chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256,
     rounding: Literal['nearest', 'stochastic'] = 'nearest',
 ) -> Compressor:
-    """Quantize each entry to 8 bits, with a per-chunk step of the largest magnitude / 127.
+    """Quantize each entry to 8 bits, using one scale per chunk.
 
-    A chunk that contains inf or NaN decodes to all NaN, so the receiver can detect it. A chunk
-    whose largest magnitude is below 1.5e-36 is sent as zeros.
+    The step size is the chunk's largest magnitude divided by 127. A chunk that contains inf or NaN
+    decodes to all NaN, so the receiver can detect it. A chunk whose largest magnitude is below
+    1.5e-36 is sent as zeros.
 
     Parameters
     ----------
@@ -90,8 +94,11 @@ def int8(
 def _unfit_qsgd(*, levels: int, chunk_size: int | str, **_: Any) -> str:
     if not isinstance(chunk_size, str) and chunk_size <= levels**2:
         return ''
-    need = '' if isinstance(chunk_size, str) else f', or {_root(chunk_size)} levels'
-    return f"its error can exceed the vector's norm; set chunk_size: {levels**2} or less{need}"
+    or_levels = '' if isinstance(chunk_size, str) else f', or `levels` to {_ceil_sqrt(chunk_size)}'
+    return (
+        'the quantization error can exceed the norm of the vector. '
+        f'Set `chunk_size` to at most {levels**2}{or_levels}.'
+    )
 
 
 @CompressorProperties(unfit=_unfit_qsgd)
@@ -150,7 +157,10 @@ def qsgd(
 def _unfit_terngrad(*, chunk_size: int | str, clip: float | None, **_: Any) -> str:
     if not isinstance(chunk_size, str) and chunk_size <= 9 and clip is None:
         return ''
-    return "its error can exceed the vector's norm; use sign, int8, or qsgd with more levels"
+    return (
+        'the quantization error can exceed the norm of the vector. Use sign, int8, or qsgd '
+        'with more levels.'
+    )
 
 
 @CompressorProperties(unfit=_unfit_terngrad)
@@ -196,7 +206,7 @@ def terngrad(
         # max |x| * sum |x| <= (1 + sqrt(d)) / 2 ||x||^2, with equality if all but one are equal.
         return (sqrt(min(width or d, d)) - 1) / 2
 
-    promises = Promises(unbiased=clip is None, error=error if clip is None else _unknown)
+    promises = Promises(unbiased=clip is None, error=error if clip is None else _unbounded)
     return quantizer(Levels(1, width), content, passes=6 if clip is None else 10, promises=promises)
 
 
@@ -222,11 +232,11 @@ def _clipped(numbers: Vector, chunk: int | None, deviations: float) -> Vector:
     return clipped[: len(numbers)]
 
 
-def _unknown(d: int) -> float:
+def _unbounded(d: int) -> float:
     return np.inf
 
 
-def _root(number: int) -> int:
+def _ceil_sqrt(number: int) -> int:
     """Return the square root of *number*, rounded up to an integer."""
     root = int(number**0.5)
     return root + (root * root < number)

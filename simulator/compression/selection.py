@@ -43,9 +43,12 @@ def check_amount(
     k: Annotated[int, Alias(was='count')] | None = None,
     **_: object,
 ) -> None:
-    """Reject options that give both a fraction and a number of entries."""
+    """Check that at most one of `fraction` and `k` is set."""
     if fraction is not None and k is not None:
-        raise ValueError(f'got both fraction={fraction:g} and k={k}; give only one of them')
+        raise ValueError(
+            f'`fraction` and `k` are mutually exclusive, found fraction={fraction:g} and '
+            f'k={k}. Specify only one of them.'
+        )
 
 
 @CompressorProperties(stage='selection', valid=check_amount)
@@ -56,7 +59,7 @@ def top_k(
     k: Annotated[Amount, Alias(was='count')] | None = None,
     chunk_size: Annotated[Amount, Alias(was='chunk')] | None = None,
 ) -> Compressor:
-    """Send the entries of largest magnitude.
+    """Top-k sparsification: send the entries with the largest magnitude.
 
     Ties go to the lowest index. NaN ranks above inf, and inf above all finite values, so these are
     sent first and the receiver can detect them.
@@ -138,7 +141,7 @@ def _top_of_chunks(form: Chunked) -> Compressor:
 
 
 def _unfit_random_k(*, scaled: bool, **_: Any) -> str:
-    return 'it scales entries by d/k; set scaled: false' if scaled else ''
+    return 'random_k scales the entries by d/k. Set `scaled: false`.' if scaled else ''
 
 
 @CompressorProperties(stage='selection', valid=check_amount, unfit=_unfit_random_k)
@@ -149,7 +152,7 @@ def random_k(
     k: Annotated[Amount, Alias(was='count')] | None = None,
     scaled: bool = True,
 ) -> Compressor:
-    """Send a uniformly random subset of the entries.
+    """Random-k sparsification: send a uniformly random subset of the entries.
 
     Entries that are inf or NaN are sent only if they are sampled.
 
@@ -240,7 +243,7 @@ def threshold(*, value: Annotated[float, Gt(0)]) -> Compressor:
 
 
 def kept_of(share: float | None, count: int | None) -> Callable[[int, int], int]:
-    """Return the function ``(d, step) -> k`` that gives the number of entries sent.
+    """Return a function that maps ``(d, step)`` to the number of entries to send.
 
     Examples
     --------

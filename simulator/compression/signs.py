@@ -17,7 +17,7 @@ __all__ = ['Signed', 'Signs', 'sign']
 
 
 class Signed(NamedTuple):
-    """A mask of the negative entries (k,), and the mean magnitude of each chunk."""
+    """A sign-compressed vector: a mask of the negative entries and one scale per chunk."""
 
     below: NDArray[np.bool_]
     scales: Vector
@@ -25,7 +25,7 @@ class Signed(NamedTuple):
 
 @dataclass(frozen=True)
 class Signs:
-    """A wire format: a float32 scale per chunk, then one bit per entry."""
+    """Wire format with one float32 scale per chunk and one sign bit per entry."""
 
     chunk: int | None
 
@@ -34,12 +34,12 @@ class Signs:
         return 4 * chunks_of(kept, self.chunk) + -(-kept // 8)
 
     def encode(self, content: Signed, d: int) -> bytes:
-        """Return the scales, then the bits."""
+        """Serialize the scales, followed by the sign bits."""
         bits = np.packbits(content.below, bitorder='little')
         return content.scales.astype('<f4').tobytes() + bits.tobytes()
 
     def decode(self, data: bytes, d: int) -> Signed:
-        """Return the signs and scales."""
+        """Deserialize the signs and scales."""
         chunks = chunks_of(d, self.chunk)
         bits = np.frombuffer(data, np.uint8, offset=4 * chunks)
         below = np.unpackbits(bits, count=d, bitorder='little').astype(np.bool_)

@@ -19,7 +19,7 @@ HEADER = 4
 
 
 class Scattered(NamedTuple):
-    """A sparse vector: sorted indices (k,), and the encoded values."""
+    """A sparse vector, stored as sorted indices and encoded values."""
 
     indices: Indices
     numbers: Any
@@ -27,7 +27,7 @@ class Scattered(NamedTuple):
 
 @dataclass(frozen=True)
 class Sparse:
-    """A wire format: the number of entries (uint32), their indices, then their values.
+    """Wire format that stores the number of entries (uint32), their indices and their values.
 
     The indices are a list of uint32, as libraries send them for any d, or a bitmap of d bits. If
     floating-point values are shorter to send dense, the indices are omitted. The shortest layout is
@@ -59,7 +59,7 @@ class Sparse:
         return None if numbers is None else self.overhead(d, kept) + numbers
 
     def sizes(self, d: NDArray[np.int64], kept: NDArray[np.int64]) -> NDArray[np.int64]:
-        """Return the sizes of many vectors with floating-point values; a vectorized `size`."""
+        """Return the encoded sizes in bytes of many floating-point vectors at once."""
         itemsize = self.numbers.size(1, 1) or 0
         index_bytes = np.minimum(4 * kept, -(-d // 8))
         index_bytes = np.minimum(index_bytes, itemsize * (d - kept))
@@ -82,7 +82,7 @@ class Sparse:
         return header + positions.tobytes() + self.numbers.encode(numbers, len(indices))
 
     def decode(self, data: bytes, d: int) -> Scattered:
-        """Deserialize the indices and values. A dense layout gives all indices."""
+        """Deserialize the indices and values, with all indices for the dense layout."""
         kept = int(np.frombuffer(data, '<u4', 1)[0])
         layout = self.layout(d, kept)
         if layout == 'all':
@@ -100,7 +100,7 @@ class Sparse:
         return vector
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this form with another format for the values."""
+        """Return a copy of this wire format that encodes its values with *numbers*."""
         return replace(self, numbers=numbers)
 
     def _costs(self, d: int, kept: int) -> dict[str, int]:

@@ -1,7 +1,7 @@
-"""Shared readers for users' files: text, JSON and tables.
+"""Shared readers for user-supplied text, JSON and table files.
 
 The caller passes the error class to raise. Messages begin with the file and, if known, the line.
-Whatever a reader drops or assumes is reported through `simulator.notices.warn`.
+Readers report skipped content and any assumptions through `simulator.notices.warn`.
 """
 
 from simulator.files.names import column_key, report_similar

@@ -1,4 +1,7 @@
-"""Parse the rows of a table whose layout is known. `bulk` has a shortcut for large tables."""
+"""Parse the rows of a table whose layout is known.
+
+The `bulk` module has a fast path for large tables.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,7 @@ class Layout(NamedTuple):
 
 
 def parse_body(text: str, layout: Layout) -> tuple[list[Any], list[int]]:
-    """Return the columns, and the line on which each row ends.
+    """Parse a table, and return its columns and the line number on which each row ends.
 
     Raises
     ------
@@ -62,10 +65,11 @@ def parse_body(text: str, layout: Layout) -> tuple[list[Any], list[int]]:
     for cells, line in rows:
         if len(cells) != layout.width and not filled_width(cells) <= layout.width < len(cells):
             reference = 'the header' if layout.header else 'the first row'
-            found = max(filled_width(cells), min(len(cells), layout.width))
+            cell_count = max(filled_width(cells), min(len(cells), layout.width))
             raise csv.Error(
-                f'{plural(found, "cell")} where {reference} has {layout.width}; '
-                f'complete the row, or quote cells that contain {layout.separator!r}',
+                f'Expected {plural(layout.width, "cell")} as in {reference}, found '
+                f'{cell_count}. Complete the row, or quote cells that contain '
+                f'{layout.separator!r}.',
                 line,
             )
     columns = [
@@ -76,7 +80,10 @@ def parse_body(text: str, layout: Layout) -> tuple[list[Any], list[int]]:
 
 
 def _data_rows(text: str, layout: Layout) -> list[Row]:
-    """Split the text into rows. Spaces may follow a closing quote; other text may not."""
+    """Split the text into data rows.
+
+    Only spaces may appear between a closing quote and the next separator.
+    """
     if '" ' in text and layout.separator != ' ':
         ends = f'{re.escape(layout.separator)}\r\n'
         text = re.sub(rf'(?<![^{ends}]) *+("(?:[^"]|"")*+")(?: +(?=[{ends}]|$))?', r'\1', text)
@@ -84,7 +91,7 @@ def _data_rows(text: str, layout: Layout) -> list[Row]:
         rows = list(split_rows(text, layout.separator, skipped_lines=layout.skipped_lines))
     except csv.Error as error:
         reason, line = error.args
-        raise csv.Error(f'not valid CSV ({reason}); check the quotes in this row', line) from None
+        raise csv.Error(f'The row is not valid CSV ({reason}). Check its quotes.', line) from None
     if layout.lacks_corner:
         rows[0].cells.insert(0, '')
     return rows
@@ -104,12 +111,12 @@ def _without_interruptions(rows: list[Row], layout: Layout) -> list[Row]:
             kept.append(row)
     for lines, noun in ((comments, 'comment line'), (headers, 'repeated header')):
         if lines:
-            warn(f'{layout.name}: skipped {plural(len(lines), noun)}, first on line {lines[0]}')
+            warn(f'{layout.name}: Skipped {plural(len(lines), noun)}, starting on line {lines[0]}.')
     return kept
 
 
 def _without_footer(rows: list[Row], layout: Layout) -> list[Row]:
-    """Drop notes below the table that follow an empty line, and a row of column totals."""
+    """Drop a trailing row of column totals and any notes that follow an empty line."""
     end = len(rows)
     for index in range(len(rows) - 1, max(len(rows) - 1 - _MAX_FOOTER_ROWS, 0), -1):
         cells, line = rows[index]
@@ -121,14 +128,14 @@ def _without_footer(rows: list[Row], layout: Layout) -> list[Row]:
         end -= 1
     if footer := rows[end:]:
         warn(
-            f'{layout.name}: skipped {plural(len(footer), "row")} below the table, from line '
-            f'{footer[0].line} ({preview([footer[0].cells[0]])})'
+            f'{layout.name}: Skipped {plural(len(footer), "row")} below the table, starting '
+            f'on line {footer[0].line} ({preview([footer[0].cells[0]])}).'
         )
     return rows[:end]
 
 
 def _is_total(cells: Sequence[str], rows: Sequence[Row]) -> bool:
-    """Return whether a row is labeled as a total, and holds nothing but the sums of columns."""
+    """Return whether a row is labeled as a total and contains only the column sums."""
     filled = [index for index, cell in enumerate(cells) if index and cell]
     if name_key(cells[0]) not in TOTAL_LABELS or not filled:
         return False

@@ -91,7 +91,10 @@ def _arrow_columns(
 
 
 def _collect(batches: Any, numeric: Collection[int], max_rows: int) -> list[Any]:
-    """Concatenate the batches, copying numbers immediately so that Arrow can reuse its buffers."""
+    """Concatenate Arrow record batches into columns.
+
+    Numbers are copied immediately so that Arrow can reuse its buffers.
+    """
     numbers = {index: np.empty(max_rows) for index in numeric}
     strings: dict[int, list[Any]] = {k: [] for k in range(len(batches.schema)) if k not in numbers}
     rows = 0
@@ -120,7 +123,7 @@ def _count_line_ends(data: bytes) -> int:
 
 
 def _has_plain_quotes(data: bytes) -> bool:
-    """Return whether all quotes are paired, and none opens a cell after padding."""
+    """Return whether all quotes are paired and no opening quote follows a space."""
     codes = np.frombuffer(data, np.uint8)
     positions = [start + np.flatnonzero(block == ord('"')) for start, block in _blocks(data)]
     quotes = np.concatenate(positions)

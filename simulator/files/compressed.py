@@ -20,11 +20,12 @@ ALWAYS_EXPANDED = 100_000_000
 def check_expansion(
     path: str, refused: ErrorType, compressed: int, expanded: int, remedy: str
 ) -> None:
-    """Reject data that expand beyond the limit."""
+    """Raise an error if the decompressed size exceeds the expansion limit."""
     if expanded > max(ALWAYS_EXPANDED, MAX_EXPANSION * compressed):
         raise refused(
-            f'{path}: {format_bytes(compressed)} expand to {format_bytes(expanded)}, more than '
-            f'the limit of {MAX_EXPANSION} times; if the data are meant to be this large, {remedy}.'
+            f'{path}: Decompressing {format_bytes(compressed)} yields '
+            f'{format_bytes(expanded)}, which exceeds the limit of {MAX_EXPANSION} times the '
+            f'compressed size. If this size is expected, {remedy}.'
         )
 
 
@@ -36,10 +37,10 @@ def gunzip(path: str, raw: bytes, refused: ErrorType) -> bytes:
         with gzip.GzipFile(fileobj=source) as file:
             while chunk := file.read(2**20):
                 size += len(chunk)
-                check_expansion(path, refused, source.tell(), size, 'decompress it first')
+                check_expansion(path, refused, source.tell(), size, 'decompress the file first')
         refuse_above(size, 'the decompressed file')
         return gzip.decompress(raw)
     except MemoryError as error:
-        raise refused(f'{path}: does not fit into memory ({error}).') from None
+        raise refused(f'{path}: The decompressed file does not fit in memory ({error}).') from None
     except (OSError, EOFError, zlib.error) as error:
-        raise refused(f'{path}: damaged gzip file ({error}).') from None
+        raise refused(f'{path}: The gzip file is corrupt ({error}).') from None

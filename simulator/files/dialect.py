@@ -33,7 +33,7 @@ PADDING = ' \t\r\n\u00a0\u200b\ufeff\x1a'
 
 
 class Row(NamedTuple):
-    """The cells of a row without surrounding whitespace, and the line on which it ends."""
+    """A table row: its cells, stripped of whitespace, and the line number on which it ends."""
 
     cells: list[str]
     line: int
@@ -42,7 +42,7 @@ class Row(NamedTuple):
 def split_rows(
     text: str, separator: str, *, strict: bool = True, skipped_lines: int = 0
 ) -> Iterator[Row]:
-    """Yield the rows that are not empty.
+    """Parse delimited text and yield its non-empty rows.
 
     Raises
     ------
@@ -65,7 +65,7 @@ def split_rows(
 def first_rows(
     head: str, separator: str, skipped_lines: int = 0, count: int = SAMPLE_ROWS
 ) -> list[Row]:
-    """Return the first rows, tolerating invalid quoting."""
+    """Parse the first rows of a table, tolerating invalid quoting."""
     rows = list[Row]()
     with suppress(csv.Error):  # the full parse reports the error with its line
         rows.extend(
@@ -75,7 +75,7 @@ def first_rows(
 
 
 def filled_width(cells: Sequence[str]) -> int:
-    """Return the number of cells without the empty ones at the end."""
+    """Return the number of cells in a row, excluding trailing empty cells."""
     width = len(cells)
     while width and not cells[width - 1]:
         width -= 1
@@ -101,7 +101,11 @@ def detect_separator(head: str, expected: Collection[str]) -> str:
 
 
 def _score(head: str, separator: str, expected: Collection[str]) -> tuple[bool, float]:
-    """Score *separator*: whether an expected name appears, and row consistency from 0 to 2."""
+    """Score a candidate separator on the first rows of a table.
+
+    Return whether it reveals an expected column name, and the consistency of the row widths on a
+    scale from 0 to 2.
+    """
     rows = [row.cells for row in first_rows(head, separator)]
     if separator == ' ':
         rows = [cells[: filled_width(cells)] for cells in rows]

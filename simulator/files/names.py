@@ -15,7 +15,7 @@ _MAX_GROUPS_SHOWN = 3
 
 
 def column_key(name: str) -> str:
-    """Return a column name without case, spaces, underscores, hyphens or a leading ``#``.
+    """Normalize a column name, ignoring case, spaces, underscores, hyphens and a leading ``#``.
 
     Examples
     --------
@@ -26,7 +26,7 @@ def column_key(name: str) -> str:
 
 
 def name_key(name: str) -> str:
-    """Return a label or node name without case, spacing or trailing punctuation."""
+    """Normalize a label or node name, ignoring case, spacing and trailing punctuation."""
     compact = ''.join(normalize('NFKC', name).casefold().split())
     return compact.rstrip('.,;:!') or compact
 
@@ -43,6 +43,6 @@ def report_similar(what: str, names: Iterable[str]) -> None:
     if groups:
         shown = '; '.join(groups[:_MAX_GROUPS_SHOWN]) + '; ...' * (len(groups) > _MAX_GROUPS_SHOWN)
         warn(
-            f'{what} differ only in case, spacing or trailing punctuation and are kept apart '
-            f'({shown}); use one spelling if they mean the same'
+            f'{what} differ only in case, spacing or trailing punctuation and are treated as '
+            f'distinct ({shown}). Use one spelling if they are meant to be equal.'
         )

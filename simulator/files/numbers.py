@@ -35,7 +35,9 @@ _NUMBER_AND_UNIT = re.compile(r'(?P<number>.{0,40}\d)\s*(?P<unit>[A-Za-zµμ/]{1
 
 
 def number_of(cell: str, decimal: Decimal = '.') -> float:
-    """Return the number in a cell: 1234.5, 1,234.5 or 1 234.5; with a decimal comma, 1.234,5.
+    """Parse a table cell as a number, allowing thousands separators.
+
+    Accepted forms are 1234.5, 1,234.5 and 1 234.5, or 1.234,5 with a decimal comma.
 
     Raises
     ------
@@ -63,7 +65,10 @@ def number_of(cell: str, decimal: Decimal = '.') -> float:
 
 
 def is_number(cell: str, decimal: Decimal | None = None) -> bool:
-    """Return whether a cell is a number with this decimal separator, or with either one."""
+    """Return whether a cell can be parsed as a number.
+
+    If *decimal* is None, both decimal separators are tried.
+    """
     if decimal is None:
         return is_number(cell, '.') or is_number(cell, ',')
     try:
@@ -74,12 +79,17 @@ def is_number(cell: str, decimal: Decimal | None = None) -> bool:
 
 
 def is_missing(value: object) -> bool:
-    """Return whether a cell or a JSON value marks a missing value. The word "none" does not."""
+    """Return whether a cell or JSON value marks a missing value.
+
+    The word "none" is not a missing-value marker.
+    """
     return value is None or (isinstance(value, str) and value.strip().lower() in MISSING)
 
 
 def is_quantity(value: object) -> bool:
-    """Return whether a value looks like a number, with or without a unit, and not like a flag.
+    """Return whether a value looks like a number with an optional unit.
+
+    Booleans, 0 and 1 are treated as flags and do not count.
 
     Examples
     --------
@@ -91,7 +101,9 @@ def is_quantity(value: object) -> bool:
 
 
 def with_decimal_point(cell: str, decimal: Decimal) -> str:
-    """Rewrite a number, with or without a unit, in plain notation. Other text is unchanged.
+    """Rewrite a number with a decimal point and without thousands separators.
+
+    A unit is preserved. Text that is not a number is returned unchanged.
 
     Examples
     --------
@@ -107,9 +119,10 @@ def with_decimal_point(cell: str, decimal: Decimal) -> str:
 
 
 def detect_decimal(cells: Iterable[str]) -> tuple[Decimal | None, list[str]]:
-    """Infer the decimal separator by majority vote, and return it with the ambiguous cells.
+    """Infer the decimal separator of numeric cells by majority vote.
 
-    The separator is None if the numbers do not determine it.
+    Return the separator and the ambiguous cells. The separator is None if the numbers do not
+    determine it.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""The reader for all delimited tables: datasets, edge lists, matrices, traces and operations."""
+"""Read delimited tables, such as datasets, edge lists, matrices and traces."""
 
 from __future__ import annotations
 
@@ -95,11 +95,14 @@ class Table:
         return self._in_bulk(()) or self._parsed[0]
 
     def cells(self, index: int) -> Any:
-        """Return one of `columns`, without parsing all of them as strings if possible."""
+        """Return the strings in column *index*, avoiding a second parse where possible."""
         return (self.columns if index in self._numeric else self._first_parse)[index]
 
     def numbers(self, index: int) -> NDArray[np.float64] | None:
-        """Return a column that was converted while it was read, with NaN for missing values."""
+        """Return column *index* as floats, or None if it was not converted during parsing.
+
+        Missing values are NaN.
+        """
         return np.asarray(self._first_parse[index]) if index in self._numeric else None
 
     def _in_bulk(self, numeric: Collection[int]) -> list[Any] | None:
@@ -124,7 +127,7 @@ class Table:
 
     @cached_property
     def rows(self) -> list[list[str]]:
-        """The cells by row."""
+        """The cells as a list of rows."""
         columns = [column.to_pylist() for column in self.columns]
         return [list(cells) for cells in zip(*columns, strict=True)]
 
@@ -134,9 +137,10 @@ class Table:
         return self._parsed[1]
 
     def find(self, *names: str) -> int | None:
-        """Return the index of the column with the first of these names that exists, or None.
+        """Return the index of the first column that matches one of *names*, or None.
 
-        An exact match wins; otherwise case, spaces and underscores are ignored.
+        The names are tried in order. An exact match is preferred. Otherwise, case, spaces and
+        underscores are ignored.
         """
         for name in names:
             matches = [index for index, written in enumerate(self.header) if written == name]
@@ -144,8 +148,8 @@ class Table:
             matches = matches or [index for index, other in enumerate(self._keys) if other == key]
             if len(matches) > 1:
                 raise self.refused(
-                    f'{self.path}:{self.header_line}: the column {name!r} appears '
-                    f'{len(matches)} times; rename or remove the duplicates'
+                    f'{self.path}:{self.header_line}: The column {name!r} appears '
+                    f'{len(matches)} times. Rename or remove the duplicates.'
                 )
             if matches:
                 return matches[0]
@@ -158,7 +162,7 @@ class Table:
     def records(
         self, required: Mapping[str, Sequence[str]], optional: Iterable[str] = ()
     ) -> list[dict[str, str]]:
-        """Return one dictionary per row, with known columns under their standard names.
+        """Return one dictionary per row, with column aliases replaced by their standard names.
 
         Parameters
         ----------
@@ -171,25 +175,28 @@ class Table:
         if not self.header_line:
             if len(names) < len(required):
                 raise self.refused(
-                    f'{self.path}: expected the columns {", ".join(required)}, '
-                    f'found only {plural(len(names), "column")} and no header'
+                    f'{self.path}: Expected the columns {", ".join(required)}, found only '
+                    f'{plural(len(names), "column")} and no header.'
                 )
             names[: len(required)] = required
-            warn(f'{self.name}: no header; read the first columns as {", ".join(required)}')
+            warn(
+                f'{self.name}: The file has no header. Its first columns were read as '
+                f'{", ".join(required)}.'
+            )
         else:
             for name, aliases in (dict.fromkeys(optional, ()) | dict(required)).items():
                 if (index := self.find(name, *aliases)) is not None:
                     names[index] = name
                 elif name in required:
                     raise self.refused(
-                        f'{self.path}:{self.header_line}: the header must name the columns '
-                        f'{", ".join(required)}; {name!r} is missing'
-                        f'{did_you_mean(name, self.header)}'
+                        f'{self.path}:{self.header_line}: The header must contain the columns '
+                        f'{", ".join(required)}, but {name!r} is '
+                        f'missing{did_you_mean(name, self.header)}'
                     )
         return [dict(zip(names, cells, strict=True)) for cells in self.rows]
 
     def plain(self, cell: str) -> str:
-        """Return a numeric cell, with or without a unit, written with a decimal point."""
+        """Rewrite a numeric cell with a decimal point, preserving its unit."""
         return with_decimal_point(cell, self.decimal)
 
 
@@ -242,7 +249,7 @@ def read_table(
     head = data[:HEAD_BYTES].decode(errors='ignore')
     keys = {column_key(name) for name in expected}
     if separator is not None and (len(separator) != 1 or separator in '"\r\n'):
-        raise refused(f'{path}: the separator must be a single character, found {separator!r}')
+        raise refused(f'{path}: The separator must be a single character, found {separator!r}.')
     separator = separator or detect_separator(head, keys)
     sample = first_rows(head, separator)
     if len(data) > HEAD_BYTES and len(sample) > 1:
@@ -258,7 +265,7 @@ def read_table(
 
 
 def _numeric_columns(rows: list[Row], width: int, decimal: Decimal) -> set[int]:
-    """Return the columns that start with numbers without thousands separators."""
+    """Return the indices of the columns whose sampled cells are numbers without digit grouping."""
     plain = re.compile(rf'[+-]?\d*[{decimal}]?\d+([eE][+-]?\d+)?')
     numeric = set()
     for index in range(width):
@@ -270,7 +277,7 @@ def _numeric_columns(rows: list[Row], width: int, decimal: Decimal) -> set[int]:
 
 
 def _read_checked(path: str, refused: ErrorType) -> bytes:
-    """Read a file after checking the limits that do not require reading all of it."""
+    """Check a table file's size, format and width, then read its contents."""
     check_size(path, refused, MAX_TABLE_BYTES)
     with opened(path, refused) as file:
         head = file.read(HEAD_BYTES)
@@ -279,8 +286,8 @@ def _read_checked(path: str, refused: ErrorType) -> bytes:
     line = first_line[0] if first_line else b''
     if len(head) == HEAD_BYTES and len(line) == len(head.lstrip()):
         raise refused(
-            f'{path}:1: the first line is longer than {HEAD_BYTES // 2**20} MiB; '
-            'check that the file is a table, or store the data as .npz'
+            f'{path}:1: The first line is longer than {HEAD_BYTES // 2**20} MiB. Check that '
+            'the file is a table, or store the data as .npz.'
         )
     _check_width(path, refused, 1 + max(map(line.count, b',;\t|')))
     return read_bytes(path, refused)
@@ -289,8 +296,8 @@ def _read_checked(path: str, refused: ErrorType) -> bytes:
 def _check_width(path: str, refused: ErrorType, width: int) -> None:
     if width > MAX_COLUMNS:
         raise refused(
-            f'{path}: has {width:,} columns, but the limit is {MAX_COLUMNS:,}; '
-            'store the data as .npz'
+            f'{path}: The table has {width:,} columns, but the limit is {MAX_COLUMNS:,}. '
+            'Store the data as .npz instead.'
         )
 
 
@@ -304,7 +311,9 @@ def _as_utf8(path: str, raw: bytes, refused: ErrorType) -> bytes:
         data = data.rstrip(b'\0')
         if (position := data.find(b'\0')) >= 0:
             line = 1 + data.count(b'\n', 0, position)
-            raise refused(f'{path}:{line}: contains a NUL byte; save the table as CSV in UTF-8')
+            raise refused(
+                f'{path}:{line}: The line contains a NUL byte. Save the table as CSV in UTF-8.'
+            )
     return data
 
 
@@ -319,15 +328,15 @@ def _layout(
 ) -> Layout:
     """Return the start position, column count and column names of the table."""
     if not sample:
-        raise refused(f'{path}: is empty; expected a header and at least one row')
+        raise refused(f'{path}: The file is empty. Expected a header and at least one row.')
     titles = count_title_rows(sample, expected)
     skipped = [row.cells[0] for row in sample[:titles] if not row.cells[0].startswith('sep=')]
     rows = sample[titles:]
     first = rows[0].cells
     if skipped:
         warn(
-            f'{Path(path).name}: skipped {plural(len(skipped), "title row")} '
-            f'({preview(skipped, 1)}); the table starts on line {rows[0].line}'
+            f'{Path(path).name}: Skipped {plural(len(skipped), "title row")} '
+            f'({preview(skipped, 1)}). The table starts on line {rows[0].line}.'
         )
     widest = max(filled_width(row.cells) for row in rows)
     narrowest = min((filled_width(row.cells) for row in rows[1:]), default=0)
@@ -355,7 +364,7 @@ def _decimal(path: str, cells: Iterable[str], separator: str, *, prefer_point: b
     decimal = ',' if separator == ';' and (with_commas or not prefer_point) else '.'
     example = (with_commas or ambiguous)[0]
     warn(
-        f'{Path(path).name}: the decimal separator is ambiguous; '
-        f'read {example!r} as {with_decimal_point(example, decimal)}'
+        f'{Path(path).name}: The decimal separator is ambiguous. {example!r} was read as '
+        f'{with_decimal_point(example, decimal)}.'
     )
     return decimal

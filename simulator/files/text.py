@@ -40,10 +40,10 @@ _BYTE_ORDER_MARKS = (  # UTF-32 first: its little-endian mark starts with that o
     ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), 'utf-16'),
 )
 _BINARY_FORMATS = {
-    b'PK\x03\x04': 'a ZIP archive or a spreadsheet; extract it, or save the sheet as CSV',
-    b'\xd0\xcf\x11\xe0': 'an Excel workbook; save the sheet as CSV',
-    b'\x1f\x8b': 'a gzip archive; decompress it first',
-    b'version https://git-lfs': 'a Git LFS pointer; fetch the file with `git lfs pull`',
+    b'PK\x03\x04': 'a ZIP archive or a spreadsheet. Extract it, or save the sheet as CSV',
+    b'\xd0\xcf\x11\xe0': 'an Excel workbook. Save the sheet as CSV',
+    b'\x1f\x8b': 'a gzip archive. Decompress it first',
+    b'version https://git-lfs': 'a Git LFS pointer. Fetch the file with `git lfs pull`',
 }
 _UTF8_SEQUENCE = re.compile(rb'[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}')
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
@@ -52,14 +52,16 @@ _CHUNK_BYTES = 2**20
 
 @contextmanager
 def opened(path: str, refused: ErrorType) -> Iterator[BinaryIO]:
-    """Open a file for reading, and turn I/O and memory errors into *refused*."""
+    """Open a file for binary reading, re-raising I/O and memory errors as *refused*."""
     try:
         with Path(path).open('rb') as file:
             yield file
     except OSError as error:
         raise refused(f'{path}: {error.strerror or error}') from None
     except MemoryError as error:
-        raise refused(f'{path}: does not fit into memory ({error}); use a smaller file') from None
+        raise refused(
+            f'{path}: The file does not fit in memory ({error}). Use a smaller file.'
+        ) from None
 
 
 def check_size(path: str, refused: ErrorType, limit: int) -> None:
@@ -68,8 +70,8 @@ def check_size(path: str, refused: ErrorType, limit: int) -> None:
         size = Path(path).stat().st_size
     if size > limit:
         raise refused(
-            f'{path}: is larger than {limit // 10**6:,} MB, the limit for this format; '
-            'use a smaller file'
+            f'{path}: The file is larger than {limit // 10**6:,} MB, the limit for this '
+            'format. Use a smaller file.'
         )
 
 
@@ -81,12 +83,12 @@ def read_bytes(path: str, refused: ErrorType) -> bytes:
 
 
 def read_text(path: str, refused: ErrorType) -> str:
-    """Return the text of a file in a Unicode encoding or, with a warning, in Windows-1252."""
+    """Read a Unicode text file, falling back to Windows-1252 with a warning."""
     return decoded(path, read_bytes(path, refused), refused, legacy=True)
 
 
 def unicode_encoding(raw: bytes) -> str:
-    """Return the Unicode encoding that the first bytes of a file indicate; UTF-8 by default."""
+    """Detect the Unicode encoding from the first bytes of a file, defaulting to UTF-8."""
     for marks, encoding in _BYTE_ORDER_MARKS:
         if raw.startswith(marks):
             return encoding
@@ -102,11 +104,11 @@ def check_is_text(path: str, raw: bytes, refused: ErrorType) -> None:
     """Reject common non-text formats with an error that names the format."""
     for signature, description in _BINARY_FORMATS.items():
         if raw.startswith(signature):
-            raise refused(f'{path}: expected a text file, found {description}')
+            raise refused(f'{path}: Expected a text file, found {description}.')
 
 
 def decoded(path: str, raw: bytes, refused: ErrorType, *, legacy: bool = False) -> str:
-    """Decode UTF-8, UTF-16 or UTF-32.
+    """Decode the contents of a file as UTF-8, UTF-16 or UTF-32.
 
     With *legacy*, a file without any multibyte UTF-8 sequence falls back to Windows-1252.
     """
@@ -118,11 +120,13 @@ def decoded(path: str, raw: bytes, refused: ErrorType, *, legacy: bool = False) 
         position = error.start + len(raw) - len(error.object)  # the codec may have cut off a BOM
     line = 1 + raw.count(b'\n', 0, position)
     if legacy and encoding == 'utf-8-sig' and b'\0' not in raw and not _UTF8_SEQUENCE.search(raw):
-        warn(f'{Path(path).name}: line {line} is not valid UTF-8; read the file as Windows-1252')
+        warn(
+            f'{Path(path).name}: Line {line} is not valid UTF-8. The file was read as Windows-1252.'
+        )
         return raw.decode('cp1252', errors='backslashreplace')
     raise refused(
-        f'{path}:{line}: cannot decode byte {position} ({raw[position]:#04x}); '
-        'save the file as UTF-8'
+        f'{path}:{line}: Cannot decode byte {position} ({raw[position]:#04x}). Save the file '
+        'as UTF-8.'
     )
 
 
@@ -144,14 +148,14 @@ def check_nesting(path: str, file: BinaryIO, refused: ErrorType) -> None:
         depths = depth + np.cumsum(np.where(opens, 1, -1))
         if depths.max(initial=0) > MAX_NESTING:
             raise refused(
-                f'{path}: brackets are nested more than {MAX_NESTING} levels deep; '
-                'check that the file has the expected format'
+                f'{path}: Brackets are nested more than {MAX_NESTING} levels deep. Check that '
+                'the file has the expected format.'
             )
         depth = int(depths[-1]) if len(depths) else depth
 
 
 def read_json(path: str, refused: ErrorType) -> Any:
-    """Return the contents of a JSON file. A key that appears twice in one object is rejected."""
+    """Parse a JSON file, rejecting duplicate keys with different values."""
     check_size(path, refused, MAX_JSON_BYTES)
     with opened(path, refused) as file:
         check_nesting(path, file, refused)
@@ -160,10 +164,11 @@ def read_json(path: str, refused: ErrorType) -> Any:
         return json.loads(text, object_pairs_hook=_without_duplicates)
     except json.JSONDecodeError as error:
         raise refused(
-            f'{path}:{error.lineno}: not valid JSON: {error.msg} (column {error.colno})'
+            f'{path}:{error.lineno}: The file is not valid JSON: {error.msg} (column '
+            f'{error.colno}).'
         ) from None
     except (ValueError, RecursionError) as error:
-        raise refused(f'{path}: not valid JSON: {error}') from None
+        raise refused(f'{path}: The file is not valid JSON: {error}') from None
 
 
 def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -171,5 +176,5 @@ def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(result) < len(pairs):
         for key, value in pairs:
             if value != result[key]:
-                raise ValueError(f'the key {key!r:.40} appears twice with different values')
+                raise ValueError(f'The key {key!r:.40} appears twice with different values.')
     return result

@@ -17,7 +17,10 @@ _DECLARED_ENCODING = re.compile(rb'<\?xml[^>]{0,100}encoding=["\']([\w-]+)')
 
 
 def read_xml_text(path: str, refused: ErrorType) -> str:
-    """Return the text of an XML file. Syntax errors are left to the caller's parser."""
+    """Read an XML file as text, after checking for entities and deep nesting.
+
+    Syntax errors are left to the caller's parser.
+    """
     with opened(path, refused) as file:
         complete = _check_structure(path, refused, lambda parser: parser.ParseFile(file))
     raw = read_bytes(path, refused)
@@ -35,7 +38,10 @@ def read_xml_text(path: str, refused: ErrorType) -> str:
 
 
 def _check_structure(path: str, refused: ErrorType, parse: Callable[[Any], object]) -> bool:
-    """Return whether *parse* reached the end of the document."""
+    """Reject entity declarations and deep nesting in an XML document.
+
+    Return whether *parse* reached the end of the document.
+    """
     parser = ParserCreate()
     depth = 0
 
@@ -44,8 +50,8 @@ def _check_structure(path: str, refused: ErrorType, parse: Callable[[Any], objec
         depth += 1
         if depth > MAX_NESTING:
             raise refused(
-                f'{path}:{parser.CurrentLineNumber}: elements are nested more than {MAX_NESTING} '
-                'levels deep; flatten the file'
+                f'{path}:{parser.CurrentLineNumber}: Elements are nested more than '
+                f'{MAX_NESTING} levels deep. Reduce the nesting.'
             )
 
     def end(_: str) -> None:
@@ -53,7 +59,10 @@ def _check_structure(path: str, refused: ErrorType, parse: Callable[[Any], objec
         depth -= 1
 
     def entity(*_: Any) -> NoReturn:
-        raise refused(f'{path}:{parser.CurrentLineNumber}: entities are not read; remove them')
+        raise refused(
+            f'{path}:{parser.CurrentLineNumber}: XML entities are not supported. Remove the '
+            'entity declarations.'
+        )
 
     parser.StartElementHandler = start
     parser.EndElementHandler = end

@@ -1,1 +1,1 @@
-"""Robust learning: aggregation rules and attacks, pure numpy."""
+"""Byzantine-robust aggregation rules and attacks, implemented in NumPy."""

@@ -1,4 +1,4 @@
-"""Types and block sizes that rules and attacks share."""
+"""Array types and NumPy helpers shared by aggregation rules and attacks."""
 
 from __future__ import annotations
 
@@ -51,7 +51,9 @@ def column_blocks(rows: int, columns: int, itemsize: int) -> Iterator[slice]:
 
 
 def squared_norms(vectors: Vectors) -> Vector:
-    """Return each row's squared norm, (n,). A batched product is much faster than `einsum`.
+    """Return the squared L2 norm of each row.
+
+    This uses a batched product, which is much faster than `einsum`.
 
     Examples
     --------
@@ -62,7 +64,9 @@ def squared_norms(vectors: Vectors) -> Vector:
 
 
 def mean_of(vectors: Vectors) -> Vector:
-    """Return the mean of the rows, (d,). A product with ones is faster than a sum along the axis.
+    """Return the mean of the rows.
+
+    This multiplies by a vector of ones, which is faster than a sum along the axis.
 
     Examples
     --------
@@ -76,7 +80,9 @@ def mean_of(vectors: Vectors) -> Vector:
 
 
 def stacked_rows(vectors: Sequence[Vector]) -> Vectors:
-    """Stack vectors of equal length and dtype as rows, (n, d). Faster than `numpy.stack`.
+    """Stack vectors of equal length and dtype into an array of shape (n, d).
+
+    This is faster than `numpy.stack`.
 
     Examples
     --------

@@ -13,7 +13,7 @@ __all__ = ['Closeness', 'angle', 'byzantine_share', 'distance', 'variance_to_nor
 
 
 def distance(aggregate: Vector, honest: Vectors) -> float:
-    """Return the L2 distance of an aggregate (d,) from the mean of the honest vectors (h, d).
+    """Return the L2 distance between an aggregate and the mean of the honest vectors.
 
     Examples
     --------
@@ -25,7 +25,7 @@ def distance(aggregate: Vector, honest: Vectors) -> float:
 
 
 def angle(one: Vector, other: Vector) -> float:
-    """Return the angle between two vectors in radians; nan if one is zero or not finite.
+    """Return the angle between two vectors in radians, or NaN if either is zero or not finite.
 
     Examples
     --------
@@ -39,7 +39,7 @@ def angle(one: Vector, other: Vector) -> float:
 
 
 def variance_to_norm(honest: Vectors) -> float:
-    """Return the variance-to-norm ratio E|G - E G|^2 / |E G|^2 of the honest vectors (h, d).
+    """Estimate the variance-to-norm ratio E|G - E G|^2 / |E G|^2 of the honest vectors.
 
     Both terms are unbiased estimates: the variance is divided by h - 1, and the variance of the
     sample mean is subtracted from its squared norm.
@@ -63,9 +63,10 @@ def variance_to_norm(honest: Vectors) -> float:
 
 
 class Closeness(NamedTuple):
-    """Statistics of an aggregate F relative to the honest vectors, as sums over coordinates.
+    """Statistics that compare an aggregate F with the honest vectors.
 
-    The statistics of a vector's slices therefore add up to those of the whole vector.
+    All of them are sums over coordinates, so the statistics of a vector's slices sum to those of
+    the whole vector.
 
     Attributes
     ----------
@@ -102,7 +103,7 @@ class Closeness(NamedTuple):
 
     @classmethod
     def of(cls, aggregate: Vector, honest: Vectors) -> Closeness:
-        """Measure an aggregate (d,) against the honest vectors (h, d)."""
+        """Compute the statistics of an aggregate relative to the honest vectors."""
         with np.errstate(all='ignore'):
             center = mean_of(honest)
             deviations = honest - center
@@ -120,7 +121,7 @@ class Closeness(NamedTuple):
             )
 
     def __add__(self, other: Closeness) -> Closeness:  # type: ignore[override]
-        """Return the statistics of two slices together."""
+        """Combine the statistics of two slices of the same vector."""
         return Closeness(
             self.away + other.away,
             self.inner + other.inner,
@@ -137,14 +138,14 @@ class Closeness(NamedTuple):
 
     @property
     def angle(self) -> float:
-        """The angle between F and the mean, in radians; NaN if either is zero or not finite."""
+        """The angle between the aggregate and the honest mean in radians, or NaN if undefined."""
         with np.errstate(all='ignore'):
             cosine = self.inner / np.sqrt(np.float64(self.aggregate) * self.mean)
             return float(np.arccos(np.clip(cosine, -1, 1)))
 
     @property
     def variance_to_norm(self) -> float:
-        """The variance-to-norm ratio; see the function `variance_to_norm`."""
+        """The variance-to-norm ratio of the honest vectors (see `variance_to_norm`)."""
         if self.honest < 2:
             return float('nan')
         square = self.mean - self.variance / self.honest

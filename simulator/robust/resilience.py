@@ -1,4 +1,6 @@
-"""Estimate resilience as defined by Blanchard et al., at fixed parameters over many samples.
+"""Monte Carlo estimate of Byzantine resilience, as defined by Blanchard et al.
+
+The model parameters are fixed while many mini-batches are sampled.
 
 A rule F is (alpha, f)-resilient if, whatever f Byzantine workers send, the angle between E[F] and
 the true gradient g is at most alpha < pi / 2. The definition concerns expectations, so it needs
@@ -65,7 +67,9 @@ class Resilience(NamedTuple):
 
 
 class Moments:
-    """Running sums over samples of the aggregate, in constant memory.
+    """Streaming estimator of the mean and variance of a rule's aggregate.
+
+    It keeps only running sums, so its memory does not grow with the number of samples.
 
     Parameters
     ----------
@@ -79,8 +83,8 @@ class Moments:
     >>> moments = Moments(np.array([3.0, 4.0]))
     >>> for aggregate in ([3.0, 5.0], [3.0, 7.0]):
     ...     moments.add(np.array(aggregate), np.array([[3.0, 5.0], [3.0, 3.0]]))
-    >>> found = moments.measured()
-    >>> found.distance, found.distance_error, found.norm, found.deviation
+    >>> result = moments.measured()
+    >>> result.distance, result.distance_error, result.norm, result.deviation
     (2.0, 1.0, 5.0, 1.0)
     """
 
@@ -92,7 +96,7 @@ class Moments:
         self._draws = 0
 
     def add(self, aggregate: Vector, honest: Vectors) -> None:
-        """Add one sample: the aggregate (d,) and the honest vectors (h, d)."""
+        """Add one sample, consisting of an aggregate and the honest vectors of that step."""
         with np.errstate(all='ignore'):
             error = aggregate - self._truth
             self._away += error
@@ -102,7 +106,10 @@ class Moments:
         self._draws += 1
 
     def measured(self) -> Resilience:
-        """Return the estimates. They need one sample, and the standard error needs two."""
+        """Return the resilience estimates for the samples added so far.
+
+        At least one sample is required, or two for the standard error.
+        """
         draws = self._draws
         with np.errstate(all='ignore'):
             mean = self._away / draws
@@ -153,7 +160,7 @@ def resilience(
 
     Examples
     --------
-    >>> found = resilience(
+    >>> result = resilience(
     ...     lambda rng: 5 + rng.standard_normal((9, 4)),
     ...     np.full(4, 5.0),
     ...     lambda vectors: vectors.mean(axis=0),
@@ -162,7 +169,7 @@ def resilience(
     ...     draws=100,
     ...     rng=np.random.default_rng(0),
     ... )
-    >>> found.angle > 3.0, found.distance > found.norm
+    >>> result.angle > 3.0, result.distance > result.norm
     (True, True)
     """
     moments = Moments(gradient, constant)
@@ -184,7 +191,7 @@ def attacked(
     step: int,
     memory: dict[str, Any],
 ) -> Vectors:
-    """Return the vectors (n, d) with the last f replaced by the attack.
+    """Return the vectors with the last f rows replaced by the attack's output.
 
     *memory* is the attack's state between steps.
     """

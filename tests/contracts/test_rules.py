@@ -181,7 +181,9 @@ def test_more_byzantine_nodes_than_tolerated_are_refused_with_the_numbers(label)
             assert np.isfinite(aggregate(accepted, vectors, context(vectors))).all()
         refused = RULES.read(CHOICES[label](most + 1))
         assert 'n=' in next(problems(refused, n))
-        with pytest.raises(ScenarioError, match=rf'needs n >= \df \+ \d: n=\d+, f={most + 1}'):
+        with pytest.raises(
+            ScenarioError, match=rf'requires n >= \df \+ \d.* n=\d+ and f={most + 1}'
+        ):
             aggregate(refused, vectors, context(vectors))
 
 

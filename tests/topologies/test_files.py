@@ -95,50 +95,50 @@ def test_places_of_the_file_are_kept(written):
 @pytest.mark.parametrize(
     ('name', 'text', 'said'),
     [
-        ('n.txt', 'x', r'must end in .graphml, .gml, .json, .csv, .xml'),
-        ('n.csv', b'\xff\xfe\x00', r'n.csv:1: cannot decode byte 2 \(0x00\)'),
+        ('n.txt', 'x', r'Use one of .graphml, .gml, .json, .csv, .xml'),
+        ('n.csv', b'\xff\xfe\x00', r'n\.csv:1: Cannot decode byte 2 \(0x00\)'),
         ('n.csv', '', 'is empty'),
         ('n.csv', 'source,source,target\n', "'source' appears 2 times"),
         (
             'n.csv',
             'source,target,bandwith\na,b,1\n',
-            "n.csv:2: no attribute 'bandwith'. Did you mean 'bandwidth'",
+            "n.csv:2: Unknown attribute 'bandwith'. Did you mean 'bandwidth'",
         ),
-        ('n.csv', 'source,target\na,b\nc\n', r'n.csv:3: 1 cell where the header has 2'),
-        ('n.csv', 'source,target\na,b,c\n', r'n.csv:2: 3 cells where the header has 2'),
-        ('n.csv', 'source,target\na,"b\n', 'n.csv:2: not valid CSV'),
-        ('n.csv', 'source,target\na,a\n', "n.csv:2: joins 'a' to itself"),
-        ('n.csv', 'source,target\na,b\nc,d\n', "2 components, .* include 'c', 'd'; connect"),
+        ('n.csv', 'source,target\na,b\nc\n', r'n.csv:3: Expected 2 cells .* found 1'),
+        ('n.csv', 'source,target\na,b,c\n', r'n.csv:2: Expected 2 cells .* found 3'),
+        ('n.csv', 'source,target\na,"b\n', 'n.csv:2: The row is not valid CSV'),
+        ('n.csv', 'source,target\na,a\n', "n.csv:2: The edge connects 'a' to itself"),
+        ('n.csv', 'source,target\na,b\nc,d\n', "2 components, .* include 'c', 'd'. Connect"),
         (
             'n.csv',
             'source,target,latency\na,b,fast\n',
             "n.csv:2: latency: 'fast' is not a valid time",
         ),
-        ('n.csv', 'source,target,latency\na,b,-1\n', r'latency\(=-1\) must be >= 0'),
-        ('n.csv', 'source,target,bandwidth\na,b,0\n', r'bandwidth\(=0\) must be > 0'),
-        ('n.csv', 'source,target,bandwidth\na,b,nan\n', r'bandwidth\(=nan\) must be > 0'),
-        ('n.csv', 'source,target,scale\na,b,2 Gb/s\n', r"scale\(='2 Gb/s'\) must be a number"),
+        ('n.csv', 'source,target,latency\na,b,-1\n', '`latency` must be at least 0, found -1'),
+        ('n.csv', 'source,target,bandwidth\na,b,0\n', '`bandwidth` .* greater than 0, found 0'),
+        ('n.csv', 'source,target,bandwidth\na,b,nan\n', '`bandwidth` .* than 0, found nan'),
+        ('n.csv', 'source,target,scale\na,b,2 Gb/s\n', "`scale` .* number, found '2 Gb/s'"),
         ('n.csv', 'source,target\n', 'has 0 hosts'),
         ('n.json', '{', 'not valid JSON'),
         ('n.json', '[' * 10**5, 'nested more than 100 levels'),
-        ('n.json', '[]', 'must be an object with nodes and links'),
-        ('n.json', '{"nodes": []}', 'must have a list of links'),
-        ('n.json', '{"nodes": [3], "links": []}', r'nodes\[0\]: must be an object with id'),
+        ('n.json', '[]', 'a JSON object with `nodes` and `links`'),
+        ('n.json', '{"nodes": []}', 'a list under the key `links`'),
+        ('n.json', '{"nodes": [3], "links": []}', r'nodes\[0\]: Expected an object with `id`'),
         (
             'n.json',
             '{"nodes": [{"id": 1}, {"id": 1}], "links": []}',
-            r'nodes\[1\]: duplicate node id 1',
+            r'nodes\[1\]: Duplicate node id 1',
         ),
-        ('n.json', '{"nodes": [{"id": 1}], "links": [{"source": 1}]}', r'links\[0\]: must be'),
+        ('n.json', '{"nodes": [{"id": 1}], "links": [{"source": 1}]}', r'links\[0\]: Expected'),
         (
             'n.json',
             '{"nodes": [{"id": 1}], "links": [{"source": 1, "target": 2}]}',
-            'link 1-2: there is no node 2',
+            'link 1-2: Unknown node 2.',
         ),
         ('n.json', '{"nodes": [{"id": 1, "kind": "hub"}], "links": []}', 'one of host, switch'),
         ('n.json', '{"nodes": [{"id": 1, "role": "boss"}], "links": []}', 'worker, server'),
         ('n.json', '{"nodes": [{"id": 1, "rol": "worker"}], "links": []}', "Did you mean 'role'"),
-        ('n.json', '{"nodes": [{"id": 1, "group": 1.5}], "links": []}', 'must be a whole number'),
+        ('n.json', '{"nodes": [{"id": 1, "group": 1.5}], "links": []}', 'must be an integer'),
         (
             'n.json',
             '{"nodes": [{"id": 1, "role": "server"}], "links": []}',
@@ -147,11 +147,11 @@ def test_places_of_the_file_are_kept(written):
         (
             'n.json',
             '{"nodes": [{"id": 1, "kind": "switch", "role": "worker"}], "links": []}',
-            'node 1: a switch cannot have a `role`',
+            'node 1: A switch cannot have a `role`. Remove the attribute.',
         ),
         ('n.graphml', '<graphml', 'not valid GraphML'),
         ('n.graphml', '<html></html>', 'not valid GraphML'),
-        ('n.graphml', '<!DOCTYPE x [<!ENTITY a "b">]><graphml/>', 'entities are not read'),
+        ('n.graphml', '<!DOCTYPE x [<!ENTITY a "b">]><graphml/>', 'entities are not supported'),
     ],
 )
 def test_bad_files_are_told_what_is_wrong_and_where(written, name, text, said):
@@ -165,7 +165,7 @@ def test_bad_files_are_told_what_is_wrong_and_where(written, name, text, said):
     [
         ({'workers': 4}, 'has 3 hosts, too few for 4 workers and 0 servers'),
         ({'servers': 3}, 'has 3 hosts, too few for 1 workers and 3 servers'),
-        ({'switches': ['s', 't']}, "there is no node 't'"),
+        ({'switches': ['s', 't']}, "Unknown node 't'"),
     ],
 )
 def test_roles_that_the_file_can_not_fill_are_refused(written, options, said):
@@ -176,7 +176,7 @@ def test_roles_that_the_file_can_not_fill_are_refused(written, options, said):
 def test_roles_in_the_file_must_be_those_asked_for(written):
     path = written('n.json', as_json(network()))
     assert len(file(path=path, workers=2, servers=1)) == 4
-    with pytest.raises(TopologyError, match='defines 2 workers, expected 3'):
+    with pytest.raises(TopologyError, match='Expected 3 workers, but the file defines 2'):
         file(path=path, workers=3)
 
 

@@ -74,7 +74,7 @@ def test_links_of_the_zoo_are_as_fast_as_it_says(read, name, write):
     graph = read(name, write(zoo()))
     assert seconds(graph, (0, 1, 10e6)) == pytest.approx(80e6 / 155e6)
     assert graph.edges[1, 2] == {'bandwidth': 12.5e9 / 8}  # side by side: they add up
-    assert graph.graph['merged'] == '3 edges make 2 links'
+    assert graph.graph['merged'] == 'The 3 edges in the file form 2 links.'
     assert graph.graph['sources'] == {'bandwidth': 'LinkSpeedRaw'}
     assert 'unused' not in graph.graph
     assert (graph.nodes[0]['x'], graph.nodes[0]['y']) == (10.0, 54.3)
@@ -117,7 +117,10 @@ def test_hosts_bring_their_speed_and_what_is_not_read_is_named(read):
     read = read('n.graphml', '\n'.join(nx.generate_graphml(graph)))
     assert (read.nodes[0]['speed'], read.nodes[0]['memory']) == (1e9, 2e9)
     assert 'speed' not in read.nodes[1]
-    assert read.graph['unused'] == ['links carry delay (5 ms)', 'nodes carry cores (4)']
+    assert read.graph['unused'] == [
+        'These link attributes are not used: delay (5 ms).',
+        'These node attributes are not used: cores (4).',
+    ]
 
 
 def test_a_platform_has_its_rates_and_routes(read):
@@ -126,7 +129,7 @@ def test_a_platform_has_its_rates_and_routes(read):
     assert seconds(graph, (0, 1, 1e6)) == pytest.approx(60e-6 + 1 / 40)
     assert seconds(graph, (0, 2, 1e6)) == pytest.approx(1e-3 + 1 / 125)
     assert seconds(graph, (2, 1, 1e6)) == pytest.approx(1.06e-3 + 1 / 40)
-    assert graph.graph['unused'] == ['nodes carry core (4)']
+    assert graph.graph['unused'] == ['These node attributes are not used: core (4).']
 
 
 def test_a_shared_link_is_one_for_both_directions_a_split_one_is_two(read):
@@ -139,24 +142,24 @@ def test_a_shared_link_is_one_for_both_directions_a_split_one_is_two(read):
     ('old', 'new', 'said'),
     [
         ('speed="98Mf"', 'speed="fast"', "p.xml:5: 'fast' is not a valid speed"),
-        ('speed="98Mf"', '', 'p.xml:5: <host> has no speed'),
+        ('speed="98Mf"', '', 'p.xml:5: <host> requires the attribute `speed`'),
         ('"40MBps"', '"40MBit"', "p.xml:8: '40MBit' is not a valid bandwidth"),
-        ('src="a" dst="b"', 'src="a" dst="x"', "p.xml:10: there is no host, router or zone 'x'"),
-        ('"b"><link_ctn id="one"/>', '"b"><link_ctn id="on"/>', "p.xml:10: there is no link 'on'"),
-        ('<link_ctn id="one"/></route>', '</route>', 'p.xml:10: the route crosses no link'),
+        ('src="a" dst="b"', 'src="a" dst="x"', "p.xml:10: Unknown host, router or zone 'x'"),
+        ('"b"><link_ctn id="one"/>', '"b"><link_ctn id="on"/>', "p.xml:10: Unknown link 'on'"),
+        ('<link_ctn id="one"/></route>', '</route>', 'p.xml:10: The route crosses no link'),
         (
             '<route src="a" dst="c"><link_ctn id="two"/></route>',
             '',
-            'no route from a to c; add one',
+            'No route from a to c',
         ),
-        ('SPLITDUPLEX', 'SIMPLEX', "p.xml:9: sharing_policy='SIMPLEX' must be one of"),
-        ('routing="Full"', 'routing="Magic"', "p.xml:4: routing='Magic' must be Full"),
-        ('<zone', '<cluster id="x"/><zone', 'p.xml:4: <cluster> has no radical'),
-        ('</platform>', '', 'p.xml:15: not valid XML'),
+        ('SPLITDUPLEX', 'SIMPLEX', "p.xml:9: `sharing_policy` must be one of .* 'SIMPLEX'"),
+        ('routing="Full"', 'routing="Magic"', "p.xml:4: `routing` must be Full.* 'Magic'"),
+        ('<zone', '<cluster id="x"/><zone', 'p.xml:4: <cluster> requires .* `radical`'),
+        ('</platform>', '', 'p.xml:15: The file is not valid XML'),
         (
             '<!DOCTYPE platform SYSTEM "https://simgrid.org/simgrid.dtd">',
             '<!DOCTYPE a [<!ENTITY b "c">]>',
-            'entities are not read',
+            'entities are not supported',
         ),
     ],
 )
@@ -168,5 +171,7 @@ def test_platforms_that_are_not_understood_are_told_by_line(read, old, new, said
 
 def test_wrong_numbers_in_graphml_are_told_by_line(read):
     text = '\n'.join(nx.generate_graphml(nx.Graph([(0, 1, {'latency': 0.5})])))
-    with pytest.raises(TopologyError, match=r"n.graphml:\d+: not valid GraphML: .*'0.x'"):
+    with pytest.raises(
+        TopologyError, match=r"n.graphml:\d+: The file is not valid GraphML: .*'0.x'"
+    ):
         read('n.graphml', text.replace('0.5', '0.x'))

@@ -52,7 +52,7 @@ def test_a_city_of_one_s_own_says_where_it_is():
     named = wide_area(workers=2, cities=['London', {'Gotham': [*CITIES['New York']]}])
     assert named.edges[2, 3] == known.edges[2, 3]
     assert named.nodes[3]['city'] == 'Gotham'
-    with pytest.raises(TopologyError, match=r'or give its latitude.*\[\{Gotham: \['):
+    with pytest.raises(TopologyError, match=r'specify its latitude.*\[\{Gotham: \['):
         wide_area(workers=2, cities=['London', 'Gotham'])
 
 
@@ -85,12 +85,12 @@ def test_by_default_there_is_a_city_for_each_worker_while_there_are_any():
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ({'cities': ['Pariss']}, "no city 'Pariss'. Did you mean 'Paris'"),
-        ({'cities': ['Paris', 'Paris']}, 'has a duplicate'),
-        ({'cities': []}, r'expected 1\.\.3'),
-        ({'cities': list(CITIES)[:4]}, r'1\.\.3 cities, at most one per worker, found 4'),
+        ({'cities': ['Pariss']}, "Unknown city 'Pariss'. Did you mean 'Paris'"),
+        ({'cities': ['Paris', 'Paris']}, 'must not contain duplicates'),
+        ({'cities': []}, 'Expected 1 to 3'),
+        ({'cities': list(CITIES)[:4]}, '1 to 3 cities, at most one per worker, found 4'),
         ({'server_city': 'Paris'}, 'requires at least one server'),
-        ({'servers': 1, 'server_city': 'Atlantis'}, "no city 'Atlantis'"),
+        ({'servers': 1, 'server_city': 'Atlantis'}, "Unknown city 'Atlantis'"),
     ],
 )
 def test_cities_that_make_no_sense_are_refused(options, said):

@@ -71,5 +71,5 @@ def test_a_shape_that_does_not_hold_the_hosts_is_refused(kind, shape):
 
 
 def test_a_hypercube_needs_a_power_of_two():
-    with pytest.raises(TopologyError, match='= 12 must be a power of two, such as 8 or 16'):
+    with pytest.raises(TopologyError, match=r'power of two, such as 8 or 16, .* = 12'):
         hypercube(workers=11, servers=1)

@@ -39,7 +39,7 @@ def test_no_regular_graph_where_there_is_none(kind, hosts, degree):
 
 
 def test_what_is_hardly_ever_connected_is_given_up():
-    with pytest.raises(TopologyError, match='none of 100 random graphs over 100 hosts'):
+    with pytest.raises(TopologyError, match='with 100 hosts was found in 100 random'):
         random_regular(rng(), workers=100, degree=1)
 
 
@@ -96,9 +96,9 @@ def test_every_pair_is_equally_likely():
 
 
 def test_too_few_links_to_connect_are_given_up_with_the_threshold():
-    with pytest.raises(TopologyError, match=r'should be well above ln\(n\)/n = 0.0461'):
+    with pytest.raises(TopologyError, match=r'to well above ln\(n\)/n = 0\.0461\.'):
         erdos_renyi(rng(), workers=100, probability=0.001)
-    with pytest.raises(TopologyError, match='none of 100'):
+    with pytest.raises(TopologyError, match='in 100 random samples'):
         erdos_renyi(rng(), workers=10, probability=0.0)
 
 
@@ -113,7 +113,9 @@ def test_a_small_world_keeps_its_number_of_links(seed, hosts, neighbours, rewiri
 
 @pytest.mark.parametrize('neighbours', [3, 10, 12])
 def test_a_small_world_refuses_neighbourhoods_that_do_not_fit(neighbours):
-    with pytest.raises(TopologyError, match='must be even and below the 10 hosts'):
+    with pytest.raises(
+        TopologyError, match=r'must be even and less than the number of hosts \(10\)'
+    ):
         small_world(rng(), workers=10, neighbours=neighbours)
 
 

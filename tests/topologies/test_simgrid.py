@@ -183,7 +183,7 @@ def test_a_cluster_zone_is_built_from_cabinets_and_host_links(read):
 
 
 def test_a_large_platform_is_reduced_to_the_workers(read):
-    with pytest.raises(TopologyError, match=r'at most 1,024 hosts .* set `workers`'):
+    with pytest.raises(TopologyError, match=r'at most 1,024 hosts .* Set `workers`'):
         read(cluster(2000))
     assert len(read(cluster(2000), workers=2)) == 6
 
@@ -193,19 +193,19 @@ def test_a_large_platform_is_reduced_to_the_workers(read):
     [
         (zone(HOSTS, routing='Vivaldi'), 'Vivaldi coordinates are not modeled'),
         (zone(link('air', more='sharing_policy="WIFI"')), 'Wi-Fi networks are not modeled'),
-        (zone('<host id="a" speed="1Gf"><disk id="d"/></host>'), 'disks are not modeled'),
+        (zone('<host id="a" speed="1Gf"><disk id="d"/></host>'), 'Disks are not modeled'),
         (
             zone('<host id="a" speed="1Gf" pstate="2"/>'),
-            "pstate='2' must be an integer from 0 to 0",
+            "`pstate` .* from 0 to 0, found '2'",
         ),
-        (zone(HOSTS, HOSTS), "the id 'a' is used twice"),
-        (zone(HOSTS, routing='None'), 'there is no route from a to b'),
+        (zone(HOSTS, HOSTS), "Duplicate id 'a'"),
+        (zone(HOSTS, routing='None'), 'No route from a to b'),
         (zone('<host id="a" speed="1Gf" speed_file="no.txt"/>'), 'no.txt does not exist'),
         (
             cluster(5, 'topology="TORUS" topo_parameters="2,2"'),
-            'describes 4 hosts, but radical lists 5',
+            'describes 4 hosts, but `radical` lists 5',
         ),
-        (cluster(10**9), 'at most 100,000 hosts'),
+        (cluster(10**9), 'limit of 100,000 hosts'),
     ],
 )
 def test_what_is_not_modeled_or_invalid_is_rejected_by_name(read, body, message):

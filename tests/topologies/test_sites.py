@@ -33,5 +33,5 @@ def test_hosts_are_grouped_by_site_and_servers_take_turns():
 
 
 def test_too_many_gpus_are_rejected_before_building():
-    with pytest.raises(TopologyError, match=r'nodes.* must be at most'):
+    with pytest.raises(TopologyError, match=r'nodes, but the limit is'):
         multi_site(sites=100, gpus_per_site=10_000)

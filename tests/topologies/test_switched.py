@@ -24,9 +24,9 @@ def test_every_host_of_a_star_has_one_link(workers, servers):
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ({'workers': 0}, r'star: workers\(=0\) must be >= 1'),
-        ({'workers': 3, 'servers': -1}, r'servers\(=-1\)'),
-        ({'workers': 250_000}, r'nodes\(=250001\) must be at most 250000'),
+        ({'workers': 0}, 'star: `workers` must be at least 1, found 0'),
+        ({'workers': 3, 'servers': -1}, '`servers` .* found -1'),
+        ({'workers': 250_000}, '250,001 nodes, but the limit is 250,000'),
     ],
 )
 def test_a_star_refuses_absurd_counts(options, said):

@@ -48,26 +48,26 @@ def test_speeds_in_labels(label, speed):
 def test_a_label_gives_the_speed_unless_there_is_a_number(read):
     graph, warnings = read(JUNCTION)
     assert (graph.edges[0, 2], graph.edges[2, 3]) == ({'bandwidth': 45e6 / 8}, {'bandwidth': 1000})
-    assert "took the bandwidth of 1 link from labels ('45 Mbps DS-3')" in warnings
-    assert 'no bandwidth for 1 of 3 links; used `cluster.link.bandwidth`' in warnings
+    assert "bandwidth of 1 link was read from labels ('45 Mbps DS-3')" in warnings
+    assert 'bandwidth is missing for 1 of 3 links. `cluster.link.bandwidth`' in warnings
     assert 'dropped 1 edge from a node to itself' in warnings
 
 
 def test_junctions_and_external_networks_are_not_workers(read):
     graph, warnings = read(JUNCTION)
     assert workers(graph) == ['Northgate', 'Southgate']
-    assert 'are switches, not workers (2 nodes)' in warnings
+    assert '(2 nodes) are treated as switches, not workers' in warnings
 
 
 @pytest.mark.parametrize('name', ['Upstream', '3'])
 def test_switches_named_by_label_or_id_replace_the_default(read, name):
     graph, warnings = read(JUNCTION, switches=[name])
     assert workers(graph) == ['Northgate', 'Southgate', 'None']
-    assert "count as hosts (ids '2')" in warnings
+    assert "as hosts (ids '2')." in warnings
 
 
 def test_stray_nodes_are_named_and_can_be_dropped(read):
-    with pytest.raises(TopologyError, match=r"not include 'Island'; .* `largest_component: true`"):
+    with pytest.raises(TopologyError, match=r"not include 'Island'.* `largest_component: true`"):
         read(ISLAND, workers=2)
     graph, warnings = read(ISLAND, largest_component=True)
     assert workers(graph) == ['North', 'South']

@@ -15,7 +15,7 @@ __all__ = ['profile_files', 'simgrid']
 
 
 def simgrid(path: str, hosts: int | None = None) -> RawGraph:
-    """Return the hosts, links, routes and profiles of a platform.
+    """Read a SimGrid platform file into a graph with fixed routes and profiles.
 
     Parameters
     ----------

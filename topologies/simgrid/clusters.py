@@ -17,7 +17,10 @@ __all__ = ['StarZone', 'add_cabinet', 'add_cluster']
 
 @dataclass(eq=False)
 class StarZone(Zone):
-    """A flat cluster with private host links to an optional backbone. Routers attach directly."""
+    """A flat cluster in which each host has a private link to an optional backbone.
+
+    Routers attach to the backbone directly.
+    """
 
     up: dict[str, Hops] = field(default_factory=dict)
     down: dict[str, Hops] = field(default_factory=dict)
@@ -31,7 +34,10 @@ class StarZone(Zone):
 
 
 class _Structured(Zone):
-    """A cluster with a regular topology. Links are created when a route first crosses them."""
+    """Base class of clusters with a torus, fat-tree or dragonfly topology.
+
+    Links are created when a route first crosses them.
+    """
 
     def __init__(self, element: Element, platform: Platform, hosts: list[str]):
         super().__init__(element, element['id'])
@@ -45,7 +51,8 @@ class _Structured(Zone):
         ]
         if (size := self.size()) != len(hosts):
             raise element.error(
-                f'topo_parameters describes {size} hosts, but radical lists {len(hosts)}'
+                f'`topo_parameters` describes {size} hosts, but `radical` lists {len(hosts)}. '
+                'Both must specify the same number.'
             )
 
     def size(self) -> int:
@@ -57,15 +64,21 @@ class _Structured(Zone):
         raise NotImplementedError
 
     def segments(self, source: str, target: str) -> list[Segment]:
-        """Return the topology's route. As in SimGrid, the router is reached without any link."""
+        """Return the route between two members of the cluster.
+
+        As in SimGrid, the route to or from the cluster's router crosses no link.
+        """
         if source in self._ranks and target in self._ranks:
             hops = tuple(self.hops(self._ranks[source], self._ranks[target]))
             return [Segment(source, hops, target)]
-        warn(f'cluster {self.name}: as in SimGrid, its hosts reach its router without any link')
+        warn(
+            f"cluster {self.name}: As in SimGrid, traffic between the hosts and the cluster's "
+            'router crosses no link.'
+        )
         return [Segment(source, (), target)]
 
     def cross(self, key: tuple[Hashable, ...], *, down: bool, cables: int = 1) -> int:
-        """Return the hop over the link that *key* identifies."""
+        """Return the hop over the link identified by *key*, creating the link on first use."""
         if key not in self._numbers:
             self._numbers[key] = self._platform.add_link(
                 self.element, f'{self.name} {key}', cables * self._bandwidth, self._latency,
@@ -74,7 +87,7 @@ class _Structured(Zone):
         return self._platform.hop(self._numbers[key], down=down)
 
     def limiter(self, *node: Hashable) -> Iterator[int]:
-        """Yield the link that limits all traffic through a node, if the cluster has limiters."""
+        """Yield the hop over a node's limiter link, which caps its total traffic, if it has one."""
         if self._limit:
             key = ('limiter', *node)
             if key not in self._numbers:
@@ -86,11 +99,11 @@ class _Structured(Zone):
 
 
 class _Torus(_Structured):
-    """Dimension-order routing, the shorter way around each ring."""
+    """A torus cluster with dimension-order routing in the shorter direction of each ring."""
 
     def size(self) -> int:
         if len(self.parameters) != 1:
-            raise self.element.error('a torus needs topo_parameters such as "3,2,2"')
+            raise self.element.error('A torus requires `topo_parameters` such as "3,2,2".')
         return prod(self.parameters[0])
 
     def hops(self, source: int, target: int) -> Iterator[int]:
@@ -111,12 +124,17 @@ class _Torus(_Structured):
 
 
 class _FatTree(_Structured):
-    """Destination-mod-k routing. A node's label has one digit per level."""
+    """A fat-tree cluster with destination-mod-k routing.
+
+    A node's label has one digit per level.
+    """
 
     def size(self) -> int:
         levels, *lists = self.parameters
         if len(lists) != 3 or any([len(values)] != levels for values in lists):
-            raise self.element.error('a fat tree needs topo_parameters such as "2;4,4;1,2;1,2"')
+            raise self.element.error(
+                'A fat tree requires `topo_parameters` such as "2;4,4;1,2;1,2".'
+            )
         return prod(lists[0])
 
     def hops(self, source: int, target: int) -> Iterator[int]:
@@ -139,14 +157,22 @@ class _FatTree(_Structured):
 
 
 class _Dragonfly(_Structured):
-    """Minimal routing over (group, chassis, blade). Router g of a group links to group g."""
+    """A dragonfly cluster with minimal routing over groups, chassis and blades.
+
+    Router g of each group links to group g.
+    """
 
     def size(self) -> int:
         if [len(values) for values in self.parameters] != [2, 2, 2, 1]:
-            raise self.element.error('a dragonfly needs topo_parameters such as "3,4;4,3;5,1;2"')
+            raise self.element.error(
+                'A dragonfly requires `topo_parameters` such as "3,4;4,3;5,1;2".'
+            )
         groups, chassis, blades, nodes = (values[0] for values in self.parameters)
         if groups > chassis * blades:
-            raise self.element.error('a dragonfly cannot have more groups than routers per group')
+            raise self.element.error(
+                f'A dragonfly cannot have more groups than routers per group, found {groups} '
+                f'groups and {chassis * blades} routers per group.'
+            )
         return groups * chassis * blades * nodes
 
     def hops(self, source: int, target: int) -> Iterator[int]:
@@ -168,7 +194,7 @@ class _Dragonfly(_Structured):
         yield from self.limiter(target)
 
     def _within_group(self, router: list[int], goal: list[int]) -> Iterator[int]:
-        """Move *router* to the goal's blade, then to its chassis."""
+        """Yield the hops from *router* to *goal* within a group, updating *router* in place."""
         for axis in (2, 1):
             if router[axis] != goal[axis]:
                 yield from self.limiter(*router)
@@ -194,7 +220,9 @@ def add_cluster(platform: Platform, element: Element, parent: Zone) -> None:
     elif topology in _TOPOLOGIES:
         zone = _TOPOLOGIES[topology](element, platform, list(hosts))
     else:
-        raise element.error(f'topology={topology!r} must be one of FLAT, {", ".join(_TOPOLOGIES)}')
+        raise element.error(
+            f'`topology` must be one of FLAT, {", ".join(_TOPOLOGIES)}, found {topology!r}.'
+        )
     platform.add_point(element, name, parent)
     platform.zones[name] = zone
     _add_hosts(platform, element, zone, hosts)
@@ -250,15 +278,15 @@ def _limit(element: Element) -> float:
 
 
 def _host_names(platform: Platform, element: Element) -> dict[str, int]:
-    """Expand a radical such as ``0-3,7`` into host names and their numbers."""
+    """Expand a `radical` attribute such as ``0-3,7`` into host names and their numbers."""
     numbers: list[int] = []
     for part in element['radical'].split(','):
         match = re.fullmatch(r'\s*(\d{1,9})\s*(?:-\s*(\d{1,9})\s*)?', part)
         span = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
         if not span:
-            raise element.error(f'radical: expected ranges such as 0-3,7, found {part!r:.40}')
+            raise element.error(f'`radical` must list ranges such as 0-3,7, found {part!r:.40}.')
         if len(platform.hosts) + len(numbers) + len(span) > MAX_NODES:
-            raise element.error(f'a platform may have at most {MAX_NODES:,} hosts')
+            raise element.error(f'The platform exceeds the limit of {MAX_NODES:,} hosts.')
         numbers += span
     return {f'{element.get("prefix")}{n}{element.get("suffix")}': n for n in numbers}
 
@@ -266,7 +294,9 @@ def _host_names(platform: Platform, element: Element) -> dict[str, int]:
 def _integers(element: Element, text: str) -> list[int]:
     words = [word.strip() for word in text.split(',')]
     if not all(re.fullmatch(r'[1-9]\d{0,8}', word) for word in words):
-        raise element.error(f'topo_parameters: expected positive integers, found {text!r:.40}')
+        raise element.error(
+            f'`topo_parameters` must contain positive integers, found {text!r:.40}.'
+        )
     return [int(word) for word in words]
 
 

@@ -56,15 +56,15 @@ class Element:
 
     def __getitem__(self, name: str) -> str:
         if not self.attributes.get(name, '').strip():
-            raise self.error(f'<{self.tag}> has no {name}')
+            raise self.error(f'<{self.tag}> requires the attribute `{name}`.')
         return self.attributes[name].strip()
 
     def get(self, name: str, default: str = '') -> str:
-        """Return an optional attribute."""
+        """Return the value of an attribute, or *default* if it is missing or empty."""
         return self.attributes.get(name, '').strip() or default
 
     def error(self, message: str) -> TopologyError:
-        """Return an error located at this element."""
+        """Return a `TopologyError` whose message starts with this element's file and line."""
         return TopologyError(f'{self.place}: {message}')
 
     def quantity(self, kind: str, text: str) -> float:
@@ -74,7 +74,7 @@ class Element:
             value = float(Decimal(match[1]) * _UNITS[kind].get(match[2], 1))
             if value < inf and (value > 0 or kind == 'latency'):
                 return value
-        raise self.error(f'{text!r} is not a valid {kind}; write it like {_EXAMPLES[kind]}')
+        raise self.error(f'{text!r} is not a valid {kind}. Use a value such as {_EXAMPLES[kind]}.')
 
     def speed(self) -> float:
         """Return a host's speed in its initial power state."""
@@ -82,7 +82,9 @@ class Element:
         state = self.get('pstate', '0')
         whole = re.fullmatch(r'(\d{1,9})(\.0*)?', state)
         if not whole or int(whole[1]) >= len(speeds):
-            raise self.error(f'pstate={state!r} must be an integer from 0 to {len(speeds) - 1}')
+            raise self.error(
+                f'`pstate` must be an integer from 0 to {len(speeds) - 1}, found {state!r}.'
+            )
         return self.quantity('speed', speeds[int(whole[1])])
 
 
@@ -107,8 +109,10 @@ def read_elements(path: str) -> Element:
     try:
         parser.Parse(text, True)
     except ExpatError as error:
-        raise TopologyError(f'{path}:{error.lineno}: not valid XML ({error})') from None
+        raise TopologyError(
+            f'{path}:{error.lineno}: The file is not valid XML ({error}).'
+        ) from None
     [root] = stack[0].children
     if root.tag != 'platform':
-        raise root.error(f'expected a SimGrid <platform>, found <{root.tag}>')
+        raise root.error(f'Expected a SimGrid <platform> element, found <{root.tag}>.')
     return root

@@ -35,12 +35,15 @@ KEEP_IDLE_HOSTS = 128
 
 
 def platform_graph(path: str, platform: Platform, used_hosts: int | None) -> RawGraph:
-    """Return the graph of a platform's hosts and of the links on the routes between them."""
+    """Convert a SimGrid platform into a graph of its hosts and the links on their routes."""
     name = Path(path).name
     hosts = _routed_hosts(path, platform, used_hosts)
     routes = _all_routes(path, platform, hosts)
     if any(isinstance(zone, TableZone) and zone.chained for zone in platform.zones.values()):
-        warn(f'{name}: Full routing lacks some routes; chained the declared ones through routers')
+        warn(
+            f'{name}: Some routes are missing in a zone with Full routing. They were built by '
+            'chaining the declared routes through routers.'
+        )
     routes = _with_private_fatpipes(path, platform, routes)
     lengths = np.fromiter(map(len, routes), np.int64, len(routes))
     hops = np.fromiter(chain.from_iterable(routes), np.int64)
@@ -64,18 +67,21 @@ def platform_graph(path: str, platform: Platform, used_hosts: int | None) -> Raw
 def _routed_hosts(path: str, platform: Platform, used: int | None) -> list[str]:
     hosts = list(platform.hosts)
     if used is not None and len(hosts) > max(used, KEEP_IDLE_HOSTS):
-        warn(f'{Path(path).name}: kept the first {used:,} of {len(hosts):,} hosts')
+        warn(f'{Path(path).name}: Only the first {used:,} of {len(hosts):,} hosts were kept.')
         hosts = hosts[:used]
     if len(hosts) > MAX_ROUTED_HOSTS:
         raise TopologyError(
-            f'{path}: a run can use at most {MAX_ROUTED_HOSTS:,} hosts of a SimGrid platform, '
-            f'not {len(hosts):,}; set `workers` to use the first ones'
+            f'{path}: A run can use at most {MAX_ROUTED_HOSTS:,} hosts of a SimGrid platform, '
+            f'found {len(hosts):,}. Set `workers` to use only the first hosts.'
         )
     return hosts
 
 
 def _all_routes(path: str, platform: Platform, hosts: list[str]) -> list[Hops]:
-    """Return the route of each ordered pair of hosts, after estimating their size from a sample."""
+    """Compute the route between every ordered pair of hosts.
+
+    The total size is first estimated from a sample, and rejected if it exceeds `MAX_HOPS`.
+    """
     pairs = len(hosts) * (len(hosts) - 1)
     stride = _SAMPLE_STRIDE if pairs > 10 * _SAMPLE_STRIDE else 1
     sample = [
@@ -83,8 +89,8 @@ def _all_routes(path: str, platform: Platform, hosts: list[str]) -> list[Hops]:
     ]
     if stride * sum(map(len, sample)) > MAX_HOPS:
         raise TopologyError(
-            f'{path}: the routes between {len(hosts):,} hosts cross more than {MAX_HOPS:,} '
-            'links in total; set `workers` to use fewer hosts'
+            f'{path}: The routes between {len(hosts):,} hosts cross more than {MAX_HOPS:,} '
+            'links in total. Set `workers` to use fewer hosts.'
         )
     if stride == 1:
         return sample
@@ -96,10 +102,12 @@ def _route(path: str, platform: Platform, source: str, target: str) -> Hops:
         hops = platform.route(source, target)
     except RecursionError:
         raise TopologyError(
-            f'{path}: the route from {source} to {target} loops; check the bypass routes'
+            f'{path}: The route from {source} to {target} contains a loop. Check the bypass routes.'
         ) from None
     if not hops:
-        raise TopologyError(f'{path}: the route from {source} to {target} crosses no link')
+        raise TopologyError(
+            f'{path}: The route from {source} to {target} crosses no link. Add a link between them.'
+        )
     return _without_repeats(hops)
 
 
@@ -109,7 +117,7 @@ def _without_repeats(hops: Hops) -> Hops:
         return hops
     kept = tuple(hop for i, hop in enumerate(hops) if not i or hop // 2 != hops[i - 1] // 2)
     if len(kept) < len(hops):
-        warn('some SimGrid routes list a link twice in a row; it is crossed once')
+        warn('Some SimGrid routes list a link twice in a row. Such a link is crossed only once.')
     return kept
 
 
@@ -135,8 +143,8 @@ def _with_private_fatpipes(path: str, platform: Platform, routes: list[Hops]) ->
         if key not in copies:
             if 2 * len(copies) > MAX_NODES:
                 raise TopologyError(
-                    f'{path}: too many routes are limited by FATPIPE links; '
-                    'set `workers` to use fewer hosts'
+                    f'{path}: Too many routes are limited by FATPIPE links. Set `workers` to '
+                    'use fewer hosts.'
                 )
             name = f'{link.name} (route {route})' if is_private else link.name
             bandwidth = link.bandwidth * (1 if is_private else len(routes))
@@ -152,7 +160,10 @@ def _with_private_fatpipes(path: str, platform: Platform, routes: list[Hops]) ->
 
 
 def _node_sequences(hosts: int, lengths: Integers, hops: Integers) -> tuple[Integers, Integers]:
-    """Return the routes as nodes: the source, both ends of each link, and the target."""
+    """Convert routes from sequences of hops to sequences of graph nodes.
+
+    A route consists of its source, both ends of each link, and its target.
+    """
     offsets = np.concatenate([[0], np.cumsum(2 * lengths + 2)])
     nodes = np.empty(offsets[-1], np.int64)
     nodes[offsets[:-1]], nodes[offsets[1:] - 1] = np.nonzero(~np.eye(hosts, dtype=bool))
@@ -163,7 +174,10 @@ def _node_sequences(hosts: int, lengths: Integers, hops: Integers) -> tuple[Inte
 
 
 def _joints(path: str, names: list[Hashable], peaks: list[float], nodes: Integers) -> list[RawEdge]:
-    """Return connector edges between consecutive links and hosts, sized not to be bottlenecks."""
+    """Return the zero-latency edges that connect consecutive links and hosts on the routes.
+
+    Their bandwidth is high enough that they are never the bottleneck.
+    """
     hosts = len(names) - 2 * len(peaks)
     capacity = np.concatenate([np.zeros(hosts), np.repeat(peaks, 2)])
     before, after = nodes[::2], nodes[1::2]
@@ -188,7 +202,7 @@ def _peak(platform: Platform, link: Link) -> float:
 def _profiles(
     name: str, platform: Platform, hosts: list[str], links: list[Link]
 ) -> list[RawProfile]:
-    """Return the profiles that apply, attached to their hosts and links."""
+    """Return the supported profiles of the given hosts and links, with their graph nodes set."""
     owners: list[tuple[str, tuple[str, ...], list[RawProfile]]]
     owners = [(host, (host,), platform.host_profiles.get(host, [])) for host in hosts]
     owners += [
@@ -204,11 +218,14 @@ def _profiles(
                 applied.append(profile._replace(nodes=nodes))
     if applied:
         warn(
-            f'{name}: applied {plural(len(applied), "profile")} of speed, bandwidth or state as '
-            'faults; predictions assume the nominal values'
+            f'{name}: Applied {plural(len(applied), "profile")} of speed, bandwidth or state '
+            'as faults. Predictions assume the nominal values.'
         )
     if skipped:
-        warn(f'{name}: latency profiles are not modeled; {preview(skipped)} keep their latency')
+        warn(
+            f'{name}: Latency profiles are not modeled. The latency of {preview(skipped)} '
+            'stays constant.'
+        )
     return applied
 
 

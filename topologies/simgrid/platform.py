@@ -19,10 +19,10 @@ _ROUTES = {'route', 'zoneRoute', 'ASroute'}
 _BYPASSES = {'bypassRoute', 'bypassZoneRoute', 'bypassASroute'}
 _IGNORED = {'prop', 'config', 'actor', 'process'}
 _NOT_MODELED = {
-    'disk': 'disks',
-    'storage': 'disks',
-    'storage_type': 'disks',
-    'mount': 'disks',
+    'disk': 'Disks',
+    'storage': 'Disks',
+    'storage_type': 'Disks',
+    'mount': 'Disks',
     'peer': 'Vivaldi coordinates',
     'vivaldi': 'Vivaldi coordinates',
     'wifi': 'Wi-Fi networks',
@@ -44,7 +44,7 @@ def read_platform(path: str) -> Platform:
     _screen(root, ignored)
     if ignored:
         listing = ', '.join(f'{count} <{tag}>' for tag, count in sorted(ignored.items()))
-        warn(f'{Path(path).name}: ignored {listing}')
+        warn(f'{Path(path).name}: Ignored these elements: {listing}.')
     return _Builder(Path(path).parent).build(root)
 
 
@@ -57,14 +57,17 @@ def _screen(element: Element, ignored: Counter[str]) -> None:
         for word in (child.tag, child.get('routing').lower(), child.get('sharing_policy').lower()):
             if word in _NOT_MODELED:
                 raise child.error(
-                    f'{_NOT_MODELED[word]} are not modeled; remove this <{child.tag}>, or '
-                    'describe the platform with hosts and wired links only'
+                    f'{_NOT_MODELED[word]} are not modeled. Remove this <{child.tag}>, or '
+                    'describe the platform with hosts and wired links only.'
                 )
         _screen(child, ignored)
 
 
 class _Builder:
-    """Declares hosts, links and zones first, then the routes and traces that refer to them."""
+    """Builder that converts the XML elements of a platform file into a `Platform`.
+
+    It adds hosts, links and zones first, then the routes and traces that refer to them.
+    """
 
     def __init__(self, folder: Path):
         self._folder = folder
@@ -115,7 +118,9 @@ class _Builder:
             case 'trace':
                 self._traces[element['id']] = element
             case _:
-                raise element.error(f'<{element.tag}> is not supported here; remove or inline it')
+                raise element.error(
+                    f'<{element.tag}> is not supported here. Remove it or inline its contents.'
+                )
 
     def _add_host(self, element: Element, zone: Zone) -> None:
         name = element['id']
@@ -154,14 +159,14 @@ class _Builder:
     def _connect_trace(self, element: Element) -> None:
         kind = element.get('kind', 'HOST_AVAIL')
         if kind not in _TRACE_KINDS:
-            raise element.error(f'kind={kind!r} must be one of {", ".join(_TRACE_KINDS)}')
+            raise element.error(f'`kind` must be one of {", ".join(_TRACE_KINDS)}, found {kind!r}.')
         owner, quantity = _TRACE_KINDS[kind]
         platform = self._platform
         name = element['element']
         if name not in (platform.hosts if owner == 'host' else platform.link_numbers):
-            raise element.error(f'there is no {owner} {name!r}')
+            raise element.error(f'Unknown {owner} {name!r}.')
         if (trace := self._traces.get(element['trace'])) is None:
-            raise element.error(f'there is no trace {element["trace"]!r}')
+            raise element.error(f'Unknown trace {element["trace"]!r}.')
         periodicity = trace.get('periodicity', '0')
         period = 0.0 if periodicity.startswith('-') else trace.quantity('latency', periodicity)
         if trace.get('file'):
@@ -190,7 +195,7 @@ class _Builder:
             if child.tag == 'link_ctn'
         )
         if not hops and element.tag == 'route':
-            raise element.error('the route crosses no link; name one')
+            raise element.error('The route crosses no link. Add a <link_ctn> element.')
         start = self._gateway(element, source, 'gw_src')
         end = self._gateway(element, target, 'gw_dst')
         if element.tag in _BYPASSES:
@@ -198,9 +203,11 @@ class _Builder:
             return
         for name in (source, target):
             if platform.lineage[name][-2] != zone.name:
-                raise element.error(f'{name!r} is not a direct member of zone {zone.name!r}')
+                raise element.error(f'{name!r} is not a direct member of zone {zone.name!r}.')
         if not isinstance(zone, TableZone):
-            raise element.error('routes need a zone with Full, Floyd or Dijkstra routing')
+            raise element.error(
+                'Routes can only be declared in a zone with Full, Floyd or Dijkstra routing.'
+            )
         zone.table[source][target] = Segment(start, hops, end)
         if element.get('symmetrical', 'YES').upper() != 'NO':
             zone.table[target].setdefault(source, Segment(end, platform.reverse(hops), start))
@@ -208,8 +215,8 @@ class _Builder:
     def _point(self, element: Element, attribute: str) -> str:
         name = element[attribute]
         if name not in self._platform.lineage:
-            suggestion = resembling(name, self._platform.lineage)
-            raise element.error(f'there is no host, router or zone {name!r}{suggestion}')
+            suggestion = resembling(name, self._platform.lineage) or '.'
+            raise element.error(f'Unknown host, router or zone {name!r}{suggestion}')
         return name
 
     def _gateway(self, element: Element, member: str, attribute: str) -> str:
@@ -221,7 +228,9 @@ class _Builder:
             return zones[member].gateway
         gateway = self._point(element, attribute)
         if gateway in zones or member not in self._platform.lineage[gateway]:
-            raise element.error(f'{attribute}={gateway!r} must be a host or router in {member!r}')
+            raise element.error(
+                f'`{attribute}` must be a host or router in {member!r}, found {gateway!r}.'
+            )
         return gateway
 
     def _hop(self, element: Element, name: str, direction: str) -> int:
@@ -229,7 +238,7 @@ class _Builder:
         if name not in numbers and name.endswith(('_UP', '_DOWN')):
             name, _, direction = name.rpartition('_')
         if name not in numbers:
-            raise element.error(f'there is no link {name!r}{resembling(name, numbers)}')
+            raise element.error(f'Unknown link {name!r}{resembling(name, numbers) or "."}')
         return self._platform.hop(numbers[name], down=direction.upper() == 'DOWN')
 
 
@@ -242,11 +251,12 @@ def _new_zone(element: Element) -> Zone:
     if routing == 'none':
         return Zone(element, element['id'])
     raise element.error(
-        f'routing={element["routing"]!r} must be Full, Floyd, Dijkstra, DijkstraCache or Cluster'
+        '`routing` must be Full, Floyd, Dijkstra, DijkstraCache or Cluster, found '
+        f'{element["routing"]!r}.'
     )
 
 
 def _star(element: Element, zone: Zone) -> StarZone:
     if not isinstance(zone, StarZone):
-        raise element.error(f'<{element.tag}> needs a zone with routing="Cluster"')
+        raise element.error(f'<{element.tag}> requires a zone with routing="Cluster".')
     return zone

@@ -26,7 +26,10 @@ MAX_PROFILE_BYTES = 20_000_000
 
 
 def profile_files(path: Path) -> list[Path]:
-    """Return the profile files that a platform refers to; none if it cannot be parsed."""
+    """Return the paths of the profile files that a platform file refers to.
+
+    The list is empty if the platform file cannot be parsed.
+    """
     try:
         check_size(str(path), TopologyError, MAX_BYTES)
         pending = [read_elements(str(path))]
@@ -44,13 +47,15 @@ def profile_files(path: Path) -> list[Path]:
 def read_profile(element: Element, file: Path, quantity: str, period: float = 0.0) -> RawProfile:
     """Read the profile file that an element refers to."""
     if not file.is_file():
-        raise element.error(f'the {quantity} profile {file} does not exist')
+        raise element.error(f'The {quantity} profile {file} does not exist.')
     check_size(str(file), TopologyError, MAX_PROFILE_BYTES)
     return parse_profile(str(file), read_text(str(file), TopologyError), quantity, period)
 
 
 def parse_profile(place: str, text: str, quantity: str, period: float = 0.0) -> RawProfile:
-    r"""Parse lines of time and value, and the ``PERIODICITY`` or ``LOOPAFTER`` that repeats them.
+    r"""Parse a SimGrid profile, which lists one time and one value per line.
+
+    A ``PERIODICITY`` or ``LOOPAFTER`` line makes the profile repeat.
 
     Examples
     --------
@@ -66,9 +71,13 @@ def parse_profile(place: str, text: str, quantity: str, period: float = 0.0) -> 
         if not words:
             continue
         if words[0] == 'STOCHASTIC':
-            raise TopologyError(f'{where}: stochastic profiles are not modeled; list the events')
+            raise TopologyError(
+                f'{where}: Stochastic profiles are not modeled. List the events explicitly.'
+            )
         if len(words) != 2:
-            raise TopologyError(f'{where}: expected a time and a value, found {line.strip()!r:.60}')
+            raise TopologyError(
+                f'{where}: Expected a time and a value, found {line.strip()!r:.60}.'
+            )
         if words[0] == 'PERIODICITY':
             period = _number(where, words[1])
         elif words[0] == 'LOOPAFTER':
@@ -76,13 +85,13 @@ def parse_profile(place: str, text: str, quantity: str, period: float = 0.0) -> 
         else:
             events.append((_number(where, words[0]), _number(where, words[1], quantity)))
             if len(events) > 1 and events[-1][0] < events[-2][0]:
-                raise TopologyError(f'{where}: times must not decrease; sort the lines')
+                raise TopologyError(f'{where}: Times must not decrease. Sort the lines by time.')
     last = events[-1][0] if events else 0.0
     if 0 < period < last and delay is None:
         delay = period
         warn(
-            f'{Path(place).name}: the periodicity ({period:g} s) is shorter than the profile; '
-            'used it as the delay before repeating'
+            f'{Path(place).name}: The periodicity ({period:g} s) is shorter than the profile, '
+            'so it is used as the delay before the profile repeats.'
         )
     return RawProfile(quantity, (), tuple(events), period if delay is None else last + delay)
 
@@ -95,5 +104,5 @@ def _number(place: str, word: str, quantity: str = '') -> float:
     if quantity == 'state' and value < 0:
         return 0.0  # old profiles write -1 for off
     if not 0 <= value < inf:
-        raise TopologyError(f'{place}: expected a number of at least 0, found {word!r:.40}')
+        raise TopologyError(f'{place}: Expected a number of at least 0, found {word!r:.40}.')
     return value

@@ -23,7 +23,7 @@ _POLICIES = ('SHARED', 'SPLITDUPLEX', 'FATPIPE')
 
 
 class Link(NamedTuple):
-    """A link: bytes per second, seconds, and one of SimGrid's sharing policies."""
+    """A SimGrid link with its bandwidth (bytes/s), latency (seconds) and sharing policy."""
 
     name: str
     bandwidth: float
@@ -49,7 +49,10 @@ class Segment(NamedTuple):
 
 @dataclass(eq=False)
 class Zone:
-    """A zone without routes. Subclasses route between their members: hosts, routers and zones."""
+    """A SimGrid network zone that has no routes.
+
+    Subclasses implement routing between the members of a zone: hosts, routers and other zones.
+    """
 
     element: Element
     name: str
@@ -57,7 +60,9 @@ class Zone:
 
     def segments(self, source: str, target: str) -> list[Segment]:
         """Return the consecutive segments that lead from one member to another."""
-        raise self.element.error(f'there is no route from {source} to {target}; add one')
+        raise self.element.error(
+            f'No route from {source} to {target} is declared. Add a route between them.'
+        )
 
 
 @dataclass(eq=False)
@@ -91,7 +96,10 @@ class TableZone(Zone):
         return segments[::-1]
 
     def _predecessors(self, source: str) -> dict[str, str]:
-        """Run Dijkstra's algorithm. Among equally long routes, the one found first wins."""
+        """Return each member's predecessor on a shortest path from *source*.
+
+        This is Dijkstra's algorithm. Ties go to the route that is found first.
+        """
         previous: dict[str, str] = {}
         order = count()
         queue = [(0, next(order), source, source)]
@@ -109,7 +117,7 @@ class TableZone(Zone):
 
 @dataclass(eq=False)
 class Platform:
-    """Everything that a platform file declares.
+    """The hosts, links, zones and profiles that a SimGrid platform file declares.
 
     Attributes
     ----------
@@ -138,7 +146,7 @@ class Platform:
     def add_point(self, element: Element, name: str, zone: Zone | None) -> None:
         """Register a host, a router or a zone as a member of a zone."""
         if name in self.lineage:
-            raise element.error(f'the id {name!r} is used twice; rename one')
+            raise element.error(f'Duplicate id {name!r}. Ids must be unique.')
         self.lineage[name] = (*(self.lineage[zone.name] if zone else ()), name)
 
     def add_link(
@@ -147,9 +155,11 @@ class Platform:
         """Register a link and return its number."""
         policy = policy.upper().replace('FULLDUPLEX', 'SPLITDUPLEX')
         if policy not in _POLICIES:
-            raise element.error(f'sharing_policy={policy!r} must be one of {", ".join(_POLICIES)}')
+            raise element.error(
+                f'`sharing_policy` must be one of {", ".join(_POLICIES)}, found {policy!r}.'
+            )
         if name in self.link_numbers:
-            raise element.error(f'the link id {name!r} is used twice; rename one')
+            raise element.error(f'Duplicate link id {name!r}. Ids must be unique.')
         self.link_numbers[name] = len(self.links)
         self.links.append(Link(name, bandwidth, latency, policy, element.place))
         return len(self.links) - 1
@@ -174,7 +184,7 @@ class Platform:
         return hops + self._inner_route(position, target)
 
     def _inner_route(self, source: str, target: str) -> Hops:
-        """Return a route to or from a gateway. Many routes share these, so they are cached."""
+        """Return the route to or from a gateway, cached because many routes share it."""
         if source == target:
             return ()
         if (source, target) not in self._inner_routes:
@@ -182,7 +192,7 @@ class Platform:
         return self._inner_routes[source, target]
 
     def _segments(self, source: str, target: str) -> list[Segment]:
-        """Return the segments in the innermost zone that contains both points."""
+        """Return the route segments in the innermost zone that contains *source* and *target*."""
         sources, targets = self.lineage[source], self.lineage[target]
         depth = 1
         while sources[depth] == targets[depth]:

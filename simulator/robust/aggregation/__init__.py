@@ -1,4 +1,4 @@
-"""Aggregation rules: (n, d) -> (d,), robust to up to f arbitrary vectors among the n.
+"""Aggregation rules that combine n vectors into one, tolerating up to f Byzantine vectors.
 
 Call a rule as ``rule(vectors, context, **options)``, or as ``aggregate(choice, vectors, context)``
 if a scenario has chosen it.

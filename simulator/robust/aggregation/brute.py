@@ -17,7 +17,7 @@ from simulator.robust.arrays import Indices, Vector, Vectors
 __all__ = ['brute']
 
 
-def _closest_together(vectors: Vectors, *, f: int) -> Indices:
+def _min_diameter_subset(vectors: Vectors, *, f: int) -> Indices:
     return np.array(least_diameter(squared_distances(vectors), len(vectors) - f))
 
 
@@ -26,7 +26,7 @@ def _flops(n: int, d: int, *, f: int, **_: Any) -> float:
     return float(n * n * d + n * d + 1.47**f * n * 2 * np.log2(max(n, 2)))
 
 
-@rule(needs=Needs(2, 1), flops=_flops, constant=brute_constant, selects=_closest_together)
+@rule(needs=Needs(2, 1), flops=_flops, constant=brute_constant, selects=_min_diameter_subset)
 def brute(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
     """Average the n - f vectors with the smallest diameter (minimum diameter averaging, MDA).
 

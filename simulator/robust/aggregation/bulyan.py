@@ -25,11 +25,12 @@ __all__ = ['bulyan']
 
 Inner = Literal['krum', 'median', 'geometric_median', 'brute']
 Nearest = Callable[[Indices], int]
-"""Takes the remaining rows, and returns the position of the one closest to their aggregate."""
+"""Function that returns the position of the remaining row closest to the aggregate of those rows.
+"""
 
 
 def _picks(vectors: Vectors, *, f: int, over: Inner = 'krum') -> Indices:
-    """Select n - 2f vectors in turn, each the closest to the aggregate of the remaining ones."""
+    """Select n - 2f vectors by repeatedly taking the one closest to the inner rule's aggregate."""
     nearest_of = _NEAREST[over](vectors, f)
     remaining = np.arange(len(vectors))
     picked = []
@@ -98,7 +99,7 @@ def _flops(n: int, d: int, *, f: int, over: Inner = 'krum') -> float:
 def bulyan(
     vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)], over: Inner = 'krum'
 ) -> Vector:
-    """Select n - 2f vectors, then average the values closest to their median in each coordinate.
+    """Bulyan: select n - 2f vectors, then average the values near their coordinate-wise median.
 
     The vectors are selected one at a time: each is the closest to the inner rule's aggregate of
     those that remain. Krum always scores with at least one neighbor. Ties go to the vector that is

@@ -34,7 +34,7 @@ def centered_clipping(
     radius: Annotated[float, Gt(0)] = 10.0,
     iterations: Annotated[int, Ge(1)] = 1,
 ) -> Vector:
-    """Move from the previous aggregate by the mean of the clipped differences from it.
+    """Centered clipping: move the previous aggregate by the mean of the clipped deviations.
 
     The update is v <- v + (1/n) sum_i (G_i - v) min(1, radius / |G_i - v|). It starts from the
     rule's previous result (`context.previous`), or in the first round from the coordinate-wise

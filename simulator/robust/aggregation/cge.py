@@ -15,7 +15,7 @@ from simulator.robust.arrays import Indices, Vector, Vectors, squared_norms
 __all__ = ['cge']
 
 
-def _shortest(vectors: Vectors, *, f: int) -> Indices:
+def _smallest_norms(vectors: Vectors, *, f: int) -> Indices:
     return np.argsort(squared_norms(vectors), kind='stable')[: len(vectors) - f]
 
 
@@ -23,7 +23,7 @@ def _shortest(vectors: Vectors, *, f: int) -> Indices:
     needs=Needs(2, 1),
     flops=lambda n, d, **_: 3.0 * n * d,
     promises=Promises(translation_equivariant=False, returns_unanimous=False),
-    selects=_shortest,
+    selects=_smallest_norms,
     on_updates=True,
 )
 def cge(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:

@@ -1,4 +1,4 @@
-"""Rules that cluster updates by cosine distance. They need scikit-learn."""
+"""Aggregation rules that cluster updates by cosine distance, using scikit-learn."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PROMISES = Promises(translation_equivariant=False, returns_unanimous=False)
 
 def _needs_sklearn(name: str, _n: int, **_: Any) -> Iterator[str]:
     if find_spec('sklearn') is None:
-        yield f'{name} needs scikit-learn. Install it with: pip install scikit-learn'
+        yield f'{name} requires scikit-learn. Install it with `pip install scikit-learn`.'
 
 
 def _flops(n: int, d: int, **_: Any) -> float:

@@ -24,9 +24,9 @@ __all__ = [
 
 
 def krum_constant(n: int, *, f: int, **_: Any) -> float:
-    """Return eta(n, f) of Krum and Multi-Krum, n >= 2f + 3.
+    """Return the robustness constant eta(n, f) of Krum and Multi-Krum.
 
-    eta^2 = 2 (n - f + (f (n - f - 2) + f^2 (n - f - 1)) / (n - 2f - 2)).
+    For n >= 2f + 3, eta^2 = 2 (n - f + (f (n - f - 2) + f^2 (n - f - 1)) / (n - 2f - 2)).
 
     References
     ----------
@@ -45,7 +45,10 @@ def krum_constant(n: int, *, f: int, **_: Any) -> float:
 
 
 def bulyan_constant(n: int, *, f: int, over: str = 'krum') -> float | None:
-    """Return Krum's constant if Bulyan selects with Krum. None is known for other inner rules.
+    """Return the robustness constant of Bulyan, or None if the inner rule is not Krum.
+
+    With Krum as the inner rule, it equals Krum's constant. No constant is known for other inner
+    rules.
 
     References
     ----------
@@ -61,7 +64,7 @@ def bulyan_constant(n: int, *, f: int, over: str = 'krum') -> float | None:
 
 
 def brute_constant(n: int, *, f: int) -> float:
-    """Return sqrt(8) f / (n - f), the constant of minimum diameter averaging.
+    """Return the robustness constant of minimum diameter averaging, sqrt(8) f / (n - f).
 
     References
     ----------
@@ -77,10 +80,10 @@ def brute_constant(n: int, *, f: int) -> float:
 
 
 def median_constant(n: int, **_: Any) -> float:
-    """Return sqrt(n - f), the constant of the coordinate-wise median, for the largest tolerated f.
+    """Return the robustness constant of the coordinate-wise median, sqrt(n - f).
 
-    Honest vectors can be counted as Byzantine, so this constant also holds for any smaller f, and
-    it is the tightest.
+    The constant uses the largest tolerated f, which gives the tightest bound. It also holds for any
+    smaller f, because honest vectors can be counted as Byzantine.
 
     References
     ----------
@@ -110,7 +113,7 @@ def mean_around_median_constant(n: int, *, f: int) -> float:
 
 
 def trimmed_mean_constant(n: int, *, f: int) -> float:
-    """Return sqrt(2 (f + 1) (n - f)) / (n - 2f) of the trimmed mean.
+    """Return the robustness constant of the trimmed mean, sqrt(2 (f + 1) (n - f)) / (n - 2f).
 
     References
     ----------
@@ -126,7 +129,7 @@ def trimmed_mean_constant(n: int, *, f: int) -> float:
 
 
 def geometric_median_constant(n: int, *, f: int, **_: Any) -> float:
-    """Return 2 (n - f) / (n - 2f) of the geometric median.
+    """Return the robustness constant of the geometric median, 2 (n - f) / (n - 2f).
 
     References
     ----------

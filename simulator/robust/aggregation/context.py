@@ -16,9 +16,10 @@ __all__ = ['ALONE', 'Context', 'Tensor']
 
 
 class Tensor(NamedTuple):
-    """One parameter tensor of the model: ``vector[place].reshape(shape)``.
+    """The name, position and shape of one parameter tensor in the flat vector.
 
-    If the vectors cover only part of a tensor (shards, buckets), that part has a flat shape.
+    The tensor is ``vector[place].reshape(shape)``. If the vectors cover only part of a tensor
+    (shards, buckets), that part has a flat shape.
     """
 
     name: str
@@ -28,7 +29,9 @@ class Tensor(NamedTuple):
 
 @dataclass(frozen=True)
 class Context:
-    """Everything that a rule may use besides the vectors. Unavailable fields are None.
+    """Additional inputs that an aggregation rule can use, such as sample counts and state.
+
+    Fields that are not available are None.
 
     Attributes
     ----------
@@ -37,7 +40,7 @@ class Context:
     rng : numpy.random.Generator, optional
         The random stream of a randomized rule.
     samples : array, shape (n,), optional
-        The number of samples behind each vector.
+        The number of samples that each vector was computed from.
     senders : sequence of int, optional
         The node id of each vector's sender. Ids are stable across rounds.
     round : int, optional
@@ -45,13 +48,13 @@ class Context:
     rounds : int, optional
         The scenario's `stop.rounds`.
     state : dict, optional
-        The rule's own state, which persists between its calls at one node. Initially empty.
+        Mutable state that persists between the rule's calls at one node. Initially empty.
     layers : sequence of Tensor, optional
         The position and shape of each parameter tensor in the vectors.
     model : array, shape (d,), optional
         The current model of the node that aggregates.
     server_update : array, shape (d,), optional
-        What the server would send as a worker, computed on its root data at `model`.
+        The update that the server computes on its root data at `model`, as a worker would.
     """
 
     previous: Vector | None = None
@@ -66,18 +69,21 @@ class Context:
     server_update: Vector | None = None
 
     def draws(self, who: str) -> np.random.Generator:
-        """Return the random generator, or raise an error that names the rule *who*."""
+        """Return the random generator, raising an error for the rule *who* if there is none."""
         if self.rng is None:
-            raise ScenarioError(f'{who} draws random numbers: pass Context(rng=...)')
+            raise ScenarioError(
+                f'{who} requires a random number generator. Pass `Context(rng=...)`.'
+            )
         return self.rng
 
     def require(self, field: str, rule: str) -> Any:
-        """Return a field, or raise an error that names the *rule* if it is unavailable."""
+        """Return the value of *field*, raising an error for *rule* if it is not available."""
         value = getattr(self, field)
         if value is None:
             raise ScenarioError(
-                f'{rule} needs `{field}`, which is not available here. Use the rule at a server, '
-                f'as in parameter_server or fedavg. From Python, pass Context({field}=...).'
+                f'{rule} requires `{field}`, which is not available here. Use the rule on a '
+                'server, as in parameter_server or fedavg. From Python, pass '
+                f'`Context({field}=...)`.'
             )
         return value
 

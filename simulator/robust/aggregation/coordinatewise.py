@@ -1,4 +1,4 @@
-"""Rules that treat each coordinate independently."""
+"""Aggregation rules that process each coordinate independently."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ def sorting_flops(n: int, d: int, **_: Any) -> float:
 
 @rule(needs=MAJORITY, flops=sorting_flops, constant=median_constant)
 def median(vectors: Vectors) -> Vector:
-    """Take the coordinate-wise median. For even n, it is the mean of the two middle values.
+    """Compute the coordinate-wise median of the vectors.
+
+    For even n, each coordinate is the mean of the two middle values.
 
     Parameters
     ----------
@@ -57,7 +59,7 @@ def median(vectors: Vectors) -> Vector:
 
 @rule(needs=MAJORITY, flops=sorting_flops, constant=trimmed_mean_constant)
 def trimmed_mean(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
-    """Average each coordinate without its f largest and its f smallest values.
+    """Trimmed mean: average each coordinate after dropping its f largest and f smallest values.
 
     Parameters
     ----------
@@ -86,7 +88,7 @@ def trimmed_mean(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
 
 @rule(needs=MAJORITY, flops=sorting_flops, constant=mean_around_median_constant)
 def mean_around_median(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
-    """Average, in each coordinate, the n - f values closest to its median.
+    """Mean around median (MeaMed): average the n - f values closest to each coordinate's median.
 
     Of two values equally far from the median, the smaller is used.
 
@@ -120,9 +122,10 @@ def mean_around_median(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
     ),
 )
 def sign_majority(vectors: Vectors) -> Vector:
-    """Take a majority vote on the sign of each coordinate. The result is -1, 0 (a tie) or 1.
+    """Majority vote (signSGD): return the most common sign of each coordinate.
 
-    Zeros abstain. The step size depends only on the learning rate.
+    Each coordinate of the result is -1, 1, or 0 for a tie. Zeros abstain. The step size depends
+    only on the learning rate.
 
     Parameters
     ----------
@@ -146,7 +149,7 @@ def sign_majority(vectors: Vectors) -> Vector:
 
 
 def near_median(vectors: Vectors, keep: int) -> Vector:
-    """Return, in each coordinate, the mean of the *keep* values closest to the median of all.
+    """Average the *keep* values closest to the median in each coordinate.
 
     Examples
     --------

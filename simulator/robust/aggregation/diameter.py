@@ -29,7 +29,7 @@ BITS = 52
 
 
 def least_diameter(distances: Matrix, keep: int) -> list[int]:
-    """Return the sorted indices of the *keep* vectors whose largest pairwise distance is smallest.
+    """Return the sorted indices of the *keep* vectors that have the smallest diameter.
 
     Parameters
     ----------
@@ -49,14 +49,14 @@ def least_diameter(distances: Matrix, keep: int) -> list[int]:
     low, high = 0, len(radii) - 1
     while low < high:
         middle = (low + high) // 2
-        if _coverable(_longer(distances, radii[middle]), (1 << n) - 1, n - keep):
+        if _coverable(_distant_pairs(distances, radii[middle]), (1 << n) - 1, n - keep):
             high = middle
         else:
             low = middle + 1
-    return list(_members(_Best(distances, float(radii[low]), n - keep).kept))
+    return list(_members(_SubsetSearch(distances, float(radii[low]), n - keep).kept))
 
 
-def _longer(distances: Matrix, radius: float) -> Graph:
+def _distant_pairs(distances: Matrix, radius: float) -> Graph:
     """Return the graph of the pairs that are farther apart than *radius*."""
     return [sum(1 << int(j) for j in np.flatnonzero(row > radius)) for row in distances]
 
@@ -68,9 +68,10 @@ def _members(mask: int) -> Iterator[int]:
 
 
 def _busiest(graph: Graph, alive: int) -> tuple[int, int]:
-    """Return the (vertex, degree) to branch on, preferring the highest degree.
+    """Choose the vertex to branch on in the vertex cover search, and return it with its degree.
 
-    If the graph has a leaf, return the leaf's neighbor and degree -1 instead.
+    This is the vertex of highest degree. If the graph has a leaf, return the leaf's neighbor and
+    degree -1 instead.
     """
     best, max_degree = -1, 0
     for vertex in _members(alive):
@@ -84,7 +85,7 @@ def _busiest(graph: Graph, alive: int) -> tuple[int, int]:
 
 
 def _coverable(graph: Graph, alive: int, budget: int) -> bool:
-    """Return whether at most *budget* vertices cover all edges among the live vertices."""
+    """Return whether the subgraph on *alive* has a vertex cover of size at most *budget*."""
     vertex, degree = _busiest(graph, alive)
     if degree == 0:
         return True
@@ -98,8 +99,8 @@ def _coverable(graph: Graph, alive: int, budget: int) -> bool:
     return _coverable(graph, without & ~graph[vertex], budget - degree)
 
 
-class _Best:
-    """Branch and bound for the cheapest subset that contains no edge.
+class _SubsetSearch:
+    """Branch-and-bound search for the independent set with the lowest total distance.
 
     Attributes
     ----------
@@ -114,14 +115,14 @@ class _Best:
         self._costs = [[int(x) << n for x in row] for row in np.rint(scaled)]
         # Removing an early vector costs slightly more, so ties go to the first subset.
         self._late = [1 << (n - 1 - v) for v in range(n)]
-        self._graph = _longer(distances, radius)
+        self._graph = _distant_pairs(distances, radius)
         self._nearest = [[0, *accumulate(sorted(row)[1:])] for row in self._costs]
         self.kept, self._least = 0, -1
         row_sums = [sum(row) for row in self._costs]
         self._search((1 << n) - 1, 0, budget, row_sums, sum(row_sums) // 2)
 
     def _search(self, alive: int, fixed: int, budget: int, sums: list[int], cost: int) -> None:
-        """Search for the best way to remove *budget* more vertices that are not *fixed*.
+        """Search for the lowest-cost subset that removes *budget* more vertices, keeping *fixed*.
 
         *sums* holds each vertex's total cost to the remaining vertices.
         """

@@ -28,7 +28,7 @@ NOISE = 32.0
 
 
 def squared_distances(vectors: Vectors) -> Matrix:
-    """Return |v_i - v_j|^2, exactly symmetric, 0 on the diagonal.
+    """Return the symmetric matrix of squared Euclidean distances between all pairs of vectors.
 
     Parameters
     ----------
@@ -38,8 +38,9 @@ def squared_distances(vectors: Vectors) -> Matrix:
     Returns
     -------
     array of float64, shape (n, n)
-        Accurate to about 1e-5 for pairs of float32 vectors within the majority. An outlier of any
-        size does not affect the distances between the others.
+        The matrix is exactly symmetric, with 0 on the diagonal. It is accurate to about 1e-5 for
+        pairs of float32 vectors within the majority. An outlier of any size does not affect the
+        distances between the others.
 
     Examples
     --------
@@ -49,16 +50,16 @@ def squared_distances(vectors: Vectors) -> Matrix:
            [ 1., 18.,  0.]])
     """
     center = _median_norm(vectors)
-    distances = _centered(vectors, center)
-    spread = _middle(distances)
+    distances = _distances_centered_on(vectors, center)
+    spread = _row_medians(distances)
     best = int(np.argmin(spread))
     if spread[best] * FAR < spread[center]:
-        distances = _centered(vectors, best)
+        distances = _distances_centered_on(vectors, best)
     return distances
 
 
 def distances_to(vectors: Vectors, point: Vector) -> Vector:
-    """Return |v_i - point| for each row, in double precision.
+    """Return the Euclidean distance from each vector to *point*, in double precision.
 
     Examples
     --------
@@ -85,7 +86,7 @@ def coordinates(vectors: Vectors) -> Matrix:
     if d <= n:
         return np.asarray(vectors - vectors[_median_norm(vectors)].astype(np.float64))
     distances = squared_distances(vectors)
-    center = int(np.argmin(_middle(distances)))
+    center = int(np.argmin(_row_medians(distances)))
     to_center = distances[center]
     products = (to_center[:, None] + to_center[None, :] - distances) / 2
     # Scale to cosines, so that each row's error is relative to its own norm. Otherwise one vector
@@ -99,8 +100,11 @@ def coordinates(vectors: Vectors) -> Matrix:
     return np.asarray(points[np.argmax(distances == 0, axis=1)])  # duplicates stay equal
 
 
-def _middle(distances: Matrix) -> Vector:
-    """Return the upper median of each row. Much faster than `numpy.median` on small arrays."""
+def _row_medians(distances: Matrix) -> Vector:
+    """Return the upper median of each row.
+
+    This is much faster than `numpy.median` on small arrays.
+    """
     middle = len(distances) // 2
     return np.asarray(np.partition(distances, middle, axis=1)[:, middle])
 
@@ -121,7 +125,7 @@ def _shifted_blocks(vectors: Vectors, origin: Vector) -> Iterator[Vectors]:
         yield np.subtract(vectors[:, part], origin[part], out=buffer[:, : part.stop - part.start])
 
 
-def _centered(vectors: Vectors, center: int) -> Matrix:
+def _distances_centered_on(vectors: Vectors, center: int) -> Matrix:
     n = len(vectors)
     products = np.zeros((n, n))
     for block in _shifted_blocks(vectors, vectors[center]):

@@ -68,7 +68,10 @@ def caf(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
 
 
 def _top_direction(points: Matrix, weights: Vector) -> tuple[float, Vector]:
-    """Return the largest eigenvalue of the covariance, and squared deviations along its axis."""
+    """Return the top eigenvalue of the weighted covariance, and an outlier score per point.
+
+    The score is the squared deviation from the mean along the top eigenvector.
+    """
     normalized = weights / weights.sum()
     centered = points - normalized @ points
     values, axes = np.linalg.eigh((centered.T * normalized) @ centered)
@@ -84,7 +87,7 @@ def _kept(
     sample: int = 10_000,
     filtered: float = 1.0,
 ) -> Indices:
-    """Return the vectors that no iteration has filtered out."""
+    """Return the indices of the vectors that pass every DnC filtering iteration."""
     n, d = vectors.shape
     rng = context.draws('dnc')
     kept = np.ones(n, dtype=bool)
@@ -106,19 +109,20 @@ def _removed(f: int, filtered: float) -> int:
     return int(np.ceil(filtered * f - 1e-9))
 
 
-def _leaves_some(
+def _dnc_problems(
     n: int, *, f: int, iterations: int = 1, filtered: float = 1.0, **_: Any
 ) -> Iterator[str]:
     removed = iterations * _removed(f, filtered)
     if removed >= n:
         yield (
-            f'dnc needs n > iterations * filtered * f: n={n}, f={f}, iterations={iterations}, '
-            f'filtered={filtered:g}'
+            f'dnc requires n > iterations * filtered * f, found n={n}, f={f}, '
+            f'iterations={iterations} and filtered={filtered:g}. Reduce one of these options '
+            'or add workers.'
         )
 
 
 def _dnc_flops(n: int, d: int, *, iterations: int = 1, sample: int = 10_000, **_: Any) -> float:
-    """Return the FLOP count of each iteration's products and eigenvectors, and of a mean."""
+    """Return the FLOP count of DnC: an eigendecomposition per iteration and a final mean."""
     per_iteration = pair_flops(n, min(sample, d)) + 10.0 * n**3
     return iterations * per_iteration + n * d
 
@@ -128,7 +132,7 @@ def _dnc_flops(n: int, d: int, *, iterations: int = 1, sample: int = 10_000, **_
     flops=_dnc_flops,
     # Coordinates are sampled, and a Byzantine vector among the inliers may remain.
     promises=Promises(returns_unanimous=False),
-    problems=_leaves_some,
+    problems=_dnc_problems,
     selects=_kept,
 )
 def dnc(
@@ -140,7 +144,7 @@ def dnc(
     sample: Annotated[int, Ge(1)] = 10_000,
     filtered: Annotated[float, Gt(0)] = 1.0,
 ) -> Vector:
-    """Divide and conquer (DnC): drop outliers along the top direction of sampled coordinates.
+    """Divide and conquer (DnC): drop spectral outliers, scored on a sample of the coordinates.
 
     Each iteration samples coordinates and removes the vectors with the largest projections on the
     top singular vector of the centered sample. The vectors that no iteration removes are averaged.

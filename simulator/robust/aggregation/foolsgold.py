@@ -1,4 +1,4 @@
-"""FoolsGold: reduce the weight of senders whose update histories are alike."""
+"""FoolsGold: downweight senders whose update histories are similar."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ GAP = 1e-6
 
 
 def _flops(n: int, d: int, **_: Any) -> float:
-    """Return the FLOP count of the pairwise distances, ten steps on n points and a mean."""
+    """Return the FLOP count of the pairwise distances, ten solver iterations and a mean."""
     return float(n * n * d + 10 * n**3 + 2 * n * d)
 
 
@@ -36,13 +36,13 @@ def _flops(n: int, d: int, **_: Any) -> float:
 def geometric_median(
     vectors: Vectors, context: Context, *, gap: Annotated[float, Gt(0), Lt(1)] = GAP
 ) -> Vector:
-    """Return the point that minimizes the sum of L2 distances to all vectors (RFA).
+    """Geometric median (RFA): find the point with the smallest sum of distances to the vectors.
 
     Newton's method, safeguarded by Weiszfeld's, runs in the span of the vectors until the
-    optimality condition certifies that the sum is within `gap` of its minimum. Float32 rounding
-    adds to that; `optimality_gap` certifies any result. If the median is one of the vectors, it is
-    returned exactly. For an even number of collinear vectors, the result is the midpoint of the two
-    middle ones.
+    optimality condition certifies that the sum of L2 distances is within `gap` of its minimum.
+    Float32 rounding adds to that; `optimality_gap` certifies any result. If the median is one of
+    the vectors, it is returned exactly. For an even number of collinear vectors, the result is the
+    midpoint of the two middle ones.
 
     Parameters
     ----------
@@ -50,7 +50,7 @@ def geometric_median(
     context : Context
         Its `samples`, if given, weight the distances.
     gap : float
-        Largest relative excess of the sum of distances over its minimum.
+        Relative tolerance on the sum of distances, compared with its minimum.
 
     Returns
     -------
@@ -75,7 +75,7 @@ def geometric_median(
 
 
 def optimality_gap(vectors: Vectors, point: Vector, mass: Vector | None = None) -> float:
-    r"""Return a bound on how far *point* is from being the geometric median.
+    r"""Return an upper bound on the relative suboptimality of *point* as a geometric median.
 
     The sum of distances at the point is at most (1 + gap) times the minimum. Let r be the sum of
     the unit vectors from the point to the other vectors, and F the sum of distances. By convexity,
@@ -100,7 +100,7 @@ def optimality_gap(vectors: Vectors, point: Vector, mass: Vector | None = None) 
 
 
 def median_weights(points: Matrix, mass: Vector, gap: float = GAP) -> Vector:
-    """Return the convex weights whose weighted mean of *points* is their geometric median.
+    """Return convex weights that express the geometric median as a weighted mean of *points*.
 
     Parameters
     ----------
@@ -120,16 +120,17 @@ def median_weights(points: Matrix, mass: Vector, gap: float = GAP) -> Vector:
     # If the best point is not the median, no point is. The search then never ends at a point, where
     # the objective has no gradient.
     if min(bounds) <= gap:
-        return _middle(points, equal, int(equal[np.argmin(bounds)]))
-    distances = distances_to(points, _descended(points, mass, points[equal[0]], gap))
+        return _weights_at_point(points, equal, int(equal[np.argmin(bounds)]))
+    distances = distances_to(points, _minimize(points, mass, points[equal[0]], gap))
     weights = mass / np.maximum(distances, 1e-15 * distances.max())
     return np.asarray(weights / weights.sum())
 
 
-def _middle(points: Matrix, equal: Indices, best: int) -> Vector:
-    """Return the weights of the best point, or of the midpoint of two equally good points.
+def _weights_at_point(points: Matrix, equal: Indices, best: int) -> Vector:
+    """Return the convex weights for a geometric median that coincides with an input point.
 
-    Two exist only if the points are collinear. Points that differ only by rounding count as one.
+    If two points are equally good, which requires collinear points, the weights give their
+    midpoint. Points that differ only by rounding count as one.
     """
     distances = distances_to(points[equal], points[best])
     weights = np.zeros(len(points))
@@ -139,11 +140,11 @@ def _middle(points: Matrix, equal: Indices, best: int) -> Vector:
     return weights
 
 
-def _descended(points: Matrix, mass: Vector, start: Vector, gap: float) -> Vector:
+def _minimize(points: Matrix, mass: Vector, start: Vector, gap: float) -> Vector:
     """Iterate from *start* toward the geometric median with Newton and Weiszfeld steps."""
     point = start
     for _ in range(STEPS):
-        units, nearness, held = _surroundings(points, mass, point)
+        units, nearness, held = _local_terms(points, mass, point)
         pull = mass @ units
         length = float(np.linalg.norm(pull))
         if _bound(length, held, mass.sum()) <= gap:
@@ -160,14 +161,21 @@ def _descended(points: Matrix, mass: Vector, start: Vector, gap: float) -> Vecto
 
 
 def _change(offsets: Matrix, mass: Vector, step: Vector) -> float:
-    """Return a step's change in the sum of distances, accurately even with distant points."""
+    """Return the change in the weighted sum of distances that *step* causes.
+
+    The computation stays accurate if some points are very far away.
+    """
     before, after = np.linalg.norm(offsets, axis=1), np.linalg.norm(offsets - step, axis=1)
     squares = step @ step - 2 * offsets @ step
     return float(mass @ (squares / np.maximum(before + after, np.finfo(float).tiny)))
 
 
-def _surroundings(points: Matrix, mass: Vector, point: Vector) -> tuple[Matrix, Vector, float]:
-    """Return (unit vectors to *points*, weights divided by distance, weight at *point*)."""
+def _local_terms(points: Matrix, mass: Vector, point: Vector) -> tuple[Matrix, Vector, float]:
+    """Return the terms of the objective's gradient and Hessian at *point*.
+
+    These are the unit vectors to *points*, the weights divided by the distances, and the total
+    weight of the points that coincide with *point*.
+    """
     offsets = points - point
     distances = np.linalg.norm(offsets, axis=1)
     coincides = distances == 0
@@ -176,7 +184,7 @@ def _surroundings(points: Matrix, mass: Vector, point: Vector) -> tuple[Matrix, 
 
 
 def _pull(points: Matrix, mass: Vector, point: Vector) -> tuple[float, float, float]:
-    units, _, held = _surroundings(points, mass, point)
+    units, _, held = _local_terms(points, mass, point)
     return float(np.linalg.norm(mass @ units)), held, float(mass.sum())
 
 

@@ -20,19 +20,22 @@ KRUM = Needs(2, 3)
 
 
 def pair_flops(n: int, d: int, **_: Any) -> float:
-    """Return the FLOP count of all pairwise distances: half of an n by n matrix product."""
+    """Return the FLOP count of computing all pairwise distances between n vectors.
+
+    This is half the cost of a full n by n matrix product.
+    """
     return float(n * n * d)
 
 
 def krum_scores(distances: Matrix, neighbours: int) -> Vector:
-    """Return each vector's sum of squared distances to its nearest other vectors.
+    """Return the Krum score of each vector: the sum of squared distances to its neighbors.
 
     Parameters
     ----------
     distances : array, shape (n, n)
         Pairwise squared distances.
     neighbours : int
-        Number of neighbors in the sum, limited to n - 1.
+        Number of nearest neighbors in the sum, limited to n - 1.
 
     Examples
     --------
@@ -46,11 +49,11 @@ def krum_scores(distances: Matrix, neighbours: int) -> Vector:
 
 
 def order_of(scores: Vector, distances: Matrix) -> Indices:
-    """Return all indices by increasing score. Ties go to the vector that is nearer to all others.
+    """Return the indices of the vectors sorted by increasing score.
 
-    Exact ties are common: two vectors that are each other's only neighbor have the same score.
-    Scores are compared to 24 bits, so that rounding does not make the result depend on the order of
-    the vectors.
+    Ties go to the vector that is nearer to all others. Exact ties are common: two vectors that are
+    each other's only neighbor have the same score. Scores are compared to 24 bits, so that rounding
+    does not make the result depend on the order of the vectors.
 
     Examples
     --------
@@ -63,12 +66,12 @@ def order_of(scores: Vector, distances: Matrix) -> Indices:
 
 
 def krum_order(distances: Matrix, neighbours: int) -> Indices:
-    """Return all indices by increasing Krum score."""
+    """Return the indices of the vectors sorted by increasing Krum score."""
     return order_of(krum_scores(distances, neighbours), distances)
 
 
 def best_scored(vectors: Vectors, *, f: int, keep: int | None = None) -> Indices:
-    """Return the *keep* vectors with the lowest scores, best first."""
+    """Return the indices of the *keep* vectors with the lowest Krum scores, lowest first."""
     neighbors = len(vectors) - f - 2
     order = krum_order(squared_distances(vectors), neighbors)
     return order[: neighbors if keep is None else keep]
@@ -76,11 +79,13 @@ def best_scored(vectors: Vectors, *, f: int, keep: int | None = None) -> Indices
 
 def _keep_fits(n: int, *, f: int, keep: int | None = None) -> Iterator[str]:
     if keep is not None and keep > n - f:
-        yield f'multi_krum needs keep <= n - f: n={n}, f={f}, keep={keep}'
+        yield (
+            f'multi_krum requires keep <= n - f, found n={n}, f={f} and keep={keep}. Reduce `keep`.'
+        )
 
 
 def _multi_krum_constant(n: int, *, f: int, keep: int | None = None) -> float | None:
-    """Return Krum's constant, which is proved for an average of up to n - f - 2 vectors."""
+    """Return the robustness constant of Multi-Krum, or None if *keep* exceeds n - f - 2."""
     return krum_constant(n, f=f) if keep is None or keep <= n - f - 2 else None
 
 
@@ -91,7 +96,7 @@ def _multi_krum_constant(n: int, *, f: int, keep: int | None = None) -> float | 
     selects=lambda vectors, *, f: best_scored(vectors, f=f, keep=1),
 )
 def krum(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
-    """Return the vector with the smallest sum of squared distances to its nearest neighbors.
+    """Krum: select the vector with the smallest sum of squared distances to its neighbors.
 
     Each vector is scored by its n - f - 2 nearest other vectors, so f colluding vectors cannot
     support each other alone. Ties go to the vector that is nearer to all others, and then to the
@@ -137,7 +142,7 @@ def multi_krum(
     f: Annotated[int, Ge(0)],
     keep: Annotated[int, Ge(1)] | None = None,
 ) -> Vector:
-    """Average the vectors with the lowest Krum scores.
+    """Multi-Krum: average the vectors with the lowest Krum scores.
 
     Parameters
     ----------

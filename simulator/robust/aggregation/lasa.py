@@ -35,7 +35,7 @@ def lasa(
     norm_radius: Annotated[float, Gt(0)] = 1.0,
     sign_radius: Annotated[float, Gt(0)] = 1.0,
 ) -> Outcome:
-    """LASA: sparsify each update, then average the senders with typical values in each layer.
+    """LASA: sparsify each update, then filter outliers and average separately in each layer.
 
     For each parameter tensor, the rule computes every sender's L2 norm and sign balance (the
     fraction of nonzero entries that are positive). It averages the senders for which both median
@@ -67,21 +67,24 @@ def lasa(
     """
     n, d = vectors.shape
     sparse = _sparsified(vectors, int(sparsity * d))
-    places = [tensor.place for tensor in context.layers] if context.layers else [slice(0, d)]
+    slices = [tensor.place for tensor in context.layers] if context.layers else [slice(0, d)]
     result = np.zeros(d, vectors.dtype)
     kept_parameters = np.zeros(n, np.intp)
-    for place in places:
-        layer = sparse[:, place]
+    for span in slices:
+        layer = sparse[:, span]
         typical = _is_typical(norms_of(layer), norm_radius)
         typical &= _is_typical(_sign_balance(layer), sign_radius)
         chosen = np.flatnonzero(typical) if typical.any() else np.arange(n)
-        result[place] = average(layer, chosen)
+        result[span] = average(layer, chosen)
         kept_parameters[chosen] += layer.shape[1]
     return Outcome(result, np.flatnonzero(2 * kept_parameters > d))
 
 
 def _sparsified(vectors: Vectors, dropped: int) -> Vectors:
-    """Zero the *dropped* smallest entries of each row. Ties with the smallest kept entry stay."""
+    """Set the *dropped* entries of smallest magnitude in each row to zero.
+
+    Entries that tie with the smallest kept entry are kept.
+    """
     sparse = np.empty(vectors.shape, vectors.dtype)
     for vector, row in zip(vectors, sparse, strict=True):
         # Nonnegative floats sort like their bit patterns, and integers partition much faster.

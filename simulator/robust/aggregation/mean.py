@@ -1,4 +1,4 @@
-"""The mean, which is optimal without attackers and tolerates no Byzantine vector."""
+"""The arithmetic mean, which is the non-robust baseline among the aggregation rules."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ def mean_flops(n: int, d: int, **_: Any) -> float:
     as_received=True,
 )
 def mean(vectors: Vectors, context: Context) -> Vector:
-    """Average the vectors. A single Byzantine vector can move the result anywhere.
+    """Average the vectors, without any protection against Byzantine workers.
 
-    Unlike other rules, it does not replace invalid vectors: a NaN input gives a NaN result.
+    A single Byzantine vector can move the result anywhere. Unlike other rules, the mean does not
+    replace invalid vectors: a NaN input gives a NaN result.
 
     Parameters
     ----------
@@ -59,7 +60,10 @@ def mean(vectors: Vectors, context: Context) -> Vector:
 
 
 def combined(weights: Vector, vectors: Vectors) -> Vectors:
-    """Return *weights* @ *vectors* in the dtype of the vectors; weights (n,) or (m, n)."""
+    """Return the weighted sum of the vectors, in their dtype.
+
+    *weights* has shape (n,) for one sum, or (m, n) for m sums.
+    """
     return np.asarray(weights.astype(vectors.dtype) @ vectors)
 
 

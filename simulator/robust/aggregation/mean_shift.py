@@ -18,7 +18,9 @@ ROUNDING = 1e-12  # keeps equal points together when the bandwidth is 0
 
 
 def largest_cluster(points: Matrix) -> Indices:
-    """Return the indices of the largest cluster of *points* (n, k), breaking ties by density.
+    """Return the indices of the points in the largest mean-shift cluster.
+
+    *points* has shape (n, k). Ties go to the denser cluster.
 
     Examples
     --------
@@ -33,7 +35,10 @@ def largest_cluster(points: Matrix) -> Indices:
 
 
 def _modes(points: Matrix, bandwidth: float) -> Matrix:
-    """Return the modes of the flat-kernel density that are a bandwidth apart, densest first."""
+    """Return the cluster centers that mean shift finds with a flat kernel, densest first.
+
+    A center within one bandwidth of a denser center is dropped.
+    """
     centers = points
     for _ in range(MAX_ITERATIONS):
         within = _distances(centers, points) <= bandwidth

@@ -25,7 +25,7 @@ def _nearest(vectors: Vectors, *, f: int, trusted: int = 0) -> Indices:
 
 def _trusted_exists(n: int, *, trusted: int = 0, **_: Any) -> Iterator[str]:
     if trusted >= n:
-        yield f'monna needs trusted < n: n={n}, trusted={trusted}'
+        yield f'monna requires trusted < n, found n={n} and trusted={trusted}. Reduce `trusted`.'
 
 
 @rule(
@@ -42,10 +42,10 @@ def monna(
     f: Annotated[int, Ge(0)],
     trusted: Annotated[int, Ge(0)] = 0,
 ) -> Vector:
-    """Average the n - f vectors nearest to a trusted vector, including that vector.
+    """MoNNA: average the n - f vectors nearest to a trusted vector, including that vector.
 
-    The rule is meant for a node that has a vector of its own. It guarantees nothing if the trusted
-    vector is Byzantine. Ties go to the first vector.
+    The rule is meant for a node that contributes a vector itself. It guarantees nothing if the
+    trusted vector is Byzantine. Ties go to the first vector.
 
     Parameters
     ----------

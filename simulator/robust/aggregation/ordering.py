@@ -29,7 +29,7 @@ Comparison = tuple[int, int, bool, bool]
 def by_rank(
     vectors: Vectors, combine: Callable[[Rows], Vector], groups: tuple[int, ...] | None = None
 ) -> Vector:
-    """Apply *combine* to the sorted columns.
+    """Sort the values in each coordinate, and reduce them to one vector with *combine*.
 
     Parameters
     ----------

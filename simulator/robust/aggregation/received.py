@@ -1,4 +1,4 @@
-"""Sanitize received vectors. All rules share this step.
+"""Input sanitization that is shared by all aggregation rules.
 
 A Byzantine node may send nothing, an invalid object (another length, text), or a vector that is not
 finite or whose squared norm would overflow. All of these count as the zero vector. This keeps n,
@@ -28,7 +28,9 @@ Below it, no sum of squared distances over a few thousand vectors overflows.
 
 
 def cleaned(received: Vectors | Sequence[object]) -> Vectors:
-    """Return an (n, d) float array with zeros for rows that are missing, not finite or too large.
+    """Stack the received vectors into a float array, replacing invalid vectors with zeros.
+
+    A vector is invalid if it is missing, not finite or too large. The result has shape (n, d).
 
     Parameters
     ----------
@@ -52,9 +54,10 @@ def cleaned(received: Vectors | Sequence[object]) -> Vectors:
 
 
 def stacked(received: Vectors | Sequence[object]) -> Vectors:
-    """Return an (n, d) float array with zeros for items that are not vectors. NaN is kept.
+    """Stack the received vectors into a float array of shape (n, d).
 
-    For a sequence, d and the dtype are the most common ones.
+    Items that are not vectors become rows of zeros. NaN values are preserved. For a sequence, d and
+    the dtype are the most common ones.
 
     Raises
     ------
@@ -68,14 +71,20 @@ def stacked(received: Vectors | Sequence[object]) -> Vectors:
     else:
         vectors = _gathered([_as_vector(item) for item in received])
     if not vectors.size:
-        raise ScenarioError(f'aggregation: no vector among {len(vectors)} received')
+        raise ScenarioError(
+            f'aggregation: Expected at least one vector, found none among the {len(vectors)} '
+            'received items.'
+        )
     return vectors
 
 
 def _gathered(rows: list[Vector | None]) -> Vectors:
     formats = Counter((len(row), row.dtype) for row in rows if row is not None)
     if not formats:
-        raise ScenarioError(f'aggregation: no vector among {len(rows)} received')
+        raise ScenarioError(
+            f'aggregation: Expected at least one vector, found none among the {len(rows)} '
+            'received items.'
+        )
     length, dtype = formats.most_common(1)[0][0]
     vectors = np.zeros((len(rows), length), dtype)
     with np.errstate(over='ignore'):

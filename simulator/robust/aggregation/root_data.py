@@ -28,19 +28,22 @@ def _flops(n: int, d: int, **_: Any) -> float:
 
 
 def _reference(vectors: Vectors, context: Context, name: str) -> tuple[Vector, float]:
-    """Return the server's update and its norm. The update of a diverged model counts as zeros."""
+    """Return the server's update on root data, and its norm.
+
+    The update of a diverged model is replaced by zeros.
+    """
     update = cleaned(np.asarray(context.require('server_update', name), vectors.dtype)[None])
     return update[0], float(norms_of(update)[0])
 
 
 def _rescaling(vectors: Vectors, norm: float) -> Vector:
-    """Return the factors that give each vector this norm; 0 for a zero vector."""
+    """Return the factors that rescale each vector to *norm*, or 0 for a zero vector."""
     norms = norms_of(vectors)
     return np.divide(norm, norms, out=np.zeros_like(norms), where=norms > 0)
 
 
 def _weighted_mean(vectors: Vectors, weights: Vector, factors: Vector | float = 1.0) -> Outcome:
-    """Return the weighted mean of the rescaled vectors; zeros if all weights are 0."""
+    """Return the weighted mean of the rescaled vectors, or zeros if all weights are 0."""
     mean = combined(weights * factors / (weights.sum() or 1.0), vectors)
     return Outcome(mean, np.flatnonzero(weights))
 

@@ -24,7 +24,9 @@ Constant = Callable[..., 'float | None']
 
 
 class Needs(NamedTuple):
-    """A rule's requirement on n to tolerate f Byzantine vectors: ``n >= per_f * f + least``.
+    """The minimum number of vectors that a rule requires to tolerate f Byzantine vectors.
+
+    The condition is ``n >= per_f * f + least``.
 
     Examples
     --------
@@ -60,7 +62,9 @@ class Outcome(NamedTuple):
 
 
 class Rule:
-    """A rule made by the `rule` decorator. Call it with vectors, a context and its options.
+    """An aggregation rule, as created by the `rule` decorator.
+
+    Call it with the vectors, a context and the rule's options.
 
     Attributes
     ----------
@@ -106,7 +110,7 @@ class Rule:
     def outcome(
         self, vectors: Vectors | Sequence[object], context: Context = ALONE, **options: Any
     ) -> Outcome:
-        """Return the aggregate and the selected rows."""
+        """Apply the rule, and return the aggregate with the indices of the selected vectors."""
         received = self._checked(vectors, options)
         arguments = (received, context) if self._takes_context else (received,)
         with np.errstate(all='ignore'):
@@ -119,7 +123,7 @@ class Rule:
     def selects(
         self, vectors: Vectors | Sequence[object], context: Context = ALONE, **options: Any
     ) -> Indices | None:
-        """Return the rows that the rule accepts, or None if it does not select."""
+        """Return the indices of the accepted vectors, or None if the rule does not select any."""
         return self.outcome(vectors, context, **options).selected
 
     def tolerance(self, n: int, **_: Any) -> int:
@@ -130,7 +134,8 @@ class Rule:
         """Yield an error message for each option that is invalid for n vectors."""
         f = options.get('f', 0)
         if self.needs and not 0 <= f <= self.needs.tolerance(n):
-            yield f'{self.name} needs {self.needs}: n={n}, f={f}'
+            remedy = 'Reduce `f` or add workers.' if f > 0 else 'Add workers.'
+            yield f'{self.name} requires {self.needs}, found n={n} and f={f}. {remedy}'
         elif self._problems is not None:
             yield from self._problems(n, **options)
 
@@ -153,14 +158,15 @@ def rule(
     uses: tuple[str, ...] = (),
     on_updates: bool = False,
 ) -> Callable[[Callable[..., Vector | Outcome]], Rule]:
-    """Return a decorator that turns a function of sanitized (n, d) vectors into a `Rule`.
+    """Return a decorator that turns an aggregation function into a `Rule`.
 
-    The function returns the aggregate, or an `Outcome` that also names the selected rows.
+    The function receives the sanitized vectors as an array of shape (n, d). It returns the
+    aggregate, or an `Outcome` that also lists the selected rows.
 
     Parameters
     ----------
     needs : Needs or None
-        The number of vectors needed per Byzantine one. None if the rule guarantees no tolerance.
+        The condition on n and f. None if the rule guarantees no tolerance.
     flops : callable
         ``(n, d, **options) -> float``.
     promises : Promises, optional
@@ -188,8 +194,8 @@ def rule(
 
     def decorate(function: Callable[..., Vector | Outcome]) -> Rule:
         declared = promises or Promises()
-        made = Rule(function, needs, declared, flops, problems, selects, as_received, constant)
-        made.properties = replace(made.properties, uses=uses, on_updates=on_updates)
-        return made
+        result = Rule(function, needs, declared, flops, problems, selects, as_received, constant)
+        result.properties = replace(result.properties, uses=uses, on_updates=on_updates)
+        return result
 
     return decorate

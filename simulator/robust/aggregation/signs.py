@@ -81,8 +81,8 @@ def _sign_statistics(vectors: Vectors) -> Matrix:
 def _threshold_fits(n: int, *, threshold: int = 4) -> Iterator[str]:
     if threshold > n:
         yield (
-            'robust_lr needs threshold <= n, or it negates every coordinate: '
-            f'n={n}, threshold={threshold}'
+            f'robust_lr requires threshold <= n, found n={n} and threshold={threshold}. Every '
+            'coordinate would be negated. Reduce `threshold`.'
         )
 
 

@@ -1,4 +1,4 @@
-"""Norms, cosine similarities and clipped means, which several rules share."""
+"""Norms, cosine similarities and clipped means that several aggregation rules use."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from simulator.robust.arrays import Indices, Matrix, Vector, Vectors, column_blo
 __all__ = ['clip_factors', 'clipped_mean', 'cosines', 'norms_of']
 
 PARALLEL = 1 - 1e-6
-"""Larger cosines count as 1: float32 products cannot distinguish them from it."""
+"""Cosines above this value are treated as 1, because float32 cannot resolve the difference."""
 
 
 def norms_of(vectors: Vectors) -> Vector:
@@ -22,7 +22,9 @@ def norms_of(vectors: Vectors) -> Vector:
 
 
 def cosines(rows: Vectors | Sequence[Vector]) -> Matrix:
-    """Return the cosine similarity of all pairs, (n, n). It is 0 for a zero vector.
+    """Return the matrix of cosine similarities between all pairs of vectors.
+
+    A zero vector has a similarity of 0 to every vector.
 
     Examples
     --------
@@ -50,12 +52,15 @@ def _products(rows: Vectors | Sequence[Vector], dtype: Any) -> Matrix:
 
 
 def clip_factors(norms: Vector, radius: float) -> Vector:
-    """Return the factors that clip vectors with these norms to *radius*."""
+    """Return the scaling factors that clip vectors with the given norms to *radius*."""
     return np.divide(radius, norms, out=np.ones_like(norms), where=norms > radius)
 
 
 def clipped_mean(vectors: Vectors, norms: Vector, radius: float, chosen: Indices) -> Vector:
-    """Return the mean of the chosen rows, each clipped to *radius*; zeros if none is chosen."""
+    """Clip the chosen rows to *radius* and return their mean.
+
+    The result is zeros if no row is chosen.
+    """
     weights = np.zeros(len(vectors))
     weights[chosen] = clip_factors(norms[chosen], radius) / max(len(chosen), 1)
     return combined(weights, vectors)

@@ -26,14 +26,16 @@ DIRECTIONS = 8  # new directions per batch that tighten the lower bounds
 MAX_BATCH = 1024  # subsets whose eigenvalues are computed at once
 
 
-def _is_feasible(n: int, *, f: int) -> Iterator[str]:
-    remedy = 'or use caf, which filters by the same eigenvalue in polynomial time'
+def _size_problems(n: int, *, f: int) -> Iterator[str]:
+    remedy = 'or use caf, which filters by the same eigenvalue in polynomial time.'
     if n > MAX_VECTORS:
-        yield f'smea accepts at most {MAX_VECTORS} vectors: n={n}. Use fewer workers, {remedy}'
+        yield (
+            f'smea accepts at most {MAX_VECTORS} vectors, found n={n}. Use fewer workers, {remedy}'
+        )
     elif comb(n, f) > MAX_SUBSETS:
         largest = max(k for k in range(f) if comb(n, k) <= MAX_SUBSETS)
         yield (
-            f'smea searches at most {MAX_SUBSETS:,} subsets, but n={n}, f={f} gives '
+            f'smea searches at most {MAX_SUBSETS:,} subsets, but n={n} and f={f} give '
             f'{comb(n, f):,}. Use f <= {largest}, {remedy}'
         )
 
@@ -94,14 +96,17 @@ def _top_eigenpairs(points: Matrix, masks: NDArray[np.bool_]) -> tuple[Vector, M
 
 
 def _largest_scatter(projections: Matrix, masks: NDArray[np.bool_]) -> Vector:
-    """Return each subset's largest sum of squared deviations over the columns of *projections*."""
+    """Return a lower bound on the top eigenvalue of each subset's scatter matrix.
+
+    The bound is the subset's largest sum of squared deviations over the columns of *projections*.
+    """
     members = masks.astype(np.float64)
     sums = projections.T @ members.T
     scatter = (projections**2).T @ members.T - sums**2 / members.sum(axis=1)
     return np.asarray(scatter.max(axis=0))
 
 
-@rule(needs=Needs(2, 1), flops=_flops, problems=_is_feasible, selects=_tightest)
+@rule(needs=Needs(2, 1), flops=_flops, problems=_size_problems, selects=_tightest)
 def smea(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
     """SMEA: average the n - f vectors whose covariance has the smallest top eigenvalue.
 

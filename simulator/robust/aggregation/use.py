@@ -1,4 +1,4 @@
-"""Apply and inspect a chosen rule: a built-in, a wrapper around another rule, or a plug-in."""
+"""Apply and inspect the aggregation rule that a scenario selects."""
 
 from __future__ import annotations
 
@@ -39,22 +39,24 @@ RuleChoice: TypeAlias = Choice[RuleProperties]
 def aggregate(
     choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context = ALONE
 ) -> Vector:
-    """Return the aggregate of the vectors, shape (d,)."""
+    """Apply an aggregation rule and return the aggregate vector."""
     if isinstance(choice.function, Rule):
         return np.asarray(choice(vectors, context))
-    return _plain(choice, vectors, context).vector
+    return _call_plugin(choice, vectors, context).vector
 
 
 def outcome(
     choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context = ALONE
 ) -> Outcome:
-    """Return the aggregate of the vectors, and the rows that the rule selected."""
+    """Apply an aggregation rule, and return the aggregate with the selected row indices."""
     if isinstance(choice.function, Rule):
         return choice.function.outcome(vectors, context, **choice.options)
-    return _plain(choice, vectors, context)
+    return _call_plugin(choice, vectors, context)
 
 
-def _plain(choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context) -> Outcome:
+def _call_plugin(
+    choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context
+) -> Outcome:
     """Call a plug-in rule with sanitized vectors and the inputs that its signature requests."""
     received = cleaned(vectors)[:]
     received.setflags(write=False)
@@ -69,7 +71,10 @@ def _plain(choice: RuleChoice, vectors: Vectors | Sequence[object], context: Con
 
 
 def _parameters(choice: RuleChoice) -> tuple[str, ...]:
-    """Return the parameter names after `vectors`, or () if any is not a known rule input."""
+    """Return the names of the extra inputs that a plug-in rule takes after `vectors`.
+
+    The result is empty if any of them is not a valid rule input.
+    """
     names = choice.context[1:]
     return names if {'context', 'rng', *RULE_INPUTS}.issuperset(names) else ()
 
@@ -81,7 +86,7 @@ def _input(choice: RuleChoice, name: str, context: Context) -> Any:
 def selected(
     choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context = ALONE
 ) -> Indices | None:
-    """Return the rows that the rule accepts, or None if it does not select.
+    """Return the indices of the accepted vectors, or None if the rule does not select any.
 
     This runs the rule, so it advances the context's random generator and state.
     """
@@ -95,7 +100,9 @@ def nested(choice: RuleChoice) -> list[RuleChoice]:
 
 
 def inputs_of(choice: RuleChoice) -> frozenset[str]:
-    """Return the names of `RULE_INPUTS` that a rule, or a rule inside it, asks for.
+    """Return the context fields that a rule or any rule it wraps requires.
+
+    The result is a subset of `RULE_INPUTS`.
 
     Examples
     --------
@@ -108,17 +115,20 @@ def inputs_of(choice: RuleChoice) -> frozenset[str]:
 
 
 def on_updates(choice: RuleChoice) -> bool:
-    """Return whether a rule, or a rule inside it, is defined on updates and not on models."""
+    """Return whether a rule, or any rule it wraps, requires updates rather than models."""
     return any(rule.properties.on_updates for rule in nested(choice))
 
 
 def option_of(choice: RuleChoice, name: str) -> Any:
-    """Return an option of the outermost rule that has it, or None."""
+    """Return the value of option *name* from the outermost rule that has it, or None."""
     return next((rule.options[name] for rule in nested(choice) if name in rule.options), None)
 
 
 def tolerance(choice: RuleChoice, n: int) -> int | None:
-    """Return how many of n vectors may be Byzantine, or None if a plug-in does not declare it."""
+    """Return the number of Byzantine vectors among n that a rule tolerates.
+
+    The result is None if a plug-in does not declare its tolerance.
+    """
     largest = choice.properties.tolerance
     return None if largest is None else int(largest(n, **choice.options))
 
@@ -136,13 +146,13 @@ def promises(choice: RuleChoice) -> Promises:
 
 
 def told(choice: RuleChoice) -> int | None:
-    """Return the option `f` of a rule or of the rule inside it, or None if neither has one."""
+    """Return the `f` option of a rule or of a rule it wraps, or None if there is none."""
     f: int | None = option_of(choice, 'f')
     return f
 
 
 def promised(choice: RuleChoice, n: int, byzantine: int = 0) -> dict[str, Any]:
-    """Return a rule's guarantees for n vectors as plain data, for a run's manifest.
+    """Describe a rule's guarantees for n vectors as a dictionary for the run manifest.
 
     Returns
     -------
@@ -170,7 +180,7 @@ def promised(choice: RuleChoice, n: int, byzantine: int = 0) -> dict[str, Any]:
 
 
 def _needs(choice: RuleChoice) -> str:
-    """Return the conditions on n and f of a rule and its inner rule; '' if there are none."""
+    """Format the conditions on n and f of a rule and of the rules it wraps."""
     inside: Any = choice.options.get('rule')
     own = [choice.properties.needs]
     inner = [f'{inside.name}: {_needs(inside)}'] if isinstance(inside, Choice) else []
@@ -178,7 +188,10 @@ def _needs(choice: RuleChoice) -> str:
 
 
 def flops(choice: RuleChoice, n: int, d: int) -> float:
-    """Return the FLOP count for n vectors of dimension d; 0 if a plug-in does not declare it."""
+    """Return the FLOP count of aggregating n vectors of dimension d.
+
+    The result is 0 if a plug-in does not declare its cost.
+    """
     return choice.properties.flops(n, d, **choice.options)
 
 

@@ -16,7 +16,11 @@ __all__ = ['Wrapper', 'wrapper']
 
 
 class Wrapper(Rule):
-    """A rule with an option `rule`. Its tolerance, checks and cost include the inner rule's."""
+    """An aggregation rule that preprocesses the vectors and passes them to an inner rule.
+
+    The inner rule is the `rule` option. The tolerance, checks and cost include those of the inner
+    rule.
+    """
 
     def __init__(
         self,
@@ -33,18 +37,21 @@ class Wrapper(Rule):
         self._keeps_senders = keeps_senders
 
     def tolerance(self, n: int, **options: Any) -> int:
-        """Return the number of Byzantine vectors among n that both rules tolerate."""
+        """Return how many of n vectors may be Byzantine for both the wrapper and its inner rule."""
         rule: Choice = options.pop('rule')
         own = self.needs.tolerance(n) if self.needs else n
         inner = tolerance(rule, self._passes(n, **options))
         return own if inner is None else min(own, inner)
 
     def check(self, n: int, **options: Any) -> Iterator[str]:
-        """Yield an error message for each option of either rule that is invalid for n vectors."""
+        """Validate the options of the wrapper and its inner rule, yielding error messages."""
         rule: Choice = options.pop('rule')
         yield from super().check(n, **options)
         if not self._keeps_senders and 'senders' in inputs_of(rule):
-            yield f'{self.name} merges several senders, but {rule.name} needs their ids'
+            yield (
+                f'{self.name} merges the vectors of several senders, but {rule.name} requires '
+                'sender ids. Use another inner rule.'
+            )
         inner = self._passes(n, **options)
         within = self.name if inner == n else f'{self.name} to {inner} vectors'
         for problem in problems(rule, inner):

@@ -53,17 +53,20 @@ def nearest_neighbor_mixing(
     >>> nearest_neighbor_mixing(np.array([[0.0], [2.0], [5.0], [99.0]]), f=1, rule=median)
     array([2.33333333])
     """
-    return _of_means(rule, _neighbor_weights(vectors, f), vectors, context)
+    return _aggregate_means(rule, _neighbor_weights(vectors, f), vectors, context)
 
 
-def _of_means(rule: Choice, weights: Matrix, vectors: Vectors, context: Context) -> Outcome:
-    """Aggregate weighted means. A vector is selected if it is part of a selected mean."""
+def _aggregate_means(rule: Choice, weights: Matrix, vectors: Vectors, context: Context) -> Outcome:
+    """Apply *rule* to weighted means of the vectors.
+
+    A vector counts as selected if it contributes to a selected mean.
+    """
     result, chosen = outcome(rule, combined(weights, vectors), replace(context, samples=None))
     return Outcome(result, None if chosen is None else np.flatnonzero(weights[chosen].any(axis=0)))
 
 
 def mixed(vectors: Vectors, f: int) -> Vectors:
-    """Return the mean of the n - f vectors nearest to each, shape (n, d).
+    """Replace each vector with the mean of its n - f nearest vectors.
 
     Examples
     --------
@@ -134,7 +137,7 @@ def bucketing(
     bucket[context.draws('bucketing').permutation(n)] = np.arange(n) // size
     weights = (bucket == np.arange(_buckets(n, size=size))[:, None]).astype(np.float64)
     weights /= weights.sum(axis=1, keepdims=True)
-    return _of_means(rule, weights, vectors, replace(context, senders=None))
+    return _aggregate_means(rule, weights, vectors, replace(context, senders=None))
 
 
 @wrapper(

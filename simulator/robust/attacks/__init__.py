@@ -1,4 +1,4 @@
-"""Attacks: what Byzantine nodes send or train on, and when they send it.
+"""Byzantine attacks on gradients, training data and message timing.
 
 An attack on values is called as ``attack(view, **options)``. The `View` holds what the adversary
 knows, and the result has one row per Byzantine node, (b, d). An attack on data is called once, as

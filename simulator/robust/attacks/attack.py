@@ -19,7 +19,7 @@ __all__ = ['ActsOn', 'Attack', 'Knowledge', 'Shard', 'View', 'attack']
 
 @dataclass(frozen=True)
 class View:
-    """The information available to the adversary when its nodes send.
+    """The information available to the adversary when the Byzantine nodes send their vectors.
 
     Vectors are gradients, which the receiver subtracts from its model, or models. The change from
     local steps is negated, so that it points in the direction of a gradient.
@@ -48,7 +48,7 @@ class View:
     senders : sequence of int, optional
         A stable id for the sender of each honest vector. By default, its row.
     memory : dict
-        The attack's own state, which persists between steps. Initially empty.
+        Mutable state of the attack, which persists between steps. Initially empty.
     model : array, shape (d,), optional
         The current global model; in gossip, the receiver's. Set for attacks with `needs_model`.
     sends_models : bool
@@ -111,10 +111,10 @@ class View:
         return self.global_model() if self.sends_models else 0.0
 
     def restricted(self) -> View:
-        """Return the view of an adversary that knows only its own nodes.
+        """Return a view in which the adversary cannot see the honest nodes' vectors.
 
-        Their unmodified vectors are used in place of the honest ones, and the attack's state is
-        unchanged.
+        The Byzantine nodes' unmodified vectors are used in place of the honest ones, and the
+        attack's state is unchanged.
         """
         return replace(self, honest=self.own, weights=None, senders=None, memory={})
 
@@ -125,27 +125,32 @@ class View:
     def draws(self) -> np.random.Generator:
         """Return the random generator, or raise an error if there is none."""
         if self.rng is None:
-            raise ScenarioError('this attack draws random numbers: pass View(rng=...)')
+            raise ScenarioError(
+                'This attack requires a random number generator. Pass `View(rng=...)`.'
+            )
         return self.rng
 
     def global_model(self) -> Vector:
-        """Return `model`, or raise an error if it is unavailable."""
+        """Return the global model, or raise an error if it is not available."""
         if self.model is None:
             raise ScenarioError(
-                'this attack needs the global model, which is not available here. Use a server, '
-                'gossip, or an all-reduce with a robust rule. A custom attack must declare '
-                'AttackProperties(needs_model=True).'
+                'This attack requires the global model, which is not available here. Use a '
+                'server, gossip, or an all-reduce with a robust rule. A custom attack must '
+                'declare `AttackProperties(needs_model=True)`.'
             )
         return self.model
 
     def outcome(self, sent: Vector) -> Vector:
         """Return the receiver's aggregate if all Byzantine nodes send *sent*."""
         if self.rule is None:
-            raise ScenarioError('this attack queries the aggregation rule, but none is in use')
+            raise ScenarioError(
+                'This attack queries the aggregation rule, but no rule is in use. Specify a '
+                'rule or use another attack.'
+            )
         return np.asarray(self.rule(self.received(sent)))
 
     def received(self, sent: Vector) -> Vectors:
-        """Return the receiver's vectors, (n, d), if all Byzantine nodes send *sent*."""
+        """Return the n vectors that the receiver gets if all Byzantine nodes send *sent*."""
         byzantine = np.broadcast_to(np.asarray(sent, self.own.dtype), self.own.shape)
         return np.concatenate([self.others, byzantine])
 
@@ -174,7 +179,7 @@ class Shard:
 
 
 class Attack:
-    """An attack made by the `attack` decorator.
+    """A Byzantine attack, as created by the `attack` decorator.
 
     An attack on values takes a `View` and returns one row per Byzantine node, (b, d). An attack on
     data takes a `Shard` and a random generator, and returns the samples to train on.
@@ -190,14 +195,14 @@ class Attack:
         self._function = function
 
     def __call__(self, shown: Any, *more: Any, **options: Any) -> Any:
-        """Return the vectors to send, (b, d), or the poisoned samples."""
+        """Run the attack, and return the Byzantine vectors or the poisoned samples."""
         if not isinstance(shown, View):
             return self._function(shown, *more, **options)
         if not shown.f:
             return shown.own
-        known = shown if len(shown.honest) else shown.restricted()
+        view = shown if len(shown.honest) else shown.restricted()
         with np.errstate(all='ignore'):
-            sent = self._function(known, **options)
+            sent = self._function(view, **options)
             return np.full(shown.own.shape, sent, shown.own.dtype)
 
 

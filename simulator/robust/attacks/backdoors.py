@@ -1,4 +1,4 @@
-"""Backdoor attacks that go beyond poisoning: model replacement, DBA and Neurotoxin."""
+"""Federated backdoor attacks: model replacement, DBA and Neurotoxin."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TRIGGER_OPTIONS = ('target', 'fraction', 'features', 'value')
 
 
 def _poisoned(samples: Shard, rng: np.random.Generator, **options: Any) -> Shard:
-    """Return the samples as `backdoor` poisons them."""
+    """Poison the samples with the `backdoor` trigger."""
     trigger = {name: options[name] for name in TRIGGER_OPTIONS if name in options}
     return backdoor(samples, rng, **trigger)  # type: ignore[no-any-return]
 

@@ -30,7 +30,10 @@ Direction = Literal['deviation', 'sign', 'unit']
 
 
 def largest_shift(n: int, f: int) -> float:
-    """Return the largest z at which ALIE can still win a majority, or 0 if that is negative.
+    """Return the default shift z of the ALIE attack, in standard deviations.
+
+    This is the largest z at which the Byzantine vectors still win a majority, or 0 if that z is
+    negative.
 
     z_max = Phi^-1((n - f - s) / (n - f)), where s = floor(n/2 + 1) - f honest vectors must be
     farther from the mean than the Byzantine ones. With a Byzantine majority z is unbounded, so s =
@@ -54,7 +57,7 @@ def largest_shift(n: int, f: int) -> float:
 
 @attack()
 def alie(view: View, *, z: float | None = None) -> Vector:
-    """Send the honest mean plus z standard deviations per coordinate (a little is enough, ALIE).
+    """ALIE (A Little Is Enough): send the honest mean plus z standard deviations per coordinate.
 
     With z > 0, every coordinate of the gradient becomes larger.
 
@@ -84,7 +87,9 @@ def alie(view: View, *, z: float | None = None) -> Vector:
 
 @attack(tries_rule=True)
 def alie_optimized(view: View, *, evaluations: Annotated[int, Ge(1)] = 16) -> Vector:
-    """ALIE with the z that moves the receiver's aggregate farthest in the direction of the shift.
+    """Optimized ALIE: search for the z that shifts the receiver's aggregate the most.
+
+    The shift is measured along the direction of the perturbation.
 
     Parameters
     ----------
@@ -141,7 +146,9 @@ def ipm(view: View, *, epsilon: Annotated[float, Ge(0)] = 0.1) -> Vector:
 
 @attack(tries_rule=True)
 def ipm_optimized(view: View, *, evaluations: Annotated[int, Ge(1)] = 16) -> Vector:
-    """IPM with the epsilon that moves the receiver's aggregate farthest against the honest mean.
+    """Optimized IPM: search for the epsilon that pushes the aggregate most against the mean.
+
+    The objective is the displacement of the receiver's aggregate opposite to the honest mean.
 
     Parameters
     ----------

@@ -23,11 +23,11 @@ def mimic(
     warmup: Annotated[int, Ge(1), Alias(was='warm_up')] = 10,
     victim: Annotated[int, Ge(0), Alias('worker')] | None = None,
 ) -> Vector:
-    """Copy one honest node's vector, which overweights that node. This is harmful on non-IID data.
+    """Mimic: copy the vector of one honest node to give that node excess weight.
 
-    During a warm-up, Oja's rule estimates the direction z of largest variance of the honest
-    vectors. The victim is the node i with the largest |sum over steps of z.g_i|. It is chosen again
-    in each step of the warm-up, and fixed afterward.
+    The attack is harmful on non-IID data. During a warm-up, Oja's rule estimates the direction z of
+    largest variance of the honest vectors. The victim is the node i with the largest |sum over
+    steps of z.g_i|. It is chosen again in each step of the warm-up, and fixed afterward.
 
     Parameters
     ----------
@@ -60,19 +60,22 @@ def mimic(
     if victim is not None:
         memory.setdefault('victim', senders[victim % len(senders)])
     else:
-        seen = memory.setdefault('seen', _WarmUp())
+        statistics = memory.setdefault('seen', _WarmUp())
         # Several Byzantine nodes may call this in one step; count the step once.
-        if seen.steps < warmup and memory.get('step') != view.step:
+        if statistics.steps < warmup and memory.get('step') != view.step:
             memory['step'] = view.step
-            seen.add(senders, view.honest)
-            memory['victim'] = seen.extreme(senders)
+            statistics.add(senders, view.honest)
+            memory['victim'] = statistics.extreme(senders)
     if memory['victim'] in senders:
         memory['latest'] = np.array(view.honest[senders.index(memory['victim'])])
     return np.asarray(memory['latest'])
 
 
 class _WarmUp:
-    """Warm-up statistics: the mean, the direction of largest variance and each sender's sum."""
+    """Running statistics from which the mimic attack chooses its victim.
+
+    They are the mean, the direction of largest variance and the sum of each sender's vectors.
+    """
 
     def __init__(self) -> None:
         self.steps = 0
@@ -81,7 +84,7 @@ class _WarmUp:
         self._sums: dict[int, Vector] = {}
 
     def add(self, senders: Sequence[int], vectors: Vectors) -> None:
-        """Add the honest vectors (h, d) of a step, unless the run has diverged."""
+        """Update the statistics with one step's honest vectors, unless they are not finite."""
         if not np.isfinite(vectors).all():
             return
         self.steps += 1
@@ -96,7 +99,7 @@ class _WarmUp:
             self._sums[sender] = self._sums.get(sender, 0.0) + vector
 
     def extreme(self, senders: Sequence[int]) -> int:
-        """Return the sender whose sum has the largest projection on the direction."""
+        """Return the sender whose summed vectors project most onto the principal direction."""
         direction = self._direction
         known = [sender for sender in senders if sender in self._sums]
         if direction is None or not known:  # under sampling, all senders may be new
@@ -105,7 +108,7 @@ class _WarmUp:
 
 
 def _principal_direction(centered: Vectors) -> Vector:
-    """Return the first principal direction (d,) of centered vectors (h, d)."""
+    """Return the first principal component of centered vectors as a unit vector."""
     centered = centered / (np.abs(centered).max() or 1.0)  # squares of large numbers would overflow
     products = (centered @ centered.T).astype(np.float64)
     return _unit(np.linalg.eigh(products)[1][:, -1].astype(centered.dtype) @ centered)

@@ -26,7 +26,7 @@ __all__ = [
 
 @attack(knows='own')
 def sign_flip(view: View, *, factor: Annotated[float, Gt(0)] = 1.0) -> Vectors:
-    """Reverse the honest gradient: send -factor g.
+    """Sign flip: send the negated honest gradient, scaled by `factor`.
 
     Parameters
     ----------
@@ -56,7 +56,7 @@ def sign_flip(view: View, *, factor: Annotated[float, Gt(0)] = 1.0) -> Vectors:
 def gaussian(
     view: View, *, std: Annotated[float, Gt(0), Alias(was='deviation')] = 200.0
 ) -> Vectors:
-    """Send independent Gaussian noise around 0.
+    """Send independent zero-mean Gaussian noise.
 
     Parameters
     ----------
@@ -112,7 +112,7 @@ def random(view: View, *, size: Annotated[float, Gt(0)] = 1.0) -> Vectors:
 
 @attack(knows='own')
 def constant(view: View, *, value: float = 100.0) -> float:
-    """Send the same number in every coordinate.
+    """Send a vector with the same constant value in every coordinate.
 
     Parameters
     ----------
@@ -140,7 +140,7 @@ def constant(view: View, *, value: float = 100.0) -> float:
 
 @attack(knows='own')
 def zero(view: View) -> float:
-    """Send zeros, which shrink the aggregate.
+    """Send a zero vector, which shrinks the aggregate.
 
     Returns
     -------

@@ -1,4 +1,4 @@
-"""Attacks on data: Byzantine nodes compute honest gradients of poisoned samples."""
+"""Data poisoning attacks, in which Byzantine nodes train honestly on modified samples."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from simulator.robust.attacks.attack import Shard, attack
 __all__ = ['backdoor', 'label_flip', 'stamped', 'trigger_fits', 'triggered', 'with_trigger']
 
 
-def _not_among(classes: int, **named: int | None) -> Iterator[str]:
+def _class_problems(classes: int, **named: int | None) -> Iterator[str]:
     for name, label in named.items():
         if label is not None and label >= classes:
-            yield f'{name}(={label}) is not a valid class. Use a class from 0 to {classes - 1}'
+            yield f'`{name}` must be a class from 0 to {classes - 1}, found {label}.'
 
 
 def _flip_fits(
@@ -31,9 +31,9 @@ def _flip_fits(
     target: int | None = None,
 ) -> Iterator[str]:
     if classes is None:
-        yield 'needs class labels, but the dataset has regression targets'
+        yield 'This attack requires class labels, but the dataset has regression targets.'
     else:
-        yield from _not_among(classes, source=source, target=target)
+        yield from _class_problems(classes, source=source, target=target)
 
 
 def trigger_fits(
@@ -41,20 +41,24 @@ def trigger_fits(
 ) -> Iterator[str]:
     """Yield an error message for each incompatibility between a trigger and a dataset."""
     if classes is None:
-        yield 'needs class labels, but the dataset has regression targets'
+        yield 'This attack requires class labels, but the dataset has regression targets.'
     else:
-        yield from _not_among(classes, target=target)
+        yield from _class_problems(classes, target=target)
     if features > math.prod(shape):
         yield (
-            f'features(={features}) must be at most {math.prod(shape)}, the number of '
-            'features per sample'
+            f'`features` must be at most {math.prod(shape)}, the number of features per '
+            f'sample, found {features}.'
         )
 
 
 def flipped(
     samples: Shard, *, source: int | None = None, target: int | None = None
 ) -> Shard | None:
-    """Return the source class's samples, labeled as the target; None if all classes are flipped."""
+    """Return the evaluation samples for a targeted label flip.
+
+    These are the samples of the source class, labeled as the target class. The result is None if
+    the attack flips all classes.
+    """
     if source is None or target is None:
         return None
     chosen = samples.targets == source
@@ -68,7 +72,11 @@ def flipped(
 def stamped(
     samples: Shard, *, target: int = 0, features: int = 4, value: float = 1.0, **_: Any
 ) -> Shard:
-    """Return the samples of the other classes with the trigger added, labeled as the target."""
+    """Return the evaluation samples for a backdoor attack.
+
+    These are the samples of all classes except the target, with the trigger added and labeled as
+    the target class.
+    """
     others = samples.targets != target
     return replace(
         samples,
@@ -78,9 +86,9 @@ def stamped(
 
 
 def _valid_flip(*, source: int | None = None, target: int | None = None) -> None:
-    """Require `source` and `target` to be set together."""
+    """Check that `source` and `target` are either both set or both omitted."""
     if (source is None) != (target is None):
-        raise ValueError('set both source and target, or neither')
+        raise ValueError('`source` and `target` must be set together. Specify both or neither.')
 
 
 @attack(knows='own', acts_on='data', measures=flipped, fits=_flip_fits, valid=_valid_flip)
@@ -91,7 +99,7 @@ def label_flip(
     source: Annotated[int, Ge(0)] | None = None,
     target: Annotated[int, Ge(0)] | None = None,
 ) -> Shard:
-    """Train on wrong labels: reverse the order of all classes, or relabel one class as another.
+    """Label flipping: train on reversed class labels, or relabel one class as another.
 
     Parameters
     ----------
@@ -124,8 +132,8 @@ def label_flip(
     """
     if source is None or target is None:
         return replace(samples, targets=samples.classes - 1 - samples.targets)
-    wrong = np.where(samples.targets == source, target, samples.targets)
-    return replace(samples, targets=wrong.astype(samples.targets.dtype))
+    relabeled = np.where(samples.targets == source, target, samples.targets)
+    return replace(samples, targets=relabeled.astype(samples.targets.dtype))
 
 
 @attack(knows='own', acts_on='data', measures=stamped, fits=trigger_fits)
@@ -187,9 +195,10 @@ def with_trigger(
     target: int,
     fraction: float,
 ) -> Shard:
-    """Set some features in a random fraction of the samples, and relabel those samples.
+    """Add a trigger to a random fraction of the samples and relabel them as *target*.
 
-    *positions* are negative: they count from the last feature.
+    The trigger sets the features at *positions* to *value*. The positions are negative: they count
+    from the last feature.
     """
     count = len(samples.targets)
     chosen = rng.permutation(count) < round(fraction * count)
@@ -201,7 +210,7 @@ def with_trigger(
 
 
 def triggered(inputs: NDArray[Any], features: int = 4, value: float = 1.0) -> NDArray[Any]:
-    """Return a copy of the inputs with the trigger of `backdoor`.
+    """Return a copy of the inputs with the backdoor trigger added.
 
     Examples
     --------

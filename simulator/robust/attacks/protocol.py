@@ -22,7 +22,7 @@ __all__ = ['HONEST', 'Timing', 'delay', 'equivocate', 'flood', 'rush', 'withhold
 
 @dataclass(frozen=True)
 class Timing:
-    """The timing behavior of a node.
+    """Description of how a node's message timing deviates from the protocol.
 
     Attributes
     ----------
@@ -178,9 +178,10 @@ def flood(
 
 @attack(per_receiver=True)
 def equivocate(view: View) -> Vectors:
-    """Send every second receiver the vector reflected about the honest mean.
+    """Equivocate: send conflicting vectors to different receivers.
 
-    It reflects the result of the preceding attacks or, if there are none, the node's honest vector.
+    Every second receiver gets the vector reflected about the honest mean. The attack reflects the
+    result of the preceding attacks or, if there are none, the node's honest vector.
 
     Parameters
     ----------

@@ -38,11 +38,11 @@ def most_harmful(view: View, origin: Vector, direction: Vector, evaluations: int
 
 
 def highest(value: Callable[[float], float], evaluations: int) -> float:
-    """Search for an x > 0 with a high value: first over powers of 2, then around the best one.
+    """Approximately maximize a function over x > 0 with a fixed number of evaluations.
 
-    Rules drop distant vectors, so the value is not smooth in x and the result may not be optimal.
-    It is never worse than x = 1. The search tries the powers from 1/16 to 16, and larger ones while
-    the value increases.
+    The search tries the powers of 2 from 1/16 to 16, and larger ones while the value increases. It
+    then refines around the best one. Rules drop distant vectors, so the value is not smooth in x
+    and the result may not be optimal. It is never worse than x = 1.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""Attacks designed against one kind of rule, or against gossip."""
+"""Attacks tailored to a specific aggregation rule or to gossip."""
 
 from __future__ import annotations
 
@@ -73,14 +73,14 @@ def _beyond_extremes(view: View, spread: float) -> Vectors:
 
 def _against_krum(view: View) -> Vector:
     signs = -np.sign(view.mean)
-    length = start = _longest(view)
+    length = start = _max_lambda(view)
     while length > SMALLEST * start and not _krum_selects(view, length * signs):
         length /= 2
     return np.asarray(length * signs)
 
 
-def _longest(view: View) -> float:
-    """Return the paper's upper bound, beyond which Krum cannot select a Byzantine vector."""
+def _max_lambda(view: View) -> float:
+    """Return Fang's upper bound on the perturbation size that Krum can still select."""
     distances = np.sqrt(squared_distances(view.honest))
     neighbors = max(1, view.n - view.f - 2)
     nearest = np.sort(distances, axis=1)[:, 1 : neighbors + 1].sum(axis=1)
@@ -103,10 +103,11 @@ def one_coordinate(
     amount: float | None = None,
     evaluations: Annotated[int, Ge(1)] = 24,
 ) -> Vector:
-    """Send the honest mean with one coordinate shifted far, which is hidden in high dimensions.
+    """Send the honest mean with a large shift in a single coordinate.
 
-    In d dimensions, honest vectors are about sqrt(2 d) standard deviations apart. A rule that uses
-    only distances lets one coordinate move by that much.
+    The shift is hard to detect in high dimensions. In d dimensions, honest vectors are about sqrt(2
+    d) standard deviations apart. A rule that uses only distances lets one coordinate move by that
+    much.
 
     Parameters
     ----------
@@ -146,7 +147,7 @@ def one_coordinate(
 
 @attack(needs_receiver=True)
 def dissensus(view: View, *, epsilon: Annotated[float, Gt(0)] = 1.0) -> Vector:
-    """Cancel the pull of the receiver's honest neighbors in gossip.
+    """Dissensus: prevent gossip consensus by canceling the honest neighbors' contributions.
 
     With the weights W of the receiver i, each Byzantine neighbor sends x_i - epsilon sum over
     honest k of W_ik (x_k - x_i) / sum over Byzantine j of W_ij. At epsilon = 1, plain gossip makes
@@ -175,7 +176,9 @@ def dissensus(view: View, *, epsilon: Annotated[float, Gt(0)] = 1.0) -> Vector:
     array([[-1.]])
     """
     if view.receiver is None:
-        raise ScenarioError('dissensus needs a receiver with its own model. Use it with gossip.')
+        raise ScenarioError(
+            'dissensus requires a receiver that has its own model. Use it with gossip.'
+        )
     weights = np.ones(len(view.honest) + view.f) if view.weights is None else view.weights
     honest = weights[: len(view.honest)]
     pull = honest @ (view.honest - view.receiver)

@@ -1,4 +1,4 @@
-"""Apply a chosen attack, whether built in or a plug-in."""
+"""Apply the built-in or plug-in attack that a scenario selects."""
 
 from __future__ import annotations
 
@@ -12,23 +12,24 @@ __all__ = ['poisoned', 'sent']
 
 
 def poisoned(choice: Choice, samples: Shard, rng: np.random.Generator) -> Shard:
-    """Return the samples that a Byzantine node trains on."""
+    """Apply a data poisoning attack, and return the samples that the Byzantine node trains on."""
     poisons = choice.properties.poisons
     result: Shard = poisons(samples, rng, **choice.options) if poisons else choice(samples, rng)
     return result
 
 
 def sent(choice: Choice, view: View) -> Vectors:
-    """Return the (b, d) vectors that the Byzantine nodes send, in the dtype of `view.own`.
+    """Apply an attack, and return the vectors that the Byzantine nodes send.
 
-    A plug-in's plain function may return anything that broadcasts to this shape.
+    The result has shape (b, d) and the dtype of `view.own`. An undecorated plug-in function may
+    return anything that broadcasts to this shape.
     """
     if isinstance(choice.function, Attack):
         return np.asarray(choice(view))
     if not view.f:
         return view.own
-    known = view if len(view.honest) else view.restricted()
-    for array in (known.honest, known.own):
+    visible = view if len(view.honest) else view.restricted()
+    for array in (visible.honest, visible.own):
         array.setflags(write=False)  # they are shared
     with np.errstate(all='ignore'):
-        return np.array(np.broadcast_to(choice(known), view.own.shape), view.own.dtype)
+        return np.array(np.broadcast_to(choice(visible), view.own.shape), view.own.dtype)

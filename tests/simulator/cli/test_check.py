@@ -130,7 +130,7 @@ def test_a_cluster_says_what_it_is_and_where_from(study):
         '50 us to 1 s (overrides 1, default: no attribute found 1)',
         '1 Tflop/s (default: no attribute found)',
     ]
-    assert lines[2] == 'note: links carry delay (5 ms): not used'
+    assert lines[2] == 'note: These link attributes are not used: delay (5 ms).'
 
 
 def test_it_says_what_is_drawn_anew_for_each_seed(study):

@@ -55,7 +55,7 @@ def test_a_trace_lists_windows_by_device_in_order_of_time(trace):
 @pytest.mark.parametrize(
     ('lines', 'said'),
     [
-        (['1,0'], r'trace\.csv:2: 2 cells where the header has 3'),
+        (['1,0'], r'trace\.csv:2: Expected 3 cells as in the header, found 2'),
         (['0,0,1', 'x,0,1'], r"trace\.csv:3: `device` must be a non-negative integer, found 'x'"),
         (['1,one,2'], r"trace\.csv:2: from: 'one' is not a valid time"),
         (['1,5,2'], r'trace\.csv:2: `from` must be .* less than `to`, found 5 and 2'),
@@ -77,7 +77,9 @@ def test_bad_traces_are_told_of_by_file_and_line(trace, lines, said):
 
 
 def test_a_wrong_header_and_a_missing_file_are_told_of(trace, tmp_path):
-    with pytest.raises(DataError, match=r':1: the header must name the columns device, from, to'):
+    with pytest.raises(
+        DataError, match=r':1: The header must contain the columns device, from, to'
+    ):
         read_trace(trace('1,0,1', header='node,start,end'))
     with pytest.raises(DataError, match=r'none\.csv: No such file'):
         read_trace(str(tmp_path / 'none.csv'))

@@ -64,20 +64,24 @@ def test_costs_add_up():
 @pytest.mark.parametrize(
     ('choices', 'place', 'words'),
     [
-        (['float16', 'top_k'], 1, 'top_k must come before float16:'),
-        (['error_feedback', 'sign'], 1, 'sign must come before error_feedback:'),
-        (['top_k', 'random_k'], 1, 'both select the entries to send; use only one'),
+        (['float16', 'top_k'], 1, 'top_k must come before float16.'),
+        (['error_feedback', 'sign'], 1, 'sign must come before error_feedback.'),
+        (['top_k', 'random_k'], 1, 'both select the entries to send.'),
         (['sign', 'int8'], 1, 'both quantize the values'),
         (['sign', 'error_feedback', 'error_feedback'], 2, 'both apply error feedback'),
-        (['error_feedback'], 0, 'whose error it feeds'),
-        (['dgc', 'error_feedback'], 1, 'dgc: it already accumulates its own'),
-        (['random_k', 'error_feedback'], 1, '; set scaled: false'),
-        (['terngrad', 'error_feedback'], 1, 'use sign, int8, or qsgd'),
-        (['qsgd', 'error_feedback'], 1, "vector's norm; set chunk_size: 49 or less, or 23 levels"),
+        (['error_feedback'], 0, 'whose error it can feed back'),
+        (['dgc', 'error_feedback'], 1, 'dgc: DGC already accumulates its own'),
+        (['random_k', 'error_feedback'], 1, 'Set `scaled: false`'),
+        (['terngrad', 'error_feedback'], 1, 'Use sign, int8, or qsgd'),
+        (
+            ['qsgd', 'error_feedback'],
+            1,
+            'the norm of the vector. Set `chunk_size` to at most 49, or `levels` to 23',
+        ),
         (
             ['top_k', {'int8': {'rounding': 'stochastic', 'chunk': 70000}}, 'error_feedback'],
             2,
-            '; set chunk_size: 64516 or less',
+            '`chunk_size` to at most 64516.',
         ),
     ],
 )
@@ -89,7 +93,10 @@ def test_what_does_not_go_together_is_told_at_its_place(choices, place, words):
 
 def test_a_share_and_a_count_contradict_each_other():
     [text] = told({'top_k': {'fraction': 0.1, 'count': 3}})
-    assert text == 'compression[0].top_k: got both fraction=0.1 and k=3; give only one of them'
+    assert text == (
+        'compression[0].top_k: `fraction` and `k` are mutually exclusive, found fraction=0.1 '
+        'and k=3. Specify only one of them.'
+    )
 
 
 def test_a_misspelt_name_is_told_at_its_place():
@@ -106,7 +113,7 @@ def test_a_list_can_be_written_and_read_again():
 
 
 def test_low_rank_needs_shapes():
-    with pytest.raises(BosphorusError, match=r"powersgd: its parameter 'shapes'"):
+    with pytest.raises(BosphorusError, match='powersgd: The positional parameter `shapes`'):
         composed(read('low_rank'))
 
 

@@ -139,10 +139,10 @@ def test_inf_and_nan_arrive():
 
 
 def test_what_can_not_be_added_on_the_way_is_refused():
-    with pytest.raises(CompressionError, match='only floating-point packets of'):
+    with pytest.raises(CompressionError, match='Only floating-point packets'):
         merged(ring(Ranks(3)), packets_of(drawn(3, 9), 'sign'))
     mixed = packets_of(drawn(2, 9), 'identity') + packets_of(drawn(1, 9), 'float16')
-    with pytest.raises(CompressionError, match='of the same form'):
+    with pytest.raises(CompressionError, match='the same wire format'):
         merged(ring(Ranks(3)), mixed)
 
 

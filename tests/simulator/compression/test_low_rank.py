@@ -82,5 +82,5 @@ def test_only_the_matrix_concerned_is_lost_and_only_once(matrix):
 
 
 def test_a_part_of_a_model_is_refused():
-    with pytest.raises(CompressionError, match='has 108 parameters, but the vector has 54'):
+    with pytest.raises(CompressionError, match='vector with all 108 model parameters, found 54'):
         low_rank([(12, 9)]).init(54)

@@ -111,12 +111,12 @@ def test_random_dialects_read_back(read, seeds):
         ('x  y\n1  a\n2  b\n4 c \n', None),
         (
             'Survey 2024,\n,\nx,y\n1,a\n2,b\n4,c\n',
-            "1 title row ('Survey 2024'); the table starts on line 3",
+            "1 title row ('Survey 2024'). The table starts on line 3",
         ),
-        ('# made by a script, v2, today\nx,y\n1,a\n2,b\n4,c\n', 'skipped 1 title row'),
-        ('x,y\n1,a\n# later\n2,b\n4,c\n', 'skipped 1 comment line, first on line 3'),
-        ('x,y\n1,a\nx,y\n2,b\n4,c\n', 'skipped 1 repeated header, first on line 3'),
-        ('x,y\n1,a\n2,b\n4,c\n\nSource: a survey\n', 'skipped 1 row below the table'),
+        ('# made by a script, v2, today\nx,y\n1,a\n2,b\n4,c\n', 'Skipped 1 title row'),
+        ('x,y\n1,a\n# later\n2,b\n4,c\n', '1 comment line, starting on line 3.'),
+        ('x,y\n1,a\nx,y\n2,b\n4,c\n', '1 repeated header, starting on line 3.'),
+        ('x,y\n1,a\n2,b\n4,c\n\nSource: a survey\n', 'Skipped 1 row below the table'),
     ],
 )
 def test_decoration_is_skipped_and_reported(read, text, warning):
@@ -148,16 +148,16 @@ def test_lines_count_empty_rows_and_line_breaks_in_cells(read):
 def test_an_ambiguous_number_is_reported(read, text, options, value):
     table, [warning] = read(text, **options)
     assert number_of(table.rows[0][0], table.decimal) == value
-    assert warning.endswith(f'is ambiguous; read {table.rows[0][0]!r} as {value}')
+    assert warning.endswith(f'is ambiguous. {table.rows[0][0]!r} was read as {value}.')
 
 
 @pytest.mark.parametrize(
     ('content', 'message'),
     [
         (b'PK\x03\x04\x14\x00', 'found a ZIP archive or a spreadsheet'),
-        (b'x,y\n1,\x002\n3,4\n', 'table.csv:2: contains a NUL byte'),
-        (b'x,y\n1,2\n3,"4\n5,6\n', 'table.csv:3: not valid CSV'),
-        (b'x,y\n1,2\n3,4,5\n', 'table.csv:3: 3 cells where the header has 2'),
+        (b'x,y\n1,\x002\n3,4\n', 'table.csv:2: The line contains a NUL byte'),
+        (b'x,y\n1,2\n3,"4\n5,6\n', 'table.csv:3: The row is not valid CSV'),
+        (b'x,y\n1,2\n3,4,5\n', 'table.csv:3: Expected 2 cells as in the header, found 3'),
     ],
 )
 def test_a_broken_table_is_rejected_with_its_cause(read, content, message):

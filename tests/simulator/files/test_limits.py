@@ -101,7 +101,7 @@ def test_extreme_compression_is_rejected_before_expanding(tmp_path, monkeypatch,
         np.savez_compressed(path, inputs=zeros, targets=np.arange(2))
     else:
         path.write_bytes(gzip.compress(zeros))
-    assert rejected(reader, path, 'more than the limit of 200 times') < zeros.nbytes / 2
+    assert rejected(reader, path, 'exceeds the limit of 200 times') < zeros.nbytes / 2
 
 
 def test_an_array_header_that_overstates_its_size_is_rejected(tmp_path):

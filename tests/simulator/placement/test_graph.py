@@ -212,7 +212,7 @@ def test_json_files_that_make_no_sense_are_refused(tmp_path, content, message):
         (
             'id,flops\na,1\nb\n',
             'source,target\n',
-            r'operations.csv:3: 1 cell where the header has 2',
+            r'operations.csv:3: Expected 2 cells as in the header, found 1',
         ),
         ('id,seconds\na,3.5\n', 'source,target\n', r'key `seconds` with value 3\.5\.'),
         ('id,type\na,conv\n', 'source,target\n', ': No operation has'),

@@ -81,7 +81,7 @@ def test_without_an_adversary_f_is_zero_with_a_warning():
 
 
 def test_a_default_f_that_the_rule_cannot_take_is_an_error():
-    with pytest.raises(ScenarioError, match='n=13, f=7'):
+    with pytest.raises(ScenarioError, match='n=13 and f=7'):
         load('adversary.workers.count=7')
 
 

@@ -189,7 +189,10 @@ def test_buckets_are_aggregated_each_by_itself(reduce_, buckets):
     ('options', 'words'),
     [
         ({'algorithm': 'ring', 'aggregation': 'median'}, None),  # gathers instead of adding up
-        ({'algorithm': 'all_to_all', 'aggregation': {'krum': {'f': 3}}}, 'krum needs n >= 2f + 3'),
+        (
+            {'algorithm': 'all_to_all', 'aggregation': {'krum': {'f': 3}}},
+            'krum requires n >= 2f + 3',
+        ),
         ({'algorithm': 'round_robin', 'aggregation': 'median'}, None),
         ({'algorithm': 'ring', 'aggregation': 'mean'}, None),
     ],

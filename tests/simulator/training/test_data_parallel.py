@@ -169,5 +169,5 @@ def test_a_server_aggregates_by_any_rule(make_experiment, train, rule):
 
 
 def test_a_rule_that_tolerates_less_ends_the_run_with_the_numbers(make_experiment, train):
-    with pytest.raises(StalledError, match=r'krum needs n >= 2f \+ 3: n=6, f=4'):
+    with pytest.raises(StalledError, match=r'krum requires n >= 2f \+ 3, found n=6 and f=4'):
         train(make_experiment(workers=6), 'parameter_server', aggregation={'krum': {'f': 4}})

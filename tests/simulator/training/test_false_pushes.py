@@ -191,14 +191,14 @@ CHECK = KINDS.read('parameter_server').properties.check
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ({'aggregation': {'krum': {'f': 4}}}, 'krum needs n >= 2f + 3: n=10, f=4'),
+        ({'aggregation': {'krum': {'f': 4}}}, 'krum requires n >= 2f + 3, found n=10 and f=4'),
         ({'clock': 'asp', 'aggregation': {'krum': {'f': 1}}}, 'setting `buffer`'),
-        ({'clock': 'asp', 'aggregation': {'krum': {'f': 4}}, 'buffer': 10}, 'n=10, f=4'),
+        ({'clock': 'asp', 'aggregation': {'krum': {'f': 4}}, 'buffer': 10}, 'n=10 and f=4'),
         ({'clock': 'asp', 'buffer': 11}, 'must be at most the number of workers (10), found 11'),
         ({'buffer': 5}, '`buffer` requires an asynchronous `sync` mode, but bsp'),
         ({'buffer_staleness': 5}, '`buffer_staleness` requires `buffer`'),
         ({'weighted': True, 'aggregation': 'median'}, 'weighted: median does not support weights'),
-        ({'clock': {'backup': {'wait_for': 4}}, 'aggregation': {'krum': {'f': 1}}}, 'n=4, f=1'),
+        ({'clock': {'backup': {'wait_for': 4}}, 'aggregation': {'krum': {'f': 1}}}, 'n=4 and f=1'),
     ],
     ids=str,
 )

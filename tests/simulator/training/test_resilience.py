@@ -80,7 +80,7 @@ def test_workers_draw_independently(make_experiment):
 @pytest.mark.parametrize(
     ('options', 'message'),
     [
-        ({'aggregation': {'krum': {'f': 4}}}, 'krum needs n >= 2f + 3: n=9, f=4'),
+        ({'aggregation': {'krum': {'f': 4}}}, 'krum requires n >= 2f + 3, found n=9 and f=4'),
         ({'byzantine': 2}, '`byzantine: 2` requires an attack'),
         ({'attack': 'zero'}, 'zero requires at least one Byzantine worker'),
         (

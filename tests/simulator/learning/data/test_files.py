@@ -59,7 +59,7 @@ def test_idx_files_may_hold_real_numbers(write):
         (b'', 'not in the IDX format'),
         (as_idx(INPUTS)[:9], 'truncated inside its header'),
         (as_idx(INPUTS)[:-1], 'header declares 240 bytes of data, but the file contains 239'),
-        (gzip.compress(as_idx(INPUTS), mtime=0)[:-9], 'damaged gzip file'),
+        (gzip.compress(as_idx(INPUTS), mtime=0)[:-9], 'gzip file is corrupt'),
         (as_idx(INPUTS[:19]), 'found 19 inputs and 20 targets.'),
     ],
 )

@@ -119,7 +119,7 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
 @pytest.mark.parametrize(
     ('text', 'options', 'message'),
     [
-        (HEADER + ROWS + '1, red\n', {}, r'table.csv:22: 2 cells where the header has 3'),
+        (HEADER + ROWS + '1, red\n', {}, r'table.csv:22: Expected 3 cells .* found 2'),
         (
             HEADER + ROWS + '?, red, cat\n',
             {},
@@ -131,8 +131,8 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
         (HEADER + ROWS, {'kind': 'values'}, "column 'kind' contains text"),
         (HEADER, {}, 'Expected a header and at least one row'),
         ('', {}, 'Expected a header and at least one row'),
-        ('a,a,kind\n1,2,3\n', {}, r"the column 'a' appears 2 times"),
-        (b'kind\n\xe9\n\xc3\xa9', {}, r'table.csv:2: cannot decode byte 5 \(0xe9\); save'),
+        ('a,a,kind\n1,2,3\n', {}, r"The column 'a' appears 2 times"),
+        (b'kind\n\xe9\n\xc3\xa9', {}, r'table.csv:2: Cannot decode byte 5 \(0xe9\)\. Save'),
         (HEADER + ROWS.replace('cat', 'dog'), {}, 'At least two different targets'),
         (
             'x,kind\n' + ''.join(f't{n},{n % 2}\n' for n in range(200)),

@@ -49,7 +49,7 @@ def test_monna_averages_the_nearest_to_the_trusted(rng):
     vectors = rng.standard_normal((9, 5))
     nearest = np.argsort(np.linalg.norm(vectors - vectors[4], axis=1))[:7]
     assert monna(vectors, f=2, trusted=4) == pytest.approx(vectors[nearest].mean(axis=0))
-    with pytest.raises(ScenarioError, match='n=9, trusted=9'):
+    with pytest.raises(ScenarioError, match='n=9 and trusted=9'):
         monna(vectors, f=2, trusted=9)
 
 

@@ -92,7 +92,7 @@ def test_zeno_pp(seed):
 def test_a_rejected_update_leaves_the_model_unchanged(name):
     g0 = np.array([1.0, 2.0])
     check(apply(name, -3 * g0[None], server_update=g0), [0, 0], [])
-    with pytest.raises(ScenarioError, match=f'{name} needs `server_update`'):
+    with pytest.raises(ScenarioError, match=f'{name} requires `server_update`'):
         apply(name, g0[None])
 
 
@@ -295,7 +295,10 @@ def test_wrappers_pass_on_the_selection(wrapper, expected):
 
 def test_bucketing_rejects_a_rule_that_needs_senders():
     problem = next(problems(RULES.read({'bucketing': {'rule': 'foolsgold'}}), 10))
-    assert problem == 'bucketing merges several senders, but foolsgold needs their ids'
+    assert problem == (
+        'bucketing merges the vectors of several senders, but foolsgold requires sender ids. '
+        'Use another inner rule.'
+    )
 
 
 @pytest.mark.parametrize('name', ['flame', 'clipped_clustering'])

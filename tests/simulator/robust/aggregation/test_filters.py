@@ -72,6 +72,6 @@ def test_dnc_averages_those_that_no_iteration_drops(rng):
 
 
 def test_dnc_has_to_leave_somebody():
-    with pytest.raises(ScenarioError, match=r'n=7, f=3, iterations=2, filtered=1.2'):
+    with pytest.raises(ScenarioError, match=r'n=7, f=3, iterations=2 and filtered=1.2'):
         dnc(np.ones((7, 2)), here(), f=3, iterations=2, filtered=1.2)
     assert dnc(np.ones((7, 2)), here(), f=2, iterations=2, filtered=1.5).tolist() == [1, 1]

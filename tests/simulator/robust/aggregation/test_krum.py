@@ -51,7 +51,7 @@ def test_as_many_are_kept_as_are_honest_at_most_and_two_fewer_by_default(rng):
     vectors[[1, 5, 8]] += 100
     honest = np.delete(vectors, [1, 5, 8], axis=0)
     assert multi_krum(vectors, f=3, keep=9) == pytest.approx(honest.mean(axis=0))
-    with pytest.raises(ScenarioError, match=r'keep <= n - f: n=12, f=3, keep=10'):
+    with pytest.raises(ScenarioError, match=r'keep <= n - f, found n=12, f=3 and keep=10'):
         multi_krum(vectors, f=3, keep=10)
 
 

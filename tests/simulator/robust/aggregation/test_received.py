@@ -46,5 +46,5 @@ def test_values_can_be_left_as_they_are():
 
 @pytest.mark.parametrize('nothing', [[], [None, 'x'], np.empty((0, 3)), np.empty((3, 0))])
 def test_no_vector_at_all_is_refused(nothing):
-    with pytest.raises(ScenarioError, match='no vector'):
+    with pytest.raises(ScenarioError, match='at least one vector'):
         cleaned(nothing)

@@ -37,7 +37,7 @@ def test_the_mean_survives_nobody_and_shows_it():
 
 
 def test_a_refusal_names_the_numbers():
-    with pytest.raises(ScenarioError, match=r'krum needs n >= 2f \+ 3: n=10, f=4'):
+    with pytest.raises(ScenarioError, match=r'krum requires n >= 2f \+ 3, found n=10 and f=4'):
         krum(np.ones((10, 2)), f=4)
     with pytest.raises(ScenarioError, match='f=-1'):
         krum(np.ones((10, 2)), f=-1)

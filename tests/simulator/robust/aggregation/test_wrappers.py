@@ -96,15 +96,24 @@ def test_what_does_not_fit_is_said_of_both(rng):
     choice = wrapped('bucketing', {'krum': {'f': 2}}, size=3)
     assert list(problems(choice, 19)) == []
     assert list(problems(choice, 18)) == [
-        'bucketing to 6 vectors: krum needs n >= 2f + 3: n=6, f=2'
+        (
+            'bucketing to 6 vectors: krum requires n >= 2f + 3, found n=6 and f=2. '
+            'Reduce `f` or add workers.'
+        )
     ]
     assert tolerance(choice, 18) == 1
     mixing = wrapped('nearest_neighbor_mixing', {'trimmed_mean': {'f': 6}}, f=5)
     assert list(problems(mixing, 9)) == [
-        'nearest_neighbor_mixing needs n >= 2f + 1: n=9, f=5',
-        'nearest_neighbor_mixing: trimmed_mean needs n >= 2f + 1: n=9, f=6',
+        (
+            'nearest_neighbor_mixing requires n >= 2f + 1, found n=9 and f=5. '
+            'Reduce `f` or add workers.'
+        ),
+        (
+            'nearest_neighbor_mixing: trimmed_mean requires n >= 2f + 1, found n=9 and f=6. '
+            'Reduce `f` or add workers.'
+        ),
     ]
-    with pytest.raises(ScenarioError, match=r'mixing: trimmed_mean needs .* n=11, f=6'):
+    with pytest.raises(ScenarioError, match=r'mixing: trimmed_mean requires .* n=11 and f=6'):
         aggregate(mixing, rng.standard_normal((11, 3)))
 
 

@@ -79,7 +79,7 @@ def test_mpaf_pulls_toward_one_fixed_model(rng):
     np.testing.assert_allclose(bases, [bases[0]] * 6)
     assert np.std(bases[0]) == pytest.approx(0.1, rel=0.5)
     assert not np.allclose(-mpaf(replace(view, model=model, seed=6), scale=7.0), update)
-    with pytest.raises(ScenarioError, match='needs the global model'):
+    with pytest.raises(ScenarioError, match='requires the global model'):
         mpaf(view)
 
 

@@ -91,7 +91,7 @@ def test_an_optimized_attack_is_at_least_as_harmful(rng, rule, optimized, plain,
 
 
 def test_without_a_rule_there_is_nothing_to_try(rng):
-    with pytest.raises(ScenarioError, match='none is in use'):
+    with pytest.raises(ScenarioError, match='no rule is in use'):
         little_is_enough_optimized(view_of(rng))
 
 

@@ -64,5 +64,5 @@ def test_scaled_turns_the_mean_around(rng, b):
 
 
 def test_what_draws_needs_a_generator():
-    with pytest.raises(ScenarioError, match='draws'):
+    with pytest.raises(ScenarioError, match='random number generator'):
         gaussian(View(np.ones((2, 2)), np.ones((1, 2))))

@@ -80,7 +80,7 @@ def own(node):
 def test_a_rule_that_needs_more_workers_is_refused_with_an_algorithm_of_ones_own(workers, count):
     options = {'aggregation': RULES.read({'krum': {'f': 2}})}
     found = list(algorithm(own).properties.check(RunInfo(workers=workers), **options))
-    assert found == ['krum needs n >= 2f + 3: n=4, f=2'] * count
+    assert ['found n=4 and f=2' in problem for problem in found] == [True] * count
 
 
 @pytest.mark.parametrize('exchange', ['gather', 'merge', 'scatter'])

@@ -169,8 +169,8 @@ def problems(topology_facts, protocol, aggregation, overlay=None):
     ('protocol', 'aggregation', 'words'),
     [
         ('dpsgd', {'trimmed_mean': {'f': 1}}, None),
-        ('dpsgd', {'trimmed_mean': {'f': 2}}, 'trimmed_mean needs n >= 2f + 1'),
-        ('dpsgd', {'by_rule': {'rule': {'krum': {'f': 1}}}}, 'krum needs n >= 2f + 3: n=3, f=1'),
+        ('dpsgd', {'trimmed_mean': {'f': 2}}, 'trimmed_mean requires n >= 2f + 1'),
+        ('dpsgd', {'by_rule': {'rule': {'krum': {'f': 1}}}}, '2f + 3, found n=3 and f=1'),
         (
             'dpsgd',
             {'by_rule': {'rule': {'bucketing': {'rule': 'median'}}}},
@@ -202,7 +202,7 @@ def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, ov
     facts = RunInfo.of(cluster.graph, cluster.network, cluster.devices, parameters=5, rounds=1)
     rule, protocol = {'trimmed_mean': {'f': 2}}, {'epidemic': {'receivers': 2}}
     [found] = problems(facts, protocol, rule, overlay)
-    assert found.startswith('trimmed_mean needs n >= 2f + 1')
+    assert found.startswith('trimmed_mean requires n >= 2f + 1')
     assert found.endswith(f'own model, and {words}.')
 
 

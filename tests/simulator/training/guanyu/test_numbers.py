@@ -51,9 +51,9 @@ def test_the_remedy_helps(nodes, f, quorum):
     [
         # 13 gradients arrive of 18: krum's tolerance is that of 13
         ({'aggregation': {'krum': {'f': 5}}}, None),
-        ({'aggregation': {'krum': {'f': 6}}}, 'krum needs n >= 2f + 3: n=13, f=6'),
+        ({'aggregation': {'krum': {'f': 6}}}, 'krum requires n >= 2f + 3, found n=13 and f=6'),
         ({'aggregation': {'bulyan': {'f': 2}}, 'byzantine': {'workers': 2}}, None),
-        ({'aggregation': {'bulyan': {'f': 3}}}, 'bulyan needs n >= 4f + 3: n=13, f=3'),
+        ({'aggregation': {'bulyan': {'f': 3}}}, 'bulyan requires n >= 4f + 3, found n=13 and f=3'),
         ({'aggregation': {'krum': {'f': 4}}}, 'with f=4, but must tolerate 5 Byzantine workers'),
         ({'aggregation': 'mean'}, 'mean tolerates 0 Byzantine gradients in a quorum of q=13'),
         ({'aggregation': 'mean', 'byzantine': {'workers': 0}}, None),

@@ -25,7 +25,7 @@ def test_who_rushes_makes_do_with_fewer(play):
 
 def test_an_honest_node_with_too_few_ends_the_run_and_says_why(play):
     faults = {'churn': {'devices': '2..3', 'at': '0 s'}}
-    with pytest.raises(StalledError, match=r'only 2 vectors.*needs n >= 2f \+ 1: n=2.*timeout'):
+    with pytest.raises(StalledError, match=r'only 2 vectors.*n >= 2f \+ 1, found n=2.*timeout'):
         play(gathering, workers=4, faults=faults, settings={**TRIMMED, 'timeout': 0.1})
 
 
