@@ -128,8 +128,8 @@ def guarded(
             doubt(origin, expected)
             return result
         raise PluginError(
-            f'{origin} returned {described_value(result)}, but must return {expected}'
-            f'{_call_details(entry, context, options)}.'
+            f'{origin} returned {described_value(result)}{_call_details(entry, context, options)}. '
+            f'It must return {expected}.'
         )
     return result
 
@@ -152,9 +152,12 @@ def due(returns: str) -> Due:
     target = resolve_name(returns)
     if not isinstance(target, type):
         return target  # type: ignore[no-any-return]
-    name = target.__name__
-    article = 'an' if name[0] in 'AEIOU' else 'a'
-    return lambda result, *_: None if isinstance(result, target) else f'{article} {name}'
+    return lambda result, *_: None if isinstance(result, target) else _with_article(target)
+
+
+def _with_article(kind: type) -> str:
+    name = kind.__name__
+    return f'{"an" if name[0].upper() in "AEIOU" else "a"} {name}'
 
 
 def defined_at(function: Callable[..., Any]) -> str:
@@ -179,11 +182,11 @@ def described_value(value: Any) -> str:
     if dataclass is not None and dataclass.repr:  # a custom repr is used as it is
         kind = type(value)
         names = [n for n in dir(value) if n[0] != '_' and not callable(getattr(kind, n, None))]
-        return f'a {kind.__name__} with {", ".join(names)}'
+        return f'{_with_article(kind)} with {", ".join(names)}'
     text = repr(value)
     if inspect.isgenerator(value):
         return 'a generator'
-    return text if len(text) <= 60 and ' at 0x' not in text else f'a {type(value).__name__}'
+    return text if len(text) <= 60 and ' at 0x' not in text else _with_article(type(value))
 
 
 def _call_details(entry: Entry[Any], context: Sequence[Any], options: Mapping[str, Any]) -> str:

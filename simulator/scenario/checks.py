@@ -183,7 +183,7 @@ def _non_default_keys(section: Section) -> set[str]:
 
 
 def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
-    """Check that the links and devices in uploads, overrides and faults exist."""
+    """Check that the links and devices that the `cluster` section refers to exist."""
     network = world.network
     if cluster.link.upload is not None and not len(uplinks_of(network)):
         message = (
@@ -218,7 +218,7 @@ def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
 
 
 def _are_connected(world: World, names: Names) -> bool:
-    """Return whether the named hosts are connected in the subgraph of the named nodes."""
+    """Return whether the selected hosts can reach each other using only the selected nodes."""
     try:
         nodes = named(names, world.network.nodes, 'node')
     except ScenarioError:  # already reported
@@ -285,7 +285,7 @@ def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
 
 
 def _check_batch_norm(section: Learning, model: Model, workers: int) -> Iterator[Violation]:
-    """Reject a batch size of 1 if the model applies batch normalization to dense layers."""
+    """Yield an error if the batch size is 1 and the model has batch norm on dense layers."""
     norm_layers = [layer for layer in model.layers if layer.name.endswith('batch_norm')]
     if 1 in batch_sizes(section.batch_size, workers) and any(
         len(layer.outputs or ()) == 1 for layer in norm_layers
@@ -326,7 +326,7 @@ def _check_data_splits(
 def _check_held_out(
     section: Learning, data: Dataset, shards: Shards, seeds: Seeds
 ) -> Generator[Violation, None, Shards | None]:
-    """Check that the workers have enough data for the server samples and their test splits."""
+    """Check that there is enough data for `server_samples` and the per-worker test splits."""
     split = partial(hold_out, data, shards, seeds, section.server_samples)
     result = yield from _built(('learning', 'server_samples'), lambda: split(0.0))
     if result is not None:
@@ -356,7 +356,7 @@ def _check_max_norm(scenario: Scenario, world: World) -> Iterator[Violation]:
 
 
 def _check_clipping(training: Choice, section: Learning) -> Iterator[Violation]:
-    """Reject gradient clipping if the gradient is computed in micro-batches."""
+    """Yield an error if gradient clipping is combined with micro-batches."""
     count = 1 if training.is_own else training.options.get('micro_batches', 1)
     for key in ('max_grad_norm', 'clip_value') if count > 1 else ():
         limit = getattr(section.regularization, key)
@@ -370,7 +370,7 @@ def _check_clipping(training: Choice, section: Learning) -> Iterator[Violation]:
 
 
 def _check_full_gradient(scenario: Scenario, setup: LearningSetup | None) -> Iterator[Violation]:
-    """Reject a stochastic model if the workload needs its exact full gradient."""
+    """Yield an error if the workload requires exact gradients but the model uses dropout."""
     name = scenario.training.name
     section = scenario.learning
     if scenario.training.properties.timeless and section and setup and setup.model.noise:

@@ -124,7 +124,7 @@ def _holds_one_model(scenario: Scenario) -> bool:
 
 
 def _name(value: Any) -> Any:
-    """Return the label of a varied value, which for a component is its name."""
+    """Return the label of a varied value. The label of a component is its name."""
     return next(iter(value)) if isinstance(value, dict) and len(value) == 1 else value
 
 

@@ -39,7 +39,7 @@ def differences(resolved: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str
 
 
 def chosen(resolved: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a resolved run without the component options that have their default value."""
+    """Return a resolved scenario without the component options that are at their defaults."""
     return dict(_without_defaults(resolved, SHAPE))
 
 

@@ -71,13 +71,7 @@ class Node:
     key: Mark | None = None
 
     def plain(self) -> Any:
-        """Return the value as plain data.
-
-        Examples
-        --------
-        >>> parse('a: [1, {b: 2 s}]').plain()
-        {'a': [1, {'b': '2 s'}]}
-        """
+        """Convert the value to plain dicts, lists and scalars."""
         if isinstance(self.value, dict):
             return {key: child.plain() for key, child in self.value.items()}
         if isinstance(self.value, list):
@@ -85,7 +79,7 @@ class Node:
         return self.value
 
     def trail(self, place: Place) -> list[Node]:
-        """Return the nodes along *place*, stopping at the first missing key."""
+        """Return the nodes along the path *place*, stopping at the first missing key."""
         nodes = [self]
         for step in place:
             value = nodes[-1].value
@@ -97,7 +91,7 @@ class Node:
 
 
 def mapping(value: dict[str, Node], mark: Mark) -> Node:
-    """Return a synthetic mapping node whose errors are reported at *mark*."""
+    """Create a mapping node that is not in the file, with errors reported at *mark*."""
     return Node(value, mark, mark)
 
 

@@ -44,7 +44,7 @@ RUN_KEYS = ('variants', 'vary', 'search', 'compare')
 
 
 class Assigned(NamedTuple):
-    """A command-line override, which applies to each run or to the grid of runs."""
+    """A command-line override of one scenario key, such as `--set stop.rounds=10`."""
 
     key: str
     node: Node
@@ -132,7 +132,7 @@ def expand(
 
 
 class _Expansion:
-    """The state of expanding one scenario file into runs, including the errors found."""
+    """A helper that expands one scenario file into runs and collects their errors."""
 
     def __init__(self, root: Node, assigned: list[Assigned], checks: Checks, runs: Path):
         self.problems: list[Problem] = []
@@ -329,7 +329,10 @@ class _Expansion:
         return tree
 
     def _report_failed_checks(self) -> None:
-        """Report the failed checks, naming the affected runs unless all are affected."""
+        """Record an error for each failed consistency check.
+
+        The message lists the affected runs, unless all runs are affected.
+        """
         for misfit, runs in self._failed_checks.items():
             names = dict.fromkeys(name for name, _ in runs)
             labels = []

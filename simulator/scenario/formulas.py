@@ -83,7 +83,7 @@ _TIMES: Final[Mapping[str, Formula]] = {
 def formulas(
     training: Choice, facts: RunInfo, predicted: Mapping[str, float]
 ) -> dict[str, dict[str, Any]]:
-    """Return the formula of each predicted metric that has one.
+    """Look up the textbook formula behind each predicted metric, where one exists.
 
     Parameters
     ----------

@@ -201,7 +201,7 @@ def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, flo
 
 
 def _inexact_predictions(scenario: Scenario, facts: RunInfo) -> set[str]:
-    """Return the names of predictions made inexact by faults, loss, stragglers or jitter."""
+    """Return the predicted metrics that faults, packet loss, stragglers or jitter make inexact."""
     cluster = scenario.cluster
     if cluster.faults or (facts.network is not None and facts.network.loss.any()):
         return {*_TRAFFIC, *_TIMES, 'busy_seconds'}

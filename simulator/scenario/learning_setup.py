@@ -72,9 +72,9 @@ def _state(rng: np.random.Generator) -> str:
 
 
 def _size(data: Dataset) -> int:
-    """Return the size in bytes that a dataset counts for in the cache.
+    """Estimate the memory of a cached dataset, in bytes.
 
-    It includes 1 MiB of overhead, which limits the number of small datasets in the cache.
+    The estimate includes 1 MiB of overhead, which limits the number of small datasets in the cache.
     """
     return 2**20 + sum(array.nbytes for part in (data.train, data.test) for array in part)
 

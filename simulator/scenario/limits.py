@@ -60,7 +60,7 @@ def messages_at_once(scenario: Scenario, facts: RunInfo, figures: Mapping[str, f
 
 
 def _known_options(scenario: Scenario) -> Mapping[str, Any]:
-    """Return the training options that can be used for estimates before the run."""
+    """Return the training options whose meaning is known well enough to estimate costs."""
     training = scenario.training
     if training.properties.accepts_all_options:
         return {}
@@ -70,7 +70,10 @@ def _known_options(scenario: Scenario) -> Mapping[str, Any]:
 
 
 def message_memory(scenario: Scenario, facts: RunInfo, figures: Mapping[str, float]) -> float:
-    """Return the memory that a run's messages need, in bytes; see `messages_at_once`."""
+    """Estimate the peak memory of a run's messages, in bytes.
+
+    See `messages_at_once` for how the messages are counted.
+    """
     messages = messages_at_once(scenario, facts, figures)
     return messages.bytes(traced=bool(scenario.record.messages))
 

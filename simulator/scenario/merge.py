@@ -57,7 +57,7 @@ def _merge(base: Node, over: Node, shape: Shape) -> Node:
 def _without_overridden_parts(
     base: dict[str, Node], over: dict[str, Node], shape: Shape
 ) -> dict[str, Node]:
-    """Copy *base*, preparing list options whose elements can also be set individually.
+    """Copy *base*, resolving conflicts between a list option and its per-element aliases.
 
     Values are dropped or split so that, for example, `betas` and `beta1` merge correctly.
     """

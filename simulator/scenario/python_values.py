@@ -199,7 +199,7 @@ class Converter:
 
 
 def _shape_at(place: Place) -> Shape:
-    """Return the schema at *place*, skipping any `variants`, `vary` or `search` prefix."""
+    """Return the schema at the path *place*, ignoring a `variants`, `vary` or `search` prefix."""
     keys: list[str | int] = [
         part for key in place for part in (split_key(key) if isinstance(key, str) else [key])
     ]

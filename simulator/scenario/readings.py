@@ -110,7 +110,7 @@ def half_read(specs: Iterable[RunSpec]) -> list[str]:
 
 
 def _ignored_trace_devices(cluster: Cluster, workers: int) -> Iterator[str]:
-    """Yield a note for each availability trace that has more devices than there are workers."""
+    """Yield a note for each availability trace that lists more devices than the run has."""
     by_device = (fault for fault in cluster.faults if fault.builtin != 'node_failures')
     for trace in filter(None, (fault.options.get('trace') for fault in by_device)):
         if ignored := sum(device >= workers for device in read_trace(trace)):
@@ -125,7 +125,7 @@ def _unused_attributes(graph: nx.Graph[int]) -> list[str]:
 
 
 def _magnitude_warnings(data: Dataset) -> list[str]:
-    """Return a warning if inputs or regression targets are too large for the initialization."""
+    """Return warnings for inputs or regression targets that should be standardized."""
     numbers = {
         'inputs': None if data.task.tokens else data.train.inputs,
         'values': None if data.task.labels else data.train.targets,
@@ -168,7 +168,7 @@ def _quantity(
 def _sources(
     name: str, sources: Sequence[str], overrides: Iterable[tuple[NDArray[Any], Any]]
 ) -> dict[str, int]:
-    """Count the values per source, after applying the overrides."""
+    """Count how many links or devices take a property from each source, such as an override."""
     labels = np.array(sources, object)
     for chosen, override in overrides:
         if name in override.model_fields_set:

@@ -115,7 +115,7 @@ KeptModel: TypeAlias = Annotated[str, FileName(of_run=True)]
 
 
 class Link(Section):
-    """Properties of every link, in both directions unless `upload` is given."""
+    """Default properties of all links. They apply in both directions unless `upload` is set."""
 
     bandwidth: RateOrLaw = 1.25e9
     """Link bandwidth: a value, or a distribution that is sampled once per link."""
@@ -142,7 +142,7 @@ class Retransmit(Section):
 
 
 class Cluster(Section):
-    """The machines and the network."""
+    """The simulated hardware: network topology, links, devices and faults."""
 
     topology: Annotated[Choice, TOPOLOGIES]
     """Network topology, including the number of workers and servers."""
@@ -271,7 +271,7 @@ class Learning(Section):
 
     @model_validator(mode='before')
     @classmethod
-    def _keep_parts(cls, data: Any) -> Any:
+    def _default_partition(cls, data: Any) -> Any:
         """Default to the dataset's natural partition if the scenario does not set `partition`."""
         if not isinstance(data, Mapping) or 'partition' in data:
             return data
@@ -393,7 +393,7 @@ Metric = Annotated[
 
 
 class Compare(Section):
-    """How the report compares the runs. The simulation does not depend on it."""
+    """Metric and baseline for comparing runs in the report. They do not affect the simulation."""
 
     by: Metric | None = None
     """Metric to compare by, such as `time_to_target` or `throughput`, or a column of `totals()`.
@@ -416,7 +416,7 @@ class Scenario(Section):
     stop: Stop = Stop()
     """When the run ends."""
     cluster: Cluster
-    """The machines and the network."""
+    """Simulated hardware: network topology, links, devices and faults."""
     learning: Learning | None = None
     """The dataset, model and optimizer. Omit this section to study only the network."""
     parallelism: Parallelism | None = None

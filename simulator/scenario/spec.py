@@ -154,7 +154,7 @@ def _resolved_key(key: str, resolved: Mapping[str, Any]) -> str:
 
 
 def _resolved_name(key: str, data: Mapping[str, Any], shape: Shape) -> str:
-    """Return the component in *data* that *key* is a shorthand for, or *key* itself."""
+    """Return the component name in *data* that the shorthand *key* expands to, or else *key*."""
     if shape.catalogue is None or key not in shape.catalogue:
         return key
     shorthand = shape.catalogue.entry(key).properties.shorthand_for

@@ -15,7 +15,9 @@ __all__ = ['migrated']
 
 
 def migrated(root: Node, file: Path) -> Node:
-    """Return *root*, adding the legacy defaults if *file* belongs to a format-1 run.
+    """Add the legacy defaults to a scenario that was stored in run format 1.
+
+    Other scenarios are returned unchanged.
 
     Raises
     ------

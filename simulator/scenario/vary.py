@@ -103,7 +103,7 @@ class Grid:
         )
 
     def without(self, key: str) -> Grid:
-        """Return the grid without the axes that the command-line override *key* sets."""
+        """Return the grid without the varied keys that the command-line override *key* sets."""
         axes = {axis: values for axis, values in self.axes.items() if not overlaps(axis, key)}
 
         def rest(cells: list[Cell]) -> list[Cell]:
@@ -238,7 +238,7 @@ def _respelled(
     axes: Mapping[str, list[Node]],
     problems: list[Problem],
 ) -> Cell:
-    """Return an `include` or `exclude` entry with keys and values spelled as in the grid."""
+    """Rewrite an `include` or `exclude` entry to use the same aliases as the grid."""
     problems.extend(spelled_twice(path, entry))
     respelled = {}
     for written, node in entry.items():

@@ -340,7 +340,9 @@ def test_runs_that_diverge_say_so(tmp_path, capsys):
     found = run(ALONE, plugins=[unlucky], sets=keys, out=tmp_path)
     said = capsys.readouterr().err
     assert 'the model diverged (NaN or infinite values by round 1)' in said
-    assert 'unlucky (attack) returned values of which 6 of 6 are NaN or infinite, first in' in said
+    assert (
+        'unlucky (attack) returned values of which 6 of 6 are NaN or infinite. This first' in said
+    )
     report = found.report(tmp_path / 'r.md').read_text()
     assert 'Training diverged' in report
     assert 'unlucky (attack) returned numbers' in report

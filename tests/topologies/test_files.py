@@ -112,7 +112,7 @@ def test_places_of_the_file_are_kept(written):
         (
             'n.csv',
             'source,target,latency\na,b,fast\n',
-            "n.csv:2: latency: 'fast' is not a valid time",
+            "n.csv:2: latency: Expected a time such as '50 us', found 'fast'",
         ),
         ('n.csv', 'source,target,latency\na,b,-1\n', '`latency` must be at least 0, found -1'),
         ('n.csv', 'source,target,bandwidth\na,b,0\n', '`bandwidth` .* greater than 0, found 0'),

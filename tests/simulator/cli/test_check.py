@@ -107,7 +107,7 @@ def test_entries_of_one_s_own(study):
     )
     assert run(study, '--set', 'cluster.topology=pair', '--plugin', 'mine.py').exit_code == 0
     refused = run(study, '--set', 'cluster.topology=pair')
-    assert "cluster.topology: unknown topology 'pair'" in refused.stderr
+    assert "cluster.topology: Unknown topology 'pair'" in refused.stderr
 
 
 def test_it_names_the_measure_that_will_decide_and_why(study):

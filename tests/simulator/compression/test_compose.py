@@ -101,7 +101,7 @@ def test_a_share_and_a_count_contradict_each_other():
 
 def test_a_misspelt_name_is_told_at_its_place():
     [text] = told('top_k', 'flaot16')
-    assert text.startswith("compression[1]: unknown compressor 'flaot16'. Did you mean 'float16'?")
+    assert text.startswith("compression[1]: Unknown compressor 'flaot16'. Did you mean 'float16'?")
 
 
 def test_a_list_can_be_written_and_read_again():

@@ -78,7 +78,7 @@ def test_unknown_devices_and_kinds_point_to_the_presets():
     with pytest.raises(ScenarioError, match=r"Unknown device 'B300'.*a100_80gb"):
         spec_with('B300')
     (warning,) = spec_with('{kind: H100}').warnings
-    assert warning.endswith('device: H100')
+    assert warning.endswith('`device: H100`.')
 
 
 def test_a_profile_file_round_trips_and_supplies_the_device(tmp_path):

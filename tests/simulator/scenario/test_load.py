@@ -188,7 +188,7 @@ def test_a_grid_that_excludes_everything(small, wrong):
     ('text', 'message'),
     [
         ('', 'x.yaml: error: The file is empty. A scenario requires `cluster` and `training`.'),
-        ('# only a question', 'x.yaml: error: is empty'),
+        ('# only a question', 'x.yaml: error: The file is empty'),
         ('- a\n- b', 'x.yaml:1:1: error: A scenario must be a mapping with keys such as'),
         ('hello', 'x.yaml:1:1: error: A scenario must be a mapping with keys such as'),
         ('{}', 'x.yaml:1:1: error: cluster: Missing required key.'),

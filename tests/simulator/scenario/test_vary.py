@@ -140,7 +140,10 @@ def test_one_and_true_differ():
             '{Report.html: {}}',
             "f:1:2: error: variants: 'Report.html' is reserved for a file in the results folder.",
         ),
-        (f'{{{"語" * 90}: {{}}}}', f"f:1:2: error: variants: '{'語' * 59} is too long for a file"),
+        (
+            f'{{{"語" * 90}: {{}}}}',
+            f"f:1:2: error: variants: '{'語' * 59} is too long for a folder",
+        ),
         (
             '{a: {name: b}}',
             'f:1:6: error: variants.a.name: This key cannot differ between variants',
