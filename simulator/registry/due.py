@@ -51,7 +51,7 @@ def one_vector(result: Any, vectors: Any, *_: Any) -> str | None:
         result = result.vector
     expected = _shaped(result, (np.shape(vectors[0])[0],), 'one vector, an array')
     if expected is None and (problem := not_finite(result, vectors)):
-        return f'finite values for finite input, but {problem}'
+        return f'finite values for finite input. In this result, {problem}'
     return expected
 
 
@@ -139,13 +139,11 @@ def an_optimizer(result: Any, *_: Any) -> str | None:
     if not isinstance(updated, tuple) or len(updated) != 2:
         return expected
     problem = not_finite(updated[0])
+    if not problem:
+        return None
     return (
-        (
-            'an optimizer that keeps the parameters finite, but after a step with the gradient '
-            f'[0, 1, -1], {problem}'
-        )
-        if problem
-        else None
+        'an optimizer that keeps the parameters finite. After a step with the gradient '
+        f'[0, 1, -1], {problem}'
     )
 
 

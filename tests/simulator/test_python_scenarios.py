@@ -137,7 +137,7 @@ def test_data_may_be_arrays(run, tmp_path):
         ({'stop.rounds': object()}, r'stop\.rounds: Expected a string, .* found object'),
         ({'vary.seed': {1, 2}}, 'found set'),
         ({'vary.seed': range(10**12)}, 'limit of 50,000 items'),
-        (['stop.rounds=1'], 'overrides must be a dict'),
+        (['stop.rounds=1'], '`overrides` must be a dict'),
     ],
 )
 def test_invalid_values_are_named_and_nothing_is_written(run, tmp_path, overrides, message):

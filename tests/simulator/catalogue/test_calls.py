@@ -66,13 +66,13 @@ USES = {
             'aggregation',
             'vectors',
             'return vectors[0] * np.nan',
-            'but must return finite numbers for finite input; 3 of 3 are NaN or infinite',
+            'finite values for finite input. In this result, 3 of 3 are NaN or infinite',
         ),
         (
             'optimizers',
             '*, rate: float = 0.1',
             'import simulator.plugin as p; return p.Optimizer(list, lambda g, s, *_: (1 / g, s))',
-            'but must return finite parameters; after a step along [0, 1, -1], 1 of 3 are NaN or',
+            'parameters finite. After a step with the gradient [0, 1, -1], 1 of 3 are NaN',
         ),
         (
             'aggregation',
@@ -92,36 +92,41 @@ USES = {
             'from simulator.plugin import dense; return dense(4, 3, "he")',
             "mine.py:5: mine (model): Unknown initialization 'he'. Valid names: glorot_normal, ",
         ),
-        ('attacks', 'view', 'return view.own[:, :2]', 'an array of shape (2, 3), or (3,) for all'),
+        (
+            'attacks',
+            'view',
+            'return view.own[:, :2]',
+            'an array of shape (2, 3), or of shape (3,) if all',
+        ),
         (
             'optimizers',
             '*, rate: float = 0.1',
             'from simulator import plugin; return plugin.Optimizer(len, lambda g, s, x, r: x - g)',
-            'an Optimizer(init, update) whose update returns the next parameters and the next sta',
+            'an `Optimizer(init, update)` whose `update` returns the next parameters',
         ),
         (
             'stragglers',
             'seeds, devices',
             'return lambda device: 2.0',
-            'but must return a function of device, start and seconds',
+            'but must return a function with the parameters (device, start, seconds)',
         ),
         (
             'topologies',
             '*, workers: int, servers: int = 0',
             'import networkx; return networkx.star_graph(workers)',
-            'a networkx.Graph of hosts and switches; begin with with_hosts',
+            'a networkx.Graph of hosts and switches. Create it with `with_hosts',
         ),
         (
             'models',
             'task',
             'return 3',
-            'a torch.nn.Module; this has no dimension, layers, forward_flops',
+            'a `torch.nn.Module`. Missing attributes: dimension, layers, forward_flops',
         ),
         (
             'partitions',
             'rng, labels, workers',
             'return [[1.5]]',
-            '2 arrays with the sample indices',
+            'one array of sample indices',
         ),
     ],
 )
@@ -147,7 +152,7 @@ BOSPHORUS = {'attacks': {'mine': mine}}""")
             USES['attacks']()
     [text] = doubts.values()
     assert text.endswith(
-        'mine (attack) returned numbers of which 3 of 3 are NaN or infinite. '
+        'mine (attack) returned values of which 3 of 3 are NaN or infinite. '
         'This first occurred in round 1.'
     )
 

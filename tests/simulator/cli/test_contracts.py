@@ -44,7 +44,9 @@ def test_a_promise_that_does_not_hold_is_told_with_what_was_handed_in(tmp_path):
     found = checked(tmp_path / 'mine.py', RULE)
     assert found.exit_code == 2
     assert 'first (aggregation rule), tested as first\n' in found.stdout
-    assert '  failed  The order of the vectors does not matter.\n          got [' in found.stdout
+    assert (
+        '  failed  The order of the vectors does not matter.\n          Expected [' in found.stdout
+    )
     assert '  ok      Scaling all vectors scales the result' in found.stdout
     assert '  ok      A short run completes, and a' in found.stdout
     told = json.loads(checked(tmp_path / 'mine.py', RULE, '--json').stdout)
@@ -56,7 +58,7 @@ def test_options_can_be_given(tmp_path):
     found = checked(tmp_path / 'mine.py', RULE, '--set', 'first.number=99')
     assert 'IndexError' in found.stdout
     wrong = checked(tmp_path / 'mine.py', RULE, '--set', 'frist.number=1')
-    assert "unknown component. Did you mean 'first'?" in wrong.stderr
+    assert "Unknown component 'frist'. Did you mean 'first'?" in wrong.stderr
     wrong = checked(tmp_path / 'mine.py', RULE, '--set', 'first.number=none')
     assert 'first.number: Expected an integer' in wrong.stderr
 

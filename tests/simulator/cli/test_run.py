@@ -128,7 +128,7 @@ def test_a_corrected_question_redoes_nothing_and_is_asked(place):
 def test_a_damaged_run_is_verified_left_out_of_reports_and_redone(place):
     bosphorus('run', 'small.yaml', '--no-report')
     result = bosphorus('verify', 'runs')
-    assert (result.exit_code, result.stdout) == (0, 'runs: 4 whole, 0 damaged, 0 unfinished\n')
+    assert (result.exit_code, result.stdout) == (0, 'runs: 4 intact, 0 damaged, 0 unfinished\n')
     whole = lasting(place / 'runs')
     cut, changed = sorted(place.glob('runs/small/ring/*/messages/part-00000.parquet'))
     changed.write_bytes(changed.read_bytes().replace(b'PAR1', b'PAR2'))  # as long as before
@@ -138,11 +138,11 @@ def test_a_damaged_run_is_verified_left_out_of_reports_and_redone(place):
     assert [line.partition(': ')[2] for line in sorted(result.stdout.splitlines())[:2]] == [
         'messages/part-00000.parquet ' + wrong
         for wrong in (
-            f'has {cut.stat().st_size} bytes, expected {cut.stat().st_size + 9}',
-            'has changed',
+            f'has {cut.stat().st_size} bytes, expected {cut.stat().st_size + 9}.',
+            'does not match its checksum.',
         )
     ]
-    assert result.stdout.splitlines()[-1] == 'runs: 2 whole, 2 damaged, 0 unfinished'
+    assert result.stdout.splitlines()[-1] == 'runs: 2 intact, 2 damaged, 0 unfinished'
     bosphorus('report', 'runs/small', '--format', 'md')
     told = (place / 'runs/small/report.md').read_text()
     assert 'messages/part-00000.parquet has' in told
@@ -266,13 +266,13 @@ def test_a_folder_that_cannot_be_written_is_a_usage_error(place):
     (place / 'file').touch()
     result = bosphorus('run', 'small.yaml', '--out', 'file')
     assert result.exit_code == 2
-    assert 'file/small: cannot be written: Not a directory' in result.stderr
+    assert 'file/small: Cannot write to this path (Not a directory)' in result.stderr
     result = bosphorus('report', 'absent')
     assert result.exit_code == 2
     (place / 'empty').mkdir()
     result = bosphorus('report', 'empty')
     assert result.exit_code == 2
-    assert 'no manifest.json; not a run folder' in result.stderr
+    assert 'manifest.json is missing. This is not a run folder' in result.stderr
 
 
 PLUGIN = """
@@ -354,7 +354,9 @@ def test_exhausted_memory_fails_a_run_with_what_helps(place, monkeypatch):
     words = ['--no-report', '--set', 'stop.rounds=1000000', '--set', 'cluster.faults=[]']
     result = bosphorus('run', 'learning.yaml', *words)
     assert result.exit_code == 1
-    assert result.stderr.count('failed: out of memory (less than 2% is free); use fewer') == 2
+    assert (
+        result.stderr.count('failed: Out of memory. Less than 2% of the memory is free. Use') == 2
+    )
     assert 'Traceback' not in result.stderr
 
 

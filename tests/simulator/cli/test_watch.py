@@ -37,7 +37,7 @@ def test_the_page_is_written_into_the_folder_of_the_run(place):
 def test_too_many_variants_are_named(place):
     result = CliRunner().invoke(main, ['watch', str(place)])
     assert result.exit_code == 2
-    assert 'found 5 variants, but at most 4 can be shown at once' in result.output
+    assert 'Found 5 variants, but at most 4 can be shown at once' in result.output
     assert result.output.count('\n  ') == 5
 
 

@@ -107,4 +107,4 @@ def test_a_bare_metric_name_suggests_the_final_test_value(name):
 
 @pytest.mark.parametrize('name', ['tiny_shakespeare', 'wikitext'])
 def test_other_corpora_point_to_the_named_dataset(name):
-    assert ' shakespeare' in errors(f'learning.data={name}')['learning.data']
+    assert '`shakespeare`' in errors(f'learning.data={name}')['learning.data']

@@ -101,7 +101,7 @@ training: {collective: {algorithm: double_binary_tree, bytes: 1 GB}}
 """
     output = checked(tmp_path, text).output
     assert '~168.837 ms' in output
-    assert '~ approximate' in output
+    assert '~ marks an approximate' in output
     assert '~254 GB' not in output
     (run_,) = json.loads(checked(tmp_path, text, '--json').output)['scenarios'][0]['runs']
     assert run_['approximate'] == ['collective_seconds']
