@@ -26,12 +26,15 @@ def test_what_is_right_passes(runs):
         (
             'servers: 1',
             'servers: 0',
-            'x.yaml:11:12: error: training.parameter_server: needs a server',
+            'x.yaml:11:12: error: training.parameter_server: This algorithm requires a server',
         ),
         (
             '{aggregation: mean}',
             '{shards: 651}',
-            'x.yaml:11:12: error: training.parameter_server: shards(=651) must be at most 650',
+            (
+                'x.yaml:11:12: error: training.parameter_server: `shards` must be at most the '
+                'number of model parameters (650), found 651'
+            ),
         ),
         ('workers: 4', 'workers: 0', 'x.yaml:6:30: error: cluster.topology.star.workers: must be'),
         ('workers: 4', 'workers: 9000000', 'cluster.topology.star.workers: must be at most'),

@@ -190,7 +190,10 @@ def test_as_many_replicas_as_servers_are_refused(make_experiment, train):
     checked = train(make_experiment(), 'parameter_server')
     choice = KINDS.read({'parameter_server': {'replicas': 1}})
     assert list(choice.properties.check(checked.facts, **choice.options)) == [
-        'replicas(=1) requires at least 2 servers, but the topology has 1'
+        (
+            '`replicas: 1` requires at least 2 servers, but the topology has 1. '
+            'Add servers or reduce `replicas`.'
+        )
     ]
 
 
@@ -260,7 +263,7 @@ def test_peers_that_have_banned_one_go_on_without_another(make_experiment, train
 
 def test_with_the_last_rank_the_model_is_lost(make_experiment, train):
     experiment = churn(make_experiment(stop={'rounds': 99}), devices='0..3', at='30 ms')
-    with pytest.raises(StalledError, match='so the model is lost'):
+    with pytest.raises(StalledError, match='model is lost, because all members'):
         train(experiment, 'all_reduce', timeout='10 ms')
 
 
