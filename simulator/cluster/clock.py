@@ -27,7 +27,7 @@ MAX_FUTILE_RESTARTS = (
 
 
 class Completion(Event):
-    """A SimPy event that fires when the fabric completes a task or a set of dependencies (gate)."""
+    """A SimPy event that fires when the fabric completes a task or opens a dependency gate."""
 
     def __init__(self, clock: Clock):
         super().__init__(clock)

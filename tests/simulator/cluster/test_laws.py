@@ -91,7 +91,7 @@ def test_a_value_is_the_same_everywhere():
     ('kind', 'data', 'message'),
     [
         (RateOrLaw, {'uniform': {'low': '1 s', 'high': '2 b/s'}}, 'a rate such as'),
-        (RateOrLaw, 5, 'no unit; write'),
+        (RateOrLaw, 5, '5 has no unit'),
         (TimeOrLaw, {'uniform': {'low': '2 s', 'high': '1 s'}}, 'at most `high`'),
         (
             TimeOrLaw,
@@ -101,7 +101,7 @@ def test_a_value_is_the_same_everywhere():
         (TimeOrLaw, {'choice': {'values': ['1 s'], 'weights': [1.0, 2.0]}}, '2 weights and 1'),
         (TimeOrLaw, {'choice': {'values': ['1 s'], 'weights': [0.0]}}, 'All `weights` are 0'),
         (TimeOrLaw, {'choice': {'values': []}}, 'at least 1 item'),
-        (TimeOrLaw, {'gauss': {'mean': '1 s'}}, "unknown time distribution 'gauss'"),
+        (TimeOrLaw, {'gauss': {'mean': '1 s'}}, "Unknown time distribution 'gauss'"),
         (ChanceOrLaw, 1.0, 'less than 1'),
         (ChanceOrLaw, '0.1', 'valid number'),
     ],

@@ -75,7 +75,7 @@ def test_slow_nodes_are_the_given_ones_or_so_many():
 def test_slow_nodes_that_are_not_there_are_refused():
     with pytest.raises(ScenarioError, match=r'Unknown device 4\. .* 0\.\.3'):
         slow_nodes(Seeds(0), 4, nodes=[1, 4], factor=2.0)
-    with pytest.raises(ScenarioError, match=r'`count` \(5\) must not exceed .* \(4\)'):
+    with pytest.raises(ScenarioError, match=r'`count` must be at most .* \(4\), found 5'):
         slow_nodes(Seeds(0), 4, count=5, factor=2.0)
     with pytest.raises(ValueError, match='of `nodes` and `count`'):
         STRAGGLERS.read({'slow_nodes': {'factor': 2.0}})

@@ -110,6 +110,6 @@ def test_a_validator_whose_peers_have_all_gone_says_so(make_experiment, train):
     experiment = make_experiment(stop={'rounds': 10})
     FAULTS.read({'churn': {'devices': '0..3', 'at': '30 ms'}})(experiment.cluster, Seeds(7))
     with pytest.raises(
-        StalledError, match=r'device 4 has been waiting for join .*device 0 is down'
+        StalledError, match=r'device 4 has been waiting for join .*device 0 has been down'
     ):
         train(experiment, 'gauntlet', steps=4)
