@@ -177,7 +177,7 @@ def test_functions_are_plug_ins(tmp_path):
 def test_functions_that_can_not_be_placed_are_refused():
     def unknown(*, rate: float = 0.1): ...
 
-    with pytest.raises(PluginError, match=r"unknown: cannot determine .* @plugin\('optimizer"):
+    with pytest.raises(PluginError, match=r"unknown: Cannot infer .*@plugin\('optimizer"):
         run(SCENARIO, plugins=[unknown])
     with pytest.raises(PluginError, match='Move them to a file'):
         run(SCENARIO, plugins=[unknown], on='inproc://unused')
@@ -318,7 +318,7 @@ def unsafe():
         (
             plugin('model')(not_finite),
             ['learning.model=not_finite'],
-            'loss has non-finite values (1 of 1).',
+            'loss has non-finite values (1 of 1 are NaN',
         ),
         (
             plugin('compressor')(unsafe),
@@ -345,4 +345,4 @@ def test_runs_that_diverge_say_so(tmp_path, capsys):
     )
     report = found.report(tmp_path / 'r.md').read_text()
     assert 'Training diverged' in report
-    assert 'unlucky (attack) returned numbers' in report
+    assert 'unlucky (attack) returned values' in report

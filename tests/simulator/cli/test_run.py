@@ -178,7 +178,7 @@ def test_a_run_that_fails_says_why_and_the_others_go_on(place):
     assert result.exit_code == 1
     ended = result.stderr.splitlines()
     assert ended[0].startswith('from nothing: finished (3 rounds')
-    assert re.search(r'failed: device 3 crashed while holding shard 0 of the model', ended[1])
+    assert re.search(r'failed: Device 3 crashed while holding shard 0 of the model', ended[1])
 
 
 def test_without_a_report_the_folder_is_named(place):
@@ -430,7 +430,7 @@ def test_a_search_begins_nothing_that_does_not_fit(place):
     )
     result = bosphorus('run', 'tuned.yaml', '--no-report')
     assert result.exit_code == 2
-    assert result.stderr.rstrip().endswith('; change either')
+    assert result.stderr.rstrip().endswith('a divisor of the number of workers.')
 
 
 def test_people_are_told_of_quantities_that_are_not_read(place):
