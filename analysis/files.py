@@ -53,7 +53,7 @@ def replacing(path: Path) -> Iterator[Path]:
     except OSError as error:
         reason = error.strerror or str(error)
         raise RunFolderError(
-            f'{path}: Cannot write the file: {reason}. Choose another location.'
+            f'{path}: Cannot write to this path: {reason}. Choose another location.'
         ) from error
     finally:
         with suppress(OSError):

@@ -61,7 +61,6 @@ def steps(start: Times, end: Times, height: NDArray[np.float64]) -> Iterator[tup
     np.add.at(change, place, np.concatenate([height, -height]))
     present = np.zeros(len(times), np.int64)
     np.add.at(present, place, np.concatenate([np.ones_like(start), -np.ones_like(end)]))
-    sums = np.where(
-        np.cumsum(present) > 0, np.cumsum(change), 0.0
-    )  # drop accumulated rounding error
+    # drop the accumulated rounding error wherever no interval is active
+    sums = np.where(np.cumsum(present) > 0, np.cumsum(change), 0.0)
     yield from zip(times.tolist(), sums.tolist(), strict=True)

@@ -125,15 +125,8 @@ def _idle(
     work: Intervals, wait: Intervals, in_flight: Intervals, devices: pd.Index
 ) -> pd.DataFrame:
     """Return each device's communication and waiting time in seconds, excluding busy periods."""
-    count = 1 + int(
-        max(
-            [
-                -1,
-                *devices,
-                *(intervals.owner.max(initial=-1) for intervals in (work, wait, in_flight)),
-            ]
-        )
-    )
+    last_owners = [intervals.owner.max(initial=-1) for intervals in (work, wait, in_flight)]
+    count = 1 + int(max([*devices, *last_owners]))
     busy = work.seconds(count)
     moving = union([work, in_flight]).seconds(count)
     accounted = union([work, in_flight, wait]).seconds(count)

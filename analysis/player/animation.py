@@ -48,10 +48,10 @@ _WIDTHS: Final = {1: 600, 2: 420}  # stage width in pixels, by stages per row
 _ENTRIES: Final = {1: 5, 2: 8}  # legend entries per line
 _LINE: Final = 18  # line height
 _EDGE: Final = 30  # margin around the nodes
-_MIN_LABELED_RADIUS: Final = 8  # minimum radius of a labeled node
+_MIN_LABELED_RADIUS: Final = 8
 _FRAMES: Final = 50  # per round
 _MAX_FRAMES: Final = 250
-_FRAME_DURATION: Final = 100  # ms per frame
+_FRAME_DURATION: Final = 100  # ms
 _COLOURS: Final = 255
 _WHITE_THRESHOLD: Final = 240  # lighter colors count as white
 _STRIDE: Final = 7  # the palette is built from every seventh frame
@@ -325,9 +325,8 @@ def _save(frames: Sequence[Image.Image], out: Path) -> None:
     """Save *frames* as a GIF with one shared palette that weights all colors equally."""
     sampled = np.concatenate([np.asarray(frame.convert('RGBA')) for frame in frames[::_STRIDE]])
     colours = np.unique(sampled.view(np.uint32)).view(np.uint8).reshape(-1, 4)[:, :3]
-    colours = colours[
-        colours.min(axis=1) < _WHITE_THRESHOLD
-    ]  # pure white, added below, replaces near-whites
+    # pure white, added below, replaces near-whites
+    colours = colours[colours.min(axis=1) < _WHITE_THRESHOLD]
     palette = Image.fromarray(colours[None]).quantize(_COLOURS)
     palette.putpalette([*(palette.getpalette() or [])[: 3 * _COLOURS], 255, 255, 255])
     first, *more = (frame.quantize(palette=palette, dither=Image.Dither.NONE) for frame in frames)

@@ -107,7 +107,7 @@ def test_runs_left_aside_and_folders_passed_over_are_named(page):
     assert '1 unfinished run is excluded.' in page.text
     assert 'interrupted' in page.text
     assert re.search(r'damaged : Cannot read the `metrics` table: ', page.text)
-    assert 'holiday pictures : no manifest.json' in page.text
+    assert 'holiday pictures : manifest.json is missing' in page.text
 
 
 def test_how_to_run_it_again(page):
@@ -197,5 +197,5 @@ def test_without_a_run_there_is_no_page(tmp_path):
 def test_a_page_that_cannot_be_written_is_an_error_of_ours(make, tmp_path):
     (tmp_path / 'file').write_text('')
 
-    with pytest.raises(RunFolderError, match='Cannot write the'):
+    with pytest.raises(RunFolderError, match='Cannot write the report'):
         write([make(tmp_path / 'run')], tmp_path / 'file' / 'r.html')
