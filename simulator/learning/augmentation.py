@@ -21,7 +21,7 @@ Stretch = Annotated[float, Ge(0), Lt(1)]
 
 
 class Augmentation(NamedTuple):
-    """Ranges for random image augmentation.
+    """The number of augmented copies and the ranges of their random transformations.
 
     Attributes
     ----------

@@ -221,7 +221,7 @@ def _arrays(layer: Part) -> dict[str, slice]:
 
 
 def cut(texts: list[str], parameters: Floats) -> Iterator[tuple[str, Floats]]:
-    """Yield each layout entry with its slice of the parameters."""
+    """Split a checkpoint's flat parameter vector into the arrays that its layout lists."""
     start = 0
     for text in texts:
         sizes = text.rpartition(' ')[2].split('x')

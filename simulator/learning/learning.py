@@ -180,7 +180,7 @@ class Learning:
         return sizes.pop() if len(sizes) == 1 else None
 
     def gradient_flops(self, worker: int) -> float:
-        """Return the FLOP count of one gradient: three times the worker's forward pass."""
+        """Return the FLOP count of a worker's gradient, estimated as three forward passes."""
         return 3.0 * self.model.forward_flops * self._batches[worker].size
 
     def request(self, worker: int, parameters: Floats) -> Pending:

@@ -108,7 +108,7 @@ class GradientPool:
         self._requested: list[ref[Pending]] = []  # outstanding requests, oldest first
 
     def __len__(self) -> int:
-        """Return the number of outstanding requests that are still referenced."""
+        """Return the number of outstanding requests, excluding discarded ones."""
         return len(self._outstanding())
 
     def request(
@@ -137,7 +137,7 @@ class GradientPool:
         factors: Floats | None = None,
         noise: Floats | None = None,
     ) -> Pending:
-        """Request the parameters after one step of *optimizer* per row of *batches*.
+        """Request a worker's parameters after local training, with one step per batch.
 
         Parameters
         ----------
@@ -167,7 +167,7 @@ class GradientPool:
         return pending
 
     def compute(self) -> None:
-        """Compute all outstanding requests that are still referenced."""
+        """Compute all outstanding requests, skipping those that were garbage-collected."""
         for group in _by_kind(self._outstanding()):
             results = compute_batch(self.model, self.samples, [request for _, request in group])
             for (pending, _), result in zip(group, results, strict=True):

@@ -61,12 +61,12 @@ class GradientRequest:
 
     @property
     def kind(self) -> tuple[Any, ...]:
-        """A key that is equal for requests that can be computed together."""
+        """The grouping key. Requests with equal keys can be computed in one batch."""
         return self.batches.shape, id(self.optimizer), self.noise is None, self.factors is None
 
 
 class Result(NamedTuple):
-    """The result of a request.
+    """The gradient or updated parameters that a `GradientRequest` produced.
 
     Attributes
     ----------

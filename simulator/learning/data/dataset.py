@@ -46,7 +46,7 @@ class HeldOut(NamedTuple):
 
 
 class Dataset(NamedTuple):
-    """Training and test samples.
+    """A dataset with its training and test samples, task and metadata.
 
     Attributes
     ----------

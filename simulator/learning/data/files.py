@@ -246,7 +246,7 @@ def dataset_from_arrays(
 
 
 def _names(arrays: Mapping[str, Any]) -> list[str]:
-    """Return the first set of conventional array names that the archive uses."""
+    """Detect the archive's naming convention, and return its input and target array names."""
     for names in NAMES:
         if {*names[:2]} <= arrays.keys():
             return list(names if {*names} <= arrays.keys() else names[:2])

@@ -61,7 +61,7 @@ def text(
     hidden: Annotated[float, Gt(0), Lt(1)] = 0.15,
     copies: Annotated[int, Gt(0), Le(100)] = 10,
 ) -> Dataset:
-    """Token windows from the Python language reference or from a text file.
+    """Text dataset of token windows from a file or from the Python language reference.
 
     The reference comes from the standard library (`pydoc_data.topics`). It differs between Python
     versions, and the manifest records its hash. Each topic is cut into consecutive windows, and its

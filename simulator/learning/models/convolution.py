@@ -29,7 +29,7 @@ class Axis(NamedTuple):
     places: int
 
     def seen(self, offset: int) -> slice:
-        """Return the slice of pixels that lie at *offset* within the windows."""
+        """Return a slice that selects the pixel at *offset* from every window position."""
         return slice(offset, offset + self.stride * (self.places - 1) + 1, self.stride)
 
 
@@ -147,7 +147,7 @@ def _swap_batch_and_channels(samples: Floats) -> Floats:
 
 
 def _windows(down: Axis, across: Axis) -> Iterator[tuple[int, int, tuple[slice, ...]]]:
-    """Yield each offset within the window, with the slices of the pixels at that offset."""
+    """Yield each kernel position with the image slices that it is applied to."""
     for row in range(down.size):
         for column in range(across.size):
             yield row, column, (down.seen(row), across.seen(column))

@@ -128,7 +128,7 @@ class TorchModel:
         return np.concatenate([tensor.numpy().ravel() for tensor in trainable.values()])
 
     def init_frozen(self, rng: np.random.Generator) -> None:
-        """Initialize the frozen parameters, consistent with `init` for the same *rng* state."""
+        """Initialize the frozen parameters from *rng*, as `init` does the trainable ones."""
         frozen = _parameters(self._module, trainable=False)
         if frozen:
             for name, tensor in _parameters(self._initialized(rng), trainable=False).items():
@@ -378,7 +378,7 @@ def _seed(noise: Floats) -> int:
 
 
 def _count_correct(outputs: Any, targets: Any) -> int:
-    """Return the number of correct predictions; non-finite outputs count as incorrect."""
+    """Count the correct predictions, treating non-finite outputs as incorrect."""
     single_output = outputs.shape[-1] == 1
     predicted = (outputs[..., 0] >= 0).long() if single_output else outputs.argmax(dim=-1)
     return int(((predicted == targets) & outputs.isfinite().all(dim=-1)).sum())

@@ -224,7 +224,7 @@ def shares(layers: Sequence[Layer]) -> list[Share]:
 
 
 def part(context: Context, share: Share) -> Context:
-    """Return the part of *context* that belongs to one layer."""
+    """Restrict the noise and statistics in *context* to those of one sublayer."""
     if context.noise is None and not context.statistics:
         return context
     noise = None if context.noise is None else context.noise[..., share.noise]

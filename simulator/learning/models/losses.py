@@ -47,7 +47,7 @@ def places(outputs: Floats, labels: Targets) -> NDArray[np.intp]:
 
 
 def goals(outputs: Floats, targets: Targets) -> Floats:
-    """Return the targets as one-hot vectors. Regression targets are unchanged.
+    """Convert class labels to one-hot vectors, and leave regression targets unchanged.
 
     For a single output, the target is 1 for the second of two classes.
 

@@ -22,7 +22,9 @@ class Product(NamedTuple):
 
 
 class Heads(NamedTuple):
-    """A multi-head attention layer with an output projection; the bias is its last parameter.
+    """A multi-head attention layer that tensor parallelism can split by head.
+
+    It ends in an output projection, whose bias is its last parameter.
 
     Attributes
     ----------

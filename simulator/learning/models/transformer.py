@@ -133,7 +133,7 @@ def transformer(
 
 
 class _Plan(NamedTuple):
-    """The settings that all blocks share."""
+    """A builder of transformer layers, with the settings that all blocks share."""
 
     steps: int
     width: int

@@ -124,7 +124,7 @@ def windows(steps: int, width: int, size: int) -> Layer:
 
 
 def _shifts(size: int, length: int) -> list[tuple[slice, slice]]:
-    """Return the target and source slices for each offset back in time."""
+    """Return the destination and source time slices for each lag in the window."""
     return [(slice(back, None), slice(0, length - back)) for back in range(min(size, length))]
 
 

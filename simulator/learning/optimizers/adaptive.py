@@ -25,7 +25,9 @@ class SquaresState(NamedTuple):
 
 @accepts_aliases
 def adagrad(*, lr: LearningRate = 0.01, eps: Epsilon = 1e-10) -> Optimizer:
-    """AdaGrad: s <- s + g^2, then w <- w - lr g / (sqrt(s) + eps).
+    """AdaGrad: divide each step by the root of the sum of past squared gradients.
+
+    s <- s + g^2, then w <- w - lr g / (sqrt(s) + eps).
 
     Parameters
     ----------
@@ -68,7 +70,9 @@ def rmsprop(
     alpha: Annotated[Decay, Alias(was='decay')] = 0.9,
     eps: Epsilon = 1e-8,
 ) -> Optimizer:
-    """RMSProp: s <- alpha s + (1 - alpha) g^2, then w <- w - lr g / (sqrt(s) + eps).
+    """RMSProp: divide each step by the root of a moving average of squared gradients.
+
+    s <- alpha s + (1 - alpha) g^2, then w <- w - lr g / (sqrt(s) + eps).
 
     The average starts at 0 without bias correction, so the first steps are up to
     1/sqrt(1 - alpha) times as large as later ones.
@@ -177,7 +181,9 @@ def adamw(
     eps: Epsilon = 1e-8,
     weight_decay: Annotated[float, Ge(0)] = 0.01,
 ) -> Optimizer:
-    """AdamW: Adam with decoupled weight decay, w <- w - lr (Adam's step + weight_decay w).
+    """AdamW: Adam with decoupled weight decay.
+
+    w <- w - lr (Adam's step + weight_decay w).
 
     Adam would rescale an L2 penalty along with the gradient; decoupled decay shrinks all weights
     at the same rate.

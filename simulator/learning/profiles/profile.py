@@ -24,7 +24,9 @@ Kind = Literal['whole', 'unit_wise', 'product', 'heads', 'embedding', 'logits', 
 
 
 class Operator(NamedTuple):
-    """One operation of a layer, described for tensor parallelism. All sizes are per sample.
+    """The cost of one operation in a layer, and how tensor parallelism can split it.
+
+    All sizes are per sample.
 
     Attributes
     ----------

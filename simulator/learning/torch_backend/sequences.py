@@ -1,4 +1,4 @@
-"""PyTorch versions of the sequence layers; see `layers` for the conventions."""
+"""PyTorch versions of the sequence layers, following the conventions of `layers`."""
 
 from __future__ import annotations
 

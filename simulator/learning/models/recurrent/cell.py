@@ -35,7 +35,7 @@ class Way(Protocol):
 
 
 class Unrolled(NamedTuple):
-    """A cell unrolled over a sequence.
+    """The states and the backward pass of a cell that was run over a sequence.
 
     Attributes
     ----------
@@ -52,7 +52,7 @@ class Unrolled(NamedTuple):
 
 
 class Cell(NamedTuple):
-    """A recurrent cell, defined by its function over a whole sequence.
+    """The definition of a recurrent cell: its gates, weights and unrolling function.
 
     Attributes
     ----------
@@ -131,12 +131,12 @@ def part_absent(present: Present, step: int, upstream: Floats) -> tuple[Floats, 
 
 
 def plus(below: Floats, past: Floats | None) -> Floats:
-    """Add the gradient that skipped a padded step, if there is one."""
+    """Add the gradient *past*, which bypassed a padded time step, unless it is None."""
     return below if past is None else below + past
 
 
 def by_units(steps: Floats) -> Floats:
-    """Rearrange (W, T, units, B) as (W, units, T * B)."""
+    """Merge the time and batch axes, from shape (W, T, units, B) to (W, units, T * B)."""
     workers, _, units, _ = steps.shape
     return np.ascontiguousarray(steps.swapaxes(1, 2)).reshape(workers, units, -1)
 
