@@ -50,7 +50,7 @@ def test_a_label_gives_the_speed_unless_there_is_a_number(read):
     assert (graph.edges[0, 2], graph.edges[2, 3]) == ({'bandwidth': 45e6 / 8}, {'bandwidth': 1000})
     assert "bandwidth of 1 link was read from labels ('45 Mbps DS-3')" in warnings
     assert 'bandwidth is missing for 1 of 3 links. `cluster.link.bandwidth`' in warnings
-    assert 'dropped 1 edge from a node to itself' in warnings
+    assert 'Dropped 1 edge from a node to itself' in warnings
 
 
 def test_junctions_and_external_networks_are_not_workers(read):
@@ -71,7 +71,7 @@ def test_stray_nodes_are_named_and_can_be_dropped(read):
         read(ISLAND, workers=2)
     graph, warnings = read(ISLAND, largest_component=True)
     assert workers(graph) == ['North', 'South']
-    assert "dropped 1 node outside the largest component ('Island')" in warnings
+    assert "Dropped 1 node outside the largest component ('Island')" in warnings
 
 
 @pytest.mark.parametrize('scope', ['edge', 'all'])
