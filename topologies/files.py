@@ -296,7 +296,7 @@ def _numbered(nodes: dict[Hashable, dict[str, Any]]) -> tuple[Graph, dict[Hashab
 
 
 def _add_links(path: str, graph: Graph, raw: RawGraph, numbers: Mapping[Hashable, int]) -> None:
-    """Add the edges, merging parallel ones and the two directions of a link."""
+    """Add the file's edges to the graph, merging parallel and opposite edges into links."""
     by_ends: defaultdict[tuple[int, int], list[dict[str, float]]] = defaultdict(list)
     for edge in raw.edges:
         ends = numbers[edge.source], numbers[edge.target]

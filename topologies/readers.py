@@ -219,7 +219,7 @@ def _json(path: str) -> RawGraph:
 def _objects(
     path: str, data: dict[str, Any], key: str, names: tuple[str, ...]
 ) -> list[dict[str, Any]]:
-    """Return the list ``data[key]``, checking that each item has the ID fields in *names*."""
+    """Return the JSON list under *key*, checking that each item has the fields *names*."""
     items = data.get(key)
     if not isinstance(items, list):
         raise TopologyError(f'{path}: Expected a list under the key `{key}`.')

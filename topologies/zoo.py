@@ -56,7 +56,10 @@ def bits_per_second(label: str) -> float | None:
 
 
 def with_label_speeds(path: str, raw: RawGraph) -> RawGraph:
-    """Set ``LinkLabelSpeed`` from the label of each edge that has no numeric speed."""
+    """Derive the speed of each edge from its text label if it has no numeric speed.
+
+    The speed is stored in the attribute ``LinkLabelSpeed``.
+    """
     edges = []
     labels = []
     for edge in raw.edges:

@@ -27,7 +27,7 @@ class Code:
         return content
 
     def decode(self, data: bytes, d: int) -> bytes:
-        """Return *data* unchanged; `vector` decodes it."""
+        """Return *data* unchanged, because decoding happens in `vector`."""
         return data
 
     def vector(self, content: bytes, d: int) -> Vector:

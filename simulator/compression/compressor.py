@@ -42,13 +42,14 @@ class CompressionError(BosphorusError, ValueError):
 
 
 class Form(Protocol):
-    """The wire format of a vector. Both ends know it, so it is never transmitted.
+    """Protocol for wire formats, which define how a vector is serialized.
 
+    Sender and receiver both know the format, so it is never transmitted.
     *content* is the transmitted data as arrays. Each form has its own content type.
     """
 
     def size(self, d: int, kept: int) -> int | None:
-        """Return the size in bytes if *kept* of *d* entries are sent; None if data-dependent."""
+        """Return the size in bytes of *kept* of *d* entries, or None if it is data-dependent."""
         ...
 
     def encode(self, content: Any, d: int) -> bytes:
@@ -102,7 +103,9 @@ class Packet(NamedTuple):
 
 
 class Promises(NamedTuple):
-    """The guarantees of a compressor C for all finite vectors x within its numeric range.
+    """The bias and error guarantees of a compressor.
+
+    They hold for the compressor C and all finite vectors x within its numeric range.
 
     Attributes
     ----------

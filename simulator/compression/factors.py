@@ -98,7 +98,7 @@ class Factors:
         return self.kept - rights, rights
 
     def overhead(self, d: int, kept: int) -> int:
-        """Return 0, because only values are sent."""
+        """Return the header size in bytes, which is 0 for this format."""
         return 0
 
     def size(self, d: int, kept: int) -> int | None:

@@ -64,7 +64,7 @@ class Levels:
     chunk: int | None
 
     def size(self, d: int, kept: int) -> int | None:
-        """Return the size in bytes of *kept* entries and their steps."""
+        """Return the size in bytes of *kept* quantized entries and their step sizes."""
         return 4 * chunks_of(kept, self.chunk) + packed_bytes(kept, 2 * self.levels + 1)
 
     def encode(self, content: Counted, d: int) -> bytes:
@@ -122,7 +122,7 @@ def counted(
     scale: Callable[[Rows], NDArray[Any]],
     rng: np.random.Generator | None,
 ) -> Counted:
-    """Quantize *numbers* with a step of ``scale / levels`` per chunk.
+    """Quantize a vector uniformly, with a step size of ``scale / levels`` per chunk.
 
     Parameters
     ----------
@@ -173,7 +173,7 @@ def quantizer(
     promises: Promises,
     measure: Callable[[Any], int] | None = None,
 ) -> Compressor:
-    """Return a compressor that encodes all entries of a vector in *form*.
+    """Build a stateless compressor that encodes every entry in the wire format *form*.
 
     Parameters
     ----------

@@ -142,7 +142,7 @@ class Merging:
         return self._sums.copy(), None if self._held is None else self._held.copy()
 
     def _sizes(self, transfers: _Transfers, held: Booleans | None) -> Sizes:
-        """Return the size of each transfer in a step, with all its chunks encoded together."""
+        """Return the encoded size in bytes of each transfer in one step of the schedule."""
         lengths = self._lengths[transfers.source % len(self._lengths)]
         lengths = _scaled(np.add.reduceat(lengths, transfers.begins), self._length_scale)
         if held is None:

@@ -118,7 +118,8 @@ def _blocks(data: bytes) -> Iterator[tuple[int, NDArray[np.uint8]]]:
 
 
 def _count_line_ends(data: bytes) -> int:
-    """Return an upper bound on the number of line endings by counting the bytes 10 to 13."""
+    """Return an upper bound on the number of line endings in *data*."""
+    # Count the bytes 10 to 13, which include LF and CR.
     return sum(int(np.count_nonzero(block - np.uint8(10) <= 3)) for _, block in _blocks(data))
 
 

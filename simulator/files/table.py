@@ -133,7 +133,7 @@ class Table:
 
     @property
     def lines(self) -> list[int]:
-        """The line of the file on which each row ends."""
+        """The line number in the file at which each row ends."""
         return self._parsed[1]
 
     def find(self, *names: str) -> int | None:

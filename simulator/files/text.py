@@ -131,7 +131,7 @@ def decoded(path: str, raw: bytes, refused: ErrorType, *, legacy: bool = False) 
 
 
 def check_nesting(path: str, file: BinaryIO, refused: ErrorType) -> None:
-    """Reject JSON or GML whose brackets nest too deeply, in constant memory."""
+    """Check the bracket nesting depth of a JSON or GML file without loading it."""
     depth = 0
     quotes = 0
     pending = b''

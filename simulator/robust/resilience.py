@@ -57,12 +57,12 @@ class Resilience(NamedTuple):
 
     @property
     def holds(self) -> bool:
-        """Whether the published condition is met, which guarantees resilience."""
+        """Whether the rule meets its published sufficient condition for resilience."""
         return self.bound < self.norm
 
     @property
     def largest_angle(self) -> float:
-        """The guaranteed angle alpha in radians, or NaN if there is no guarantee."""
+        """The bound on the angle to the true gradient in radians, or NaN if none holds."""
         return float(np.arcsin(self.bound / self.norm)) if self.holds else float('nan')
 
 

@@ -64,7 +64,7 @@ def test_the_first_hosts_take_part(matrix):
         (CITIES.replace('162.3', 'x'), {}, r"m.csv:3: column 'tokyo': 'x' is not a latency in ms"),
         (CITIES.replace('162.3', '-1'), {}, "'-1' is not a latency"),
         (CITIES.replace('162.3', ''), {}, "'' is not a latency"),
-        (CITIES, {'unit': None}, r"m.csv:2: column 'virginia': 88.9 has no unit; .* `unit`"),
+        (CITIES, {'unit': None}, r"m.csv:2: column 'virginia': 88.9 has no unit.* `unit`"),
         (CITIES.replace('\ntokyo', '\nkyoto'), {}, 'must have the same names'),
         (CITIES, {'workers': 4}, 'has 3 hosts, but 4 are required'),
     ],

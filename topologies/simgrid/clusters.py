@@ -60,7 +60,7 @@ class _Structured(Zone):
         raise NotImplementedError
 
     def hops(self, source: int, target: int) -> Iterator[int]:
-        """Yield the hops between two hosts, given by rank."""
+        """Yield the hops on the route between the hosts with indices *source* and *target*."""
         raise NotImplementedError
 
     def segments(self, source: str, target: str) -> list[Segment]:

@@ -59,7 +59,7 @@ class Zone:
     gateway: str = ''
 
     def segments(self, source: str, target: str) -> list[Segment]:
-        """Return the consecutive segments that lead from one member to another."""
+        """Return the route segments that lead from one member of the zone to another."""
         raise self.element.error(
             f'No route from {source} to {target} is declared. Add a route between them.'
         )
@@ -165,7 +165,7 @@ class Platform:
         return len(self.links) - 1
 
     def hop(self, link: int, *, down: bool = False) -> int:
-        """Return the hop that crosses a link in one direction."""
+        """Return the integer that encodes crossing *link* in the given direction."""
         return 2 * link + (down and self.links[link].policy == 'SPLITDUPLEX')
 
     def reverse(self, hops: Hops) -> Hops:

@@ -1,4 +1,6 @@
-"""Pairwise squared distances by blocked matrix products, without an (n, n, d) array.
+"""Memory-efficient computation of pairwise squared distances between vectors.
+
+Blocked matrix products avoid an intermediate array of shape (n, n, d).
 
 The formula |a - b|^2 = |a|^2 + |b|^2 - 2 a.b suffers from cancellation if the norms are much larger
 than the distance, as for gradients late in training. The vectors are therefore centered on one of

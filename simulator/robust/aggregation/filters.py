@@ -19,7 +19,7 @@ __all__ = ['caf', 'dnc']
 
 
 def _caf_flops(n: int, d: int, *, f: int) -> float:
-    """Return the FLOP count of the pairwise distances, the small eigenproblems and a mean."""
+    """Return the FLOP count of CAF: pairwise distances, eigendecompositions and a mean."""
     return pair_flops(n, d) + 10.0 * n**3 * (2 * f + 1) + 2.0 * n * d
 
 

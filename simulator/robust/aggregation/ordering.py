@@ -63,7 +63,7 @@ def by_rank(
 
 @lru_cache(maxsize=64)
 def comparisons(n: int, groups: tuple[int, ...]) -> tuple[Comparison, ...]:
-    """Return a sorting network that orders n values only as far as *groups* requires.
+    """Return a partial sorting network that separates n values into rank *groups*.
 
     This is Batcher's odd-even merge sort without the comparisons that only permute one group.
 
@@ -102,7 +102,7 @@ def _sorted(rows: Rows, spare: Vector, network: tuple[Comparison, ...]) -> Rows:
 
 
 def _batcher(n: int) -> Iterator[tuple[int, int]]:
-    """Yield the comparisons (low, high) of odd-even merge sort, for any n."""
+    """Yield the index pairs that Batcher's odd-even merge sort compares for n values."""
     merged = 1
     while merged < n:
         step = merged

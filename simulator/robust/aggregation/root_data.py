@@ -23,7 +23,7 @@ PROMISES = Promises(translation_equivariant=False, scale_equivariant=False, retu
 
 
 def _flops(n: int, d: int, **_: Any) -> float:
-    """Return the FLOP count of two products per vector and a weighted sum."""
+    """Return the FLOP count of two dot products per vector and a weighted sum."""
     return 6.0 * n * d
 
 

@@ -39,7 +39,7 @@ class Needs(NamedTuple):
     least: int
 
     def tolerance(self, n: int) -> int:
-        """Return the largest f for n vectors, or -1 if n is too small even for f = 0."""
+        """Return the largest f that n vectors can tolerate, or -1 if n is too small for any f."""
         return max((n - self.least) // self.per_f, -1)
 
     def __str__(self) -> str:
@@ -104,7 +104,7 @@ class Rule:
     def __call__(
         self, vectors: Vectors | Sequence[object], context: Context = ALONE, **options: Any
     ) -> Vector:
-        """Return the aggregate, of shape (d,) and with the dtype of the vectors."""
+        """Aggregate the vectors into a single vector of the same dimension and dtype."""
         return self.outcome(vectors, context, **options).vector
 
     def outcome(

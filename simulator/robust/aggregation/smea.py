@@ -55,7 +55,7 @@ def _subsets(n: int, f: int) -> NDArray[np.bool_]:
 
 
 def _tightest(vectors: Vectors, *, f: int) -> Indices:
-    """Return the n - f vectors whose covariance has the smallest top eigenvalue.
+    """Return the indices of the n - f vectors whose covariance has the smallest top eigenvalue.
 
     A subset's variance along any direction is a lower bound of its top eigenvalue. The search
     solves the most promising subsets first, and uses their eigenvectors to rule out the others.

@@ -100,14 +100,14 @@ class View:
 
     @cached_property
     def deviation(self) -> Vector:
-        """The coordinate-wise standard deviation of the honest vectors, with divisor h."""
+        """The coordinate-wise population standard deviation of the honest vectors."""
         squares = self.honest - self.mean
         squares *= squares
         return np.asarray(np.sqrt(mean_of(squares)))
 
     @property
     def origin(self) -> Vector | float:
-        """The vector that represents a zero update: the global model if models are sent, else 0."""
+        """The value of a zero update: the global model if nodes send models, and 0 otherwise."""
         return self.global_model() if self.sends_models else 0.0
 
     def restricted(self) -> View:
@@ -119,7 +119,7 @@ class View:
         return replace(self, honest=self.own, weights=None, senders=None, memory={})
 
     def with_own(self, own: Vectors) -> View:
-        """Return a copy of the view with `own` replaced, for chaining attacks."""
+        """Return a copy of the view with other Byzantine vectors, for chaining attacks."""
         return replace(self, own=own)
 
     def draws(self) -> np.random.Generator:

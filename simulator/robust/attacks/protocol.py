@@ -54,7 +54,7 @@ HONEST = Timing()
 
 @attack(knows='own', acts_on='time')
 def rush(timing: Timing) -> Timing:
-    """Reply immediately without computing, to enter quorums before honest nodes.
+    """Reply immediately without computing, to arrive before the honest nodes in a quorum.
 
     The skipped result is replaced by the mean of the honest vectors known by then, or by zeros.
     Attacks on values then apply to that.

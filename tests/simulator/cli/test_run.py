@@ -439,4 +439,4 @@ def test_people_are_told_of_quantities_that_are_not_read(place):
         'run', 'small.yaml', '--set', 'cluster.topology={file: {path: net.csv}}', '--no-report'
     )
     assert found.exit_code == 0
-    assert 'small: links carry delay (5 ms): not used\n' in found.stderr
+    assert 'small: These link attributes are not used: delay (5 ms).\n' in found.stderr
