@@ -219,7 +219,7 @@ def test_operation_lists_in_any_dialect_agree(write, warnings):
         [1.5e9, 2000],
         [1],
     )
-    assert "operations.csv: Ignored the unknown columns 'Line'" in warnings
+    assert "operations.csv: Ignored the unknown columns 'Line'." in warnings
     with pytest.raises(PlacementError, match=r'has no header\. Add a first line'):
         OPERATION_GRAPHS['csv'](None, operations=write('a,5\nb,7\n', 'o.csv'), edges=write('a,b\n'))
 

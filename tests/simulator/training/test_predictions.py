@@ -124,8 +124,8 @@ training: {model_parallel: {placement: heft}}
 
 def test_check_rejects_a_placement_that_does_not_fit(tmp_path):
     message = str(checked(tmp_path, LLAMA).exception)
-    assert "operation 'block 32/forward' needs 3.558 GB" in message
-    assert 'share needs 29.12 GB' in message
+    assert "Operation 'block 32/forward' requires 3.558 GB" in message
+    assert 'share requires 29.12 GB' in message
 
 
 def test_check_shows_the_least_memory_of_a_placement_that_fits(tmp_path):
