@@ -125,7 +125,7 @@ def test_what_cannot_be_written_is_named_and_nothing_is_left(run, tmp_path):
     [
         ([], 'No output was specified'),
         (['--timeline', 'x.json'], 'Expected one run, found 2'),
-        (['--timeline', 'x.json', '--since', '3'], '--since: 3 has no unit; write a'),
+        (['--timeline', 'x.json', '--since', '3'], '--since: 3 has no unit. Specify a'),
     ],
 )
 def test_the_command_refuses_what_it_cannot_do(place, words, told, monkeypatch, tmp_path):

@@ -36,14 +36,14 @@ USES = {
 @pytest.mark.parametrize(
     ('kind', 'handed', 'body', 'words'),
     [
-        ('aggregation', 'vectors', 'pass', 'mine.py:4: mine (aggregation rule) returned None, but'),
+        ('aggregation', 'vectors', 'pass', 'mine.py:4: mine (aggregation rule) returned None ('),
         (
             'aggregation',
             'vectors',
             'return vectors',
             'must return one vector, an array of shape (3',
         ),
-        ('aggregation', 'vectors', 'return "abc"', "returned 'abc', but must return one vector"),
+        ('aggregation', 'vectors', 'return "abc"', "returned 'abc' (called with"),
         (
             'aggregation',
             'vectors',
@@ -108,7 +108,7 @@ USES = {
             'stragglers',
             'seeds, devices',
             'return lambda device: 2.0',
-            'but must return a function with the parameters (device, start, seconds)',
+            'It must return a function with the parameters (device, start, seconds)',
         ),
         (
             'topologies',

@@ -21,8 +21,8 @@ def test_what_is_right_passes(runs):
 @pytest.mark.parametrize(
     ('old', 'new', 'message'),
     [
-        ('stop: {rounds: 3}\n', '', 'x.yaml:2:1: error: stop: is missing; give rounds, epochs'),
-        ('stop: {rounds: 3}', 'stop: {}', 'x.yaml:4:1: error: stop: is missing; give rounds'),
+        ('stop: {rounds: 3}\n', '', 'x.yaml:2:1: error: stop: Missing required key. Set'),
+        ('stop: {rounds: 3}', 'stop: {}', 'x.yaml:4:1: error: stop: Missing required key. Set'),
         (
             'servers: 1',
             'servers: 0',
@@ -36,8 +36,12 @@ def test_what_is_right_passes(runs):
                 'number of model parameters (650), found 651'
             ),
         ),
-        ('workers: 4', 'workers: 0', 'x.yaml:6:30: error: cluster.topology.star.workers: must be'),
-        ('workers: 4', 'workers: 9000000', 'cluster.topology.star.workers: must be at most'),
+        ('workers: 4', 'workers: 0', 'x.yaml:6:30: error: cluster.topology.star.workers: Expected'),
+        (
+            'workers: 4',
+            'workers: 9000000',
+            'cluster.topology.star.workers: Expected a value of at most',
+        ),
         (
             'star: {workers: 4, servers: 1}',
             'fat_tree: {workers: 4, servers: 1, ports: 3}',
@@ -54,7 +58,7 @@ def test_what_is_right_passes(runs):
             'mesh: {workers: 4, servers: 1}}\n  link: {upload: 1 Mb/s}\n',
             (
                 'x.yaml:7:10: error: cluster.link.upload: is the bandwidth from hosts to switches, '
-                'but this topology has no switch; use cluster'
+                'but this topology has no switch. Use `cluster'
             ),
         ),
         (
@@ -96,7 +100,8 @@ def test_units_are_not_normalized_over_a_single_sample(small, wrong):
     text = small.replace('model: linear', 'model: {mlp: {batch_norm: true}}\n  batch: {2: 1}')
     [line] = wrong(text)
     assert line.startswith(
-        'x.yaml:10:3: error: learning.batch_size: must be at least 2: batch normalization of '
+        'x.yaml:10:3: error: learning.batch_size: The batch size must be at least 2, because '
+        'batch normalization of '
         'a single sample always gives'
     )
     load_text(text.replace('mlp', 'cnn'))  # a map has many places
@@ -105,16 +110,19 @@ def test_units_are_not_normalized_over_a_single_sample(small, wrong):
 def test_a_kind_that_trains_needs_learning(small, wrong):
     text = small[: small.index('learning:')] + 'training: parameter_server\n'
     [line] = wrong(text)
-    assert line == 'x.yaml:2:1: error: learning: is missing; parameter_server trains a model'
+    assert line.startswith(
+        'x.yaml:2:1: error: learning: Missing required key. parameter_server trains'
+    )
 
 
 def test_a_study_refuses_what_it_would_not_use(wrong):
     text = STUDY + 'stop: {rounds: 3, time: 1 s}\nevaluate: {every: 1 epoch}\n'
     assert wrong(text) == [
-        'x.yaml:6:8: error: stop.rounds: is never reached by collective; use stop.time',
+        'x.yaml:6:8: error: stop.rounds: collective does not support this stop condition. '
+        'Use `stop.time`.',
         (
-            'x.yaml:7:1: error: evaluate: is not used by collective, which trains no model; '
-            'remove it'
+            'x.yaml:7:1: error: evaluate: collective trains no model, so it does not use '
+            'this section. Remove it.'
         ),
     ]
 
