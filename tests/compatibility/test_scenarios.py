@@ -95,7 +95,7 @@ def test_inputs_of_the_stored_runs_pass_all_checks(release):
         ('key_minimize', ''),
         ('key_profile', ''),
         ('split_figures', 'traffic and memory are underestimated'),
-        ('stop_accuracy', 'never ends'),
+        ('stop_accuracy', 'never end'),
     ],
 )
 def test_input_of_5acbe13_is_accepted(old, name, warning):
@@ -151,7 +151,7 @@ def test_a_split_model_is_scaled_to_a_bare_size(tmp_path, training):
 
 
 def test_a_run_stops_at_an_accuracy_alone(tmp_path):
-    with pytest.warns(Warning, match='never ends'):
+    with pytest.warns(Warning, match='never end'):
         summary = run(tmp_path, 'stop.rounds=null', 'stop.accuracy=0.3')
     assert summary['test_accuracy'] >= 0.3
 

@@ -50,9 +50,9 @@ def test_a_student_alone_is_told_whom_to_run_first(scenarios):
     assert run(scenarios).exit_code == 0
     refused = run(scenarios / 'student.yaml', '--out', 'elsewhere')
     assert refused.exit_code == 2
-    there = re.escape(f'there is no model in {Path("elsewhere/the teacher").resolve()}')
+    there = re.escape(f'{Path("elsewhere/the teacher").resolve()} does not contain a model')
     first = re.escape(str(scenarios / 'the teacher.yaml'))
-    told = rf'student.yaml: error: learning.start: {there} yet; run {first} first'
+    told = rf'student.yaml: error: learning.start: {there} yet\. Run {first} first'
     assert re.search(told, refused.stderr)
     assert not Path('elsewhere').exists()
 

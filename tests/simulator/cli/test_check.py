@@ -168,7 +168,9 @@ def test_data_say_what_they_are(study):
     lines = run('learning.yaml').stdout.partition('\ndata\n')[2].splitlines()
     cells = ['shallow', 'some.npz', '2x2', '0 to 71', '2 classes (cat, dog)', '16', '4', '8']
     assert re.split('  +', lines[1]) == cells
-    assert lines[2] == 'note: inputs of some.npz reach 71: scale them, or set `standardize`'
+    assert lines[2] == (
+        'note: The inputs of some.npz reach a magnitude of 71. Scale them, or set `standardize`.'
+    )
 
 
 def test_values_far_from_1_are_told_as_inputs_are(study):
@@ -176,7 +178,7 @@ def test_values_far_from_1_are_told_as_inputs_are(study):
     Path('learning.yaml').write_text(
         SCENARIO.replace('data: iris', 'data: {npz: {path: homes.npz}}')
     )
-    assert 'values of homes.npz reach 952632: scale them, or set' in run('learning.yaml').stdout
+    assert 'values of homes.npz reach a magnitude of 952632.' in run('learning.yaml').stdout
 
 
 def test_data_drawn_anew_by_each_seed_are_told_once(study):
@@ -232,8 +234,8 @@ def test_a_model_that_is_not_there_yet_names_the_run_that_makes_it(study):
     learning = 'start: runs/pre-training, distillation: {teacher: runs/other}, data'
     Path('second.yaml').write_text(SCENARIO.replace('data', learning))
     notes = [line for line in run('second.yaml').stdout.splitlines() if line.startswith('note')]
-    there, nobody = 'there is no model in', 'run the scenario that produces it first'
+    missing, remedy = 'does not contain a model yet', 'Run the scenario that produces it first.'
     assert [note.replace(f'{Path.cwd()}/', '') for note in notes] == [
-        f'note: learning.start: {there} runs/pre-training yet; run first.yaml first',
-        f'note: learning.distillation.teacher: {there} runs/other yet; {nobody}',
+        f'note: learning.start: runs/pre-training {missing}. Run first.yaml first.',
+        f'note: learning.distillation.teacher: runs/other {missing}. {remedy}',
     ]

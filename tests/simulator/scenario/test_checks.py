@@ -50,15 +50,15 @@ def test_what_is_right_passes(runs):
         (
             'workers: 4, servers: 1}}\nlearning:\n',
             'workers: 12, servers: 1}}\nlearning:\n  partition: {dirichlet: {alpha: 0.0001}}\n',
-            'x.yaml:8:15: error: learning.partition.dirichlet: alpha(=0.0001) leaves',
+            'x.yaml:8:15: error: learning.partition.dirichlet: `alpha: 0.0001` leaves',
         ),
         ('workers: 4', 'workers: 2000', 'x.yaml:7:1: error: learning.partition.iid: '),
         (
             'star: {workers: 4, servers: 1}}\n',
             'mesh: {workers: 4, servers: 1}}\n  link: {upload: 1 Mb/s}\n',
             (
-                'x.yaml:7:10: error: cluster.link.upload: is the bandwidth from hosts to switches, '
-                'but this topology has no switch. Use `cluster'
+                'x.yaml:7:10: error: cluster.link.upload: `upload` sets the bandwidth from hosts '
+                'to switches, but this topology has no switch. Use `cluster'
             ),
         ),
         (
@@ -102,7 +102,7 @@ def test_units_are_not_normalized_over_a_single_sample(small, wrong):
     assert line.startswith(
         'x.yaml:10:3: error: learning.batch_size: The batch size must be at least 2, because '
         'batch normalization of '
-        'a single sample always gives'
+        'a single sample always returns'
     )
     load_text(text.replace('mlp', 'cnn'))  # a map has many places
 
@@ -118,8 +118,10 @@ def test_a_kind_that_trains_needs_learning(small, wrong):
 def test_a_study_refuses_what_it_would_not_use(wrong):
     text = STUDY + 'stop: {rounds: 3, time: 1 s}\nevaluate: {every: 1 epoch}\n'
     assert wrong(text) == [
-        'x.yaml:6:8: error: stop.rounds: collective does not support this stop condition. '
-        'Use `stop.time`.',
+        (
+            'x.yaml:6:8: error: stop.rounds: collective does not support this stop condition. '
+            'Use `stop.time`.'
+        ),
         (
             'x.yaml:7:1: error: evaluate: collective trains no model, so it does not use '
             'this section. Remove it.'

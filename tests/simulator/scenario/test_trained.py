@@ -115,7 +115,7 @@ def test_a_teacher_of_other_data_is_refused(tmp_path, options, message):
     first = done(tmp_path / 'first', spec_of())
     data = {'text': {**TEXT['text'], **options}}
     spec = spec_of(data=data, distillation={'teacher': str(first)})
-    with pytest.raises(DataError, match=rf'learning\.distillation\.teacher: {message}'):
+    with pytest.raises(DataError, match=rf'learning\.distillation\.teacher: The teacher {message}'):
         execute(spec, done(tmp_path / 'second', spec_of()))
 
 
