@@ -242,5 +242,5 @@ def test_it_is_documented(name):
 
 @pytest.mark.parametrize('name', sorted(DRAWING))
 def test_a_rule_that_draws_refuses_to_do_without_a_generator(name):
-    with pytest.raises(ScenarioError, match=f'{name} draws'):
+    with pytest.raises(ScenarioError, match=f'{name} requires a random number'):
         aggregate(RULES.read(CHOICES[name](0)), np.ones((5, 2)))
