@@ -67,7 +67,7 @@ def test_a_scenario_may_name_a_trace_of_more_devices_than_it_has_workers(tmp_pat
 def test_who_waits_for_a_dead_worker_says_so(make_experiment, train, clock):
     experiment = churn(make_experiment(stop={'rounds': 50}), devices=2, at='30 ms')
     with pytest.raises(
-        StalledError, match=r'device 4 waits .*device 2 has been down since 0\.03 s'
+        StalledError, match=r'device 4 has been waiting .*device 2 has been down since 0\.03 s'
     ):
         train(experiment, 'parameter_server', clock=clock)
 
@@ -137,7 +137,7 @@ def test_a_peer_that_joins_late_downloads_model_and_momentum_before_it_trains(
 
 def test_what_a_server_held_is_lost_with_it(make_experiment, train):
     experiment = churn(make_experiment(servers=2, stop={'rounds': 50}), devices=5, at='30 ms')
-    with pytest.raises(StalledError, match=r'device 5 crashed .* shard 1 .*replicas: 1'):
+    with pytest.raises(StalledError, match=r'Device 5 crashed .* shard 1 .*replicas: 1'):
         train(experiment, 'parameter_server')
 
 

@@ -152,7 +152,7 @@ def test_the_ratio_of_models_is_that_of_the_bytes_sent(make_experiment, train, c
     bytes_ = [size for each in sizes.values() for size in each]
     ratio = 4 * experiment.parameters * len(bytes_) / sum(bytes_)
     assert trained.summary['compression_down_ratio'] == pytest.approx(ratio, rel=0.02)
-    doubts = [each for each in trained.summary['doubts'] if each.startswith('compression_down')]
+    doubts = [text for text in trained.summary['doubts'] if text.startswith('`compression_down`')]
     assert (ratio > 1.5, len(doubts)) == (saves, not saves)
 
 

@@ -60,7 +60,7 @@ def test_a_rush_fills_the_quorum_of_the_fastest(attacked):
 
 @pytest.mark.parametrize('clock', ['bsp', {'ssp': {'staleness': 1}}])
 def test_silence_stalls_who_waits_for_all(attacked, clock):
-    said = r'Byzantine devices \(\d\) withhold messages.*waits for gradient'
+    said = r'Byzantine devices \(\d\) withhold messages.*waiting for gradient'
     with pytest.raises(StalledError, match=said):
         attacked('withhold', clock=clock, stop={'rounds': 50})
 

@@ -67,7 +67,7 @@ def test_what_never_heals_is_survived_too(tools, protocol, fault):
 def test_without_a_timeout_it_ends_with_a_diagnosis(tools, protocol, fault):
     experiment = tools.make('ring', workers=5, stop={'rounds': 1000, 'time': 1e9})
     tools.faulted(experiment, {fault: FOR_GOOD[fault]})
-    with pytest.raises(StalledError, match=r'stalled at .* waits for (model|share) since .* s'):
+    with pytest.raises(StalledError, match=r'stalled at .* waiting for (model|share) since .* s'):
         tools.gossip(experiment, protocol, **options_of(protocol))
 
 

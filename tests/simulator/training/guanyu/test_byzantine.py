@@ -261,7 +261,7 @@ def test_silent_byzantine_nodes_and_crashes_beyond_f_stall(agree):
     def strike(experiment):
         FAULTS.read({'churn': {'devices': 0, 'at': '5 ms'}})(experiment.cluster, Seeds(1))
 
-    with pytest.raises(StalledError, match='waits for gradient'):
+    with pytest.raises(StalledError, match='waiting for gradient'):
         agree(faults=strike, attackers=[attackers('workers', 'withhold')])
 
 

@@ -51,7 +51,7 @@ def test_nothing_can_not_be_aggregated(play):
         for _ in node.rounds():
             node.model = yield node.aggregate((yield node.collect('model', 1, timeout=1.0)))
 
-    with pytest.raises(StalledError, match='0 has nothing to aggregate at 1 s, because no message'):
+    with pytest.raises(StalledError, match='Device 0 has nothing to aggregate at 1 s, because no'):
         play(program)
 
 

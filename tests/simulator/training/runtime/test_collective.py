@@ -141,7 +141,7 @@ def test_broadcasts_in_groups(play):
 
 
 def test_a_broadcast_of_nothing_is_refused(play):
-    with pytest.raises(AlgorithmError, match='the source, 0, must pass a vector'):
+    with pytest.raises(AlgorithmError, match=r'The source \(node 0\) must pass a vector'):
         collected(play, lambda node, own: node.broadcast(None))
 
 

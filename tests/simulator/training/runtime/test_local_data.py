@@ -234,7 +234,7 @@ def test_held_out_samples_belong_to_exactly_one_party():
 
 
 @pytest.mark.parametrize(
-    ('server', 'fraction', 'problem'), [(3, 0.0, 'at most 2'), (0, 0.5, 'worker 1 holds 1 sample')]
+    ('server', 'fraction', 'problem'), [(3, 0.0, 'at most 2'), (0, 0.5, 'Worker 1 has too few')]
 )
 def test_no_worker_is_left_without_data(server, fraction, problem):
     with pytest.raises(DataError, match=problem):

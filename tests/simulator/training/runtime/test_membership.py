@@ -482,7 +482,7 @@ def test_where_no_algorithm_has_replicas_nobody_is_told_to_keep_some(play):
             yield node.sleep(1)
 
     crash = {'churn': {'devices': 4, 'at': '2.5 s'}}
-    with pytest.raises(StalledError, match=r'no copy is left at 2\.5 s$'):
+    with pytest.raises(StalledError, match=r'no copy is left at 2\.5 s\.$'):
         play(server, worker=worker, faults=crash, stop={'rounds': 9})
 
 
