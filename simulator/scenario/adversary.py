@@ -159,7 +159,7 @@ def _check_nodes(
 ) -> Iterator[Violation]:
     keys = [key for key in ('count', 'fraction', 'nodes') if getattr(section, key) is not None]
     if len(keys) != 1:
-        listed = ' and '.join(keys) or 'none'
+        listed = ' and '.join(f'`{key}`' for key in keys) or 'none'
         message = f'Expected exactly one of `count`, `fraction` and `nodes`, found {listed}.'
         yield Violation(place, message, at_key=True)
         return
