@@ -154,7 +154,7 @@ def test_every_algorithm_ends_with_statistics_that_fit_its_model(run, name):
     exact = learning.model.losses_and_gradients(
         model['parameters'][None], train.inputs[None], train.targets[None]
     ).statistics[0]
-    assert 'batch-norm' not in str(summary.get('doubts'))
+    assert 'batch normalization' not in str(summary.get('doubts'))
     assert (model['statistics'][UNITS:] > 0).all()
     assert np.linalg.norm(model['statistics'] - exact) < 0.25 * np.linalg.norm(exact)
 
@@ -166,7 +166,7 @@ def test_a_model_built_from_arrays_falls_back_with_a_warning(tmp_path):
             gradient = yield node.all_reduce((yield node.gradient(node.model)))
             node.model = node.model.value - 0.1 * gradient.value
 
-    with pytest.warns(UserWarning, match='batch-norm'):
+    with pytest.warns(UserWarning, match='batch normalization'):
         results = bosphorus.run(
             scenario('by_arrays', rounds=40), plugins=[by_arrays], out=tmp_path, progress=False
         )
