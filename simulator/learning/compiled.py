@@ -31,7 +31,9 @@ BLOCK = 1024
 
 @njit(cache=True, **_OPTIONS)
 def layer_norm(rows, scale, shift, epsilon):
-    """Apply layer normalization to rows (W, n, u); also return the values for the backward pass.
+    """Apply layer normalization, and return the outputs and the values for the backward pass.
+
+    *rows* has shape (W, n, u).
 
     Returns
     -------
@@ -71,7 +73,10 @@ def _normalize(rows, scale, shift, epsilon, outputs, standard, shrink):
 
 @njit(cache=True, **_OPTIONS)
 def layer_norm_back(upstream, standard, shrink, scale):
-    """Return the gradients with respect to the rows (W, n, u) and to scale and shift (W, 2, u)."""
+    """Backpropagate through layer normalization.
+
+    Return the gradients with respect to the rows (W, n, u) and to the scale and shift (W, 2, u).
+    """
     below = np.empty_like(upstream)
     sums = np.zeros((len(scale), 2, scale.shape[1]), upstream.dtype)
     for w in range(len(upstream)):
@@ -106,9 +111,10 @@ def _normalize_back(upstream, standard, shrink, scale, below, by_scale, by_shift
 
 @njit(cache=True, **_OPTIONS)
 def subtract_max(scores, factor, causal):
-    """Subtract each query's maximum from scores (N, keys, queries), then scale them, in place.
+    """Subtract each query's maximum from the attention scores and scale them, in place.
 
-    If *causal*, query q attends to keys 0..q, and the other scores are set to -inf.
+    *scores* has shape (N, keys, queries). If *causal*, query q attends to keys 0..q, and the other
+    scores are set to -inf.
     """
     largest = np.empty(scores.shape[2], scores.dtype)
     for n in range(len(scores)):
@@ -134,7 +140,7 @@ def _subtract_max(scores, factor, causal, largest):
 
 @njit(cache=True, **_OPTIONS)
 def subtract_row_max(outputs):
-    """Return outputs (W, n, u) minus the maximum of each row."""
+    """Subtract the maximum of each row from an array of shape (W, n, u)."""
     below = np.empty_like(outputs)
     for w in range(len(outputs)):
         _subtract_row_max(outputs[w], below[w])
@@ -154,7 +160,10 @@ def _subtract_row_max(outputs, below):
 
 @njit(cache=True, **_OPTIONS)
 def normalize_weights(weights):
-    """Normalize attention weights (N, keys, queries) in place to sum to 1 for each query."""
+    """Normalize attention weights in place so that they sum to 1 for each query.
+
+    *weights* has shape (N, keys, queries).
+    """
     total = np.empty(weights.shape[2], weights.dtype)
     for n in range(len(weights)):
         _normalize_weights(weights[n], total)
@@ -177,7 +186,10 @@ def _normalize_weights(weights, total):
 
 @njit(cache=True, **_OPTIONS)
 def softmax_back(slopes, weights, factor):
-    """Backpropagate through the softmax of attention scores (N, keys, queries), in place."""
+    """Backpropagate through the softmax of the attention scores, in place.
+
+    Both arrays have shape (N, keys, queries).
+    """
     along = np.empty(slopes.shape[2], slopes.dtype)
     for n in range(len(slopes)):
         _softmax_back(slopes[n], weights[n], slopes.dtype.type(factor), along)
@@ -198,7 +210,9 @@ def _softmax_back(slopes, weights, factor, along):
 
 @njit(cache=True, **_OPTIONS)
 def by_token(upstream, tokens, vectors):
-    """Return the embedding gradient (W, vectors, u): the upstream gradients summed per token.
+    """Compute the embedding gradient by summing the upstream gradients per token.
+
+    The result has shape (W, vectors, u).
 
     Parameters
     ----------

@@ -39,7 +39,7 @@ _CACHED = 6 * 1024
 
 
 class DirectConvolution:
-    """The offset tables of one convolution, and its forward and backward pass.
+    """A compiled convolution with fused max pooling, and its backward pass.
 
     Parameters
     ----------
@@ -81,10 +81,13 @@ class DirectConvolution:
         self._consecutive = np.arange(len(self._vectors)) * LANES
 
     def __call__(self, weights: Views, samples: Floats) -> tuple[Floats, Vjp]:
-        """Return the pooled outputs (W, B, height, width, channels) and the backward pass."""
+        """Run the forward pass, and return the pooled outputs and the backward function.
+
+        The outputs have shape (W, B, height, width, channels).
+        """
         workers, batch = samples.shape[:2]
         if samples.shape[2:] != self._inputs:
-            raise ValueError(f'expected images of shape {self._inputs}')
+            raise ValueError(f'Expected images of shape {self._inputs}, found {samples.shape[2:]}.')
         channels = weights[1].shape[1]
         width = round_up(channels, LANES)
         images = aligned(workers, batch, self._image_size, zeroed=True)
@@ -136,13 +139,19 @@ class DirectConvolution:
         return self._unpadded(images)
 
     def _unpadded(self, images: Buffer) -> Buffer:
-        """Return a view (W, B, height, width, channels) of padded images (W, B, size)."""
+        """Return a view of padded, flattened images that excludes the padding.
+
+        *images* has shape (W, B, size), and the view (W, B, height, width, channels).
+        """
         stack, (height, line) = images.shape[:2], self._padded
         padded = images[..., : height * line].reshape(*stack, height, line)
         return padded[:, :, *self._inside].reshape(*stack, *self._inputs)
 
     def _as_weights(self, filters: Buffer) -> Buffer:
-        """Return a view (W, kernel rows, run, channels) of filters stored as whole vectors."""
+        """Return a view of the SIMD-padded filters in the layout of the layer's weights.
+
+        The view has shape (W, kernel rows, run, channels).
+        """
         run = round_up(self._run, LANES)
         runs = filters[..., : self._kernel_rows * run].reshape(*filters.shape[:2], -1, run)
         return runs[..., : self._run].transpose(0, 2, 3, 1)
@@ -182,7 +191,7 @@ def _forward(
 
 @inner
 def _pool(pixels: Pointer, area: int, width: int, outputs: Pointer, winners: Pointer) -> None:
-    """Write each channel's maximum over *area* pixels, and the first pixel that attains it."""
+    """Max-pool one window, writing each channel's maximum and the index of its first occurrence."""
     for channel in range(0, width, LANES):
         largest, winner = load(pixels, channel), splat(0)
         for pixel in range(1, area):

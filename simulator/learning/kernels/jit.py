@@ -28,7 +28,10 @@ _INTERNAL: dict[str, Any] = {**_OPTIONS, 'no_cpython_wrapper': True}
 
 
 def kernel(function: Function) -> Function:
-    """Compile a function that Python calls, and cache it until any file of this package changes."""
+    """Compile a kernel that is called from Python.
+
+    The compiled code is cached until any file of this package changes.
+    """
     dispatcher = njit(cache=True, nogil=True, **_OPTIONS)(function)
     # By default, numba's cache tracks only the function's own file, not those of its callees.
     dispatcher._cache._cache_file._source_stamp = _source_hash()  # noqa: SLF001

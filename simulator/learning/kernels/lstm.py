@@ -37,7 +37,7 @@ __all__ = ['CompiledLstm']
 
 _LN2 = log(2)
 _ROUNDING = 1.5 * 2**23
-"""Adding and subtracting this rounds a float32 to a whole number."""
+"""Adding and subtracting this constant rounds a float32 to an integer."""
 
 
 class CompiledLstm:
@@ -91,7 +91,7 @@ class CompiledLstm:
     def back(
         self, upstream: Floats, final: Views, gradients: Views, wanted: bool
     ) -> tuple[Floats | None, list[Floats]]:
-        """Compute weight gradients in place; return the input and initial-state gradients."""
+        """Write the weight gradients, and return the gradients of the inputs and initial states."""
         (workers, steps, batch), units, width = self._present.shape, self._units, self._width
         outer = aligned(workers, steps, batch, width, zeroed=width > units)
         outer[..., :units] = upstream.swapaxes(1, 2)
@@ -119,7 +119,7 @@ class CompiledLstm:
         return inputs.reshape(workers, steps, batch, -1).swapaxes(1, 2), start
 
     def _padded_gates(self, array: Floats) -> Floats:
-        """Return (..., 4H) with each gate's units padded with zeros."""
+        """Zero-pad each of the four gates in the last axis to a multiple of the SIMD width."""
         if self._width == self._units:
             return array
         padded = np.zeros((*array.shape[:-1], 4, self._width), np.float32)
@@ -140,13 +140,19 @@ def _rows(array: Floats) -> Floats:
 
 
 def _tables(batch: int, stride: int, depth: int) -> tuple[Offsets, Offsets]:
-    """Return the row and column offsets of a plain matrix; spare rows repeat the last one."""
+    """Return the row and column offset tables that `multiply` uses to read a row-major matrix.
+
+    The `SPARE_ROWS` extra rows repeat the last row.
+    """
     return np.minimum(np.arange(batch + SPARE_ROWS), batch - 1) * stride, np.arange(depth)
 
 
 @inner
 def _tanh(x: Vector) -> Vector:
-    """Return e / (e + 2) with e = exp(2x) - 1; the relative error is below 4e-7."""
+    """Approximate tanh on a SIMD vector, with a relative error below 4e-7.
+
+    It is computed as e / (e + 2) with e = exp(2x) - 1.
+    """
     doubled = 2 * where_greater(x, 10, 10, where_greater(-10, x, -10, x))
     exponent = fma(doubled, 1 / _LN2, _ROUNDING) - _ROUNDING
     exponent = where_greater(exponent, -100, exponent, 0)  # NaN cannot become an integer
@@ -167,7 +173,7 @@ def _forward(
     tables: tuple[Offsets, Offsets],
     scratch: Buffer,
 ) -> None:
-    """Turn projected inputs into gate activations in place, and fill the states."""
+    """Run the LSTM forward in time, writing the gate activations and the states in place."""
     all_gates, all_hidden, all_cells, present = sequences
     rows, columns = tables
     workers, steps, batch = present.shape
@@ -214,7 +220,7 @@ def _backward(
     tables: tuple[Offsets, Offsets],
     gradients: tuple[Buffer, Buffer, Buffer],
 ) -> None:
-    """Fill the gradients of the gates before their activation, from the last step to the first.
+    """Backpropagate through time, writing the gradients of the gates' pre-activations.
 
     Three gradients are carried from step to step: those with respect to the hidden state across
     padded steps, the cell state, and the hidden state through the recurrent matrix.

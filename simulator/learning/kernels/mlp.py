@@ -1,4 +1,4 @@
-"""The gradient, or a whole SGD step, of a ReLU classifier in one compiled call.
+"""A compiled kernel for the gradient or the full SGD step of a ReLU MLP classifier.
 
 For an MLP of some 100,000 parameters, NumPy spends as long between the matrix products as in them.
 Activations are stored as (units, batch), so the weights are always the left operand of a product
@@ -47,7 +47,7 @@ def backpropagate(
     out: Floats,
     lr: Floats | None = None,
 ) -> Floats:
-    """Return each worker's mean cross-entropy (W,), and write its gradient to *out*.
+    """Write each worker's gradient to *out*, and return each worker's mean cross-entropy.
 
     Parameters
     ----------
@@ -141,7 +141,10 @@ def _backpropagate(
 
 @inner
 def _cross_entropy(logits: Pointer, classes: int, labels: Offsets, slopes: Pointer) -> float:
-    """Return the mean loss of logits (classes, batch), and write its gradient to *slopes*."""
+    """Return the mean cross-entropy of the logits, and write its gradient to *slopes*.
+
+    The logits have shape (classes, batch).
+    """
     batch, labeled, loss = len(labels), 0, 0.0
     for sample in range(batch):
         labeled += labels[sample] >= 0
@@ -165,7 +168,10 @@ def _cross_entropy(logits: Pointer, classes: int, labels: Offsets, slopes: Point
 def _product(
     left: Matrix, right: Matrix, shape: tuple[int, int, int], output: Output, scratch: Any
 ) -> None:
-    """Multiply left (height, depth) by right (depth, width), into a contiguous output."""
+    """Multiply two strided matrices and write the product to a contiguous output.
+
+    *shape* is (height, depth, width).
+    """
     zeros, block, panels, columns, rows = scratch
     height, depth, width = shape
     out, subtract, factor = output

@@ -45,7 +45,10 @@ _OFFSETS = types.CPointer(types.int64)
 
 
 def pack(matrices: Floats) -> Buffer:
-    """Return matrices (W, K, N) as zero-padded panels (W, panels, K, PANEL) for `multiply`."""
+    """Pack matrices into zero-padded column panels for `multiply`.
+
+    The shape changes from (W, K, N) to (W, panels, K, PANEL).
+    """
     workers, depth, width = matrices.shape
     whole, rest = divmod(width, PANEL)
     panels = aligned(workers, round_up(width, PANEL) // PANEL, depth, PANEL)
@@ -59,7 +62,10 @@ def pack(matrices: Floats) -> Buffer:
 
 
 def _tile(height: int, vectors: int) -> Any:
-    """Return an intrinsic that computes *height* rows by *vectors* vectors in registers."""
+    """Return an intrinsic that computes one tile of a matrix product in registers.
+
+    The tile has *height* rows of *vectors* SIMD vectors each.
+    """
 
     def generate(context: Any, builder: Any, signature: Any, values: Any) -> None:
         source, rows, columns, depth, panel, bias, out, width = values
@@ -141,7 +147,7 @@ def multiply(
 
 @instruction
 def add_weighted(_: Any, target: Any, source: Any, terms: Any) -> Any:
-    """Add a weighted sum of shifted copies of `GROUP` source vectors to as many target vectors.
+    """Add a weighted sum of shifted source vectors to each of `GROUP` target vectors.
 
     *target* and *source* are each a pointer and a table of `GROUP` offsets. *terms* is
     ``(shifts, weights, count)``. Vector v of the target gains

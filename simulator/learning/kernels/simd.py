@@ -1,4 +1,4 @@
-"""Pointers and vectors of eight float32 for numba, which has no explicit SIMD type.
+"""Pointer and SIMD vector (8 x float32) intrinsics for numba, which has no SIMD type.
 
 LLVM maps a vector to one AVX register, or to two SSE or NEON registers. Nothing checks bounds:
 callers pad their buffers to whole vectors.
@@ -56,7 +56,10 @@ register_model(_VectorType)(lambda manager, kind: models.PrimitiveModel(manager,
 
 
 def instruction(define: Callable[..., Any]) -> Any:
-    """Declare a numba intrinsic: *define* maps argument types to a signature and an IR emitter."""
+    """Declare a numba intrinsic.
+
+    *define* maps the argument types to a signature and an IR emitter.
+    """
     return intrinsic(define)
 
 
@@ -84,7 +87,7 @@ def emit_fma(builder: Any, *operands: Any) -> Any:
 
 
 def _on_vectors(count: int, emit: Callable[..., Any]) -> Any:
-    """Return the definition of an intrinsic on *count* vectors; scalars are broadcast."""
+    """Define an intrinsic that takes *count* SIMD vectors and broadcasts scalar arguments."""
 
     def define(*kinds: Any) -> Any:
         def generate(context: Any, builder: Any, signature: Any, values: Any) -> Any:
@@ -164,7 +167,7 @@ splat = _on_vectors(1, lambda _, vector: vector)
 fma = _on_vectors(3, emit_fma)
 """``fma(a, b, c)``: a * b + c."""
 power_of_two = _on_vectors(1, _emit_power_of_two)
-"""``power_of_two(n)``: 2 ** n for whole numbers n from -126 to 127."""
+"""``power_of_two(n)``: 2 ** n for integers n from -126 to 127."""
 where_greater = _on_vectors(4, _emit_where_greater)
 """``where_greater(a, b, x, y)``: x where a > b, else y (also where a or b is NaN)."""
 

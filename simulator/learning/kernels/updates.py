@@ -1,4 +1,4 @@
-"""The SGD update (axpy) in one pass over memory instead of NumPy's two."""
+"""A compiled SGD update (axpy) that makes one pass over memory, where NumPy makes two."""
 
 from __future__ import annotations
 
