@@ -1,4 +1,4 @@
-"""Submit schedules and task graphs to the kernel."""
+"""Submit collective schedules and task graphs to the compiled kernel."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ __all__ = ['Launched', 'LaunchedGraph', 'lay_graph', 'lay_schedule']
 
 
 class Launched(NamedTuple):
-    """A handle to a schedule in the fabric.
+    """A handle to a collective schedule that has been submitted to the fabric.
 
     Attributes
     ----------
     entries, exits : int arrays, shape (ranks,)
-        The gates of each rank. Open the entry when the rank calls; the exit opens when it may
-        leave.
+        The entry and exit gate of each rank. Open the entry gate when the rank starts the
+        collective. The exit gate opens when the rank has finished.
     first_task : int
         The ID of the first row's transfer; the others are consecutive.
     ends : tuple of int
@@ -37,12 +37,13 @@ class Launched(NamedTuple):
 
 
 class LaunchedGraph(NamedTuple):
-    """A handle to a task graph in the fabric.
+    """A handle to a task graph that has been submitted to the fabric.
 
     Attributes
     ----------
     entry, exit : int
-        Its gates. Open the entry to start the graph; the exit opens when all tasks are done.
+        The entry and exit gates. Open the entry gate to start the graph. The exit gate opens when
+        all tasks are complete.
     first_task : int
         The ID of the first task; the others are consecutive.
     ends : tuple of int
@@ -65,8 +66,11 @@ def lay_schedule(
     reliable: bool,
     more: bool,
 ) -> Launched:
-    """Allocate space for a schedule, route it and write it to the kernel; see `Fabric.launch`."""
-    integers = (_plain(column, np.int32) for column in columns[:5])
+    """Compute the routes for a collective schedule, and load its transfers into the kernel.
+
+    See `Fabric.launch` for the parameters.
+    """
+    integers = (_contiguous(column, np.int32) for column in columns[:5])
     step, source, target, first, count = integers
     routes = store.table.between(devices, source, target)
     store.take_routes()
@@ -80,14 +84,17 @@ def lay_schedule(
     first_task = int(store.world['tasks'][0])
     launch.lay_schedule(
         store.address,
-        *(step, source, target, first, count, _plain(columns[5], np.bool_)),
-        *(_plain(offsets, np.float64), routes, tag, reliable, more, ranks),
+        *(step, source, target, first, count, _contiguous(columns[5], np.bool_)),
+        *(_contiguous(offsets, np.float64), routes, tag, reliable, more, ranks),
     )
     return Launched(ranks['entry'].copy(), ranks['now'].copy(), first_task, _ends(store))
 
 
 def lay_graph(store: Store, graph: TaskGraph, *, reliable: bool) -> LaunchedGraph:
-    """Allocate space for a graph, route it and write it; see `Fabric.launch_graph`."""
+    """Compute the routes for a task graph, and load its tasks into the kernel.
+
+    See `Fabric.launch_graph` for the parameters.
+    """
     devices = np.arange(store.table.network.hosts)
     _check_devices(graph, len(devices))
     sends = graph.target >= 0
@@ -109,10 +116,11 @@ def lay_graph(store: Store, graph: TaskGraph, *, reliable: bool) -> LaunchedGrap
 
 def _check_devices(graph: TaskGraph, hosts: int) -> None:
     for ends, minimum in ((graph.device, 0), (graph.target, -1)):
-        wrong = np.flatnonzero((ends < minimum) | (ends >= hosts))
-        if len(wrong):
+        invalid = np.flatnonzero((ends < minimum) | (ends >= hosts))
+        if len(invalid):
             raise ScheduleError(
-                f'task graph: task {wrong[0]}: device {ends[wrong[0]]} is not in 0..{hosts - 1}'
+                f'task graph: task {invalid[0]}: The device must be between 0 and {hosts - 1}, '
+                f'found {ends[invalid[0]]}.'
             )
 
 
@@ -120,6 +128,6 @@ def _ends(store: Store) -> tuple[int, int]:
     return int(store.world['tasks'][0]), int(store.world['gates'][0])
 
 
-def _plain(column: ArrayLike, kind: type) -> NDArray[Any]:
-    """Return a contiguous array of this dtype, the only layout that the kernel is compiled for."""
+def _contiguous(column: ArrayLike, kind: type) -> NDArray[Any]:
+    """Convert *column* to a contiguous array of the given dtype, as the kernel requires."""
     return np.ascontiguousarray(column, kind)

@@ -1,6 +1,7 @@
-"""Deterministic shortest-path routing by latency, then hop count, or the topology's own routes.
+"""Deterministic shortest-path routing between the devices of a network.
 
-Among equal-cost routes, `shortest` prefers lower node numbers, looking back from the target. `ecmp`
+Routes minimize latency and then hop count, unless the topology specifies its own routes. Among
+equal-cost routes, `shortest` prefers lower node numbers, looking back from the target. `ecmp`
 (equal-cost multipath) picks one uniformly by a hash of source and target.
 """
 
@@ -26,7 +27,7 @@ _BATCH = 1024  # routes per compiled call, so that Ctrl-C is noticed between cal
 
 
 class RouteTable:
-    """The routes of a network, computed on demand.
+    """A cache of the routes between devices, which are computed on demand.
 
     Parameters
     ----------
@@ -74,14 +75,14 @@ class RouteTable:
         self._root[leaves] = self._arcs['node'][network.first[leaves]]
 
     def of(self, source: int, target: int) -> int:
-        """Return the number of the route from device *source* to device *target*."""
+        """Return the ID of the route from device *source* to device *target*."""
         number = self._expected.pop((source, target), None)
         if number is None:
             number = int(self.between(np.array([source, target]), _FIRST, _SECOND)[0])
         return number
 
     def expect(self, source: NDArray[np.int64], target: NDArray[np.int64]) -> None:
-        """Precompute routes for later calls to `of` in one batch, which is much faster.
+        """Precompute many routes in one batch, which is much faster than one call to `of` each.
 
         Parameters
         ----------
@@ -158,7 +159,7 @@ class RouteTable:
         return self.path[record['first'] : record['first'] + record['hops']]
 
     def links_between(self, source: NDArray[Any], target: NDArray[Any]) -> NDArray[np.int32]:
-        """Return the links of the routes between these devices, one route after another."""
+        """Return the concatenated links of the routes from each *source* to its *target*."""
         numbers = self.between(np.arange(self.network.nodes), source, target)
         first, hops = self.routes['first'][numbers], self.routes['hops'][numbers]
         offsets = np.repeat(first - (np.cumsum(hops) - hops), hops)
@@ -166,7 +167,9 @@ class RouteTable:
         return links
 
     def used(self) -> dict[str, NDArray[Any]]:
-        """Return the links of all requested routes, one row per link, by source and target.
+        """Return a table of all routes that have been requested, with one row per hop.
+
+        The rows are sorted by source and target.
 
         Examples
         --------
@@ -189,7 +192,10 @@ class RouteTable:
         }
 
     def _find(self, numbers: NDArray[np.int64]) -> None:
-        """Compute the routes with these numbers, grouping those that share a shortest-path tree."""
+        """Compute the routes with the given IDs.
+
+        Routes that share a shortest-path tree are computed together.
+        """
         network = self.network
         self.routes = _lengthened(self.routes, self.count)
         asked = numbers
@@ -205,7 +211,8 @@ class RouteTable:
             if not done:
                 start, end = divmod(int(self._pairs[order[0]]), network.nodes)
                 raise TopologyError(
-                    f'no route from node {start} to node {end}: the graph is not connected.'
+                    f'There is no route from node {start} to node {end}, because the topology '
+                    'graph is not connected.'
                 )
             order, roots = order[done:], roots[done:]
         self.hops = max(self.hops, int(self.routes['hops'][asked].max()))
@@ -218,7 +225,10 @@ class RouteTable:
         used: int,
         routes: NDArray[Any],
     ) -> tuple[int, int]:
-        """Run `paths.trace_pairs` on this network; return the pairs done and the path length."""
+        """Run the compiled route search on this network.
+
+        Returns the number of pairs that were routed and the used length of *path*.
+        """
         network = self.network
         done, used = paths.trace_pairs(
             pairs, order, self.routing == 'ecmp', self._root, network.first, self._arcs,
@@ -227,20 +237,20 @@ class RouteTable:
         return done, used
 
     def _take(self, fixed: FixedRoutes, numbers: NDArray[np.int64]) -> NDArray[np.int64]:
-        """Fill in the routes that the topology specifies; return the numbers of the others."""
+        """Copy the routes that the topology specifies, and return the IDs of the other routes."""
         keys = self._pairs[numbers]
         place = np.searchsorted(fixed.pairs, keys).clip(max=len(fixed.pairs) - 1)
-        given = fixed.pairs[place] == keys
-        place, mine = place[given], numbers[given]
+        is_fixed = fixed.pairs[place] == keys
+        place, fixed_numbers = place[is_fixed], numbers[is_fixed]
         hops = fixed.first[place + 1] - fixed.first[place]
         begin = np.cumsum(hops) - hops
         links = fixed.links[np.arange(hops.sum()) + np.repeat(fixed.first[place] - begin, hops)]
-        rows = np.repeat(np.arange(len(mine)), hops)
+        rows = np.repeat(np.arange(len(fixed_numbers)), hops)
         end = self._used + len(links)
         self.path = _lengthened(self.path, end)
         self.path[self._used : end] = links
-        source, target = np.divmod(keys[given], self.network.nodes)
-        latency = np.bincount(rows, self.network.latency[links], len(mine))
+        source, target = np.divmod(keys[is_fixed], self.network.nodes)
+        latency = np.bincount(rows, self.network.latency[links], len(fixed_numbers))
         for name, column in (
             ('first', self._used + begin),
             ('hops', hops),
@@ -248,13 +258,13 @@ class RouteTable:
             ('target', target),
             ('latency', latency),
         ):
-            self.routes[name][mine] = column
+            self.routes[name][fixed_numbers] = column
         self._used = end
-        others: NDArray[np.int64] = numbers[~given]
+        others: NDArray[np.int64] = numbers[~is_fixed]
         return others
 
     def _enlarge(self, size: int) -> None:
-        """Rebuild the hash table of known pairs with *size* slots."""
+        """Rebuild the hash table that maps device pairs to route IDs, with *size* slots."""
         pairs = np.empty(size // 2, np.int64)
         pairs[: self.count] = self._pairs[: self.count]
         self._pairs = pairs
@@ -264,7 +274,7 @@ class RouteTable:
 
 
 def _arcs(network: Network) -> NDArray[Any]:
-    """Return the links grouped by their source node, with their lengths.
+    """Build the adjacency list for the route search: links and their lengths, by source node.
 
     Lengths are integers, so that ties do not depend on the order of summation. A length is the
     latency, in picoseconds unless the total would overflow, plus a small cost per hop that breaks
@@ -283,7 +293,7 @@ def _arcs(network: Network) -> NDArray[Any]:
 
 
 def _lengthened(array: NDArray[Any], size: int) -> NDArray[Any]:
-    """Return *array*, or a longer copy if it has fewer than *size* entries."""
+    """Grow *array* to hold at least *size* entries, copying it only if it is too short."""
     if size <= len(array):
         return array
     longer = np.zeros(1 << (size - 1).bit_length(), array.dtype)

@@ -1,4 +1,4 @@
-"""The data structures of the fabric's kernel: one flat, cache-friendly array per record type.
+"""The data structures of the compiled kernel, stored as one flat array per record type.
 
 Blocked tasks, gates and the lists of what gates release are stored in ring buffers. An index only
 grows, its position is ``index & (capacity - 1)``, and the window of live entries slides. References
@@ -47,15 +47,15 @@ def _record(**fields: str) -> np.dtype[np.void]:
     return np.dtype(list(fields.items()), align=True)
 
 
-def _lines(**fields: str) -> np.dtype[np.void]:
-    """Return a record type padded to whole 64-byte cache lines."""
+def _padded_record(**fields: str) -> np.dtype[np.void]:
+    """Create a structured dtype that is padded to a multiple of the 64-byte cache line."""
     missing = -_record(**fields).itemsize % LINE
     return _record(**fields, **{f'unused_{k}': 'i4' for k in range(missing // 4)})
 
 
 # The fixed fields of a transfer (size in bytes, place = route) or a computation (size in seconds,
 # place = device).
-_NATURE = {
+_TASK_FIELDS = {
     'size': 'f8',
     'gate': 'i4',  # the two gates that count this task's completion (-1: none)
     'other_gate': 'i4',
@@ -70,13 +70,13 @@ _NATURE = {
 }
 
 # A task that waits for gates to open.
-TASK = _record(number='i8', **_NATURE, waits='i4')
+TASK = _record(number='i8', **_TASK_FIELDS, waits='i4')
 
 # A counter that opens when all its dependencies are complete, and then releases tasks and gates.
 GATE = _record(waits='i4', first='u4', count='i4', watch='i4')
 
 # A running task. `left` and `right` link it into a bucket or a device's waiting heap.
-SLOT = _lines(
+SLOT = _padded_record(
     task='i8',
     remaining='f8',  # bytes or seconds left at `since`
     rate='f8',
@@ -88,13 +88,13 @@ SLOT = _lines(
     hops='i4',
     phase='i4',
 )
-CARGO = _lines(**_NATURE, attempt='i4', sent='f8', started='f8')
+CARGO = _padded_record(**_TASK_FIELDS, attempt='i4', sent='f8', started='f8')
 
 # FIFO state at the link of the message's head: its arrival time, the start of its service, and the
 # time at which the link is free of earlier messages.
 QUEUED = _record(head='f8', start='f8', before='f8', hop='i8')
 
-LINK = _lines(
+LINK = _padded_record(
     bandwidth='f8',
     busy='f8',
     busy_since='f8',

@@ -1,6 +1,7 @@
-"""Topological order and longest paths of a DAG, compiled because placements call them often.
+"""Topological sorting and longest paths in a DAG, compiled with numba for speed.
 
-Edges are stored in compressed rows: those of node v are ``first[v]`` to ``first[v + 1]``.
+Edges are stored in compressed sparse row (CSR) format: those of node v are ``first[v]`` to
+``first[v + 1]``.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ NONE = -1
 
 
 def rows_of(ends: Integers, count: int) -> tuple[Integers, Integers]:
-    """Return the row offsets of *count* nodes, and the edges sorted by row.
+    """Group edges by node, and return the CSR row offsets and the sorted edge indices.
 
     Parameters
     ----------
@@ -43,7 +44,9 @@ def rows_of(ends: Integers, count: int) -> tuple[Integers, Integers]:
 
 @njit(cache=True)
 def topological_order(first: Integers, after: Integers) -> Integers:
-    """Return the nodes in topological order; the result is incomplete if there is a cycle.
+    """Return the nodes of a directed graph in topological order.
+
+    The result is incomplete if the graph has a cycle.
 
     Parameters
     ----------
@@ -76,7 +79,9 @@ def topological_order(first: Integers, after: Integers) -> Integers:
 def upward(
     order: Integers, first: Integers, after: Integers, cost: Floats, edge_cost: Floats
 ) -> tuple[Floats, Integers]:
-    """Return the longest path from each node to an exit, including the node, and its next hop.
+    """Compute the longest path from each node to an exit node of the graph.
+
+    A path's length includes the cost of its first node.
 
     Parameters
     ----------

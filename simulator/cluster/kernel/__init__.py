@@ -1,1 +1,6 @@
-"""The compiled kernel of the fabric. ``engine`` has the entry points that Python calls."""
+"""The numba-compiled core of the network simulator.
+
+The module ``engine`` contains the entry points that Python calls. Kernel functions take the state
+record (``state.WORLD``) as the argument ``w``, and ``s`` is the index of the slot that holds a
+running task.
+"""

@@ -1,4 +1,4 @@
-"""Access to the kernel's arrays, whose addresses are stored in the world record.
+"""Accessors for the kernel's arrays, whose addresses are stored in one state record (``world``).
 
 Passing the address of one record instead of twenty structured arrays makes calls from Python five
 times cheaper, and calls inside the kernel free. Numba's bounds checking still applies. The store
@@ -21,7 +21,7 @@ from simulator.cluster.state import ARRAYS, WORLD
 
 @intrinsic
 def world_at(_typing, _address):
-    """Return the world record at an address passed from Python."""
+    """Convert a memory address passed from Python to the kernel's state record."""
     world = from_dtype(WORLD)
 
     def codegen(context, builder, _signature, arguments):
@@ -30,61 +30,61 @@ def world_at(_typing, _address):
     return world(types.int64), codegen
 
 
-def _finder(name: str) -> Any:
-    """Return the compiled function that finds the array *name* of a world."""
+def _accessor(name: str) -> Any:
+    """Create a compiled accessor that returns the array *name* from the kernel's state record."""
 
     def find(_typing: Any, world: Any) -> Any:
-        found = types.Array(from_dtype(ARRAYS[name]), 1, 'C')
+        array_type = types.Array(from_dtype(ARRAYS[name]), 1, 'C')
 
         def codegen(context: Any, builder: Any, _signature: Any, arguments: Any) -> Any:
             address, size = (
                 context.get_getattr(world, field)(context, builder, world, arguments[0], field)
                 for field in (f'{name}_at', f'{name}_size')
             )
-            array = make_array(found)(context, builder)
+            array = make_array(array_type)(context, builder)
             itemsize = context.get_constant(types.intp, ARRAYS[name].itemsize)
             data = builder.inttoptr(address, array.data.type)
             populate_array(array, data, [size], [itemsize], itemsize, None)
             return array._getvalue()  # noqa: SLF001 - numba's own intrinsics do the same
 
-        return found(world), codegen
+        return array_type(world), codegen
 
     find.__name__ = f'{name}_of'
     compiled: Any = intrinsic(find)
     return compiled
 
 
-tasks_of = _finder('tasks')  # ring buffer of tasks that wait for others
-gates_of = _finder('gates')  # ring buffer
-opens_of = _finder('opens')  # ring buffer of what each gate opens
-ready_of = _finder('ready')  # tasks that start next
-slots_of = _finder('slots')  # tasks in progress
-cargo_of = _finder('cargo')  # the task data of each slot
-members_of = _finder('members')  # the flows of each link, see `members.py`
-positions_of = _finder('positions')  # index in each link's flow list, by slot and hop
-stamps_of = _finder('stamps')  # by slot: the last progressive filling pass that visited the flow
-queued_of = _finder('queued')  # position of each message's head, by slot
-leaves_of = _finder('leaves')  # when messages leave links, by slot and hop
-links_of = _finder('links')
-residuals_of = _finder('residuals')  # by link, during progressive filling
-bottlenecks_of = _finder('bottlenecks')  # the heap of links during progressive filling
-routes_of = _finder('routes')
-path_of = _finder('path')  # the links of all routes
-quantiles_of = _finder('quantiles')  # a sample of the jitter distribution
-devices_of = _finder('devices')
-buckets_of = _finder('buckets')  # the slots due at one instant
-heap_of = _finder('heap')  # heap of buckets
-recent_of = _finder('recent')  # recently created buckets, by a hash of their time
-messages_of = _finder('messages')  # rows of the message trace
-spans_of = _finder('spans')  # rows of the span trace
-woken_of = _finder('woken')  # watched tasks and gates that completed
-work_of = _finder('work')  # slots that are due now
-spare_of = _finder('spare')  # scratch for sorting
+tasks_of = _accessor('tasks')  # ring buffer of tasks that wait for others
+gates_of = _accessor('gates')  # ring buffer
+opens_of = _accessor('opens')  # ring buffer of what each gate opens
+ready_of = _accessor('ready')  # tasks that start next
+slots_of = _accessor('slots')  # tasks in progress
+cargo_of = _accessor('cargo')  # the task data of each slot
+members_of = _accessor('members')  # the flows of each link, see `members.py`
+positions_of = _accessor('positions')  # index in each link's flow list, by slot and hop
+stamps_of = _accessor('stamps')  # by slot: the last progressive filling pass that visited the flow
+queued_of = _accessor('queued')  # position of each message's head, by slot
+leaves_of = _accessor('leaves')  # when messages leave links, by slot and hop
+links_of = _accessor('links')
+residuals_of = _accessor('residuals')  # by link, during progressive filling
+bottlenecks_of = _accessor('bottlenecks')  # the heap of links during progressive filling
+routes_of = _accessor('routes')
+path_of = _accessor('path')  # the links of all routes
+quantiles_of = _accessor('quantiles')  # a sample of the jitter distribution
+devices_of = _accessor('devices')
+buckets_of = _accessor('buckets')  # the slots due at one instant
+heap_of = _accessor('heap')  # heap of buckets
+recent_of = _accessor('recent')  # recently created buckets, by a hash of their time
+messages_of = _accessor('messages')  # rows of the message trace
+spans_of = _accessor('spans')  # rows of the span trace
+woken_of = _accessor('woken')  # watched tasks and gates that completed
+work_of = _accessor('work')  # slots with an event at the current time
+spare_of = _accessor('spare')  # scratch for sorting
 
 
 @intrinsic
 def bits_of(_typing, _number):
-    """Return the bits of a float as an integer."""
+    """Reinterpret the bits of a float64 as an int64."""
 
     def codegen(_context, builder, _signature, arguments):
         return builder.bitcast(arguments[0], cgutils.intp_t)
@@ -94,7 +94,10 @@ def bits_of(_typing, _number):
 
 @intrinsic
 def prefetch(_typing, array, _index):
-    """Start loading the cache line of ``array[index]``; any index is safe."""
+    """Prefetch the cache line that holds ``array[index]``.
+
+    Out-of-bounds indices are safe.
+    """
 
     def codegen(context, builder, _signature, arguments):
         data = make_array(array)(context, builder, arguments[0]).data

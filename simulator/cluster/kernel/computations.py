@@ -1,4 +1,4 @@
-"""Computations: each device runs one at a time, ordered by priority and then arrival."""
+"""Scheduling of compute tasks, which each device runs one at a time in priority order."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from simulator.cluster.kernel.words import INFINITY, NONE, RUNNING, WAITING, ZER
 
 @inner
 def later(w, a, b):
-    """Whether waiting computation *a* comes after *b*: by priority, arrival, then task."""
+    """Return whether the queued computation *a* should run after computation *b*.
+
+    Computations are ordered by priority, then by arrival time, then by task ID.
+    """
     one, other = cargo_of(w)[a], cargo_of(w)[b]
     if one.priority != other.priority:
         return one.priority > other.priority
@@ -21,7 +24,7 @@ def later(w, a, b):
 
 @inner
 def meld(w, a, b):
-    """Merge two skew heaps of waiting computations; return the root."""
+    """Merge two skew heaps of queued computations, and return the new root."""
     slots = slots_of(w)
     if a == NONE or b == NONE:
         return max(a, b)
@@ -42,7 +45,7 @@ def meld(w, a, b):
 
 @inner
 def offer(w, d):
-    """If device *d* is idle, schedule its next computation for the end of this instant."""
+    """Mark device *d* to start its next computation at the end of this instant, if it is idle."""
     device = devices_of(w)[d]
     if device.running == NONE and device.waiting != NONE and device.chooses == 0:
         device.chooses = 1
@@ -52,7 +55,7 @@ def offer(w, d):
 
 @inner
 def enqueue(w, s):
-    """Queue a computation on its device."""
+    """Add the computation in slot *s* to the queue of its device."""
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
     d = np.int64(cargo.place)
@@ -68,7 +71,7 @@ def enqueue(w, s):
 
 @inner
 def proceed(w, s, rate):
-    """Set the rate of the computation in slot *s* and reschedule its completion."""
+    """Set the speed of the computation in slot *s*, and schedule its completion."""
     slot = slots_of(w)[s]
     slot.since = w.now
     slot.rate = rate
@@ -77,7 +80,7 @@ def proceed(w, s, rate):
 
 @inner
 def choose(w):
-    """Start the first waiting computation on each free device."""
+    """Start the highest-priority queued computation on each idle device."""
     slots = slots_of(w)
     devices = devices_of(w)
     d = w.choosing
@@ -97,7 +100,7 @@ def choose(w):
 
 @inner
 def leave(w, s):
-    """End the computation of slot *s* and free its device."""
+    """Record the end of the computation in slot *s*, and free its device."""
     cargo = cargo_of(w)[s]
     d = np.int64(cargo.place)
     device = devices_of(w)[d]
@@ -109,7 +112,7 @@ def leave(w, s):
 
 @inner
 def note_span(w, s, device, reduce, start):
-    """Write a row of the span trace."""
+    """Append a computation or reduction to the span trace, if tracing is enabled."""
     if w.trace_spans:
         cargo = cargo_of(w)[s]
         row = spans_of(w)[w.span_rows]
@@ -125,7 +128,7 @@ def note_span(w, s, device, reduce, start):
 
 @inner
 def change_rate(w, d, rate):
-    """Set the rate of device *d*, including for the computation in progress."""
+    """Set the relative speed of device *d*, and reschedule its running computation."""
     slots = slots_of(w)
     device = devices_of(w)[d]
     device.rate = rate

@@ -1,4 +1,4 @@
-"""Cancellation of tasks, when a device crashes or a schedule is abandoned."""
+"""Cancel tasks when a device crashes or a collective is aborted."""
 
 from __future__ import annotations
 
@@ -46,7 +46,10 @@ from simulator.cluster.kernel.words import (
 
 @inner
 def discard(w, s):
-    """Cancel the task of slot *s*. Its watcher is woken, but its gates are not signaled."""
+    """Cancel the running task in slot *s* without releasing the tasks that depend on it.
+
+    If Python is waiting for the task, it is notified.
+    """
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
     phase = slot.phase
@@ -70,7 +73,7 @@ def discard(w, s):
 
 @inner
 def queue_again(w):
-    """Rebuild the device queues after some waiting computations were discarded."""
+    """Rebuild the queue of each device after queued computations have been canceled."""
     devices = devices_of(w)
     slots = slots_of(w)
     for d in range(len(devices)):
@@ -87,7 +90,10 @@ def queue_again(w):
 
 @inner
 def concerns(w, kind, place, device, messages):
-    """Whether a task is a computation of *device* or, with *messages*, a transfer to or from it."""
+    """Return whether a task is affected by a crash of *device*.
+
+    The device's computations are affected. If *messages* is true, so are transfers to and from it.
+    """
     if kind == COMPUTATION:
         return place == device
     route = routes_of(w)[place]
@@ -96,7 +102,10 @@ def concerns(w, kind, place, device, messages):
 
 @inner
 def withdraw(w, place, device, messages):
-    """Cancel the ready task at ring *place* or slot ~place if affected; return True if so."""
+    """Cancel a ready task if a crash of *device* affects it, and return whether it does.
+
+    The task is at position *place* of the ring buffer or, if *place* is negative, in slot ~place.
+    """
     if place < 0:
         cargo = cargo_of(w)[~place]
         # the caller discards its slot
@@ -112,7 +121,7 @@ def withdraw(w, place, device, messages):
 
 @entry
 def wipe(world, now, device, messages):
-    """Cancel all computations of *device* and, with *messages*, all transfers to and from it."""
+    """Cancel all computations on *device*, and also its transfers if *messages* is true."""
     w = world_at(world)
     slots, cargo = slots_of(w), cargo_of(w)
     ready = ready_of(w)
@@ -135,7 +144,10 @@ def wipe(world, now, device, messages):
 
 @entry
 def abandon(world, now, first_task, tasks_end, first_gate, gates_end):
-    """Abort a schedule: cancel its active tasks, skip the rest, and leave its exit gates closed."""
+    """Abort a collective schedule by canceling its running and pending tasks.
+
+    Its exit gates stay closed.
+    """
     w = world_at(world)
     tasks, gates, slots = tasks_of(w), gates_of(w), slots_of(w)
     ready = ready_of(w)

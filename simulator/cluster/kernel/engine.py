@@ -82,7 +82,10 @@ AHEAD = 8  # beyond that, links are prefetched this many events ahead
 
 @inner
 def start_ready(w):
-    """Start the ready tasks in task order. Return False if there are too few slots."""
+    """Start all tasks whose dependencies are complete, in order of task ID.
+
+    Returns False if there are not enough free slots.
+    """
     ready = ready_of(w)
     cargo = cargo_of(w)
     if w.active + w.ready + w.spilled > len(slots_of(w)):
@@ -99,7 +102,7 @@ def start_ready(w):
 
 @inner
 def happen(w, s):
-    """Process the event of slot *s*."""
+    """Process the next event of the task in slot *s*, according to the task's phase."""
     slot = slots_of(w)[s]
     phase = slot.phase
     if phase == FLYING:
@@ -131,7 +134,7 @@ def happen(w, s):
 
 @inner
 def prefetch_links(w, s):
-    """Prefetch the links of slot *s* if it is a flow about to start or end."""
+    """Prefetch the link records of the flow in slot *s* if it is about to start or end."""
     slot = slots_of(w)[s]
     if slot.phase <= DRAINING:
         for h in range(slot.path, slot.path + slot.hops):
@@ -140,7 +143,7 @@ def prefetch_links(w, s):
 
 @inner
 def run_instant(w):
-    """Process all events that are due now, in task order."""
+    """Process all events scheduled for the current time, in order of task ID."""
     work = work_of(w)
     count = collect(w)
     for k in range(count):
@@ -151,7 +154,7 @@ def run_instant(w):
 
 @inner
 def traces_are_full(w):
-    """Whether the trace buffers might overflow during the next instant."""
+    """Return whether the trace buffers could overflow while processing the next instant."""
     if w.trace_messages and len(messages_of(w)) - w.message_rows < w.active:
         return True
     return w.trace_spans != 0 and len(spans_of(w)) - w.span_rows < w.active
@@ -159,7 +162,11 @@ def traces_are_full(w):
 
 @inner
 def take_woken(w):
-    """Sort and clear the wakeups. Return the key if the only one succeeded, otherwise -count."""
+    """Sort the pending notifications for Python, and reset their count.
+
+    If there is exactly one and it reports a success, returns its task or gate. Otherwise returns
+    the negated number of notifications.
+    """
     woken = woken_of(w)
     count = w.woken
     arrange(w, woken, count)
@@ -170,11 +177,11 @@ def take_woken(w):
 
 @entry
 def advance(world, until):
-    """Run all events up to and including *until*, stopping at the first instant with a wakeup.
+    """Advance the simulation to time *until*, stopping early when Python must be notified.
 
-    If exactly one watched task finished or gate opened, returns its number. Otherwise returns minus
-    the number of wakeups (see `woken`), IDLE (no wakeup), GROW (more slots are needed) or DRAIN
-    (the trace rows must be collected first).
+    Events at exactly *until* are included. If exactly one watched task finished or gate opened,
+    returns its number. Otherwise returns minus the number of wakeups (see `woken`), IDLE (no
+    wakeup), GROW (more slots are needed) or DRAIN (the trace rows must be collected first).
     """
     w = world_at(world)
     while True:
@@ -203,7 +210,7 @@ def advance(world, until):
 
 @partial(entry, nogil=False)  # too short to benefit from releasing the GIL
 def submit(world, now, kind, place, size, tag, step, priority, flags):
-    """Submit a task without dependencies and return its number.
+    """Submit a task without dependencies, and return its ID.
 
     *flags* is a sum of 1 (watch), 2 (reliable), 4 (reduce).
     """
@@ -240,7 +247,7 @@ def submit(world, now, kind, place, size, tag, step, priority, flags):
 
 @entry
 def open_gate(world, now, gate):
-    """Count *gate* down by one on behalf of Python."""
+    """Decrement the dependency counter of *gate*, and release its tasks if it reaches zero."""
     w = world_at(world)
     gates = gates_of(w)
     if is_early(w, now):
@@ -257,7 +264,7 @@ def open_gate(world, now, gate):
 
 @entry
 def set_device_rate(world, now, device, rate):
-    """Set *device* to *rate* times its nominal speed; 0 stalls it."""
+    """Set the speed of *device* to *rate* times its nominal speed, where 0 pauses it."""
     w = world_at(world)
     if is_early(w, now):
         return EARLY
@@ -269,7 +276,11 @@ def set_device_rate(world, now, device, rate):
 
 @entry
 def set_bandwidth(world, now, link, bandwidth):
-    """Set the bandwidth of *link*: immediately under fair, and for later services under fifo."""
+    """Set the bandwidth of *link*.
+
+    Under fair sharing the change applies immediately. Under FIFO sharing it applies to messages
+    that have not started on the link.
+    """
     w = world_at(world)
     links = links_of(w)
     if is_early(w, now):
@@ -286,7 +297,10 @@ def set_bandwidth(world, now, link, bandwidth):
 
 @entry
 def fail(world, now, link):
-    """Take *link* down. Transfers on it are lost now, and later ones when they start."""
+    """Take *link* down, and drop the transfers that are in flight on it.
+
+    Later transfers over the link are lost when they start.
+    """
     w = world_at(world)
     record = links_of(w)[link]
     if is_early(w, now):
@@ -303,7 +317,10 @@ def fail(world, now, link):
 
 @entry
 def resume(world, now):
-    """Schedule the retransmissions that no longer wait for an outage, each at its next probe."""
+    """Reschedule the retransmissions that were waiting for an outage that has ended.
+
+    Each is sent at the time of its sender's next probe.
+    """
     w = world_at(world)
     slots = slots_of(w)
     if is_early(w, now):
@@ -339,7 +356,7 @@ def drop(w, link):
 
 @inner
 def is_on(w, s, h, link):
-    """Whether transfer *s* currently occupies *link*, which is hop *h* of its route."""
+    """Return whether transfer *s* currently occupies *link*, which is hop *h* of its route."""
     if w.sharing != FIFO:
         return True
     if h > queued_of(w)[s].hop:

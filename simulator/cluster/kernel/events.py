@@ -1,4 +1,4 @@
-"""Events: an indexed heap of buckets, one bucket for all slots due at the same time."""
+"""The event queue: an indexed min-heap of buckets that group events with the same time."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from simulator.cluster.kernel.arrays import (
 from simulator.cluster.kernel.order import arrange_tasks
 from simulator.cluster.kernel.words import INFINITY, NONE, ZERO, inner
 
-MANY = 2048
+LARGE_BUCKET = 2048
 
 
 @inner
 def settle(w, place, b):
-    """Sift bucket *b* up from heap position *place*."""
+    """Move event bucket *b* up from heap position *place* until the heap order is restored."""
     buckets = buckets_of(w)
     heap = heap_of(w)
     time = buckets[b].time
@@ -38,7 +38,7 @@ def settle(w, place, b):
 
 @inner
 def remove(w, b):
-    """Remove bucket *b* from the heap and free it."""
+    """Remove event bucket *b* from the heap, and add it to the free list."""
     buckets = buckets_of(w)
     heap = heap_of(w)
     w.heap -= 1
@@ -66,7 +66,7 @@ def remove(w, b):
 
 @inner
 def bucket_for(w, due):
-    """Return a bucket for time *due*, reusing a recent one if possible."""
+    """Return a bucket for events at time *due*, reusing a recently created one if possible."""
     buckets = buckets_of(w)
     recent = recent_of(w)
     bits = bits_of(due)
@@ -92,13 +92,13 @@ def bucket_for(w, due):
 
 @inner
 def round_up(time, tolerance):
-    """Round *time* up to a multiple of *tolerance*, unless that is 0."""
+    """Round *time* up to a multiple of *tolerance*, or leave it unchanged if *tolerance* is 0."""
     return max(time, np.ceil(time / tolerance) * tolerance) if tolerance > 0.0 else time
 
 
 @inner
 def schedule(w, s, due):
-    """Schedule the next event of slot *s* at *due*."""
+    """Schedule the next event of the task in slot *s* at time *due*."""
     slots = slots_of(w)
     slots[s].bucket = NONE
     if due == INFINITY:
@@ -119,7 +119,7 @@ def schedule(w, s, due):
 
 @inner
 def cancel(w, s):
-    """Cancel the next event of slot *s*, if any."""
+    """Cancel the pending event of the task in slot *s*, if it has one."""
     slots = slots_of(w)
     b = np.int64(slots[s].bucket)
     if b == NONE:
@@ -142,10 +142,10 @@ def cancel(w, s):
 
 @inner
 def gather(w, b, work, count):
-    """Append the slots of bucket *b* to *work* and return the new count."""
+    """Append the tasks in event bucket *b* to the array *work*, and return the new count."""
     slots = slots_of(w)
     bucket = buckets_of(w)[b]
-    if bucket.count > MANY and 4 * bucket.count > w.fresh_slot:
+    if bucket.count > LARGE_BUCKET and 4 * bucket.count > w.fresh_slot:
         # a long linked list has poor locality, so scan all slots instead
         for s in range(w.fresh_slot):
             if slots[s].bucket == b:
@@ -166,7 +166,10 @@ def gather(w, b, work, count):
 
 @inner
 def collect(w):
-    """Move all slots that are due now into *work* in task order, and return their number."""
+    """Move all events at the current time from the queue to `work`, and return their number.
+
+    The events are sorted by task ID.
+    """
     buckets = buckets_of(w)
     heap = heap_of(w)
     work = work_of(w)
@@ -181,7 +184,7 @@ def collect(w):
 
 @inner
 def first_event(w):
-    """Return the time of the first event, infinite if there is none."""
+    """Return the time of the earliest pending event, or infinity if there is none."""
     return buckets_of(w)[heap_of(w)[0]].time if w.heap > 0 else INFINITY
 
 
@@ -196,5 +199,5 @@ def look_ahead(w):
 
 @inner
 def is_early(w, now):
-    """Whether *now* is in the past, or events before it are still pending."""
+    """Return whether the time *now* lies before the current time or after the next event."""
     return now < w.now or w.next < now

@@ -1,4 +1,4 @@
-"""Max-min fair sharing by progressive filling.
+"""Max-min fair bandwidth sharing, computed with the progressive filling algorithm.
 
 When a flow starts or ends, the rates of its connected component (the flows that share links with
 it, directly or not) are recomputed. Only the flows that finish first get an event: their end
@@ -36,7 +36,7 @@ DENSE_FLOWS = 64  # with fewer flows, always search for components
 
 @inner
 def touch(w, link):
-    """Mark *link* so that its rates are recomputed at the end of this instant."""
+    """Mark *link* as changed, so that its flow rates are recomputed at the end of this instant."""
     links = links_of(w)
     if links[link].marked == 0:
         links[link].marked = 1
@@ -46,7 +46,10 @@ def touch(w, link):
 
 @inner
 def drain(w, s):
-    """Start flow *s* once its latency has passed. A flow alone on its links gets its rate now."""
+    """Start transmitting flow *s* after its latency has elapsed.
+
+    A flow that shares no links gets its rate immediately.
+    """
     slot = slots_of(w)[s]
     links = links_of(w)
     path = path_of(w)
@@ -73,7 +76,7 @@ def drain(w, s):
 
 @inner
 def remove_flow(w, s, carried):
-    """Remove flow *s* from its links and credit them with the *carried* bytes."""
+    """Remove flow *s* from its links, and add the *carried* bytes to their counters."""
     slot = slots_of(w)[s]
     links = links_of(w)
     path = path_of(w)
@@ -91,7 +94,7 @@ def remove_flow(w, s, carried):
 
 @inner
 def carried(w, s):
-    """Return the bytes that flow *s* has carried up to now."""
+    """Return the number of bytes that flow *s* has transferred so far."""
     slot = slots_of(w)[s]
     left = slot.remaining - slot.rate * (w.now - slot.since)
     return cargo_of(w)[s].size - max(left, 0.0)
@@ -99,7 +102,7 @@ def carried(w, s):
 
 @inner
 def sink(heap, place, size, link, share):
-    """Put *link* with key *share* into the min-heap, at *place* or below."""
+    """Sift *link* with the key *share* down the min-heap, starting at position *place*."""
     while True:
         child = 2 * place + 1
         if child >= size:
@@ -117,7 +120,11 @@ def sink(heap, place, size, link, share):
 
 @inner
 def unstamped_flows(w, link, stamp):
-    """Mark the flows of *link* with *stamp*; list newly marked ones in `work` and count them."""
+    """Collect the flows on *link* that have not been visited yet, and return their number.
+
+    A flow counts as visited if it is marked with *stamp*. The collected flows are marked and stored
+    in `work`.
+    """
     members = members_of(w)
     stamps = stamps_of(w)
     flows = work_of(w)
@@ -137,7 +144,10 @@ def unstamped_flows(w, link, stamp):
 
 @inner
 def component(w, link):
-    """List the links of the component of *link* in `bottlenecks`, and return their number."""
+    """Find all links that are connected to *link* through shared flows, and return their number.
+
+    The links are stored in `bottlenecks`.
+    """
     slots = slots_of(w)
     flows = work_of(w)
     links = links_of(w)
@@ -163,7 +173,10 @@ def component(w, link):
 
 @inner
 def start_filling(w, count):
-    """Reset the residual capacity of the *count* listed links and heapify them by fair share."""
+    """Initialize progressive filling for the first *count* links in `bottlenecks`.
+
+    This resets their residual capacity and builds a heap ordered by fair share.
+    """
     links = links_of(w)
     heap = bottlenecks_of(w)
     residuals = residuals_of(w)
@@ -179,7 +192,7 @@ def start_filling(w, count):
 
 @inner
 def freeze(w, link, rate, earliest, finishing, connected):
-    """Assign *rate* to the flows of *link* that have none yet.
+    """Assign *rate* to all flows on the bottleneck *link* that do not have a rate yet.
 
     *earliest* is the earliest end found so far, and the first *finishing* entries of `spare` are
     the flows that need an event: those that end then, or all of them unless *connected* (see
@@ -227,10 +240,10 @@ def end_of(slot, tolerance):
 
 @inner
 def fill(w, count, connected):
-    """Compute the max-min fair rates on the *count* listed links, and schedule the flows' ends.
+    """Compute the max-min fair rates of the flows, and schedule their completions.
 
-    *connected* is nonzero if the end of any of the flows triggers a recomputation of all others.
-    Returns the number of flows.
+    The computation covers the first *count* links in `bottlenecks`. *connected* is nonzero if the
+    end of any of the flows triggers a recomputation of all others. Returns the number of flows.
     """
     heap = bottlenecks_of(w)
     residuals = residuals_of(w)
@@ -260,7 +273,10 @@ def fill(w, count, connected):
 
 @inner
 def all_touched(w):
-    """If all links with flows have changed, list them and return their count, otherwise 0."""
+    """Return the number of busy links if all of them have changed, and 0 otherwise.
+
+    A link is busy if it has flows. The links are stored in `bottlenecks`.
+    """
     links = links_of(w)
     listed = bottlenecks_of(w)
     if w.touched < w.carrying:
@@ -276,7 +292,7 @@ def all_touched(w):
 
 @inner
 def all_busy(w):
-    """List every link that has flows, and return their number."""
+    """Store all links that have flows in `bottlenecks`, and return their number."""
     links = links_of(w)
     listed = bottlenecks_of(w)
     count = ZERO
@@ -289,7 +305,10 @@ def all_busy(w):
 
 @inner
 def fill_components(w):
-    """Recompute rates per changed connected component, and detect dense traffic."""
+    """Recompute the flow rates separately for each connected component with a changed link.
+
+    If one component holds most of the traffic, later recomputations skip the search for components.
+    """
     links = links_of(w)
     for k in range(w.touched):
         link = np.int64(links[k].touched)

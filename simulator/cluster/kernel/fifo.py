@@ -1,4 +1,4 @@
-"""Links that serve one message at a time, in order of arrival, cut-through."""
+"""FIFO link sharing: each link sends one message at a time, with cut-through forwarding."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from simulator.cluster.kernel.words import ARRIVING, DROPPED, HOPPING, ZERO, inn
 
 @inner
 def serve(w, s, arrived):
-    """Schedule message *s* on its current link, which its first byte reached at time *arrived*."""
+    """Schedule the transmission of message *s* over the current link of its route.
+
+    *arrived* is the time at which the message's first byte reached that link.
+    """
     slot = slots_of(w)[s]
     links = links_of(w)
     path = path_of(w)
@@ -56,7 +59,7 @@ def serve(w, s, arrived):
 
 @inner
 def serve_again(w, link):
-    """Reschedule the messages still queued at *link*, in order, at its new bandwidth."""
+    """Reschedule the messages queued at *link* after its bandwidth has changed."""
     slots = slots_of(w)
     queued = queued_of(w)
     path = path_of(w)

@@ -1,9 +1,10 @@
-"""Load whole schedules and task graphs into the ring buffers as tasks and gates.
+"""Load collective schedules and task graphs into the kernel as tasks and dependency gates.
 
-In a schedule, the gate (rank, step) opens when the rank has completed all its transfers up to that
-step. It then releases the rank's transfers of its next step. Each transfer therefore waits for two
-gates and signals two, however many messages a rank exchanges per step. In a graph, each task with
-dependents has its own gate.
+A gate is a counter that opens when all of its dependencies are complete. In a schedule, the gate
+(rank, step) opens when the rank has completed all its transfers up to that step. It then releases
+the rank's transfers of its next step. Each transfer therefore waits for two gates and signals two,
+however many messages a rank exchanges per step. In a graph, each task with dependents has its own
+gate.
 
 A schedule can be loaded in pieces. A rank's exit from one piece opens its entry into the next.
 """
@@ -20,7 +21,7 @@ from simulator.cluster.kernel.words import EARLY, LOW, NONE, TRANSFER, ZERO, ent
 
 @entry
 def count_gates(step, source, target, last):
-    """Return how many (rank, step) pairs take part in a schedule sorted by step.
+    """Count the distinct (rank, step) pairs in a schedule that is sorted by step.
 
     *last* (ranks,) must be all NONE on entry, and receives the last step of each rank.
     """
@@ -50,7 +51,7 @@ def new_gate(w):
 
 @inner
 def place(w, first):
-    """Allocate the range in `opens` of each gate from *first* on."""
+    """Reserve space in `opens` for the dependents of each new gate, starting at gate *first*."""
     gates = gates_of(w)
     mask = len(gates) - 1
     for gate in range(first, w.gates):
@@ -61,7 +62,10 @@ def place(w, first):
 
 @inner
 def hold(w, gate, what):
-    """Add a task, or a gate encoded as ~gate, to the dependents of *gate*."""
+    """Register a task or another gate to be released when *gate* opens.
+
+    *what* is the task, or the other gate encoded as ~gate.
+    """
     opens = opens_of(w)
     record = gates_of(w)[gate]
     opens[(np.int64(record.first) + record.count) & (len(opens) - 1)] = what
@@ -70,7 +74,7 @@ def hold(w, gate, what):
 
 @inner
 def new_task(w, kind, place_, size, tag, step, reliable):
-    """Return the record of a new task."""
+    """Append a new task to the ring buffer, and return its record."""
     tasks = tasks_of(w)
     task = tasks[w.laid & (len(tasks) - 1)]
     task.number = w.tasks
@@ -93,7 +97,7 @@ def new_task(w, kind, place_, size, tag, step, reliable):
 
 @inner
 def enter_steps(w, step, source, target, ranks):
-    """Create the gates and count the dependencies and dependents of each."""
+    """Create one gate per rank and step, and count its dependencies and dependents."""
     gates = gates_of(w)
     mask = len(gates) - 1
     for k in range(len(step)):
@@ -113,7 +117,10 @@ def enter_steps(w, step, source, target, ranks):
 def fill_steps(
     w, step, source, target, first, count, reduce, offsets, routes, tag, reliable, ranks
 ):
-    """Create the transfers and attach them to their gates, in a second pass over the rows."""
+    """Create the transfer tasks of a schedule, and connect them to their dependency gates.
+
+    This is the second pass over the rows, after `enter_steps`.
+    """
     mask = len(gates_of(w)) - 1
     gate = ranks[len(ranks) - 1].now + 1  # entry gates are in the order of ranks
     for k in range(len(step)):
@@ -139,10 +146,11 @@ def fill_steps(
 def lay_schedule(
     world, step, source, target, first, count, reduce, offsets, routes, tag, reliable, more, ranks
 ):
-    """Load a schedule, and store each rank's entry and exit gate in *ranks* (``state.RANK``).
+    """Load a collective schedule into the kernel as tasks and dependency gates.
 
-    The columns (rows,) come from a schedule sorted by step. *offsets* (chunks + 1,) are the byte
-    offsets of the chunks, and *routes* (rows,) the route numbers. An entry gate waits for one
+    Each rank's entry and exit gate are stored in *ranks* (``state.RANK``). The columns, of shape
+    (rows,), come from a schedule sorted by step. *offsets*, of shape (chunks + 1,), are the byte
+    offsets of the chunks, and *routes* holds the route ID of each row. An entry gate waits for one
     external signal, the rank's call. Exit gates are watched and, if *more* pieces follow, have room
     to open one gate (see `chain`). The caller must reserve enough space.
     """
@@ -166,9 +174,10 @@ def lay_schedule(
 
 @entry
 def chain(world, now, exits, entries):
-    """Connect each rank's exit from one piece to its entry into the next.
+    """Link two consecutive batches of a schedule, so that each rank runs them in order.
 
-    If the exit is already open, the rank enters immediately.
+    Each rank's exit gate of the first batch opens its entry gate of the second. If the exit gate is
+    already open, the rank enters immediately.
     """
     w = world_at(world)
     gates = gates_of(w)
@@ -187,9 +196,10 @@ def chain(world, now, exits, entries):
 
 @entry
 def lay_graph(world, kind, places, size, priority, tag, step, watch, before, after, reliable):
-    """Load tasks (tasks,) in which after[e] waits for before[e], and return the entry gate.
+    """Load a task graph into the kernel, and return the ID of its entry gate.
 
-    The next gate is the watched exit, which opens when all tasks are done.
+    Task after[e] waits for task before[e]. The gate after the entry gate is the watched exit gate,
+    which opens when all tasks are done.
     """
     w = world_at(world)
     tasks, gates = tasks_of(w), gates_of(w)
@@ -226,7 +236,11 @@ def lay_graph(world, kind, places, size, priority, tag, step, watch, before, aft
 
 @inner
 def join_ends(w, first, source, drain):
-    """Count the tasks without inputs at the entry gate, and connect final tasks to the exit."""
+    """Connect the first and last tasks of a graph to its entry and exit gates.
+
+    Tasks without inputs are counted as dependents of the entry gate. Tasks without dependents
+    signal the exit gate.
+    """
     tasks, gates = tasks_of(w), gates_of(w)
     entrance, exit_ = gates[source & (len(gates) - 1)], gates[drain & (len(gates) - 1)]
     for k in range(first, w.laid):

@@ -1,4 +1,4 @@
-"""Per-link flow lists, stored contiguously for sequential reads in progressive filling.
+"""Lists of the flows on each link, stored contiguously for fast sequential access.
 
 A *member* is hop h of the flow in slot s, numbered ``(s << hop_bits) + h``. One member of a link is
 stored in ``link.head``, so a flow that shares no links accesses only the link records. The others
@@ -17,7 +17,10 @@ from simulator.cluster.kernel.words import DRAINING, ZERO, inner
 
 @inner
 def add_member(w, link, s, h):
-    """Add hop *h* of flow *s* to the record *link*. A flow's hops must be added in order."""
+    """Add flow *s* to the flow list of *link*, which is hop *h* of its route.
+
+    The hops of a flow must be added in order.
+    """
     member = (s << w.hop_bits) + h
     if link.flows == 0:
         link.head = member
@@ -32,7 +35,10 @@ def add_member(w, link, s, h):
 
 @inner
 def remove_member(w, link, s, h):
-    """Remove hop *h* of flow *s* from the record *link*; the last member takes its position."""
+    """Remove flow *s* from the flow list of *link*, which is hop *h* of its route.
+
+    The last entry of the list takes its position.
+    """
     link.flows -= 1
     if link.flows == 0:
         return
@@ -48,7 +54,10 @@ def remove_member(w, link, s, h):
 
 @inner
 def enlarge(w, link, s, h):
-    """Move the full block of *link* to a larger one, while hop *h* of flow *s* is being added."""
+    """Move the full flow list of *link* to a larger block of memory.
+
+    This is called while hop *h* of flow *s* is being added.
+    """
     members = members_of(w)
     room = 2 * link.flows
     if w.members_used + room > len(members):
@@ -61,7 +70,10 @@ def enlarge(w, link, s, h):
 
 @inner
 def repack(w, adding, hops_added):
-    """Compact all blocks, including only the first *hops_added* hops of the flow *adding*."""
+    """Compact the flow lists of all links to reclaim unused space.
+
+    Of the flow *adding*, only the first *hops_added* hops are included.
+    """
     links = links_of(w)
     slots = slots_of(w)
     path = path_of(w)

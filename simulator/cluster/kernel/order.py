@@ -1,4 +1,4 @@
-"""Sorting of key-value pairs, optimized for input that is sorted or has few runs."""
+"""Sorting of key-value pairs, optimized for input that is already mostly sorted."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def run_end(pairs, start, count):
 
 @inner
 def merge(pairs, spare, start, middle, end):
-    """Merge two runs of *pairs* into *spare*."""
+    """Merge two adjacent sorted runs of *pairs* into the buffer *spare*."""
     left, right = start, middle
     for k in range(start, end):
         if left < middle and (right >= end or pairs[left].key <= pairs[right].key):
@@ -32,7 +32,7 @@ def merge(pairs, spare, start, middle, end):
 
 @inner
 def arrange(w, pairs, count):
-    """Sort the first *count* of *pairs* by key: a natural merge sort, stable."""
+    """Sort the first *count* entries of *pairs* by key, using a stable natural merge sort."""
     spare = spare_of(w)
     while run_end(pairs, ZERO, count) < count:
         start = ZERO
@@ -48,7 +48,7 @@ def arrange(w, pairs, count):
 
 @inner
 def arrange_tasks(w, pairs, count):
-    """Sort the first *count* of *pairs* by their unique keys.
+    """Sort the first *count* entries of *pairs* by task ID, which must be unique.
 
     The tasks of one launch usually have nearly consecutive numbers and can be placed directly.
     """

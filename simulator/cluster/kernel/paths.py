@@ -38,7 +38,7 @@ def find(keys, key):
 
 @entry
 def fill_table(keys, numbers, pairs, count):
-    """Put the first *count* of *pairs* into an empty hash table."""
+    """Insert the first *count* entries of *pairs* into an empty hash table."""
     for number in range(count):
         place = find(keys, pairs[number])
         keys[place] = pairs[number]
@@ -47,11 +47,12 @@ def fill_table(keys, numbers, pairs, count):
 
 @entry
 def number_pairs(keys, numbers, count, nodes, devices, source, target, begin, routes, pairs):
-    """Assign a number to each row's device pair from *begin* on; return (rows done, pair count).
+    """Look up the route ID of each (source, target) pair, assigning IDs to new pairs.
 
-    *keys* and *numbers* form a hash table of source * nodes + target with *count* entries. The
-    function stops early if the table would become more than half full. *routes* (rows,) receives
-    the numbers, and *pairs* the key of each number.
+    Processing starts at row *begin*. *keys* and *numbers* form a hash table of source * nodes +
+    target with *count* entries. The function stops early if the table would become more than half
+    full. *routes* receives the ID of each row, and *pairs* the key of each ID. Returns the number
+    of rows done and the new *count*.
     """
     for k in range(begin, len(source)):
         key = devices[source[k]] * nodes + devices[target[k]]
@@ -69,7 +70,10 @@ def number_pairs(keys, numbers, count, nodes, devices, source, target, begin, ro
 
 @inner
 def pop(tree, search):
-    """Settle the nearest node in the heap. Settled nodes are stored from the array's other end."""
+    """Remove the nearest node from the heap of Dijkstra's search, and mark it as settled.
+
+    Settled nodes are stored from the other end of the array.
+    """
     nearest = tree[0].heap
     search.open -= 1
     node, place = tree[search.open].heap, 0
@@ -106,7 +110,10 @@ def push(tree, search, node):
 
 @inner
 def restart(tree, search, root):
-    """Start a search at *root*, clearing only the nodes that the last search reached."""
+    """Reset the shortest-path search to start at *root*.
+
+    Only the nodes that the previous search reached are cleared.
+    """
     for place in range(-search.settled, search.open):
         reached = tree[tree[place].heap]
         reached.distance, reached.place = FAR, NONE
@@ -117,7 +124,7 @@ def restart(tree, search, root):
 
 @inner
 def expand(tree, search, opposite, is_backward, first, arcs):
-    """Expand the nearest node, and return the length of the shortest complete route found."""
+    """Relax the edges of the nearest node, and return the shortest route length found."""
     node, shortest = pop(tree, search), FAR
     for k in range(first[node], first[node + 1]):
         arc = arcs[k]
@@ -135,7 +142,10 @@ def expand(tree, search, opposite, is_backward, first, arcs):
 
 @inner
 def meet(forward, backward, searches, target, first, arcs):
-    """Run the bidirectional search until it covers all shortest routes; return their length."""
+    """Run bidirectional Dijkstra search to *target*, and return the shortest route length.
+
+    The search continues until it covers all shortest routes.
+    """
     ahead, behind = searches[0], searches[1]
     restart(backward, behind, target)
     length = forward[target].distance
@@ -156,7 +166,10 @@ def meet(forward, backward, searches, target, first, arcs):
 
 @inner
 def routes_over(arc, distance, length, forward, backward):
-    """Count the shortest routes that reach a node at *distance* from its neighbor ``arc.node``."""
+    """Count the shortest routes that arrive at a node from its neighbor ``arc.node``.
+
+    *distance* is the node's distance from the source.
+    """
     before = distance - arc.length_back
     ahead, behind = forward[arc.node], backward[arc.node]
     if behind.place == SETTLED:
@@ -166,7 +179,10 @@ def routes_over(arc, distance, length, forward, backward):
 
 @inner
 def count_routes(forward, backward, settled, target, length, first, arcs):
-    """Extend the route counts through the backward tree, and return the count for *target*."""
+    """Count the shortest routes from the source to *target*.
+
+    The counts of the forward search are propagated through the backward tree.
+    """
     routes = forward[target].routes
     for place in range(len(backward) - settled, len(backward)):  # the target is the last
         node, routes = backward[place].heap, 0.0
@@ -179,9 +195,10 @@ def count_routes(forward, backward, settled, target, length, first, arcs):
 
 @inner
 def trace(forward, backward, node, chosen, length, first, arcs, path, end):
-    """Write the *chosen* shortest route to *node* into *path*, last link first; return its end.
+    """Write the links of one shortest route to *node* into *path*, in reverse order.
 
-    Routes are numbered from 0. Seen from the target, routes through lower nodes come first.
+    *chosen* is the index of the route, counted from 0. Seen from the target, routes through lower
+    nodes come first. Returns the position in *path* after the last link written.
     """
     distance = length
     while distance:
@@ -202,11 +219,13 @@ def trace(forward, backward, node, chosen, length, first, arcs, path, end):
 def trace_pairs(
     pairs, order, spread, roots, first, arcs, latency, trees, searches, path, used, routes
 ):
-    """Find the routes of *pairs* (keys) in *order*, by root. *spread* breaks ties by hash.
+    """Compute a shortest route for each (source, target) pair.
 
-    A device with a single link uses the node behind that link as its root, so the devices on one
-    switch share a search. Writes links into *path* from *used* on and rows into *routes*, and
-    returns (pairs done, *used*). Stops early if *path* might overflow or a pair has no route.
+    The keys in *pairs* are processed in *order*, which groups them by root. A device with a single
+    link uses the node behind that link as its root, so the devices on one switch share a search. If
+    *spread* is true, ties are broken by a hash of the pair. Writes links into *path* from *used* on
+    and rows into *routes*, and returns (pairs done, *used*). Stops early if *path* might overflow
+    or a pair has no route.
     """
     forward, backward, nodes, root = trees[0], trees[1], len(roots), NONE
     for done in range(len(order)):
@@ -235,7 +254,7 @@ def trace_pairs(
 
 @inner
 def reverse(path, begin, end, latency):
-    """Reverse the links of a route; return its latency."""
+    """Reverse the links of a route in place, and return its total latency."""
     for k in range((end - begin) // 2):
         path[begin + k], path[end - 1 - k] = path[end - 1 - k], path[begin + k]
     total = 0.0

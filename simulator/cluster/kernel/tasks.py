@@ -1,4 +1,4 @@
-"""Tasks and gates: slot allocation, gate countdown and hash-based randomness."""
+"""Task life cycle in the kernel: slot allocation, dependency tracking and random sampling."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ from simulator.cluster.kernel.words import (
 
 @inner
 def take_slot(w, task):
-    """Allocate a slot for *task*. The caller ensures that one is free."""
+    """Allocate a slot to hold the state of a running task, and return its index.
+
+    The caller must ensure that a slot is free.
+    """
     slots = slots_of(w)
     s = w.free_slot
     if s == NONE:
@@ -46,7 +49,7 @@ def take_slot(w, task):
 
 @inner
 def load(w, place):
-    """Move the task at ring position *place* into a slot, and return the slot."""
+    """Move a task from position *place* of the ring buffer to a new slot, and return the slot."""
     task = tasks_of(w)[place]
     s = take_slot(w, task.number)
     cargo = cargo_of(w)[s]
@@ -68,7 +71,10 @@ def load(w, place):
 
 @inner
 def make_ready(w, task, place):
-    """Mark *task* as ready to start. It is at ring position *place*, or in slot ~place."""
+    """Add *task* to the list of tasks that are ready to start.
+
+    The task is at position *place* of the ring buffer or, if *place* is negative, in slot ~place.
+    """
     ready = ready_of(w)
     if w.ready < len(ready):
         ready[w.ready].key = task
@@ -82,7 +88,10 @@ def make_ready(w, task, place):
 
 @inner
 def take_ready(w):
-    """Sort and clear the ready list, and return its length. It must have room for spilled tasks."""
+    """Sort the ready tasks by ID, reset the ready list, and return the number of tasks.
+
+    The list must have room for the tasks that overflowed it earlier.
+    """
     tasks = tasks_of(w)
     place = w.first_spilled
     w.first_spilled = NONE
@@ -99,7 +108,7 @@ def take_ready(w):
 
 @inner
 def wake(w, key, why):
-    """Report a watched task or gate."""
+    """Queue a notification for Python about the outcome of a watched task or gate."""
     woken = woken_of(w)
     woken[w.woken].key = key
     woken[w.woken].what = why
@@ -108,7 +117,10 @@ def wake(w, key, why):
 
 @inner
 def signal(w, gate):
-    """Count down *gate*. If it opens, release its tasks and gates transitively."""
+    """Decrement the dependency counter of *gate*, and release its dependents if it reaches zero.
+
+    Gates that open as a result release their dependents in turn.
+    """
     tasks = tasks_of(w)
     gates = gates_of(w)
     opens = opens_of(w)
@@ -142,7 +154,7 @@ def signal(w, gate):
 
 @inner
 def retire(w):
-    """Advance the ring buffers past started tasks and opened gates."""
+    """Free the ring buffer entries of the oldest started tasks and opened gates."""
     tasks = tasks_of(w)
     gates = gates_of(w)
     while w.oldest_laid < w.laid and tasks[w.oldest_laid & (len(tasks) - 1)].kind == DONE:
@@ -153,7 +165,7 @@ def retire(w):
 
 @inner
 def finish(w, s, outcome):
-    """End the task of slot *s* and free the slot."""
+    """End the task in slot *s* with the given *outcome*, and free the slot."""
     slots = slots_of(w)
     cargo = cargo_of(w)[s]
     if outcome == TASK_DONE:
@@ -171,7 +183,7 @@ def finish(w, s, outcome):
 
 @inner
 def chance(w, task, attempt, salt):
-    """Return a number in [0, 1) that depends only on the arguments and the seed."""
+    """Return a pseudorandom number in [0, 1) that is a hash of the arguments and the seed."""
     z = w.seed ^ (np.uint64(task) * np.uint64(0x9E3779B97F4A7C15))
     z ^= (np.uint64(attempt) << np.uint64(8) | np.uint64(salt)) * np.uint64(0xD1B54A32D192ED03)
     z = (z ^ (z >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
@@ -182,7 +194,7 @@ def chance(w, task, attempt, salt):
 
 @inner
 def jitter(w, s):
-    """Return this attempt's extra latency: a jitter quantile selected by hash."""
+    """Sample the extra latency (jitter) of the current transmission attempt in slot *s*."""
     quantiles = quantiles_of(w)
     draw = chance(w, slots_of(w)[s].task, np.int64(cargo_of(w)[s].attempt), ONE)
     return quantiles[np.int64(draw * len(quantiles))]

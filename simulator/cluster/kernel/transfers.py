@@ -1,4 +1,4 @@
-"""Transfers: starting, crossing links under one of three sharing modes, arrival and loss."""
+"""The life cycle of a network transfer: sending, arrival, loss and retransmission."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from simulator.cluster.kernel.words import (
 
 @inner
 def is_cut(w, slot):
-    """Whether a link of the slot's route is down."""
+    """Return whether any link on the transfer's route is down."""
     links = links_of(w)
     path = path_of(w)
     cut = False
@@ -48,7 +48,7 @@ def is_cut(w, slot):
 
 @inner
 def must_wait(w, slot):
-    """Whether the slot's route is down, and every failed link on it will be restored."""
+    """Return whether the transfer's route is down, but only because of temporary failures."""
     links = links_of(w)
     path = path_of(w)
     worst = ZERO
@@ -59,7 +59,7 @@ def must_wait(w, slot):
 
 @inner
 def narrowest(w, slot):
-    """Return the lowest bandwidth on the slot's route."""
+    """Return the bottleneck bandwidth of the transfer's route."""
     links = links_of(w)
     path = path_of(w)
     bandwidth = INFINITY
@@ -70,7 +70,7 @@ def narrowest(w, slot):
 
 @inner
 def begin(w, s):
-    """Send or resend the transfer of slot *s*."""
+    """Start a transmission attempt for the transfer in slot *s*."""
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
     route = routes_of(w)[cargo.place]
@@ -100,7 +100,10 @@ def begin(w, s):
 
 @inner
 def account(w, s):
-    """Add the transfer to the counters of its links, under fifo or unshared links."""
+    """Add a completed transfer to the usage counters of its links.
+
+    This is used when the sharing mode is `fifo` or `none`.
+    """
     links = links_of(w)
     path = path_of(w)
     slot = slots_of(w)[s]
@@ -113,7 +116,7 @@ def account(w, s):
 
 @inner
 def note(w, s, delivered):
-    """Write a row of the message trace."""
+    """Count a transmission attempt, and append it to the message trace if tracing is enabled."""
     if w.trace_messages:
         cargo = cargo_of(w)[s]
         row = messages_of(w)[w.message_rows]
@@ -132,7 +135,10 @@ def note(w, s, delivered):
 
 @inner
 def lose(w, s):
-    """Record a lost attempt of slot *s*. A reliable transfer is resent, up to a limit."""
+    """Handle the loss of a transmission attempt of the transfer in slot *s*.
+
+    A reliable transfer is retransmitted until it reaches the maximum number of attempts.
+    """
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
     note(w, s, -1.0)
@@ -147,13 +153,13 @@ def lose(w, s):
 
 @inner
 def backoff(w, cargo):
-    """Return the retransmission timeout: doubled after each lost attempt, up to the cap."""
+    """Return the retransmission timeout, which doubles after each lost attempt up to a maximum."""
     return min(w.timeout * 2.0 ** (cargo.attempt - 1), w.max_timeout)
 
 
 @inner
 def holds_back(w, s):
-    """Whether the retransmission of slot *s* waits for the end of an outage.
+    """Return whether the retransmission in slot *s* must wait for an outage to end.
 
     Once the timeout has reached its cap, the sender probes a failed route at that interval. Probes
     use no attempts and are not simulated: the slot has no event until `engine.resume` gives it one.
@@ -178,7 +184,10 @@ def lucky(w, s):
 
 @inner
 def arrive(w, s):
-    """Handle the arrival of the last byte, and start the receiver's reduction if there is one."""
+    """Handle the arrival of a transfer's last byte at the receiver.
+
+    If the receiver must reduce the data, the reduction is scheduled.
+    """
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
     w.bytes += cargo.size  # includes attempts that are lost and resent

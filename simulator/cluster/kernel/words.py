@@ -35,7 +35,7 @@ inner = njit(**_PLAIN, **_BARE)
 
 
 def entry(function: Callable[..., Any], *, nogil: bool = True, **options: Any) -> Any:
-    """Compile an entry point, and cache it together with everything that it calls.
+    """Compile a kernel entry point with numba, and cache it on disk with all of its callees.
 
     Numba's cache stamp covers only the function's own file. It is replaced with a hash of the whole
     kernel, so that changes to callees or record types also invalidate the cache.
@@ -47,13 +47,13 @@ def entry(function: Callable[..., Any], *, nogil: bool = True, **options: Any) -
 
 
 def piece(function: Callable[..., Any]) -> Any:
-    """Compile and cache a large internal function, so another process can build it in parallel."""
+    """Compile and cache a large internal function separately, to allow parallel compilation."""
     return entry(function, **_BARE)
 
 
 @lru_cache
 def _stamp() -> str:
-    """Return a hash of all files of the kernel."""
+    """Return a hash of all source files of the kernel."""
     here = Path(__file__).parent
     files = [*sorted(here.glob('*.py')), here.with_name('state.py')]
     return hashlib.sha256(b''.join(file.read_bytes() for file in files)).hexdigest()

@@ -127,5 +127,5 @@ def test_columns_that_do_not_fit_are_refused(columns, message):
 def test_devices_that_are_not_there_are_refused(pair):
     fabric = Fabric(pair)
     for graph in (TaskGraph([2], [-1], [1.0], [], []), TaskGraph([0], [2], [1.0], [], [])):
-        with pytest.raises(ScheduleError, match=r'task 0: device 2 is not in 0..1'):
+        with pytest.raises(ScheduleError, match=r'task 0: The device .* between 0 and 1, found 2'):
             fabric.launch_graph(graph)
