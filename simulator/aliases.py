@@ -229,7 +229,7 @@ _Translator = Callable[[tuple[Any, ...], dict[str, Any]], tuple[tuple[Any, ...],
 
 
 def _translator(function: Callable[..., Any]) -> _Translator:
-    """Return a function that replaces aliases in the arguments of a call to *function*."""
+    """Return a function that converts aliases to standard names in the arguments of *function*."""
 
     def translate(
         args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -304,7 +304,7 @@ def _aliased_class(cls: Any) -> Any:
 
 
 def _aliased_object(instance: Any, translate: _Translator) -> Any:
-    """Make a callable object accept aliases, preserving its attributes and its base class."""
+    """Make a callable object accept aliases, while preserving its attributes and base class."""
     base = type(instance)
 
     def call(self: Any, *args: Any, **kwargs: Any) -> Any:

@@ -59,7 +59,10 @@ class Results:
         return tuple(read_run(folder) for folder in self.folders if folder not in self.failed)
 
     def totals(self) -> pd.DataFrame:
-        """Return one row per run, with its variant, varied keys, seed and final metrics."""
+        """Return a data frame of the final metrics, with one row per run.
+
+        The leading columns are the variant, the keys listed under `vary`, and the seed.
+        """
         require_own('analysis')
         from analysis.totals import totals
 
@@ -143,7 +146,7 @@ class Results:
     def heat_map(
         self, rows: str, columns: str, *, by: str = 'final_accuracy', ax: Axes | None = None
     ) -> Axes:
-        """Plot a metric as a heat map over two varied keys, and return the axes.
+        """Plot a metric as a heat map over two swept scenario keys, and return the axes.
 
         Each cell is the mean over seeds and any other varied keys. If some runs have no value, for
         example because they never reached the target, the cell shows how many have one. Runs that
@@ -220,7 +223,7 @@ class Results:
         return combined[list(dict.fromkeys(order))]
 
     def _repr_html_(self) -> str:
-        """Display the totals in a notebook."""
+        """Render the table of final metrics as HTML for notebooks."""
         return str(self.totals().to_html())
 
 
@@ -228,7 +231,7 @@ Function = TypeVar('Function', bound=Callable[..., Any])
 
 
 def without_our_frames(function: Function) -> Function:
-    """Decorate *function* so that a `BosphorusError` is raised without internal stack frames."""
+    """Decorate *function* to hide the simulator's stack frames when it raises `BosphorusError`."""
 
     @wraps(function)
     def wrapper(*args: Any, **options: Any) -> Any:

@@ -1,4 +1,4 @@
-"""The metrics for comparing variants, and the choice of a default metric.
+"""Define the metrics by which variants are compared, and choose the default metric.
 
 Both the planner (`bosphorus check` prints the metric before anything runs) and the analysis use
 this module.
@@ -158,9 +158,11 @@ COLUMNS: Final[Mapping[str, Measure]] = {
     'updates': _measure('number of server updates', best='highest'),
     'simulated_seconds': _measure('simulated time', 'seconds'),
     'wall_seconds': _measure('wall-clock time', 'seconds'),
-    'messages_per_wall_second': _measure('message rate per wall-clock second', best='highest'),
-    'updates_per_second': _measure('update rate per second', best='highest'),
-    'rounds_per_second': _measure('round rate per second', best='highest'),
+    'messages_per_wall_second': _measure(
+        'number of messages per wall-clock second', best='highest'
+    ),
+    'updates_per_second': _measure('number of updates per second', best='highest'),
+    'rounds_per_second': _measure('number of rounds per second', best='highest'),
     'train_loss': _measure('final training loss'),
     'val_loss': _measure('validation loss'),
     'val_accuracy': _measure('validation accuracy', 'share', 'highest'),
@@ -286,7 +288,7 @@ SAME_MODEL: Final = frozenset({'all_reduce', 'diloco', 'sparse_loco', 'demo'})
 
 
 def is_measured(by: str, kind: str) -> bool:
-    """Return whether the training algorithm *kind* records the metric *by*.
+    """Return whether runs of the training algorithm named *kind* record the metric named *by*.
 
     Examples
     --------
@@ -300,7 +302,7 @@ def is_measured(by: str, kind: str) -> bool:
 
 
 class Default(NamedTuple):
-    """A default metric and the reason it was chosen."""
+    """The default comparison metric of a scenario, with the reason why it was chosen."""
 
     by: str
     why: str

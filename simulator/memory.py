@@ -60,7 +60,10 @@ def peak_memory() -> float:
 
 
 def _machine() -> tuple[float, float]:
-    """Return the machine's physical memory and its available memory including swap, in bytes."""
+    """Return the machine's total and available memory, in bytes.
+
+    The total is the physical memory. The available memory includes free swap space.
+    """
     fields = _fields(_PROC / 'meminfo')  # avoids the cost of importing psutil on Linux
     if {'MemTotal', 'MemAvailable'} <= fields.keys():
         available = fields['MemAvailable'] + fields.get('SwapFree', 0)
@@ -115,7 +118,7 @@ def out_of_memory_message(error: MemoryError) -> str:
 
 
 def _process() -> Iterator[tuple[float, float]]:
-    """Yield the limit and the size of the process's address space, if it is limited."""
+    """Yield the process's address space limit and current usage in bytes, if a limit is set."""
     with suppress(ImportError, OSError, ValueError):
         import resource
 
@@ -130,7 +133,7 @@ def _process() -> Iterator[tuple[float, float]]:
 
 
 def _groups() -> Iterator[tuple[float, float]]:
-    """Yield the limit and the usage of each memory cgroup of this process."""
+    """Yield a (limit, usage) pair in bytes for each memory cgroup of this process."""
     with suppress(OSError):
         lines = (_PROC / 'self/cgroup').read_text().splitlines()
         for _, controllers, path in (line.split(':', 2) for line in lines):
@@ -159,10 +162,11 @@ def _fields(file: Path) -> dict[str, int]:
 
 @contextmanager
 def rare_collections() -> Iterator[None]:
-    """Run the cyclic garbage collector less often, for code that keeps many objects alive.
+    """Run the garbage collector less often inside a `with` block.
 
-    Collection otherwise takes a fifth of the time to compile the kernel. A run creates most of
-    its garbage cycles at the end, where collecting them in one pass costs half as much.
+    This helps code that keeps many objects alive. Collection otherwise takes a fifth of the time to
+    compile the kernel. A run creates most of its garbage cycles at the end, where collecting them
+    in one pass costs half as much.
     """
     before = gc.get_threshold()
     gc.set_threshold(200_000, 5, 50)

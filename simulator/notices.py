@@ -1,8 +1,8 @@
-"""User warnings about dropped data, assumptions and questionable settings.
+"""Warn the user about dropped data, assumptions and questionable settings.
 
-A component calls `warn`. Loading a scenario collects the warnings of validation and of the
-checks, which ``check`` and ``run`` print before anything starts. A run collects the warnings raised
-while it is built and executed, and stores them in its summary, from where the report shows them.
+Components call `warn`. Warnings issued while a scenario is loaded and validated are printed by
+``check`` and ``run`` before any run starts. Warnings issued while a run is built and executed are
+stored in its summary and shown in the report.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ __all__ = ['BosphorusWarning', 'collect_warnings', 'plural', 'preview', 'warn']
 
 
 class BosphorusWarning(UserWarning):
-    """Category of the Python warnings that ``run(progress=False)`` issues instead of printing."""
+    """The category of the warnings that Bosphorus issues through Python's `warnings` module.
+
+    ``run(progress=False)`` issues these warnings instead of printing them.
+    """
 
 
 _COLLECTORS: ContextVar[tuple[list[str], ...]] = ContextVar('warning_collectors', default=())

@@ -1,4 +1,4 @@
-"""Give numba a cache folder when the installation and the home folder are both read-only."""
+"""Set up a fallback cache folder for numba when its default locations are read-only."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The stable import location for everything that plug-ins need.
+"""The public API for writing plug-ins.
 
 ::
 

@@ -183,7 +183,10 @@ def _with_parallelism_metrics(
 
 
 def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
-    """Yield a warning if an n-gram model's counts total less than half of its training tokens."""
+    """Yield a warning if training has scaled down the counts of an n-gram model.
+
+    The threshold is a total count of less than half the number of training tokens.
+    """
     learning, parameters = scoreboard.learning, scoreboard.parameters
     kept_earlier = scoreboard.best is not None
     if learning is None or parameters is None or kept_earlier or not scoreboard.samples:
@@ -194,7 +197,7 @@ def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
     share = parameters[learning.model.layers[0].place].sum() / (scoreboard.samples * tokens)
     if 2 * share < 1:
         yield (
-            'The n-gram counts were scaled by less than one half, which strengthens the '
+            'Training scaled the n-gram counts by a factor below 0.5, which strengthens the '
             'smoothing. To get unscaled counts, use `sgd` with the learning rate set to the '
             'number of workers.'
         )
@@ -322,7 +325,7 @@ def build_experiment(
     progress: Callable[[Progress], None] | None = None,
     deployment: Deployment | None = None,
 ) -> Experiment:
-    """Build the experiment that is passed to the training algorithm."""
+    """Build the `Experiment`, which holds everything that the training algorithm needs to run."""
     validation = scenario.learning and scenario.learning.validation
     scoreboard = Scoreboard(
         cluster,
@@ -353,7 +356,7 @@ def build_experiment(
 
 
 def observe_success(experiment: Experiment, learning: Learning) -> None:
-    """Register observers that record each targeted attack's success rate at every evaluation."""
+    """Set up the recording of each targeted attack's success rate at every evaluation."""
     attacks = [
         attack for nodes in experiment.adversary.by_role.values() for attack in nodes.on('data')
     ]
@@ -369,7 +372,7 @@ def observe_success(experiment: Experiment, learning: Learning) -> None:
 
 
 def observe(scoreboard: Scoreboard, probe: Probe) -> None:
-    """Register an observer that records the metrics of *probe* at every evaluation."""
+    """Set up the recording of the `evaluate.also` metrics at every evaluation."""
 
     def record() -> None:
         if scoreboard.parameters is not None:
@@ -443,7 +446,10 @@ def _schedule(section: LearningSection | None) -> Schedule | None:
 
 
 def predict(scenario: Scenario, experiment: Experiment, rounds: int) -> dict[str, Any]:
-    """Return the closed-form predictions and their formulas for a run of *rounds* rounds."""
+    """Return the closed-form predictions of a run's time and traffic, with their formulas.
+
+    *rounds* is the number of rounds that the run completed.
+    """
     facts = replace(experiment.facts, rounds=rounds)
     predictions = predicted(scenario, facts)
     if not predictions and scenario.training.properties.predict is None:

@@ -56,7 +56,7 @@ class Seeds:
         self.seed = operator.index(seed)
 
     def stream(self, purpose: str, **places: SupportsIndex | str) -> np.random.Generator:
-        """Return a new random generator for the stream identified by *purpose* and *places*.
+        """Return a new random generator for a named stream, such as the batches of one device.
 
         Parameters
         ----------
@@ -160,7 +160,7 @@ def _as_text(seed: int, purpose: str, places: dict[str, SupportsIndex | str]) ->
 
 @ISeedSequence.register
 class _Key(tuple[int, int]):
-    """A two-word Philox key that acts as a seed sequence.
+    """A 128-bit Philox key that implements NumPy's seed sequence interface.
 
     Passing ``key=`` instead makes NumPy gather unneeded entropy, which is five times slower.
     """

@@ -81,9 +81,9 @@ def located(path: Path) -> Path:
 
 
 def question_of(text: str) -> str:
-    """Return the first comment paragraph of a scenario file, which states its question.
+    """Return the description of a scenario, which is the first comment paragraph of its file.
 
-    Editor directives are skipped.
+    By convention, it states the question that the scenario answers. Editor directives are skipped.
     """
     lines = list[str]()
     for line in text.lstrip('\ufeff').splitlines():

@@ -1,4 +1,4 @@
-"""Reduce tracebacks to the frames in the user's own code."""
+"""Filter tracebacks so that they show only the frames in user code."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ class Envelope:
 
 
 class Transport:
-    """Sends messages between the devices of a cluster.
+    """A transport layer that sends messages between the devices of a cluster.
 
     Parameters
     ----------
@@ -116,7 +116,7 @@ class Transport:
         return envelope
 
     def expect(self, devices: Sequence[int], others: Sequence[int]) -> None:
-        """Precompute the routes between *devices* and *others*, in both directions."""
+        """Precompute the network routes between two groups of devices, in both directions."""
         here, there = np.repeat(devices, len(others)), np.tile(others, len(devices))
         routes = self._fabric.table
         routes.expect(np.concatenate([here, there]), np.concatenate([there, here]))

@@ -43,9 +43,21 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
     type=click.Path(dir_okay=False, path_type=Path),
     help='Write the profile to this YAML file.',
 )
-@click.option('--predict', 'plans', type=FILE, help='Predict each row of this CSV table.')
-@click.option('--json', 'as_json', is_flag=True, help='Print the errors and predictions as JSON.')
-@click.option('--gpus', type=click.IntRange(2), help='Number of GPUs, for a log without a header.')
+@click.option(
+    '--predict',
+    'plans',
+    type=FILE,
+    help='Use the fitted profile to predict each configuration in this CSV table.',
+)
+@click.option(
+    '--json',
+    'as_json',
+    is_flag=True,
+    help='Print the prediction errors and the predictions as JSON.',
+)
+@click.option(
+    '--gpus', type=click.IntRange(2), help='Number of GPUs, for an nccl-tests log without a header.'
+)
 @click.option(
     '--gpus-per-node',
     type=click.IntRange(1, 1024),
@@ -55,20 +67,25 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
     ),
 )
 @click.option(
-    '--device', metavar='GPU', callback=_gpu, help='GPU preset to use. Overrides the file.'
+    '--device',
+    metavar='GPU',
+    callback=_gpu,
+    help='GPU preset to use instead of the one named in the input files.',
 )
-@click.option('--system', metavar='NAME', help='Use only rows whose `system` is NAME.')
+@click.option(
+    '--system', metavar='NAME', help='Use only the rows whose `system` column equals NAME.'
+)
 @click.option(
     '--network-bandwidth',
     metavar='RATE',
     callback=_rate,
-    help='Nominal bandwidth between nodes per GPU, such as "400 Gb/s".',
+    help='Nominal inter-node bandwidth per GPU, such as "400 Gb/s".',
 )
 @click.option(
     '--intra-node-bandwidth',
     metavar='RATE',
     callback=_rate,
-    help="Nominal bandwidth within a node per GPU. The default is the GPU's NVLink or PCIe rate.",
+    help=("Nominal intra-node bandwidth per GPU. Defaults to the GPU's NVLink or PCIe bandwidth."),
 )
 def calibrate(
     files: tuple[str, ...],

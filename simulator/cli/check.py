@@ -38,13 +38,13 @@ def check(
 ) -> None:
     """Validate and summarize scenarios, or test a plug-in.
 
-    For a scenario, all errors are reported at once, with file, line and column (exit code 2).
-    A valid scenario gets a summary: its runs with their predicted traffic and time, the differences
-    between variants, the cluster, the data, and the size and cost of each model. Datasets
-    are never downloaded.
+    All errors in a scenario are reported at once, with file, line and column (exit code 2). For a
+    valid scenario, the command prints its runs with their predicted traffic and time, the
+    differences between variants, the cluster, the data, and the size and cost of each model.
+    Datasets are never downloaded.
 
-    For a FILE.py, each component goes through the contract tests of its category and is used in
-    short runs. Set its options with --set, as in --set my_rule.f=2.
+    For a plug-in (FILE.py), the command runs the contract tests for each component and then uses
+    the component in short runs. Use --set to set its options, as in --set my_rule.f=2.
     """
     import json
 
@@ -197,7 +197,7 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
     if len(specs) > MAX_SHOWN:
         click.echo(f'... and {len(specs) - MAX_SHOWN} more')
     if any(run['approximate'] for run in runs):
-        click.echo('  marks an approximate prediction, from which the run may differ')
+        click.echo('~ marks an approximate prediction')
     if 'least_memory' in predicted_keys:
         click.echo(
             'least memory is a lower bound on the peak memory per device; the placement may '
@@ -220,7 +220,7 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
 
 
 def _show_exchanges(specs: Sequence[RunSpec]) -> None:
-    """Print a table of the `exchange` method of each variant with a compressed all-reduce."""
+    """Print how each variant with a compressed all-reduce exchanges its vectors."""
     from simulator.cli.tables import show_table
 
     rows: dict[tuple[str, ...], None] = {}
@@ -244,7 +244,7 @@ def _show_warnings(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) 
 
 
 def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> Default:
-    """Return the metric that the report uses to compare runs, and why it was selected."""
+    """Return the metric by which the report will compare the runs, and why it was chosen."""
     from simulator.measures import Default, default_measure
     from simulator.scenario.known import scored_by
 
@@ -257,7 +257,7 @@ def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any
 
 
 def _comparison(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> str:
-    """Return one line that states the metric by which the report will compare the runs."""
+    """Describe the report's comparison metric in one line."""
     from simulator.measures import SEEDS, measure_of, target_of
 
     by, why = _comparison_metric(specs, runs)

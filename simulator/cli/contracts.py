@@ -18,7 +18,7 @@ _TEST_OPTIONS = {'workers': 15, 'servers': 1, 'f': 2}
 
 
 def check_plugins(plugins: Sequence[Plugin], sets: Sequence[str], *, show: bool) -> dict[str, Any]:
-    """Run the contract tests for each component of the installed *plugins*.
+    """Run the contract tests for every component that *plugins* define.
 
     Parameters
     ----------
@@ -101,7 +101,7 @@ def choices(
 
 
 def _options(sets: Sequence[str]) -> dict[str, dict[str, Any]]:
-    """Parse ``--set`` arguments into options by component name."""
+    """Parse ``--set NAME.OPTION=VALUE`` arguments into a dict of options per component."""
     from simulator.errors import BosphorusError
     from simulator.scenario.document import parse
 

@@ -22,9 +22,10 @@ MAX_SHOWN = 40
 
 
 def trials_of(loaded: Sequence[Sequence[RunSpec]]) -> list[tuple[int, float]]:
-    """Return the size of each successive-halving rung in the scenarios' hyperparameter searches.
+    """Return the number and length of the hyperparameter search trials in all scenarios.
 
-    Each item is a tuple (number of trials, trial length as a fraction of a full run).
+    Each item describes one rung of successive halving, as a tuple (number of trials, trial length
+    as a fraction of a full run).
     """
     from simulator.sweep.search import rungs_of
 

@@ -19,7 +19,7 @@ __all__ = ['list_entries']
 @click.argument('kind', metavar='[WORD]', required=False)
 @click.argument('name', required=False)
 @with_plugins
-@click.option('--json', 'as_json', is_flag=True, help='Print one JSON object.')
+@click.option('--json', 'as_json', is_flag=True, help='Print the listing as JSON.')
 @click.option(
     '--format', 'form', type=click.Choice(['text', 'md']), default='text', help='Output format.'
 )
@@ -62,7 +62,7 @@ def list_entries(
 
 
 def _listing(word: str | None, name: str | None) -> tuple[Any, Callable[[], None]]:
-    """Look up the listing that the command's arguments select.
+    """Look up the category, component, section or search term passed to `bosphorus list`.
 
     Return its JSON data and a function that prints it as text.
     """

@@ -44,7 +44,7 @@ def component(category: str, name: str) -> Record:
 
 
 def section_keys(path: str) -> list[Record] | None:
-    """Return the keys of the scenario section at a dotted path, or None if there is none."""
+    """Describe the keys of the scenario section at *path*, or return None if it does not exist."""
     from simulator.scenario.spelling import scenario_shape, split_key
 
     shape = scenario_shape()

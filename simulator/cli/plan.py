@@ -42,7 +42,7 @@ COLUMNS = {
 def plan(
     file: Path, sets: tuple[str, ...], plugins: tuple[Path, ...], top: int, as_json: bool
 ) -> None:
-    """Find the fastest parallel plans that fit in memory.
+    """Find the fastest parallelism plans that fit in GPU memory.
 
     The keys that the scenario sets under `parallelism` stay fixed, and the others are searched.
     Plans are ranked by tokens per second, ignoring stragglers, faults and the traffic between
@@ -63,7 +63,9 @@ def plan(
         return
     gpus = result.ranking[0].plan.gpus
     cluster = f'{gpus} GPUs' if workers == 1 else f'{workers} workers of {gpus} GPUs'
-    _show(rows, f'{file}: {result.fitting:,} of {result.possible:,} plans for {cluster} fit')
+    _show(
+        rows, f'{file}: {result.fitting:,} of {result.possible:,} plans for {cluster} fit in memory'
+    )
 
 
 def _as_data(ranked: Ranked, workers: int) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The tables of `bosphorus check` that describe a scenario's clusters, data and variants."""
+"""Print the cluster, dataset and variant tables of `bosphorus check`."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ MAX_CLASSES = 4
 
 
 def distinct(runs: Runs, key: str) -> list[tuple[str, dict[str, Any]]]:
-    """Return one (variant name, value) pair per distinct value of *key* in *runs*.
+    """Return the distinct clusters, datasets or models of *runs*, as selected by *key*.
 
-    The variant is the first that has the value. Runs that differ only in their seed are represented
-    by the first of them.
+    Each item is a pair (variant name, value), where the variant is the first that has the value.
+    Runs that differ only in their seed are represented by the first of them.
     """
     values: dict[str, tuple[str, dict[str, Any]]] = {}
     for run, *_ in _cases(runs, key):
@@ -32,7 +32,10 @@ def distinct(runs: Runs, key: str) -> list[tuple[str, dict[str, Any]]]:
 
 
 def _cases(runs: Runs, key: str) -> Iterable[Runs]:
-    """Group runs that differ only in their seed, skipping those without a value for *key*."""
+    """Group the runs that differ only in their seed.
+
+    Runs whose value for *key* is None are skipped.
+    """
     cases = dict[str, list[Mapping[str, Any]]]()
     for run in runs:
         varied = {name: value for name, value in run['vary'].items() if name != 'seed'}
@@ -60,7 +63,7 @@ def differing(specs: Sequence[RunSpec]) -> dict[str, dict[str, Any]]:
 
 
 def _with(data: Any, path: Sequence[str], value: Any) -> Any:
-    """Return a copy of *data* with *value* at *path*, if that path exists."""
+    """Return a copy of nested *data* in which the item at *path*, if any, is set to *value*."""
     if not path:
         return value
     if not isinstance(data, Mapping) or path[0] not in data:

@@ -46,8 +46,10 @@ def _parse_jobs(context: click.Context, option: click.Parameter, value: str) -> 
     envvar='BOSPHORUS_JOBS',
     show_envvar=True,
     callback=_parse_jobs,
-    help='Number of runs to execute in parallel. auto uses all available cores, as far as memory '
-    'allows, when the sweep is long enough to benefit.',
+    help=(
+        "Number of runs to execute in parallel. With 'auto', sweeps that are long enough to "
+        'benefit use all available cores, subject to the available memory.'
+    ),
 )
 @click.option(
     '--on',
@@ -75,8 +77,9 @@ def run(
 ) -> None:
     """Run scenarios and write a report for each.
 
-    SCENARIO is a YAML file, the name of a built-in scenario, or a folder. A folder runs the
-    scenarios it contains and those its README links to, and gets an index page for their reports.
+    SCENARIO is a YAML file, the name of a built-in scenario, or a folder. For a folder, the command
+    runs the scenarios that it contains and those that its README links to, and writes an index page
+    for their reports.
 
     Finished runs are skipped, so repeating an interrupted command resumes it.
 
@@ -149,7 +152,7 @@ def _load_if_finished(
     out: Path,
     installed: Sequence[Plugin],
 ) -> tuple[list[list[RunSpec]], list[Job]]:
-    """Load the scenarios and plan their jobs, provided that all runs are already finished.
+    """Load the scenarios and their jobs without full validation, if all runs are finished.
 
     Otherwise, return two empty lists. Finished runs were validated before they started, so this
     skips the slow checks.
@@ -174,7 +177,7 @@ def _load_if_finished(
 def _load_and_check(
     scenarios: Sequence[Path], sets: Sequence[str], seed: int | None, out: Path, memory: float
 ) -> list[list[RunSpec]]:
-    """Load and validate the scenarios, and return the runs of each.
+    """Load and validate the scenario files, and return one list of runs per scenario.
 
     If any are invalid, raise a single `ScenarioError` that lists all problems.
     """
@@ -201,7 +204,7 @@ def _load_and_check(
 def _missing_models(
     scenarios: Sequence[Path], loaded: Sequence[list[RunSpec]], out: Path
 ) -> Iterator[Problem]:
-    """Yield a problem for each required checkpoint that is missing and that no scenario trains."""
+    """Yield an error for each checkpoint that a scenario loads but that will not be available."""
     from simulator.errors import Problem
     from simulator.scenario.starts import to_run_before
 
@@ -240,7 +243,7 @@ def _write_table(home: Path, outcomes: Sequence[Outcome]) -> None:
 def _write_reports(
     by_scenario: dict[Path, list[Outcome]], out: Path, listed: list[tuple[str, list[Path]]]
 ) -> Path:
-    """Write one report per scenario, and return the path of the page to open first.
+    """Write one report per scenario, and return the path of the top-level page.
 
     That page is an index if *listed* is not empty, or a combined report if there are several
     scenarios.

@@ -52,7 +52,7 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def show_memory(needed: Sequence[float]) -> None:
-    """Print the estimated peak memory for simulated messages, unless it is negligible.
+    """Print the estimated peak memory used by simulated messages, unless it is negligible.
 
     *needed* has one estimate per run, in bytes. The threshold is `MIN_REPORTED_MEMORY`.
     """
@@ -61,4 +61,4 @@ def show_memory(needed: Sequence[float]) -> None:
 
     if (largest := max(needed, default=0.0)) >= MIN_REPORTED_MEMORY:
         sizes = format_bytes(largest), format_bytes(total_memory())
-        click.echo('messages need up to {} of memory; this machine has {}'.format(*sizes))
+        click.echo('simulated messages use up to {} of memory; this machine has {}'.format(*sizes))

@@ -43,7 +43,7 @@ def verify(folders: tuple[Path, ...]) -> None:
     counts = f'{len(intact)} intact, {len(damaged)} damaged, {unfinished} unfinished'
     click.echo(f'runs: {counts}' + (f', {len(newer)} in a newer format' if newer else ''))
     if unhashed := sum(not run.manifest.get('sums') for run in intact):
-        click.echo(f'{unhashed} stored without checksums: all of their files are readable')
+        click.echo(f'runs without checksums: {unhashed} (all of their files are readable)')
     if damaged:
         click.echo(
             'Restore the damaged runs from a backup, or run their scenarios again.', err=True

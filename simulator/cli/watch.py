@@ -29,7 +29,8 @@ def watch(folders: tuple[Path, ...], out: Path | None) -> None:
     """Write an HTML page that replays the first rounds of a run.
 
     The replay shows when each node computes, sends, waits and attacks. RUN is a run folder, or a
-    folder that contains runs. Variants play side by side, each with its lowest seed.
+    folder that contains runs. Variants are shown side by side, each using the run with its lowest
+    seed.
     """
     from analysis.player import write
 

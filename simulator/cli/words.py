@@ -31,7 +31,7 @@ RUN = click.Path(exists=True, path_type=Path)
 )
 @with_plugins
 def words(run: Path, word: tuple[str, ...], count: int, plugins: tuple[Path, ...]) -> None:
-    """Show the nearest neighbors of WORD in the embeddings of RUN.
+    """Show the nearest neighbors of WORD in the word embeddings learned by RUN.
 
     Three words A B C are read as an analogy: A is to B as C is to the result.
     """

@@ -88,20 +88,20 @@ def findings(kind: str, choice: Choice) -> Iterator[Finding]:
 
 
 def _features(kind: str, choice: Choice) -> Iterator[Finding]:
-    """Yield findings on which optional features a training algorithm supports."""
+    """Test a training algorithm with each optional feature, and yield the findings."""
     outcomes = dict(effects(kind, choice))
     acting = [name for name, outcome in outcomes.items() if outcome == ACTS]
-    yield Finding('ok', f'It works with {", ".join(acting)}.')
+    yield Finding('ok', f'The algorithm works with {", ".join(acting)}.')
     for name, outcome in outcomes.items():
         if outcome == IDLE:
             yield Finding(
                 'failed', f'Enabling {name} changes the result.', 'The result did not change.'
             )
         elif outcome != ACTS:
-            absent = outcome.startswith(UNKNOWN_KEY)
-            yield Finding(
-                'note', f'{name}: {"The option is not supported." if absent else outcome}'
-            )
+            if outcome.startswith(UNKNOWN_KEY):
+                yield Finding('note', f'{name}: The algorithm has no option for this feature.')
+            else:
+                yield Finding('note', f'{name}: {outcome}')
 
 
 def _finding(what: str, problem: str) -> Finding:
@@ -109,6 +109,6 @@ def _finding(what: str, problem: str) -> Finding:
 
 
 def _title(check: Check) -> str:
-    """Turn the docstring "Check that x holds." into the title "X holds."."""
+    """Derive a check's display title from its docstring by removing the leading "Check that"."""
     statement = (check.__doc__ or '').partition('\n')[0].removeprefix('Check that ')
     return statement[:1].upper() + statement[1:]

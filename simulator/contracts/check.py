@@ -11,7 +11,7 @@ from simulator.catalogue import Choice
 from simulator.errors import BosphorusError
 from simulator.recording.folder import reason
 
-__all__ = ['Check', 'Contract', 'ContractError', 'due', 'problem_of', 'same', 'shown']
+__all__ = ['Check', 'Contract', 'ContractError', 'due', 'problem_of', 'reproduced', 'same', 'shown']
 
 MAX_SHOWN = 24  # array elements in a message
 
@@ -49,7 +49,10 @@ class Contract(NamedTuple):
 
 
 def problem_of(check: Check, subject: object) -> str:
-    """Run a check on several random inputs, and return its shortest error message or ''."""
+    """Run a check on several random inputs, and return the shortest error message.
+
+    Return an empty string if the check passes on all of them.
+    """
     problems = list[str]()
     for seed in range(DRAWS):
         try:
@@ -60,7 +63,7 @@ def problem_of(check: Check, subject: object) -> str:
 
 
 def due(right: object, message: str) -> None:
-    """Raise `ContractError` with *message* if the condition *right* is false."""
+    """Assert a condition in a contract test, raising `ContractError` with *message* if it fails."""
     if not right:
         raise ContractError(message)
 
@@ -78,6 +81,25 @@ def same(found: Any, wanted: Any, handed: str, *, within: float = 1e-5) -> None:
     if np.allclose(found, wanted, rtol=within, atol=within, equal_nan=True):
         return
     raise ContractError(f'Expected {shown(wanted)}, found {shown(found)}. Input: {handed}.')
+
+
+def reproduced(first: Any, second: Any, source: str, inputs: str = '') -> None:
+    """Check that two calls with the same inputs and seed returned identical arrays.
+
+    The error message recommends *source* as the source of randomness, and quotes *inputs*.
+
+    Raises
+    ------
+    ContractError
+        If the arrays differ.
+    """
+    if np.allclose(first, second, rtol=0, atol=0, equal_nan=True):
+        return
+    details = f' Input: {inputs}.' if inputs else ''
+    raise ContractError(
+        f'Two calls with the same seed returned different results: {shown(first)} and '
+        f'{shown(second)}.{details} Use {source} as the only source of randomness.'
+    )
 
 
 def shown(array: Any) -> str:

@@ -8,7 +8,7 @@ import networkx as nx
 import numpy as np
 
 from simulator.catalogue import Choice
-from simulator.contracts.check import Contract, due, same
+from simulator.contracts.check import Contract, due, reproduced
 from simulator.seeds import Seeds
 
 __all__ = ['LAW', 'STRAGGLER', 'TOPOLOGY']
@@ -47,7 +47,7 @@ def check_connected(build: Any, _: np.random.Generator) -> None:
     )
     due(
         nx.is_connected(graph),
-        'The graph must be connected, found the components '
+        'The graph must be connected, but it has the separate components '
         f'{[*nx.connected_components(graph)][:4]}.',
     )
     due(
@@ -129,12 +129,7 @@ def check_step_times(choice: Choice, _: np.random.Generator) -> None:
             'Expected a finite, non-negative step time for (device, start, seconds) = '
             f'{step}, found {time!r}.',
         )
-    same(
-        repeated,
-        times,
-        'the same seeds twice. Use `seeds.stream(...)` as the only source of randomness',
-        within=0,
-    )
+    reproduced(times, repeated, '`seeds.stream(...)`')
 
 
 STRAGGLER = Contract(lambda choice: choice, lambda _: [check_step_times])
@@ -145,7 +140,7 @@ def check_samples(choice: Choice, rng: np.random.Generator) -> None:
     seed = int(rng.integers(99))
     one, other = (choice(np.random.default_rng(seed), 20) for _ in range(2))
     due(np.isfinite(one).all(), f'Expected finite samples, found {one}.')
-    same(other, one, 'the same rng twice', within=0)
+    reproduced(one, other, '`rng`')
 
 
 LAW = Contract(lambda choice: choice, lambda _: [check_samples])

@@ -24,14 +24,14 @@ RANKS = [*range(1, 34), 48, 64, 100]
 
 
 def made(choices: Sequence[Choice]) -> Compressor:
-    """Build a single compressor that applies the compression stages *choices* in order."""
+    """Build a compressor that chains the given compression stages."""
     return composed(choices, shapes=SHAPES, workers=4)
 
 
 def walk(
     compressor: Compressor, vectors: Sequence[Vector], seed: int = 0
 ) -> Iterator[tuple[Packet, State]]:
-    """Compress the vectors in sequence, yielding each packet with the compressor's new state."""
+    """Compress a sequence of vectors, and yield a (packet, new state) pair for each vector."""
     state, rng = compressor.init(len(vectors[0])), np.random.default_rng(seed)
     for vector in vectors:
         packet, state = compressor.apply(vector, state, rng)
@@ -45,9 +45,11 @@ def check_round_trip(compressor: Compressor, rng: np.random.Generator) -> None:
         vectors = (scale * rng.standard_normal((3, D))).astype(np.float32)
         for step, (packet, _) in enumerate(walk(compressor, list(vectors))):
             data, inputs = encode(packet), f'a vector of {D} entries of magnitude {scale:g}'
+            size = compressor.size(D, step) or packet.bytes
             due(
-                len(data) == packet.bytes == (compressor.size(D, step) or packet.bytes),
-                f'Expected {packet.bytes} encoded bytes, found {len(data)}. Input: {inputs}.',
+                len(data) == packet.bytes == size,
+                f'The encoding has {len(data)} bytes, but the packet reports {packet.bytes} and '
+                f'the compressor declares {size}. Input: {inputs}.',
             )
             decoded = decode(data, form, D)
             due(
@@ -96,15 +98,16 @@ def check_unbiased(compressor: Compressor, rng: np.random.Generator) -> None:
     worst = int((bias - deviation(packets)).argmax())
     due(
         bias[worst] <= deviation(packets)[worst] + 1e-6,
-        f'The compressor is biased. The entry {vector[worst]:.4g} decoded to a mean of '
-        f'{packets[:, worst].mean():.4g} over 2000 samples.',
+        f'The compressor is biased. An entry with the value {vector[worst]:.4g} was decoded '
+        f'as {packets[:, worst].mean():.4g} on average over 2000 samples.',
     )
 
 
 def deviation(packets: Vector) -> Vector:
-    """Return the empirical Bernstein bound (Maurer & Pontil) on the error of each entry's mean.
+    """Return a confidence bound on the error of the sample mean of each vector entry.
 
-    For any distribution, an entry exceeds it with a probability of at most one in ten million.
+    This is the empirical Bernstein bound (Maurer & Pontil). For any distribution, an entry exceeds
+    it with a probability of at most one in ten million.
     """
     draws, unlikely = len(packets), np.log(2e7)
     span = np.ptp(packets, axis=0).max()  # one entry's samples may not cover its full range
@@ -124,10 +127,12 @@ def _build_compressor(choice: Choice) -> Compressor:
 
 def _not_declared(choice: Choice) -> Sequence[str]:
     declared = _build_compressor(choice).promises
-    return [
-        *([] if declared.unbiased else ['The compressor is not declared to be unbiased.']),
-        *([] if declared.error else ['The compressor declares no error bound.']),
-    ]
+    notes = []
+    if not declared.unbiased:
+        notes.append('Bias was not tested, because the compressor is not declared to be unbiased.')
+    if not declared.error:
+        notes.append('The error was not tested, because the compressor declares no error bound.')
+    return notes
 
 
 def promised(compressor: Compressor) -> Sequence[Check]:
@@ -143,7 +148,7 @@ COMPRESSOR = Contract(
 
 
 def check_postcondition(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that each of 1 to 100 ranks receives every required contribution exactly once."""
+    """Check that every rank gets each required contribution exactly once, for 1 to 100 ranks."""
     for m in RANKS:
         try:
             verify(choice(Ranks(m)), choice.properties.postcondition)
@@ -168,7 +173,7 @@ def check_traffic(choice: Choice, rng: np.random.Generator) -> None:
         counted = traffic(schedule, chunk_sizes(1e6, schedule.chunks))
         predicted = choice.properties.predict(Ranks(m), 1e6, 1e-4, 1e-9)
         pairs = [counted.total, counted.sent.max()], [predicted.total_bytes, predicted.most_sent]
-        same(*pairs, f'{m} ranks, 1 MB', within=1e-9)
+        same(*pairs, f'1 MB on {m} ranks (total bytes, maximum sent per rank)', within=1e-9)
 
 
 def _collectives(choice: Choice) -> Sequence[Check]:
@@ -179,10 +184,10 @@ def _collectives(choice: Choice) -> Sequence[Check]:
     ]
 
 
-COLLECTIVE = Contract(
-    lambda choice: choice,
-    _collectives,
-    lambda choice: (
-        [] if choice.properties.predict else ['The collective declares no closed-form prediction.']
-    ),
-)
+def _collective_notes(choice: Choice) -> Sequence[str]:
+    if choice.properties.predict:
+        return []
+    return ['Traffic was not tested, because the collective declares no closed-form prediction.']
+
+
+COLLECTIVE = Contract(lambda choice: choice, _collectives, _collective_notes)

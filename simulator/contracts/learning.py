@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.catalogue import Choice
-from simulator.contracts.check import Contract, due, same, shown
+from simulator.contracts.check import Contract, due, reproduced, same, shown
 from simulator.errors import BosphorusError
 from simulator.learning import Optimizer, Task
 from simulator.learning.models import Model
@@ -51,7 +51,7 @@ def samples(task: Task, *shape: int, rng: np.random.Generator) -> tuple[NDArray[
 
 
 def draws(model: Model, *shape: int, rng: np.random.Generator) -> NDArray[Any]:
-    """Generate the random noise that a model consumes in training."""
+    """Generate the uniform noise that a model uses during training, for example for dropout."""
     return rng.random((*shape, model.noise), dtype=np.float32)
 
 
@@ -74,7 +74,7 @@ def check_initialization(tried: Tried, rng: np.random.Generator) -> None:
         f'`init` must return {model.dimension} float32 values, found {shown(initial)} of type '
         f'{initial.dtype}.',
     )
-    same(repeated, initial, 'the same rng twice', within=0)
+    reproduced(initial, repeated, '`rng`')
 
 
 def check_gradient(tried: Tried, rng: np.random.Generator) -> None:
@@ -112,7 +112,8 @@ def check_batched(tried: Tried, rng: np.random.Generator) -> None:
         rows = slice(worker, worker + 1)
         arguments = parameters[rows], inputs[rows], targets[rows], noise[rows]
         alone = model.losses_and_gradients(*arguments)
-        same(together.gradients[rows], alone.gradients, f'worker {worker} of 3, {task}')
+        description = f'worker {worker}, alone and in a batch of 3 workers, {task}'
+        same(together.gradients[rows], alone.gradients, description)
 
 
 def check_evaluation(tried: Tried, rng: np.random.Generator) -> None:
@@ -147,7 +148,7 @@ def _gradients(rng: np.random.Generator) -> Any:
 
 
 def check_descent(optimizer: Optimizer, rng: np.random.Generator) -> None:
-    """Check that the first step is a descent step and preserves the dtype."""
+    """Check that the first update moves against the gradient and preserves the dtype."""
     start = np.array([3, -2], np.float32)
     start.setflags(write=False)
     updated, _ = optimizer.update(start, optimizer.init(start), start, 1.0)
@@ -169,11 +170,12 @@ def check_elementwise(optimizer: Optimizer, rng: np.random.Generator) -> None:
     together, state = _take_steps(optimizer, start, gradients)
     for worker in range(4):
         alone, worker_state = _take_steps(optimizer, start[worker], gradients[:, worker])
-        same(alone, together[worker], f'worker {worker} of 4, 5 steps', within=0)
+        inputs = f'5 steps of worker {worker}, alone and in a batch of 4 workers'
+        same(alone, together[worker], inputs, within=0)
         for single, batched in zip(worker_state, state, strict=True):
-            same(single, batched[worker], f'the state of worker {worker} of 4', within=0)
+            same(single, batched[worker], f'the optimizer state after {inputs}', within=0)
     shard, _ = _take_steps(optimizer, start[0, 2:5], gradients[:, 0, 2:5])
-    same(shard, together[0, 2:5], 'entries 2 to 4 of 7', within=0)
+    same(shard, together[0, 2:5], 'parameters 2 to 4 of 7, updated as a separate shard', within=0)
 
 
 OPTIMIZER = Contract(lambda choice: choice(), lambda _: [check_descent, check_elementwise])

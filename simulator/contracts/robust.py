@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.catalogue import Choice
-from simulator.contracts.check import Check, Contract, due, problem_of, same, shown
+from simulator.contracts.check import Check, Contract, due, problem_of, reproduced, same, shown
 from simulator.registry import RULES
 from simulator.robust.aggregation import (
     Context,
@@ -32,7 +32,7 @@ MAX_VECTORS = 40
 
 @dataclass(frozen=True)
 class Case:
-    """A test input for an aggregation rule, with enough vectors to tolerate f Byzantine ones.
+    """A test case for an aggregation rule, consisting of honest and Byzantine input vectors.
 
     Attributes
     ----------
@@ -87,7 +87,7 @@ class Case:
 
 
 def sample_inputs(honest_mean: NDArray[Any], n: int) -> dict[str, Any]:
-    """Return first-round values for all context inputs that an aggregation rule can request."""
+    """Return example values for every context field that an aggregation rule can request."""
     d = len(honest_mean)
     return {
         'senders': tuple(range(n)),
@@ -113,7 +113,7 @@ def check_deterministic(choice: Choice, rng: np.random.Generator) -> None:
         np.isfinite(first).all(),
         f'Expected a finite result, found {shown(first)}. Input: {shown(case.vectors)}.',
     )
-    same(again, first, f'{shown(case.vectors)}, aggregated twice', within=0)
+    reproduced(first, again, '`context.rng`', shown(case.vectors))
 
 
 def check_permutation(choice: Choice, rng: np.random.Generator) -> None:
@@ -155,7 +155,7 @@ def check_unanimous(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_robustness(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that a tolerated number of distant Byzantine vectors barely moves the result."""
+    """Check that Byzantine outliers, up to the declared tolerance, barely move the result."""
     case = Case.drawn(choice, rng)
     direction = rng.standard_normal((1, case.vectors.shape[1]))
     vectors = case.with_byzantine(np.repeat(1e8 * direction, case.f, axis=0))
@@ -190,17 +190,20 @@ def _declared(choice: Choice) -> Sequence[Check]:
 
 
 def _undeclared(choice: Choice) -> Sequence[str]:
-    """Return notes on the properties that a rule could declare but does not."""
+    """Return suggestions for properties that an aggregation rule could declare."""
     declared = promises(choice)
     undeclared = [name for name in PROMISES if not getattr(declared, name)]
-    held = ', '.join(
-        f'{name}=True' for name in undeclared if not problem_of(PROMISES[name], choice)
-    )
+    held = [name for name in undeclared if not problem_of(PROMISES[name], choice)]
     notes = []
     if held:
+        # The tested properties default to true, so the declaration lists those that do not hold.
+        arguments = [f'{name}=False' for name in undeclared if name not in held]
+        if declared.weighted_by_samples:
+            arguments.append('weighted_by_samples=True')
         notes.append(
-            'Some guarantees held in these tests but are not declared. '
-            f'Add `promises=Promises({held})` to `@RuleProperties(...)`.'
+            'The rule passed the tests for properties that it does not declare: '
+            f'{", ".join(held)}. To declare them, set '
+            f'`promises=Promises({", ".join(arguments)})` in `@RuleProperties(...)`.'
         )
     if choice.properties.tolerance is None:
         notes.append(
@@ -238,12 +241,7 @@ def check_vectors(choice: Choice, rng: np.random.Generator) -> None:
     view = view_of(rng, int(rng.integers(1, 9)), int(rng.integers(1, 4)), int(rng.integers(1, 20)))
     first, again = sent(choice, _reset(view)), sent(choice, _reset(view))
     inputs = f'honest = {shown(view.honest)}, own = {shown(view.own)}'
-    same(
-        again,
-        first,
-        f'{inputs}, attacked twice. Use `view.draws()` as the only source of randomness',
-        within=0,
-    )
+    reproduced(first, again, '`view.draws()`', inputs)
     due(
         first.shape == view.own.shape,
         f'Expected one vector per Byzantine node, found {shown(first)}. Input: {inputs}.',
@@ -251,7 +249,7 @@ def check_vectors(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_knowledge(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the attack does not depend on the honest vectors, as declared."""
+    """Check that the attack ignores the honest vectors, since it declares `knows='own'`."""
     view = view_of(rng)
     blind = replace(_reset(view), honest=np.full_like(view.honest, 1e3))
     same(
@@ -262,14 +260,14 @@ def check_knowledge(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_without_honest(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the attack also works if no honest vector is known."""
+    """Check that the attack runs when no honest vectors are visible to it."""
     view = view_of(rng)
     sent(choice, replace(view, honest=view.honest[:0]))
     sent(choice, view.restricted())
 
 
 def check_rule_access(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the attack does not query the receiver's rule without declaring it."""
+    """Check that the attack does not call the aggregation rule unless it declares this."""
     calls = list[int]()
 
     def rule(vectors: NDArray[Any]) -> NDArray[Any]:
@@ -299,12 +297,7 @@ def poisons(choice: Choice, rng: np.random.Generator) -> None:
             f'Poisoning must preserve the shape and dtype of the {name}, found {shown(new)} '
             f'of type {new.dtype}. Input: {inputs}.',
         )
-        same(
-            getattr(again, name),
-            new,
-            f'{inputs}, poisoned twice. Use `rng` as the only source of randomness',
-            within=0,
-        )
+        reproduced(new, getattr(again, name), '`rng`', inputs)
     is_valid = (poisoned.targets >= 0) & (poisoned.targets < 10)
     due(
         is_valid.all(),

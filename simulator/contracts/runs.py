@@ -108,7 +108,7 @@ def _run(spec: RunSpec, folder: Path) -> dict[str, Any]:
 
 
 def twice(kind: str, choice: Choice) -> None:
-    """Check that two runs of the test scenario with a component write identical files.
+    """Check that running a component twice with the same seed writes identical files.
 
     Raises
     ------
@@ -166,7 +166,8 @@ def _outcome(scenario: Mapping[str, Any]) -> dict[str, Any]:
         summary = figures(scenario, Path(folder, 'run'))
     due(
         summary['rounds'] >= SMALL['stop']['rounds'],
-        f'The run ended after {summary["rounds"]} rounds, expected {SMALL["stop"]["rounds"]}.',
+        f'Expected the run to complete {SMALL["stop"]["rounds"]} rounds, but it ended after '
+        f'{summary["rounds"]}.',
     )
     return summary
 
@@ -176,7 +177,7 @@ def _compared_metrics(summary: Mapping[str, Any]) -> list[Any]:
 
 
 def _reason(error: BosphorusError) -> str:
-    """Return an error's message without its position in the generated scenario."""
+    """Return an error's message without the file and line of the generated test scenario."""
     return error.messages if isinstance(error, ScenarioError) else str(error)
 
 

@@ -33,7 +33,7 @@ class Coded(NamedTuple):
 
 
 class Names(dict[str, int]):
-    """A mapping from the strings in a column to integer codes, assigned in order of appearance.
+    """A mapping from strings to integer codes, which are assigned in order of first appearance.
 
     Examples
     --------

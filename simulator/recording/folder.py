@@ -80,7 +80,7 @@ class RunFolder:
         return status
 
     def result(self, identity: str) -> dict[str, Any] | None:
-        """Return the stored summary of the run with the ID *identity*.
+        """Return the summary of the finished run in this folder, if its ID equals *identity*.
 
         Return None if this folder holds another run, or if the run is unfinished or damaged. Only
         file sizes are checked; `bosphorus verify` also checks the contents.
@@ -167,7 +167,7 @@ class RunFolder:
 
 
 class RunWriter:
-    """A locked run folder, as yielded by `RunFolder.writing`.
+    """A writer for the summary and manifest of a run, as yielded by `RunFolder.writing`.
 
     Attributes
     ----------

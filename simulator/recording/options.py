@@ -51,7 +51,7 @@ class Thinning(BaseModel):
         return self
 
     def keeps(self, messages: NDArray[np.int64]) -> NDArray[np.bool_]:
-        """Return a boolean mask that selects the messages to record, given their numbers."""
+        """Return a boolean mask that selects which of the given message IDs are recorded."""
         if self.every is not None:
             return np.asarray(messages % self.every == 0)
         assert self.share is not None  # noqa: S101  # guaranteed by the validator
@@ -59,7 +59,7 @@ class Thinning(BaseModel):
 
 
 def _hashed(numbers: NDArray[np.int64]) -> NDArray[np.uint64]:
-    """Hash the numbers to 64 bits with the SplitMix64 finalizer."""
+    """Hash integers to 64 bits with the SplitMix64 finalizer."""
     bits = numbers.astype(np.uint64) + np.uint64(0x9E3779B97F4A7C15)
     bits = (bits ^ (bits >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
     bits = (bits ^ (bits >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)

@@ -77,7 +77,10 @@ class Recorder:
 
     @property
     def rows(self) -> dict[str, int]:
-        """The number of rows per table, excluding single rows that are still buffered."""
+        """The number of rows recorded so far, by table.
+
+        Rows from `metric` and `span` are counted only once they have been converted to columns.
+        """
         return {name: writer.rows for name, writer in self._writers.items()}
 
     def metric(
@@ -144,7 +147,10 @@ class Recorder:
         self._due = monotonic() + self._flush_every
 
     def close(self) -> None:
-        """Write the remaining rows. Closing twice is harmless."""
+        """Write the remaining rows to disk.
+
+        It is safe to call this more than once.
+        """
         self.flush()
 
     def __enter__(self) -> Self:
@@ -160,7 +166,10 @@ class Recorder:
 
 
 def _thinned(columns: Mapping[str, Any], thinning: Thinning) -> dict[str, Any]:
-    """Return the message rows that *thinning* keeps. Scalar columns are unchanged."""
+    """Subsample the rows of the message table according to *thinning*.
+
+    Scalar columns are unchanged.
+    """
     messages = np.atleast_1d(columns['message'])
     kept = thinning.keeps(messages)
 

@@ -23,7 +23,7 @@ VALUES_TO_FOLD = 12_288
 
 
 class TableWriter:
-    """Buffers the rows of one table and writes them as Parquet parts.
+    """A buffered writer that stores one trace table as a sequence of Parquet files (parts).
 
     A part with *part_rows* rows is final. `flush` writes the remaining rows, the tail, as the next
     part, which later flushes overwrite until it is full. The parts of a closed table therefore
@@ -70,7 +70,7 @@ class TableWriter:
             self._written = self._filled
 
     def fold(self) -> None:
-        """Convert the buffered single rows to columns."""
+        """Move the rows that were appended one at a time into the column buffers."""
         if self.waiting:
             width = len(self._keys)
             columns = {key: self.waiting[k::width] for k, key in enumerate(self._keys)}
@@ -134,7 +134,7 @@ class TableWriter:
 
 
 def _numbers(values: NDArray[Any]) -> pa.Array:
-    """Return a numeric Arrow array without `pyarrow.array`, which would import pandas."""
+    """Convert a NumPy array to an Arrow array, avoiding the pandas import of `pyarrow.array`."""
     import pyarrow as pa
 
     buffers = [None, pa.py_buffer(np.ascontiguousarray(values))]

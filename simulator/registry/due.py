@@ -170,7 +170,7 @@ def _shaped(result: Any, shape: tuple[int, ...], what: str) -> str | None:
 
 
 def not_finite(result: Any, *given: Any) -> str:
-    """Describe how many values of *result* are NaN or infinite.
+    """Return a phrase that states how many values of *result* are NaN or infinite.
 
     Return '' if all are finite, or if one of the inputs in *given* is itself not finite.
 

@@ -82,7 +82,7 @@ def in_memory(functions: Iterable[Callable[..., Any] | Component]) -> Plugin:
 
 
 def known_elsewhere(functions: Iterable[Callable[..., Any] | Component]) -> bool:
-    """Return whether another process can import all *functions* by name."""
+    """Return whether all *functions* can be pickled and imported by a worker process."""
     plain = [item.function if isinstance(item, Component) else item for item in functions]
     try:
         pickle.dumps(plain)

@@ -195,7 +195,7 @@ class AttackProperties(Properties):
     fits: Callable[..., Iterable[str]] = nothing
 
     def changes(self, what: ActsOn) -> bool:
-        """Return whether the attack affects *what*, which is 'values', 'data' or 'time'."""
+        """Return whether the attack tampers with the given target: 'values', 'data' or 'time'."""
         return what == self.acts_on or (what == 'data' and self.poisons is not None)
 
 

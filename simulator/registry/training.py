@@ -213,7 +213,7 @@ PROTOCOLS = Catalogue(
 
 @dataclass(frozen=True, kw_only=True)
 class OverlayProperties(Properties):
-    """Properties that an overlay can declare.
+    """Properties that an overlay (the neighbor graph of a gossip protocol) can declare.
 
     Attributes
     ----------
@@ -251,7 +251,7 @@ OVERLAYS = Catalogue(
 
 @dataclass(frozen=True, kw_only=True)
 class MixProperties(Properties):
-    """Properties that a gossip aggregation can declare.
+    """Properties that a gossip aggregation rule can declare.
 
     Attributes
     ----------

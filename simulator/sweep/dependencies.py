@@ -1,4 +1,4 @@
-"""Order scenarios by their dependencies on each other's trained models."""
+"""Order scenarios so that each checkpoint is trained before another scenario loads it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The library versions and plug-in code that a run's ID depends on."""
+"""Identify the library versions and plug-in code that go into a run's ID."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Environment(NamedTuple):
         return cls(numerical_versions().decode(), numerical_versions('torch').decode(), digests)
 
     def renamed(self, files: Mapping[Path, Path]) -> Environment:
-        """Return a copy in which plug-in paths are replaced according to the mapping *files*."""
+        """Return a copy in which each plug-in path is replaced by its entry in *files*."""
         names = {str(old): str(new) for old, new in files.items()}
         digests = {names.get(source, source): code for source, code in self.plugins.items()}
         return self._replace(plugins=digests)

@@ -67,7 +67,7 @@ class Gauge:
             raise Enough
 
     def whole(self) -> float | None:
-        """Return the run's extrapolated duration in seconds, or None if it has not progressed."""
+        """Extrapolate the run's duration in seconds, or return None if it made no progress."""
         if self.first is None or self.last is None or self.last[1] <= self.first[1]:
             return None
         pace = (self.last[0] - self.first[0]) / (self.last[1] - self.first[1])
@@ -123,7 +123,7 @@ def estimate(jobs: Sequence[Job], execute: Execute, patience: float = 1.5) -> li
 
 
 def total_seconds(estimates: Sequence[Estimate], processes: int) -> float | None:
-    """Estimate the wall time of a sweep on *processes* processes.
+    """Estimate the wall-clock time of a sweep that uses the given number of processes.
 
     Return None if the duration of any run is unknown.
 

@@ -1,4 +1,4 @@
-"""The types that a sweep works with: jobs, their outcomes, and progress watchers."""
+"""Data types for sweeps: jobs, outcomes and progress watchers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,19 @@ class Execute(Protocol):
 
 @dataclass(frozen=True)
 class Job:
-    """A run that is ready to execute, with its ID and its output folder."""
+    """A run that is ready to execute, with its ID and its output folder.
+
+    Attributes
+    ----------
+    spec : object
+        The first argument of `Execute`. It must be picklable.
+    folder : Path
+        The run's output folder.
+    identity : Identity
+        The run's ID and labels, as stored in its manifest.
+    fingerprint : tuple of str
+        The library versions and plug-in digests from which the ID was computed.
+    """
 
     spec: Any
     folder: Path
@@ -40,7 +52,7 @@ class Job:
 
     @property
     def described(self) -> dict[str, Any]:
-        """The run's variant, ID, folder and varied keys as a JSON-serializable dict."""
+        """The run's variant, ID, folder and `vary` values as a JSON-serializable dict."""
         return {
             'variant': self.identity.variant,
             'id': self.identity.id,
@@ -89,13 +101,19 @@ class Watcher:
         return nullcontext()
 
     def parallelized(self, processes: int) -> None:
-        """Handle the switch from this process to *processes* worker processes."""
+        """Handle the sweep's switch from serial execution to a pool of worker processes."""
 
     def started(self, job: Job, attempt: int) -> None:
-        """Handle the start of *job*. Attempts are counted from 1."""
+        """Handle the start of an attempt to execute *job*.
+
+        Attempts are counted from 1.
+        """
 
     def progressed(self, job: Job, progress: Progress) -> None:
-        """Handle a progress report of *job*, at most a few times per second."""
+        """Handle a progress report from *job*.
+
+        Reports arrive at most a few times per second.
+        """
 
     def ended(self, outcome: Outcome) -> None:
         """Handle a run that finished, failed or was skipped."""

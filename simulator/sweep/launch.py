@@ -1,4 +1,4 @@
-"""Plan and execute runs on behalf of the command line and the Python API."""
+"""Helpers for planning and launching runs, shared by the CLI and the Python API."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def is_finished(job: Job) -> bool:
 
 
 def print_warnings(specs: Sequence[RunSpec]) -> None:
-    """Print the warnings of a scenario's runs on stderr, each once."""
+    """Print each distinct warning about a scenario's runs to stderr."""
     from simulator.scenario.readings import half_read
 
     for message in half_read(specs):

@@ -1,4 +1,4 @@
-"""Execute one job in this process, from locking its folder to writing its summary."""
+"""Execute a single job in the current process."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def one_thread() -> Iterator[None]:
 
 
 def _throttled(callback: Callable[[Progress], None]) -> Callable[[Progress], None]:
-    """Rate-limit a progress callback by dropping reports that arrive too soon after the last."""
+    """Wrap a progress callback so that it is called at most five times per second."""
     next_report = 0.0
 
     def throttled(progress: Progress) -> None:

@@ -75,7 +75,7 @@ class Duration(NamedTuple):
 
 
 def useful_processes(runs: int, run: Duration, limit: int) -> int:
-    """Return how many processes to use for *runs* runs of similar duration.
+    """Return how many processes to use for a given number of runs of similar duration.
 
     The result is at most *limit*. It is 1 if more processes would not save enough time.
 
@@ -104,7 +104,7 @@ class _RestartInWorkersError(KeyboardInterrupt):
 
 
 class _Forecast:
-    """Times the runs in this process and predicts whether worker processes would be faster."""
+    """A predictor of whether worker processes would speed up a sweep, based on timed runs."""
 
     def __init__(self, limit: Callable[[], int]) -> None:
         self._limit = limit
@@ -131,7 +131,10 @@ class _Forecast:
         self.processes = self._processes(waiting, _mean(self._finished))
 
     def observe(self, progress: Progress, waiting: int) -> None:
-        """Abort the current run if restarting it in parallel with the *waiting* runs saves time."""
+        """Handle a progress report, and abort the current run if switching to workers is faster.
+
+        The aborted run restarts in a worker process, in parallel with the *waiting* runs.
+        """
         fraction = progress.share or 0.0
         if self._start is None:
             self._start = _clocks()

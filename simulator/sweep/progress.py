@@ -24,7 +24,7 @@ COMPILING = 'compiling the simulator (first run only)'
 
 
 def label(job: Job) -> str:
-    """Return a run's label: its variant and its varied values.
+    """Return a display label for a run, made of its variant name and its `vary` values.
 
     Examples
     --------
@@ -40,7 +40,7 @@ def label(job: Job) -> str:
 
 @contextmanager
 def watching(console: Console, runs: int, *, as_json: bool = False) -> Iterator[Watcher]:
-    """Yield a `Watcher` that displays the progress of a sweep with *runs* runs.
+    """Yield a `Watcher` that displays the progress of a sweep.
 
     It shows progress bars on a terminal or in a notebook with widgets, and plain lines otherwise.
     With *as_json*, the plain output is limited to one line per run.
@@ -54,7 +54,7 @@ def watching(console: Console, runs: int, *, as_json: bool = False) -> Iterator[
 
 
 class Lines(Watcher):
-    """Prints one line per finished run on stderr."""
+    """A watcher that prints one line per finished run to stderr."""
 
     def __init__(self, *, runs_alone: bool = False) -> None:
         self._runs_alone = runs_alone
@@ -76,7 +76,7 @@ class Lines(Watcher):
 
 
 class Bars(Watcher):
-    """Shows one progress bar for the sweep and one per active run."""
+    """A watcher that shows one progress bar for the sweep and one per active run."""
 
     def __init__(self, console: Console, runs: int) -> None:
         self.shown = Progress(
@@ -106,7 +106,7 @@ class Bars(Watcher):
         self.shown.console.print(_switching(processes), highlight=False)
 
     def started(self, job: Job, attempt: int) -> None:
-        """Show a bar for the run, replacing that of any previous attempt."""
+        """Add a progress bar for the run, replacing the bar of any previous attempt."""
         self._drop(job)
         again = f' (attempt {attempt})' if attempt > 1 else ''
         self._tally.shares[job.folder] = 0.0
@@ -144,7 +144,7 @@ class Bars(Watcher):
 
 
 class Tally:
-    """Counts finished, active and failed runs, and estimates the remaining time.
+    """A counter of finished, active and failed runs that estimates the remaining time.
 
     Attributes
     ----------
@@ -175,7 +175,7 @@ class Tally:
         return ' · '.join(parts)
 
     def seconds_left(self) -> float | None:
-        """Extrapolate the remaining seconds, or return None before there is any progress."""
+        """Estimate the remaining time in seconds, or return None if there is no progress yet."""
         executed = self._done - self._skipped + sum(self.shares.values())
         if not executed:
             return None

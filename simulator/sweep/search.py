@@ -115,9 +115,10 @@ def tuned(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[Trial]]
 
 
 def rungs_of(specs: Sequence[RunSpec]) -> list[tuple[int, float]]:
-    """Return the size of each successive-halving rung in the searches of *specs*.
+    """Return the number and length of the hyperparameter search trials for *specs*.
 
-    Each item is a tuple (number of trials, trial length as a fraction of a full run).
+    Each item describes one rung of successive halving, as a tuple (number of trials, trial length
+    as a fraction of a full run).
     """
     rungs = []
     for members in _groups(specs).values():
@@ -127,7 +128,7 @@ def rungs_of(specs: Sequence[RunSpec]) -> list[tuple[int, float]]:
 
 
 def _groups(specs: Sequence[RunSpec]) -> dict[str, list[int]]:
-    """Group the indices of *specs* so that the runs of each group share one search."""
+    """Group the runs that share a hyperparameter search, and return their indices per group."""
     groups: dict[str, list[int]] = {}
     for index, spec in enumerate(specs):
         if spec.search is not None and spec.search.over:
@@ -137,7 +138,7 @@ def _groups(specs: Sequence[RunSpec]) -> dict[str, list[int]]:
 
 
 def condition_of(spec: RunSpec) -> dict[str, Any]:
-    """Return the varied keys and values that determine which search a run belongs to."""
+    """Return the `vary` values that determine which hyperparameter search a run belongs to."""
     if not _is_worst_case(spec):
         return spec.cell
     return {key: value for key, value in spec.cell.items() if not is_attack_key(standard_key(key))}
@@ -148,7 +149,7 @@ def _is_worst_case(spec: RunSpec) -> bool:
 
 
 def _one_per_attack(specs: Sequence[RunSpec]) -> list[RunSpec]:
-    """Keep one run per combination of varied values, dropping those that differ only in seed."""
+    """Deduplicate runs that differ only in their seed, keeping the first of each group."""
     runs: dict[str, RunSpec] = {}
     for spec in specs:
         runs.setdefault(json.dumps(spec.cell, default=str), spec)
@@ -180,7 +181,7 @@ def _next_rung(search: Search, ranked: Sequence[Trial]) -> list[Trial]:
 
 
 def _rungs(spec: RunSpec) -> list[tuple[int, float]]:
-    """Return the number of trials and their relative length for each rung of a run's search.
+    """Return (number of trials, relative trial length) for each rung of successive halving.
 
     A run without a fixed length has a single rung of full-length trials.
     """
@@ -191,7 +192,7 @@ def _rungs(spec: RunSpec) -> list[tuple[int, float]]:
 
 
 def _evaluate_rung(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
-    """Execute one rung of trials for all searches, and yield each search's trials, best first."""
+    """Run the current rung of all searches, and yield the ranked trials of each search."""
     everything = [case for trials in groups for trial in trials for case in _cases(trial)]
     outcomes = iter(do([_run_of(trial) for trial in everything]))
     for trials in groups:
@@ -201,7 +202,10 @@ def _evaluate_rung(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
 
 
 def _cases(trial: Trial) -> list[Trial]:
-    """Return one copy of *trial* per attack, or *trial* alone if it has no list of attacks."""
+    """Expand a trial into one copy per attack that it is evaluated against.
+
+    A trial without attacks is returned as a single-item list.
+    """
     return [replace(trial, spec=spec) for spec in trial.attacks] or [trial]
 
 
@@ -211,7 +215,7 @@ def _measured(trial: Trial, outcome: Outcome) -> Trial:
 
 
 def _run_of(trial: Trial) -> RunSpec:
-    """Build the shortened run that evaluates a trial's hyperparameters with the search's seed."""
+    """Build the shortened run that evaluates a trial's hyperparameters."""
     values = {tuple(split_key(key)): value for key, value in trial.values.items()}
     search = _search(trial.spec)
     if trial.attacks and 'validation' not in trial.spec.resolved['learning']:
@@ -270,7 +274,7 @@ def _row(trial: Trial) -> dict[str, Any]:
 
 
 def _minimized(trial: Trial) -> dict[str, float | None]:
-    """Return the objective under its former column name, for readers of older `search.csv` files.
+    """Return the trial's objective under the column name used by older `search.csv` files.
 
     In release 5acbe13, the column was named after `search.minimize`.
     """

@@ -31,11 +31,12 @@ def supervise(
     *,
     shrink: bool = False,
 ) -> Generator[Outcome, None, None]:
-    """Execute *jobs* in up to *processes* workers, and yield the outcomes as they arrive.
+    """Execute *jobs* in a pool of worker processes, and yield the outcomes as they arrive.
 
-    *start* creates a worker, which executes one job at a time. If a worker dies (out of memory,
-    or a crash in compiled code), it is replaced and its job restarts, up to `ATTEMPTS` times in
-    total. With *shrink*, each death also halves the number of concurrent jobs, to free memory.
+    The pool has at most *processes* workers. *start* creates a worker, which executes one job at a
+    time. If a worker dies (out of memory, or a crash in compiled code), it is replaced and its job
+    restarts, up to `ATTEMPTS` times in total. With *shrink*, each death also halves the number of
+    concurrent jobs, to free memory.
 
     Raises
     ------
@@ -65,7 +66,7 @@ def _assign_tasks(
     processes: int,
     watcher: Watcher,
 ) -> None:
-    """Assign waiting tasks to idle or new workers until *processes* of them are busy."""
+    """Assign queued tasks to workers, starting new workers as needed up to the process limit."""
     while waiting and sum(worker.task is not None for worker in workers) < processes:
         idle = next((worker for worker in workers if worker.task is None), None)
         if idle is None:
@@ -77,7 +78,7 @@ def _assign_tasks(
 
 
 def _wait_for_any(workers: list[Worker]) -> list[Worker]:
-    """Wait until a worker sends a message or dies, and return all such workers."""
+    """Block until at least one worker has sent a message or died, and return those workers."""
     owners: dict[Any, Worker] = {
         handle: worker for worker in workers for handle in (worker.pipe, worker.process.sentinel)
     }
@@ -86,7 +87,7 @@ def _wait_for_any(workers: list[Worker]) -> list[Worker]:
 
 
 def _read_messages(worker: Worker, watcher: Watcher) -> Iterator[Outcome]:
-    """Forward the worker's progress reports, and yield its outcome if that has arrived."""
+    """Read a worker's pending messages, forwarding progress reports and yielding outcomes."""
     with suppress(EOFError, OSError):
         while worker.pipe.poll():
             message: Progress | Outcome = worker.pipe.recv()

@@ -1,4 +1,4 @@
-"""Run a scenario's hyperparameter search before its variants are compared."""
+"""Tune the hyperparameters of a scenario before its runs are executed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def tune(
     planner: Planner = plan,
     progress: bool = True,
 ) -> list[RunSpec]:
-    """Run a scenario's hyperparameter search, and return its runs with the best values set.
+    """Run a scenario's hyperparameter search, and return its runs with the tuned values.
 
     Trials are ordinary runs in a hidden folder, so finished trials are not repeated. Invalid
     trials are not started. All trials are listed in `search.csv`.
@@ -82,7 +82,7 @@ def tune(
 
 
 def _rejected(jobs: Iterable[Job]) -> Iterator[Outcome]:
-    """Yield a failed outcome for each trial that does not pass the scenario checks."""
+    """Yield a failed outcome for each search trial whose settings are invalid."""
     for job in jobs:
         if message := ' '.join(map(str, _problems(job.spec))):
             yield Outcome.failure(job, message)

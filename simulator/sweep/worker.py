@@ -35,7 +35,7 @@ class Task(NamedTuple):
 
 @dataclass
 class Worker:
-    """The parent's handle on a worker process.
+    """A handle through which the parent process controls a worker process.
 
     Attributes
     ----------

@@ -76,7 +76,7 @@ def test_a_manifest_reads_back(tmp_path, manifest):
         (None, 'manifest.json is missing. This is not a run folder'),
         ('{"format": 1', 'manifest.json cannot be read'),
         ('\udcff', 'manifest.json cannot be read'),
-        ('[1]', 'a JSON object, found'),
+        ('[1]', 'Expected a JSON object, found list'),
         ('{}', 'has no `format` key'),
         ('{"format": 0}', 'integer for `format`, found 0.'),
         ('{"format": 3}', 'written in format 3 by a newer version of Bosphorus'),

@@ -1,4 +1,4 @@
-"""Submit runs to a Dask cluster and store the run folders that come back."""
+"""Submit runs to a Dask cluster and store their results locally."""
 
 from __future__ import annotations
 
@@ -115,7 +115,8 @@ def _check_address(address: str) -> None:
     try:
         if url.scheme not in _SCHEMES or not url.hostname or not url.port:
             raise ValueError(
-                f'The address must have a port and one of the schemes {", ".join(_SCHEMES)}.'
+                'The address must include a port, and its scheme must be one of '
+                f'{", ".join(_SCHEMES)}.'
             )
         create_connection((url.hostname, url.port), timeout=5).close()
     except (OSError, ValueError) as error:
@@ -193,7 +194,7 @@ def _outcomes(
 
 
 def _store(job: Job, future: Any, attempts: int) -> Outcome:
-    """Unpack a finished task into the run's folder and return the run's outcome."""
+    """Store the files returned by a finished Dask task, and return the run's outcome."""
     try:
         result = future.result()
     except Exception as error:  # noqa: BLE001 - a task can raise anything

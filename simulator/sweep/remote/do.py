@@ -33,7 +33,10 @@ Send = Callable[[dict[str, Any]], None]
 
 
 def main(place: Path | None) -> None:
-    """Execute the job in the folder *place*, or report this worker's environment if it is None."""
+    """Execute the job that was unpacked into the folder *place*.
+
+    If *place* is None, report this worker's library versions and plug-in digests instead.
+    """
     threading.Thread(target=_exit_with_parent, daemon=True).start()
     send = _open_channel()
     home = Path(os.environ['BOSPHORUS_CODE'])
@@ -60,7 +63,7 @@ def _execute(place: Path, environment: Environment, send: Send) -> dict[str, Any
 
 
 def _check_fingerprint(expected: Sequence[str], actual: Sequence[str]) -> None:
-    """Raise an error if this worker's software differs from that used to compute the run ID."""
+    """Raise an error if the worker's library versions or plug-ins do not match the job's."""
     if expected[0] != actual[0]:
         difference = f'The run ID was computed for {expected[0]}, but the worker has {actual[0]}'
     elif tuple(expected) != tuple(actual):
@@ -74,7 +77,7 @@ def _check_fingerprint(expected: Sequence[str], actual: Sequence[str]) -> None:
 
 
 def _open_channel() -> Send:
-    """Reserve stdout for messages to the worker, and redirect all other output to stderr."""
+    """Redirect stdout to stderr, and return a function that sends messages to the Dask worker."""
     sys.stdout.flush()
     channel = os.fdopen(os.dup(1), 'w')
     os.dup2(2, 1)

@@ -54,14 +54,14 @@ def archive_of(job: Job, attempt: int = 1) -> bytes:
 
 
 def _relative_names(path: Path, companions: list[Path]) -> dict[Path, str]:
-    """Return archive paths for a file and its companion files that preserve their layout."""
+    """Map a file and its companion files to archive paths, preserving their relative layout."""
     normalized = {file: Path(os.path.normpath(file)) for file in (path, *companions)}
     root = os.path.commonpath([file.parent for file in normalized.values()])
     return {file: place.relative_to(root).as_posix() for file, place in normalized.items()}
 
 
 def _files_for(path: Path, seed: int) -> list[Path]:
-    """Return the files to send for the input *path*.
+    """Return the files that must be sent to a remote worker for the scenario input *path*.
 
     A saved model is followed by the scenario and manifest that are needed to load it.
     """
@@ -76,7 +76,7 @@ def _files_for(path: Path, seed: int) -> list[Path]:
 
 
 def job_in(place: Path) -> tuple[Job, int]:
-    """Return the job that was unpacked in the folder *place*, and its attempt number.
+    """Load a job and its attempt number from an unpacked job archive.
 
     Plug-ins must already be installed. The run's folder is ``place/folder``.
     """
@@ -88,7 +88,7 @@ def job_in(place: Path) -> tuple[Job, int]:
 
 
 def _relocated(data: Any, places: Mapping[str, str], shape: Shape = SHAPE) -> Any:
-    """Return a resolved scenario with its file paths replaced according to *places*."""
+    """Return a copy of a resolved scenario whose file paths point to the unpacked input files."""
     if isinstance(data, Mapping):
         return {key: _relocated(value, places, shape.at(key)) for key, value in data.items()}
     if isinstance(data, list):

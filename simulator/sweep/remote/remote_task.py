@@ -124,12 +124,15 @@ def _unpack_code(digest: str, archive: bytes) -> Path:
         except OSError:  # another task was faster
             shutil.rmtree(fresh, ignore_errors=True)
     if user is not None and home.lstat().st_uid != user:
-        raise RuntimeError(f'{home} belongs to another user. Set TMPDIR for the workers.')
+        raise RuntimeError(
+            f'The code folder {home} belongs to another user. Set `TMPDIR` on the workers to '
+            'a private folder.'
+        )
     return home
 
 
 def _is_installed(home: Path) -> bool:
-    """Return whether the worker has an installation with the same source as the archive in *home*.
+    """Return whether the worker's installed Bosphorus matches the code unpacked in *home*.
 
     Such an installation is preferred because its kernel may already be compiled.
     """

@@ -1,6 +1,7 @@
-"""`bosphorus check FILE.py` puts a plug-in through what its kind promises."""
+"""`bosphorus check FILE.py` runs the contract tests for a plug-in's components."""
 
 import json
+import re
 
 import numpy as np
 import pytest
@@ -54,6 +55,23 @@ def test_a_promise_that_does_not_hold_is_told_with_what_was_handed_in(tmp_path):
     assert outcomes['The order of the vectors does not matter.'] == 'failed'
 
 
+def test_the_suggested_promises_pass_the_checks(tmp_path):
+    undeclared = RULE.replace('promises=Promises()', '')
+    output = checked(tmp_path / 'undeclared.py', undeclared).stdout
+    [suggestion] = re.findall(r'`(promises=.*?)`', output)
+    assert suggestion == 'promises=Promises(permutation_invariant=False)'
+    result = checked(tmp_path / 'declared.py', RULE.replace('promises=Promises()', suggestion))
+    assert result.exit_code == 0
+    assert 'To declare them' not in result.stdout
+
+
+def test_a_rule_with_unseeded_randomness_is_reported(tmp_path):
+    noisy = RULE.replace('vectors[number]', 'vectors[number] + random.random()')
+    output = checked(tmp_path / 'noisy.py', f'import random\n{noisy}').stdout
+    assert 'Two calls with the same seed returned different results: [' in output
+    assert 'Use `context.rng` as the only source of randomness.' in output
+
+
 def test_options_can_be_given(tmp_path):
     found = checked(tmp_path / 'mine.py', RULE, '--set', 'first.number=99')
     assert 'IndexError' in found.stdout
@@ -81,6 +99,6 @@ def test_it_is_told_how_an_algorithm_goes_past_an_option(tmp_path):
     found = checked(tmp_path / 'mine.py', PROGRAM)
     assert found.exit_code == 0
     assert 'note    local steps: `local_steps` had no effect, because the programs' in found.stdout
-    [works] = [line for line in found.stdout.splitlines() if 'It works with' in line]
+    [works] = [line for line in found.stdout.splitlines() if 'The algorithm works with' in line]
     assert 'delays' in works
     assert 'crashes' in works

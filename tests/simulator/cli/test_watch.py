@@ -57,4 +57,4 @@ def test_those_named_are_drawn_side_by_side(place, tmp_path):
 def test_a_folder_without_runs_is_named(tmp_path):
     result = CliRunner().invoke(main, ['watch', str(tmp_path)])
     assert result.exit_code == 2
-    assert 'are no runs to watch' in result.output
+    assert 'There are no runs to watch' in result.output

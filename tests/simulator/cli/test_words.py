@@ -74,7 +74,7 @@ def test_numbers_are_no_text(tmp_path):
     assert bosphorus('run', tmp_path / 'bits.yaml', '--out', out, '--no-report').exit_code == 0
     result = bosphorus('complete', out, '01')
     assert result.exit_code == 2
-    assert 'text. Use a run whose `learning.data` is' in result.stderr
+    assert 'was not trained on text. Use a run whose `learning.data`' in result.stderr
 
 
 OWN = """

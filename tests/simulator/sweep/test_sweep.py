@@ -85,7 +85,7 @@ def test_a_killed_process_is_replaced_and_its_run_redone(tmp_path, stand_in, job
     assert sorted(starts) == [('started', '0', n) for n in (1, 2, 3)] + [
         ('started', '1', n) for n in (1, 2, 3, 4)
     ] + [('started', '2', 1)]
-    assert 'process died 4 times (killed by signal 9). It' in outcomes[1].error
+    assert "The run's process died 4 times (killed by signal 9)." in outcomes[1].error
     assert [read_manifest(job.folder)['attempts'] for job in todo] == [3, 4, 1]
     assert read_manifest(todo[1].folder)['error'] == outcomes[1].error
 
