@@ -50,7 +50,9 @@ def ones(count: int, dtype: np.dtype[Any]) -> Floats:
 
 
 def chunks(count: int, bytes_each: float) -> Iterator[slice]:
-    """Split ``range(count)`` into slices that fit the cache, with at least one item each.
+    """Split ``range(count)`` into slices whose data fits in the CPU cache.
+
+    Each item takes *bytes_each* bytes. Every slice has at least one item.
 
     Examples
     --------
@@ -64,7 +66,7 @@ def chunks(count: int, bytes_each: float) -> Iterator[slice]:
 
 @cache
 def reuse_freed_memory() -> None:
-    """Make arrays of a few MB reuse freed memory instead of fresh pages.
+    """Make glibc reuse freed memory blocks of a few MB instead of requesting new pages.
 
     The C library returns large freed blocks to the system, which must zero the pages of the next
     ones. That takes half of the gradient computation time when chunks of workers are processed in

@@ -139,9 +139,8 @@ def warped(
     offsets = positions - middle - shifts[:, None, None]
     cosine, sine = (function(angles)[:, None, None] for function in (np.cos, np.sin))
     rows = (cosine * offsets[..., 0] + sine * offsets[..., 1]) / scales[:, None, None] + middle[0]
-    columns = (cosine * offsets[..., 1] - sine * offsets[..., 0]) / scales[:, None, None] + middle[
-        1
-    ]
+    columns = (cosine * offsets[..., 1] - sine * offsets[..., 0]) / scales[:, None, None]
+    columns += middle[1]
     return _interpolate(images, rows, columns)
 
 

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 Indices = NDArray[np.intp]
 
 MIN_PREFETCH, MAX_PREFETCH = 32, 128
-"""Initial and maximum number of prefetched samples. It starts small because many runs are short."""
+"""Initial and maximum number of prefetched samples. Short runs need only a few."""
 
 
 class Batches:
@@ -75,7 +75,7 @@ class Batches:
         return self._batches[start:stop]
 
     def _draw(self, count: int) -> None:
-        """Sample at least *count* batches, starting with any leftover samples."""
+        """Refill the buffer with at least *count* batches, using leftover samples first."""
         size = self.size
         if self._whole:
             self._batches = np.broadcast_to(self._shard, (count + MAX_PREFETCH, size))

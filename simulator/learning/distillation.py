@@ -72,7 +72,7 @@ def distilled(
 
 
 def checked(task: Task, student: Model, teacher: Model) -> Network:
-    """Return the student after checking that it can be distilled from the teacher.
+    """Check that the student and the teacher support distillation, and return the student.
 
     Raises
     ------
@@ -89,7 +89,10 @@ def checked(task: Task, student: Model, teacher: Model) -> Network:
 `loss: cross_entropy`.
     """
     if not isinstance(student, Network):
-        raise DataError('Distillation requires a built-in neural network as the student.')
+        raise DataError(
+            'Distillation requires a built-in neural network as the student. Use a model '
+            'such as `mlp` or `cnn`.'
+        )
     for role, loss in (('student', student.loss), ('teacher', getattr(teacher, 'loss', None))):
         if task.labels and loss not in (None, CROSS_ENTROPY):
             raise DataError(

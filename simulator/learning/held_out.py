@@ -17,7 +17,7 @@ __all__ = ['hold_out']
 def hold_out(
     data: Dataset, shards: Shards, seeds: Seeds, server_samples: int, client_test_fraction: float
 ) -> tuple[Dataset, Shards]:
-    """Move samples from the workers' shards to the server's dataset and to per-client test sets.
+    """Set aside some of the workers' samples for the server and for per-client testing.
 
     Both are sampled uniformly, so the server's data follows the overall distribution and each test
     split follows its client's. Server samples stay in the training set, and test samples are
@@ -51,8 +51,8 @@ def _sample_for_server(shards: Shards, count: int, rng: np.random.Generator) -> 
     candidates = np.setdiff1d(np.concatenate(shards), protected)
     if count > len(candidates):
         raise DataError(
-            f'server_samples: Expected at most {len(candidates)} so that every worker keeps a '
-            f'sample, found {count}. Reduce `server_samples` or use more data.'
+            f'server_samples: Expected at most {len(candidates)}, found {count}. Every worker '
+            'must keep at least one sample. Reduce `server_samples` or use more data.'
         )
     return np.sort(rng.choice(candidates, count, replace=False))
 
@@ -69,7 +69,7 @@ def _split_off_tests(
         rows = seeds.stream('client tests', worker=worker).choice(shard, count, replace=False)
         tests.append(Samples(frozen(inputs[rows]), frozen(targets[rows])))
         is_test[rows % originals] = True
-    is_kept = ~np.tile(is_test, data.copies)  # also remove the augmented copies of test samples
+    is_kept = ~np.tile(is_test, data.copies)  # also remove the copies of test samples
     new_index = np.cumsum(is_kept) - 1
 
     def remaining(rows: Indices) -> Indices:

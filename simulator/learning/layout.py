@@ -144,10 +144,10 @@ def check_vocabulary(known: tuple[str, ...], held: Mapping[str, NDArray[Any]]) -
 def fitted(
     model: Model, initial: Floats, held: Mapping[str, NDArray[Any]]
 ) -> tuple[Floats, list[str]]:
-    """Load the layers that match a checkpoint into a copy of the *initial* parameters.
+    """Load only those layers of a checkpoint whose names and shapes match the model.
 
-    Return the new parameters (d,) and the names of the loaded layers. Frozen parameters of these
-    layers are loaded into *model*.
+    Return a copy of the *initial* parameters with these layers replaced, and the names of the
+    layers. Their frozen parameters are loaded into *model*.
 
     Raises
     ------
@@ -166,12 +166,12 @@ def fitted(
 
 
 def common(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
-    """Return the names of the layers whose arrays are all in the checkpoint.
+    """Return the names of the model's layers that can be loaded from the checkpoint.
 
     Raises
     ------
     DataError
-        If there is none.
+        If no layer can be loaded.
     """
     if 'layout' not in held:
         raise DataError(
@@ -190,7 +190,10 @@ def common(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
 
 
 def _stored_layout(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
-    """Return a checkpoint's layout, adding the root layer name where PyTorch omits it."""
+    """Return a checkpoint's layout with a layer name for every array.
+
+    PyTorch stores the top-level module's own parameters without a layer name.
+    """
     root = model.root if isinstance(model, TorchModel) else ''
     return [root + text if text.startswith('/') else text for text in held['layout'].tolist()]
 

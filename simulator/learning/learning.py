@@ -1,4 +1,4 @@
-"""The learning problem of a run: the data, the model and each worker's shard."""
+"""The model, the dataset and the per-worker data shards of a run."""
 
 from __future__ import annotations
 
@@ -116,10 +116,11 @@ class Learning:
         augmentation: Augmentation | None = None,
         regularization: Regularization | None = None,
     ) -> Learning:
-        """Build a `Learning` from dataset, partition and model factories.
+        """Load the dataset, partition it among the workers and build the model.
 
-        The dataset uses the random stream ``data`` and the shards use ``partition``. A fraction of
-        the training samples is held out for *validation*, and images get *augmentation*.
+        The dataset uses the random stream ``data`` and the partition uses ``partition``.
+        *validation* is the fraction of the training samples to hold out, and *augmentation* applies
+        to images.
         """
         dataset, shards = deal(
             data(seeds.stream('data')),
@@ -207,10 +208,11 @@ class Learning:
         )
 
     def next_batches(self, worker: int, steps: int) -> tuple[Indices, Floats | None]:
-        """Sample a worker's next *steps* batches and the random numbers that the model requires.
+        """Sample a worker's next *steps* mini-batches, along with the noise for dropout and RReLU.
 
-        The batches have shape (steps, B). Use this to sample before the parameters are known, and
-        pass the results to `GradientPool.request_steps`.
+        The batches have shape (steps, B), and the noise is None for a deterministic model. Use this
+        to sample before the parameters are known, and pass the results to
+        `GradientPool.request_steps`.
         """
         batches = self._batches[worker].take(steps)
         if worker in self._attacked:  # use the poisoned copies

@@ -1,4 +1,4 @@
-"""Lazy gradient evaluation that batches individual requests without changing the results."""
+"""Lazy evaluation of the workers' gradient requests in batches."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Pending:
 
     @property
     def loss(self) -> float:
-        """The mean loss over the batch and over all steps."""
+        """The training loss, averaged over all samples and local steps."""
         return self._resolve().loss
 
     @property
@@ -182,7 +182,7 @@ class GradientPool:
         self.take_in(pending.worker, result.statistics, result.remains)
 
     def take_in(self, worker: int, statistics: Floats, remains: float) -> None:
-        """Update a worker's running statistics with those measured on its batches."""
+        """Fold new batch statistics into a worker's running statistics."""
         if self.model.statistics.size:
             before = self.running(worker)
             self._running[worker] = remains * before + statistics

@@ -90,7 +90,7 @@ def regularization(
 
 
 class Regularized:
-    """A model with penalties added to its training loss, and with clipped gradients.
+    """A model wrapper that adds weight penalties to the loss and clips the gradients.
 
     Evaluation uses the loss without penalties.
     """

@@ -61,7 +61,7 @@ class GradientRequest:
 
     @property
     def kind(self) -> tuple[Any, ...]:
-        """The grouping key. Requests with equal keys can be computed in one batch."""
+        """A key that is shared by all requests that can be computed in one batch."""
         return self.batches.shape, id(self.optimizer), self.noise is None, self.factors is None
 
 
@@ -95,11 +95,12 @@ ResultTuple: TypeAlias = tuple[Floats, float, State, Floats, float]  # the parts
 def compute_batch(
     model: Model, samples: Samples, requests: Sequence[GradientRequest]
 ) -> Iterator[ResultTuple]:
-    """Compute compatible gradient requests in batches.
+    """Compute several workers' gradient requests together.
 
-    The results are bitwise identical to unbatched ones. Requests are batched as far as they fit the
-    cache. If only one worker fits, workers run in parallel threads. Results are plain tuples, which
-    are six times faster to create than a `Result`.
+    All requests must have the same `kind`. The results are bitwise identical to unbatched ones.
+    Requests are batched as far as they fit in the CPU cache. If only one worker fits, workers run
+    in parallel threads. Results are plain tuples, which are six times faster to create than a
+    `Result`.
     """
     size = model.footprint(requests[0].batches.shape[1])
     parts = [requests[chunk] for chunk in chunks(len(requests), size)]

@@ -1,6 +1,6 @@
 """Dataset types and loaders.
 
-Every loader takes a random generator, but only synthetic datasets use it.
+Every loader takes a random generator, which is used only to generate, shuffle or mask samples.
 """
 
 from simulator.learning.data.dataset import Dataset, Samples

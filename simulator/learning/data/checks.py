@@ -11,7 +11,10 @@ from simulator.errors import DataError
 
 
 def check(name: str, inputs: NDArray[Any], targets: NDArray[Any]) -> None:
-    """Check that the training arrays are numeric, equally long and labeled 0..c-1.
+    """Check that the training inputs and targets are valid.
+
+    Both must be numeric and finite, with one target per input. Class labels must be consecutive
+    integers that start at 0.
 
     Raises
     ------

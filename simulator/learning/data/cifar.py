@@ -29,11 +29,12 @@ def cifar(
     test: InputFiles | None = None,
     labels: Labels = 'fine',
 ) -> Dataset:
-    """Color images from CIFAR-10 or CIFAR-100 batch files, 32x32, scaled to 0..1.
+    """CIFAR-10 or CIFAR-100 images read from local batch files.
 
-    Reads the Python version (``data_batch_1``) and the binary version (``data_batch_1.bin``). The
-    Python version is a pickle; only plain data and arrays are loaded from it, and no code runs. For
-    the complete datasets, ``cifar10`` and ``cifar100`` find or download the files.
+    The images are 32x32 RGB, scaled to 0..1. Both the Python version (``data_batch_1``) and the
+    binary version (``data_batch_1.bin``) are supported. The Python version is a pickle; only plain
+    data and arrays are loaded from it, and no code runs. For the complete datasets, ``cifar10`` and
+    ``cifar100`` find or download the files.
 
     Parameters
     ----------
@@ -71,9 +72,8 @@ def _binary(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArra
     for label_bytes in (1, 2):
         if raw and len(raw) % (label_bytes + PIXELS) == 0:
             records = np.frombuffer(raw, np.uint8).reshape(-1, label_bytes + PIXELS)
-            return records[:, label_bytes:], records[
-                :, 0 if labels == 'coarse' else label_bytes - 1
-            ]
+            label_index = 0 if labels == 'coarse' else label_bytes - 1
+            return records[:, label_bytes:], records[:, label_index]
     raise DataError(
         f'{path}: The file is not a CIFAR batch. Expected records of 3073 or 3074 bytes, '
         f'found {len(raw)} bytes in total.'
@@ -85,7 +85,7 @@ def _pickled(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArr
         loaded = _Unpickler(BytesIO(raw), encoding='bytes').load()
     except DataError as error:
         raise DataError(f'{path}: {error}') from None
-    except Exception as error:  # noqa: BLE001  # noqa: BLE001 - a damaged pickle can raise anything
+    except Exception as error:  # noqa: BLE001 - a damaged pickle can raise anything
         raise DataError(
             f'{path}: The file is not a valid CIFAR pickle ({type(error).__name__}: {error}).'
         ) from None

@@ -122,7 +122,7 @@ def parse_column(table: Table, index: int, *, categorical: bool) -> Column:
     if (invalid := (is_text & ~is_none) | np.isinf(numbers)).any():
         row = int(invalid.argmax())
         cell = cells[row].as_py()
-        problem = 'is not a number, unlike most of the column' if is_text[row] else 'is infinite'
+        problem = 'is not a number, but the column is numeric' if is_text[row] else 'is infinite'
         raise DataError(
             f'{table.path}:{table.lines[row]}: The value {cell!r} in column {name!r} {problem}. '
             'Correct the value, leave the cell empty if it is missing, or add the column to '
@@ -154,7 +154,10 @@ def _plain_numbers(cells: Any, decimal: Decimal) -> NDArray[np.float64] | None:
 
 
 def _encode(cells: Any) -> tuple[list[str], NDArray[np.int32]]:
-    """Return the unique values in order of appearance and the value index of each row."""
+    """Dictionary-encode a column of strings.
+
+    Return the unique values in order of appearance, and each row's index into that list.
+    """
     encoded = cells.dictionary_encode().combine_chunks()
     return encoded.dictionary.to_pylist(), np.asarray(encoded.indices)
 

@@ -89,7 +89,9 @@ def tokens_of(text: str, unit: Unit, lower: bool) -> Sequence[str]:
 
 
 def vocabulary_of(tokens: Iterable[str], most: int) -> tuple[str, ...]:
-    """Build a vocabulary of at most *most* entries from the special and most frequent tokens.
+    """Build a vocabulary from the special tokens and the most frequent tokens.
+
+    *most* is the maximum vocabulary size, including the special tokens.
 
     Examples
     --------

@@ -39,7 +39,10 @@ class Samples(NamedTuple):
 
 
 class HeldOut(NamedTuple):
-    """Samples withheld from the workers: the server's sample indices and per-client test sets."""
+    """Samples that are withheld from the workers' training data.
+
+    `server` holds the indices of the server's samples, and `client_tests` one test set per client.
+    """
 
     server: NDArray[np.intp] = np.empty(0, np.intp)
     client_tests: tuple[Samples, ...] = ()
@@ -68,7 +71,7 @@ class Dataset(NamedTuple):
     notes : tuple of str
         Messages for the user about how the file was interpreted.
     copies : int
-        Number of augmented copies of the training set, stored consecutively.
+        Number of consecutive copies of the training set, such as independently masked text.
     held_out : HeldOut
         The samples that were set aside after partitioning.
     """
@@ -153,8 +156,8 @@ def dataset(
         check_test(name, train.inputs, train.targets, *test)
     if not len(test.inputs):
         raise DataError(
-            f'{name}: {len(inputs)} samples are too few for a test split. At least one class '
-            f'must have {TEST_EVERY} or more samples.'
+            f'{name}: The dataset has only {len(inputs)} samples, too few for a test split. '
+            f'At least one class must have {TEST_EVERY} or more samples.'
         )
     labels = targets.ndim == 1
     task = Task(inputs.shape[1:], int(targets.max()) + 1 if labels else targets.shape[1], labels)
@@ -182,7 +185,10 @@ def held_out(targets: NDArray[Any]) -> NDArray[np.bool_]:
 
 
 def _standardized(train: Samples, test: Samples) -> tuple[Samples, Samples]:
-    """Standardize the inputs, and regression targets, with the training statistics."""
+    """Standardize both splits with the mean and standard deviation of the training set.
+
+    Regression targets are standardized as well as the inputs.
+    """
     train_inputs, test_inputs = _z_scores(train.inputs, test.inputs)
     train_targets, test_targets = train.targets, test.targets
     if train.targets.ndim > 1:
@@ -212,7 +218,7 @@ def _z_scores(train: NDArray[Any], test: NDArray[Any]) -> list[NDArray[np.float3
 
 
 def fingerprint(*parts: Samples) -> str:
-    """Return the SHA-256 of all arrays in *parts*."""
+    """Return a SHA-256 hash of the given samples."""
     digest = sha256_of()
     for part in parts:
         for array in part:

@@ -83,7 +83,10 @@ class Source(NamedTuple):
 
 @contextmanager
 def without_downloads() -> Iterator[None]:
-    """Disable downloads inside the block, so that missing data raise `NotDownloadedError`."""
+    """Temporarily disable dataset downloads.
+
+    Inside the block, loading a dataset that is not available locally raises `NotDownloadedError`.
+    """
     token = _ALLOWED.set(False)
     try:
         yield
@@ -143,8 +146,8 @@ def read_files(source: Source, names: Sequence[str], root: str | None) -> list[t
         if files := _read_folder(source, names, folder):
             if root and folder not in user_folders:
                 warn(
-                    f'{source.name}: The files were not found in `root`. Another local copy '
-                    'is used instead.'
+                    f'{source.name}: The files were not found in `root`, so a copy from one '
+                    'of the default folders is used instead.'
                 )
             return files
     if not downloads_allowed():

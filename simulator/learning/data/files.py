@@ -62,7 +62,7 @@ def read_parts(*parts: InputFiles | None) -> list[list[tuple[str, bytes]]]:
 
 
 def digest(*raw: bytes) -> str:
-    """Return the SHA-256 of the concatenated contents."""
+    """Return the SHA-256 hash of the concatenated byte strings."""
     return sha256(b''.join(raw)).hexdigest()
 
 
@@ -218,7 +218,7 @@ def dataset_from_arrays(
     *,
     standardize: bool = False,
 ) -> Dataset:
-    """Build a dataset from the input and target arrays of a file.
+    """Build a `Dataset` from input and target arrays that were loaded from a file.
 
     Parameters
     ----------
@@ -254,14 +254,17 @@ def _names(arrays: Mapping[str, Any]) -> list[str]:
 
 
 def _scaled(parts: Sequence[NDArray[Any]]) -> tuple[list[NDArray[Any]], tuple[str, ...]]:
-    """Scale uint8 arrays to 0..1, using the smallest bit depth that fits their values."""
+    """Scale uint8 inputs to the range 0..1, and return them with a note on the divisor.
+
+    The divisor is the smallest ``2**bits - 1`` that is at least the largest value. Arrays of other
+    dtypes are returned unchanged.
+    """
     if any(part.dtype != np.uint8 for part in parts):
         return list(parts), ()
     bits = max(int(part.max(initial=1)) for part in parts).bit_length()
     divisor = 2**bits - 1
-    return [part / np.float32(divisor) for part in parts], (
-        f'Byte values were divided by {divisor}.',
-    )
+    note = f'Byte values were divided by {divisor}.'
+    return [part / np.float32(divisor) for part in parts], (note,)
 
 
 def parse_idx(path: str, raw: bytes) -> NDArray[Any]:
@@ -269,9 +272,10 @@ def parse_idx(path: str, raw: bytes) -> NDArray[Any]:
     if raw[:2] == b'\x1f\x8b':
         raw = gunzip(path, raw, DataError)
     if len(raw) < 4 or raw[:2] != b'\0\0' or raw[2] not in IDX_TYPES or not raw[3]:
+        first_bytes = raw[:4].hex(' ') or 'an empty file'
         raise DataError(
             f'{path}: The file is not in the IDX format used by MNIST. Expected it to start '
-            f'with 00 00, a type code and the number of axes, found {raw[:4].hex(" ")}.'
+            f'with 00 00, a type code and the number of axes, found {first_bytes}.'
         )
     start = 4 + 4 * raw[3]
     if len(raw) < start:

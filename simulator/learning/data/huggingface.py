@@ -57,7 +57,10 @@ def _check(
 
 
 def _resolve(*, name: str | None, **_: object) -> dict[str, str | None]:
-    """Move `name` to `path` if it is a local path, so that its files are tracked as inputs."""
+    """Treat the `name` option as `path` if it refers to a local file or folder.
+
+    This lets the run track the dataset's files as inputs.
+    """
     if name and (Path(name).is_absolute() or name.startswith('.') or Path(name).exists()):
         return {'name': None, 'path': str(Path(name).resolve())}
     return {}
@@ -176,7 +179,7 @@ def _choose_splits(
 
 
 def _keep_clients(splits: list[Any], client: str, count: int) -> list[Any]:
-    """Keep the rows of *count* training clients, chosen at random with a fixed seed.
+    """Subsample the dataset to *count* training clients, chosen at random with a fixed seed.
 
     Clients that appear only in the test split are all kept.
     """

@@ -23,7 +23,10 @@ MAX_CHARACTERS = 1000
 
 
 def require(features: Features, option: str, column: str) -> str:
-    """Return *column*, or raise a `DataError` about *option* if the column does not exist."""
+    """Check that the dataset has a column named *column*, and return that name.
+
+    *option* is the option that specified the column, for the error message.
+    """
     if column not in features:
         raise DataError(
             f'huggingface: Unknown column {column!r} in `{option}`{did_you_mean(column, features)}'

@@ -30,9 +30,10 @@ BUILDERS = {
 
 
 def dataset_files(folder: Path) -> list[Path]:
-    """Return the files of a dataset folder, or an empty list for any other folder.
+    """List the files of a Hugging Face dataset that is stored in *folder*.
 
-    A dataset folder was written by `save_to_disk`, or has a training split in Parquet files.
+    The list is empty unless the folder was written by `save_to_disk` or has a training split in
+    Parquet files.
     """
     patterns = 'train*.parquet', '*/train*.parquet', 'train/*.parquet'
     if not (_is_saved(folder) or any(any(folder.glob(pattern)) for pattern in patterns)):
@@ -121,9 +122,9 @@ def _reason(error: BaseException) -> str:
 
 @contextmanager
 def _network(library: Any, *, allowed: bool) -> Iterator[None]:
-    """Put the Hugging Face libraries in offline mode inside the block, unless *allowed*.
+    """Temporarily put the Hugging Face libraries in offline mode if *allowed* is false.
 
-    The flag is set directly, because they read their environment variable only on import.
+    The flag is set directly, because the libraries read their environment variable only on import.
     """
     from huggingface_hub import constants
 

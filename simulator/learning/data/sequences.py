@@ -30,7 +30,7 @@ def sequences(
     vocabulary: tuple[str, ...] = (),
     copies: int = 1,
 ) -> Dataset:
-    """Validate sequences against their task and build a dataset from them.
+    """Validate training and test sequences and build a `Dataset` from them.
 
     Tokens are integers below ``task.tokens``. Shorter sequences are padded with `NONE`, which is
     also the label of steps without a target. Feature sequences all have the same length.
@@ -50,7 +50,7 @@ def sequences(
     vocabulary : tuple of str, optional
         The token for each id.
     copies : int
-        Number of altered copies of the training set; see `Dataset`.
+        Number of consecutive copies of the training set. See `Dataset`.
 
     Raises
     ------
@@ -105,7 +105,8 @@ def _check(name: str, task: Task, samples: Samples) -> None:
         if len(invalid):
             row = invalid[0][0]
             raise DataError(
-                f'{name}: Sequence {row} has a target that is not a valid class or token.'
+                f'{name}: Sequence {row} has a target that is not a valid class or token. '
+                f'Expected 0 to {task.outputs - 1}, found {targets[tuple(invalid[0])]}.'
             )
 
 

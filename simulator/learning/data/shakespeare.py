@@ -1,4 +1,4 @@
-"""The federated Shakespeare dataset. The URL and checksum are those of TensorFlow Federated."""
+"""Loader for TensorFlow Federated's Shakespeare dataset, with its URL and checksum."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def shakespeare(
     length: Annotated[int, Ge(2), Le(10_000)] = 80,
     root: InputFile | None = None,
 ) -> Dataset:
-    """Shakespeare's plays by speaking role, for next-character prediction. Downloaded on first use.
+    """Shakespeare: next-character prediction with one client per role. Downloaded on first use.
 
     This is TensorFlow Federated's version, with 715 roles and a test split within each role. Each
     passage gets a start and an end token and is cut into windows; the last one is padded. By

@@ -70,6 +70,8 @@ def wine(_rng: np.random.Generator | None = None) -> Dataset:
 def breast_cancer(_rng: np.random.Generator | None = None) -> Dataset:
     """Breast Cancer Wisconsin: 569 malignant or benign tumors, with 30 standardized features.
 
+    The features describe the cell nuclei.
+
     References
     ----------
     .. [1] Wolberg et al., "Breast Cancer Wisconsin (Diagnostic)", UCI Machine Learning
@@ -79,10 +81,10 @@ def breast_cancer(_rng: np.random.Generator | None = None) -> Dataset:
 
 
 def diabetes(_rng: np.random.Generator | None = None) -> Dataset:
-    """Diabetes: predict disease progression after a year from 10 measurements of 442 patients.
+    """Diabetes: 442 patients with 10 measurements each, and disease progression as the target.
 
-    The measurements are standardized. This is a regression dataset, so it has no accuracy and
-    cannot be partitioned by class.
+    The measurements are standardized, and the progression is measured after one year. This is a
+    regression dataset, so it has no accuracy and cannot be partitioned by class.
 
     References
     ----------

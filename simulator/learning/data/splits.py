@@ -43,7 +43,7 @@ def with_validation(data: Dataset, share: float, rng: np.random.Generator) -> Da
         is_validation[members[: int(share * len(members))]] = True
     if not is_validation.any():
         raise DataError(
-            f'validation: A fraction of {share:g} selects less than one sample per class. '
+            f'validation: With `fraction: {share:g}`, the validation set would be empty. '
             'Increase `fraction`.'
         )
     is_validation = np.tile(is_validation, data.copies)

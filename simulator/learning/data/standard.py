@@ -143,7 +143,9 @@ def fashion_mnist(
     root: InputFile | None = None,
     normalize: bool = False,
 ) -> Dataset:
-    """Fashion-MNIST: 60,000 training and 10,000 test images, 28x28. Downloaded on first use.
+    """Fashion-MNIST: 70,000 grayscale images of clothing, 28x28. Downloaded on first use.
+
+    There are 60,000 training and 10,000 test images.
 
     Parameters
     ----------
@@ -254,7 +256,7 @@ def cifar100(
 def _read_idx(
     name: str, names: tuple[str, ...], root: str | None
 ) -> tuple[list[NDArray[Any]], str]:
-    """Return the training and test images and labels, and the SHA-256 of their files."""
+    """Load the four IDX files of an MNIST-style dataset, and return their arrays and hash."""
     files = read_files(SOURCES[name], names, root)
     arrays = [parse_idx(path, raw) for path, raw in files]
     for (path, _), array, axes in zip(files, arrays, (3, 1, 3, 1), strict=True):
@@ -275,7 +277,7 @@ def _read_idx(
 def _read_cifar(
     name: str, names: list[str], root: str | None, labels: Labels
 ) -> tuple[list[NDArray[Any]], str]:
-    """Return the CIFAR training and test images and labels, and the SHA-256 of their files."""
+    """Load the CIFAR batch files, and return their image and label arrays and their hash."""
     files = read_files(SOURCES[name], names, root)
     *train, test = (parse_batch(path, raw, labels) for path, raw in files)
     arrays = [*(np.concatenate(parts) for parts in zip(*train, strict=True)), *test]
@@ -290,7 +292,10 @@ def _images(
     published_samples: int,
     normalize: bool,
 ) -> Dataset:
-    """Build an image dataset from the training images and labels and the test images and labels."""
+    """Build an image `Dataset` from raw pixel and label arrays.
+
+    *arrays* holds the training images, training labels, test images and test labels.
+    """
     refuse_above(4 * (arrays[0].size + arrays[2].size), name)
     if len(arrays[0]) != published_samples:
         warn(
@@ -305,7 +310,7 @@ def _images(
 
 
 def normalize_channels(train: NDArray[np.float32], test: NDArray[np.float32]) -> None:
-    """Standardize images in place with the per-channel mean and deviation of the training set.
+    """Standardize each image channel in place, using the statistics of the training set.
 
     The images have shape (N, H, W) or (N, H, W, C).
     """

@@ -186,6 +186,11 @@ def _complete_rows(
     incomplete = np.logical_or.reduce([column.gaps for column in with_gaps])
     dropped = incomplete if missing == 'drop' else target_column.gaps
     if dropped.all():
+        if target_column.gaps.all():
+            raise DataError(
+                f'{table.path}: The target column {target_column.name!r} is empty. Set `target` '
+                'to another column.'
+            )
         emptiest = max(with_gaps, key=lambda column: column.gaps.sum())
         raise DataError(
             f'{table.path}: Every row has missing values, most often in column '
@@ -203,7 +208,10 @@ def _complete_rows(
 
 
 def _inputs(table: Table, features: Sequence[Column]) -> tuple[NDArray[np.float64], list[str]]:
-    """Return the feature matrix, and a note for each one-hot encoded column."""
+    """Build the feature matrix, one-hot encoding the categorical columns.
+
+    Also return one message per encoded column for the user.
+    """
     parts: list[NDArray[Any]] = []
     notes = []
     for column in features:

@@ -19,10 +19,10 @@ Kind = Literal['classes', 'values']
 def read_targets(
     name: str, parts: Sequence[NDArray[Any]], kind: Kind | None = None
 ) -> tuple[list[NDArray[Any]], tuple[str, ...]]:
-    """Convert raw targets to class labels 0..c-1 or to regression targets.
+    """Convert raw targets to integer class labels or to regression targets.
 
-    Unless *kind* is given, strings, integers and one-hot rows are classes. Classes are numbered in
-    sorted order.
+    Unless *kind* is given, strings, integers and one-hot rows are classes. Classes are numbered
+    from 0 in sorted order.
 
     Parameters
     ----------
@@ -56,9 +56,10 @@ def read_targets(
     if kind == 'values' or not (kind == 'classes' or all(map(_are_classes, flat))):
         return [values.reshape(len(values), -1) if values.ndim else values for values in flat], ()
     if any(values.ndim != 1 for values in flat):
+        shape = next(values.shape for values in flat if values.ndim != 1)
         raise DataError(
-            f'{name}: Expected one class label or one-hot row per sample. For regression, set '
-            '`kind: values`.'
+            f'{name}: Expected one class label or one-hot row per sample, found targets of '
+            f'shape {shape}. For regression, set `kind: values`.'
         )
     classes = np.unique(flat[0])
     for test_targets in flat[1:]:

@@ -163,7 +163,9 @@ def text(
 
 
 def unknown(data: Dataset) -> list[str]:
-    """Return a warning if many target tokens are `<unknown>`, which inflates the model's scores.
+    """Return a list with a warning if many target tokens are out of vocabulary.
+
+    Such tokens all become `<unknown>`, which inflates the model's scores.
 
     Examples
     --------
@@ -185,7 +187,7 @@ def unknown(data: Dataset) -> list[str]:
 def _task_samples(
     ask: Ask, token_ids: NDArray[Any], topics: NDArray[Any], tokens: int
 ) -> tuple[tuple[NDArray[Any], NDArray[Any]], Task]:
-    """Build the inputs, targets and `Task` for the prediction task that *ask* selects."""
+    """Build the inputs, targets and `Task` for next-token, masked-token or topic prediction."""
     if ask == 'topic':
         classes, labels = np.unique(topics, return_inverse=True)
         return (token_ids, labels), Task(token_ids.shape[1:], len(classes), tokens=tokens)

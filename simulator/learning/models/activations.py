@@ -61,11 +61,12 @@ CURVES: dict[ActivationName, Curve] = {
 @accepts_aliases
 @recorded('forward')
 def activation(name: ActivationName, inputs: Shape) -> Layer:
-    """Return an element-wise activation layer, counted as one FLOP per unit.
+    """Return an element-wise activation layer.
 
-    `rrelu` samples its negative slope per unit and sample, between 1/8 and 1/3, and uses the mean
-    in evaluation. `prelu` learns one slope per unit or channel. `step` is 1 above 0 and otherwise
-    0; its derivative is 0, so the layers before it do not learn.
+    The layer costs one FLOP per unit. `rrelu` samples its negative slope per unit and sample,
+    between 1/8 and 1/3, and uses the mean in evaluation. `prelu` learns one slope per unit or
+    channel. `step` is 1 above 0 and otherwise 0; its derivative is 0, so the layers before it do
+    not learn.
 
     References
     ----------

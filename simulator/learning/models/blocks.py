@@ -43,7 +43,7 @@ def activated(inputs: Shape, style: Style) -> Iterator[Layer]:
 
 
 def feed_forward(inputs: int, hidden: Sequence[int], outputs: int, style: Style) -> Iterator[Layer]:
-    """Yield a dense layer with an activation for each *hidden* width, then a linear output."""
+    """Yield the layers of an MLP with the given *hidden* widths and a linear output layer."""
     for units in hidden:
         yield dense(inputs, units, style.init)
         yield from activated((units,), style)

@@ -106,7 +106,10 @@ def cnn(
 
 
 def unflattened(shape: Shape) -> Shape:
-    """Return (28, 28) for a flattened MNIST shape, and any other shape unchanged."""
+    """Interpret a flat sample of 784 values as a 28x28 image.
+
+    Other shapes are returned unchanged.
+    """
     return (28, 28) if shape == (784,) else shape
 
 

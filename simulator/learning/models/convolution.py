@@ -29,7 +29,10 @@ class Axis(NamedTuple):
     places: int
 
     def seen(self, offset: int) -> slice:
-        """Return a slice that selects the pixel at *offset* from every window position."""
+        """Return the slice of input pixels that one kernel element is applied to.
+
+        *offset* is the position of the element within the window.
+        """
         return slice(offset, offset + self.stride * (self.places - 1) + 1, self.stride)
 
 
@@ -147,7 +150,7 @@ def _swap_batch_and_channels(samples: Floats) -> Floats:
 
 
 def _windows(down: Axis, across: Axis) -> Iterator[tuple[int, int, tuple[slice, ...]]]:
-    """Yield each kernel position with the image slices that it is applied to."""
+    """Yield the row and column of each kernel element, and the pixel slices that it covers."""
     for row in range(down.size):
         for column in range(across.size):
             yield row, column, (down.seen(row), across.seen(column))
@@ -256,7 +259,7 @@ def _window_views(
 
 
 def _laid_like(model: Floats, values: Floats) -> Floats:
-    """Return a copy of *values* with the memory layout of *model*."""
+    """Copy *values* into a new array with the same memory layout as the first argument."""
     copy = np.empty_like(model)
     copy[...] = values
     return copy

@@ -47,9 +47,10 @@ def dense(inputs: int, units: int, init: Initialization) -> Layer:
 
 
 def summed(rows: Floats) -> Floats:
-    """Sum an array of shape (W, B, k) over its batch axis.
+    """Sum each worker's rows over the batch axis.
 
-    Multiplying by ones is three times faster than `sum`, and adds in the same order for any shape.
+    *rows* has shape (W, B, k). Multiplying by ones is three times faster than `sum`, and adds in
+    the same order for any shape.
 
     Examples
     --------

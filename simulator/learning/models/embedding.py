@@ -101,7 +101,10 @@ def positional_encoding(steps: int, width: int, start: int = 0) -> Layer:
 
 @lru_cache(maxsize=64)
 def waves(length: int, width: int, start: int, dtype: np.dtype[Any]) -> Floats:
-    """Return the positional encoding of a sequence, restarting at position 0 at step *start*."""
+    """Return the sinusoidal positional encoding for a sequence of *length* steps.
+
+    The first *start* steps are the source. Positions restart at 0 after them.
+    """
     positions = np.arange(length) - np.where(np.arange(length) < start, 0, start)
     return frozen(wave_table(int(positions.max()) + 1, width)[positions].astype(dtype))
 

@@ -47,7 +47,7 @@ def loss_gradient(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Floats
 
 
 def evaluate(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Counts, Counts, Counts]:
-    """Return the total loss, correct-prediction count and target count per worker."""
+    """Return each worker's total loss, number of correct predictions and number of targets."""
     rows, wanted = _in_rows(outputs, targets)
     wanted, there = _filled(wanted, outputs.ndim)
     values, right = loss.values(rows, wanted), hits(rows, wanted)

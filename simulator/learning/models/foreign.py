@@ -51,7 +51,7 @@ _NUMPY: Any = np.random
 
 
 def modelled(call: Callable[[], Any], task: Task) -> Any:
-    """Return the result of *call*, wrapped in a `TorchModel` if it is a PyTorch module."""
+    """Call a model factory, and wrap the result in a `TorchModel` if it is a PyTorch module."""
     result = call()
     module = result[0] if isinstance(result, tuple) and result else result
     torch = sys.modules.get('torch')  # torch is already imported if a module exists
@@ -128,7 +128,10 @@ class TorchModel:
         return np.concatenate([tensor.numpy().ravel() for tensor in trainable.values()])
 
     def init_frozen(self, rng: np.random.Generator) -> None:
-        """Initialize the frozen parameters from *rng*, as `init` does the trainable ones."""
+        """Initialize the frozen parameters, seeded from *rng*.
+
+        Given the same *rng* state as `init`, both take their values from the same initialization.
+        """
         frozen = _parameters(self._module, trainable=False)
         if frozen:
             for name, tensor in _parameters(self._initialized(rng), trainable=False).items():
@@ -154,7 +157,7 @@ class TorchModel:
     def outputs(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
-        """Run the forward pass for parameters of shape (W, d) and inputs of shape (W, B, ...)."""
+        """Run the forward pass for each worker's parameters and inputs."""
         pairs = zip(parameters, inputs, strict=True)
         return np.stack([self._predict(*pair).cpu().numpy() for pair in pairs])
 
@@ -165,7 +168,7 @@ class TorchModel:
         targets: NDArray[Any],
         noise: Floats | None = None,
     ) -> Gradients:
-        """Return each worker's loss and gradient, with shapes (W,) and (W, d)."""
+        """Return each worker's loss and gradient."""
         stacks = [self._tensor(array) for array in (parameters, inputs, targets)]
         self._module.train()
         if self.noise:
@@ -182,7 +185,7 @@ class TorchModel:
         targets: NDArray[Any],
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return the loss and accuracy of one parameter vector or a stack of them."""
+        """Return the loss and accuracy of one or more parameter vectors."""
         stack = parameters.reshape(-1, self.dimension)
         sums = np.array([self._evaluate(vector, inputs, targets) for vector in stack])
         losses, hits, counts = sums.T.reshape(3, *parameters.shape[:-1])
@@ -194,7 +197,10 @@ class TorchModel:
         )
 
     def footprint(self, batch: int) -> float:
-        """Return a worker's memory footprint, scaled down to allow larger chunks of workers."""
+        """Return the per-worker memory estimate that determines how many workers are batched.
+
+        The estimate is scaled so that a chunk of workers takes `AT_ONCE` bytes instead of `CACHE`.
+        """
         return (8.0 * self.dimension + self._kept * batch) * (CACHE / AT_ONCE)
 
     def _seeded_gradients(self, stacks: list[Any], noise: Floats | None) -> tuple[Any, Any]:
@@ -268,7 +274,7 @@ class TorchModel:
         return functional.cross_entropy(flat, targets.reshape(-1), ignore_index=-1)
 
     def _kept_bytes(self) -> float:
-        """Return the bytes per sample saved for the backward pass, excluding parameters."""
+        """Measure the activation memory per sample that autograd saves, in bytes."""
         sizes = dict[int, int]()
 
         def keep(tensor: Any) -> Any:
@@ -281,9 +287,8 @@ class TorchModel:
         with self._torch.autograd.graph.saved_tensors_hooks(keep, lambda tensor: tensor):
             kept = self._module(self._sample(2))
         del kept
-        return (
-            sum(size for address, size in sizes.items() if address not in parameter_addresses) / 2
-        )
+        saved = [size for address, size in sizes.items() if address not in parameter_addresses]
+        return sum(saved) / 2
 
     def _sample(self, count: int) -> Any:
         """Return *count* random inputs for a trial forward pass."""
@@ -332,10 +337,8 @@ class TorchModel:
         loss = hits = total = 0.0
         for start in range(0, len(inputs), SAMPLES):
             batch = slice(start, start + SAMPLES)
-            outputs, expected = (
-                self._predict(parameters, inputs[batch]),
-                self._tensor(targets[batch]),
-            )
+            outputs = self._predict(parameters, inputs[batch])
+            expected = self._tensor(targets[batch])
             # some time steps may have no target
             count = int((expected >= 0).sum()) if self._task.labels else len(expected)
             loss += float(self._loss(outputs, expected)) * count

@@ -57,7 +57,7 @@ def mlp_sizes(chain: Sequence[Layer]) -> tuple[int, ...]:
 
 
 def fused(chain: Sequence[Layer]) -> list[Layer]:
-    """Replace convolutions with the direct convolution kernel wherever that is faster.
+    """Return the layers with convolutions replaced by a compiled kernel where that is faster.
 
     Names, weights and costs are unchanged. A pooling layer that is fused into its convolution
     becomes the identity. Fusion depends only on the layers, not on the batch or the workers.
@@ -79,7 +79,10 @@ def fused(chain: Sequence[Layer]) -> list[Layer]:
 
 
 def _options(layer: Layer, constructor: str) -> Mapping[str, Any]:
-    """Return the arguments of *constructor* if it built *layer*, else an empty mapping."""
+    """Return the arguments that *layer* was constructed with.
+
+    The mapping is empty if the layer was not built by the function named *constructor*.
+    """
     forward = layer.forward
     if isinstance(forward, Recorded) and forward.constructor == constructor:
         return forward.options

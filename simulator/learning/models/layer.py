@@ -20,7 +20,7 @@ Views = Sequence[Floats]
 
 
 class Context(NamedTuple):
-    """The inputs of a layer's forward pass other than its weights and activations.
+    """The training flag, noise, running statistics and padding mask for a forward pass.
 
     Attributes
     ----------
@@ -156,7 +156,7 @@ def flatten(inputs: Shape) -> Layer:
 
 
 class Share(NamedTuple):
-    """The slices of a sequential layer's weights, noise and statistics used by one sublayer."""
+    """One sublayer's slices of the weights, noise and statistics of a sequential layer."""
 
     weights: slice
     noise: slice

@@ -161,9 +161,10 @@ LOSSES: dict[LossName, Loss] = {
 
 
 def name_of(loss: Loss, units: int) -> str:
-    """Return the canonical name of a loss, which is shared by losses with comparable values.
+    """Return the canonical name of a loss function.
 
-    For two classes, one sigmoid output has the same loss as two softmax outputs.
+    Losses with comparable values have the same name. For two classes, one sigmoid output has the
+    same loss as two softmax outputs.
 
     Examples
     --------

@@ -51,10 +51,10 @@ class Part(NamedTuple):
 
 
 def account(model: Model) -> dict[str, Any]:
-    """Return a model's size and cost, in total and per layer, as plain data.
+    """Summarize a model's parameter count, bytes and FLOPs, in total and per layer.
 
-    Bytes are those of the parameters on the wire, and FLOPs those of one sample's forward pass. The
-    loss name shows which losses are comparable. A model computed by PyTorch also reports the
+    Bytes are the size of the parameters on the wire, and FLOPs are for one sample's forward pass.
+    The loss name shows which losses are comparable. A model computed by PyTorch also reports the
     version and the device.
 
     Examples
@@ -91,7 +91,7 @@ def account(model: Model) -> dict[str, Any]:
 
 
 class Gradients(NamedTuple):
-    """The losses, gradients and batch statistics of a stack of workers.
+    """The losses, gradients and batch statistics of several workers, one row per worker.
 
     Attributes
     ----------
@@ -108,10 +108,10 @@ class Gradients(NamedTuple):
 
 
 class Evaluation(NamedTuple):
-    """The mean loss, the accuracy (nan for regression) and the perplexity.
+    """The mean loss, accuracy and perplexity of a model on a set of samples.
 
     For per-step targets, they are means over the time steps. Each has the leading shape of the
-    evaluated parameters.
+    evaluated parameters. The accuracy is NaN for regression.
 
     Attributes
     ----------
@@ -126,9 +126,9 @@ class Evaluation(NamedTuple):
 
 
 class Model(Protocol):
-    """A model on flat parameter vectors, with losses and gradients for a stack of workers.
+    """The interface of a model whose parameters are stored in one flat vector.
 
-    It computes in the dtype of the parameters that it is given.
+    Losses and gradients are computed for many workers at once, in the dtype of the parameters.
 
     Attributes
     ----------
@@ -160,7 +160,11 @@ class Model(Protocol):
     def outputs(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
-        """Run the forward pass for parameters of shape (W, d) and inputs of shape (W, B, ...)."""
+        """Run the forward pass for each worker's parameters and inputs.
+
+        *parameters* has shape (W, d) and *inputs* has shape (W, B, ...), for W workers and batch
+        size B.
+        """
         ...
 
     def signals(
@@ -188,7 +192,9 @@ class Model(Protocol):
         targets: NDArray[Any],
         noise: Floats | None = None,
     ) -> Gradients:
-        """Return each worker's loss and gradient, bitwise the same as without batching.
+        """Return each worker's loss and gradient.
+
+        The results are bitwise identical to computing each worker separately.
 
         Parameters
         ----------
@@ -209,7 +215,7 @@ class Model(Protocol):
         targets: NDArray[Any],
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return the loss and accuracy of one parameter vector or a stack of them.
+        """Return the loss and accuracy of one or more parameter vectors.
 
         Parameters
         ----------

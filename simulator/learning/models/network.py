@@ -102,7 +102,7 @@ class Network:
     def outputs(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
-        """Run the forward pass for parameters of shape (W, d) and inputs of shape (W, B, ...)."""
+        """Run the forward pass for each worker's parameters and inputs."""
         parameters = _rows(parameters)
         running = self._running(len(parameters), statistics)
         return self._predict(parameters, _samples(parameters, inputs), running)
@@ -134,7 +134,10 @@ class Network:
     ) -> Gradients:
         """Compute each worker's loss and gradient, processing the workers in cache-sized chunks."""
         if self.noise != (0 if noise is None else noise.shape[-1]):
-            raise ValueError(f'noise: Expected {self.noise} random numbers per sample in training.')
+            raise ValueError(
+                f'noise: Expected {self.noise} random numbers per sample in training, found '
+                f'{0 if noise is None else noise.shape[-1]}.'
+            )
         parameters = _rows(parameters)
         inputs = _samples(parameters, inputs)
         workers, dtype = len(parameters), parameters.dtype
@@ -157,7 +160,7 @@ class Network:
         targets: NDArray[Any],
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return the loss and accuracy of one parameter vector or a stack of them."""
+        """Return the loss and accuracy of one or more parameter vectors."""
         stack = _rows(parameters.reshape(-1, self.dimension))
         running = self._running(len(stack), statistics)
         inputs = _samples(stack, inputs)
@@ -192,7 +195,7 @@ class Network:
         return backpropagate(*operands, out=parameters, lr=lr), parameters
 
     def footprint(self, batch: int) -> float:
-        """Return the bytes of one worker's parameters, activations and their gradients."""
+        """Estimate the memory in bytes for one worker's parameters, activations and gradients."""
         return 8.0 * (self.dimension + batch * self._kept_per_sample)
 
     def _running(self, workers: int, statistics: Floats | None) -> Floats:

@@ -136,7 +136,10 @@ class Ngram:
     def outputs(
         self, parameters: Floats, inputs: Tokens, statistics: Floats | None = None
     ) -> Floats:
-        """Return the next-token log-probabilities at each time step, with shape (W, B, T, V)."""
+        """Return the next-token log-probabilities at each time step.
+
+        The result has shape (workers, batch, steps, vocabulary size).
+        """
         probabilities = np.full((*inputs.shape, self.tokens), 1 / self.tokens, parameters.dtype)
         for order in range(1, self.n + 1):
             contexts, complete = contexts_of(inputs, order, self.tokens)
@@ -176,7 +179,10 @@ class Ngram:
         return Gradients(losses, gradients, np.empty((len(parameters), 0), parameters.dtype))
 
     def counts(self, inputs: Tokens, targets: Tokens) -> Floats:
-        """Count the n-grams in each worker's samples, and return an array of shape (W, d)."""
+        """Count the n-grams in each worker's samples.
+
+        The result has one row per worker, laid out like the parameter vector.
+        """
         table = np.zeros((len(inputs), self.dimension))
         starts = self.dimension * np.arange(len(inputs))[:, None, None]
         for order in range(1, self.n + 1):
@@ -193,7 +199,7 @@ class Ngram:
         targets: Tokens,
         statistics: Floats | None = None,
     ) -> Evaluation:
-        """Return the loss, accuracy and perplexity of one parameter vector or a stack of them."""
+        """Return the loss, accuracy and perplexity of one or more parameter vectors."""
         stack, totals = parameters.reshape(-1, self.dimension), []
         size = max(1, TOKENS // inputs.shape[1])
         for row in stack:
@@ -208,7 +214,7 @@ class Ngram:
         return Evaluation(loss, right / counts, np.exp(loss))
 
     def unseen(self, parameters: Floats, inputs: Tokens, targets: Tokens) -> list[float]:
-        """Return the fraction of the samples' n-grams that have a zero count, for each order."""
+        """Return the fraction of n-grams that were not seen in training, for each n-gram order."""
         fractions = []
         for order in range(1, self.n + 1):
             contexts, complete = contexts_of(inputs, order, self.tokens)
@@ -286,7 +292,9 @@ n-gram counts. Use `sgd` with `lr` set to the number of workers.
 def contexts_of(
     inputs: Tokens, order: int, tokens: int
 ) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
-    """Encode the context of ``order - 1`` tokens that ends at each position as an integer.
+    """Encode the n-gram context at each position as one integer.
+
+    The context consists of the ``order - 1`` tokens that end at that position.
 
     Parameters
     ----------

@@ -99,7 +99,7 @@ def _by_running_statistics(rows: Floats, running: Views, weights: Views) -> Floa
 
 @recorded('forward')
 def dropout(inputs: Shape, share: Share) -> Layer:
-    """Return an inverted dropout layer, which zeroes a fraction *share* of the units.
+    """Return an inverted dropout layer that zeroes each unit with probability *share*.
 
     References
     ----------
@@ -136,4 +136,4 @@ def dropout(inputs: Shape, share: Share) -> Layer:
 
 
 def _no_backward(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-    raise NotImplementedError('There is no backward pass in evaluation mode.')
+    raise NotImplementedError('The backward pass is not available in evaluation mode.')

@@ -20,10 +20,11 @@ def perceptron(
     rule: Literal['threshold', 'logistic'] = 'threshold',
     init: Initialization = 'zeros',
 ) -> Network:
-    """Perceptron: linear threshold units, one for two classes and otherwise one per class.
+    """Perceptron: a single layer of linear threshold units.
 
-    A unit fires if its weighted inputs plus bias are at least 0. With fixed weights and binary
-    inputs, it is the McCulloch-Pitts neuron.
+    There is one unit per class, or a single unit for two classes. A unit fires if its weighted
+    inputs plus bias are at least 0. With fixed weights and binary inputs, it is the McCulloch-Pitts
+    neuron.
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""Models of the federated learning literature, with PyTorch's default initialization."""
+"""Standard models from federated learning papers, with PyTorch's default initialization."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LENET_MIN_SIDE = 16
 
 
 def lenet(task: Task) -> Network:
-    """LeNet as in NIID-Bench and the PyTorch tutorial: 44,426 parameters on 28x28 images.
+    """LeNet as used in NIID-Bench and the PyTorch tutorial (44,426 parameters for MNIST).
 
     Two unpadded 5x5 convolutions with 6 and 16 channels, each followed by ReLU and 2x2 max pooling,
     then dense layers of 120 and 84 units. Images below 16x16 are padded, with a warning.
@@ -62,7 +62,7 @@ def fedavg_mlp(task: Task) -> Network:
 
 
 def fedavg_cnn(task: Task) -> Network:
-    """Convolutional network of the FedAvg paper: 1,663,370 parameters on 28x28 images.
+    """Convolutional network from the FedAvg paper (1,663,370 parameters for MNIST).
 
     Two padded 5x5 convolutions with 32 and 64 channels, each followed by ReLU and 2x2 max pooling,
     then a dense layer of 512 units.

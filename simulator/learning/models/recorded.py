@@ -16,7 +16,7 @@ Made = TypeVar('Made')
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """A callable that records the name and arguments of the constructor that created it.
+    """A layer's function, tagged with the name and arguments of the layer's constructor.
 
     Attributes
     ----------
@@ -32,7 +32,7 @@ class Recorded:
     options: Mapping[str, Any]
 
     def __call__(self, *arguments: Any) -> Any:
-        """Call the function."""
+        """Call the wrapped function."""
         return self.function(*arguments)
 
 

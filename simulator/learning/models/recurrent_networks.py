@@ -173,9 +173,10 @@ def gru(
     dropout: Share = 0.0,
     loss: LossName | None = None,
 ) -> Network:
-    """Gated recurrent unit (GRU) network: c_t = f c_{t-1} + (1 - f) c~_t.
+    """Gated recurrent unit (GRU) network.
 
-    The dataset determines the inputs and outputs, as for `rnn`.
+    With the update gate f and the candidate c~, the state is c_t = f c_{t-1} + (1 - f) c~_t. The
+    dataset determines the inputs and outputs, as for `rnn`.
 
     Parameters
     ----------
@@ -297,7 +298,7 @@ def _stack(
     if pairs and not task.source:
         raise DataError(
             f'{name}: `arrangement: encoder_decoder` requires a sequence-to-sequence dataset. '
-            'Use `one_network`.'
+            'Set `arrangement: one_network`.'
         )
     for units in hidden:
         draw = drawing(init, Fans(inputs, units))

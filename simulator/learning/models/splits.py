@@ -38,7 +38,9 @@ class Heads(NamedTuple):
 
 
 class Composite(NamedTuple):
-    """A sequence of sublayers, optionally preceded and followed by unsplittable operations.
+    """A layer made of sublayers that tensor parallelism splits individually.
+
+    Operations before and after the sublayers are not split.
 
     Attributes
     ----------

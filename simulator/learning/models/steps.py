@@ -70,7 +70,7 @@ def last_step(units: int) -> Layer:
 
 @recorded('forward')
 def last_steps(source: int, steps: int, units: int) -> Layer:
-    """Drop the first *source* time steps and keep the rest."""
+    """Drop the time steps of the source sequence and keep those of the target."""
 
     def keep(samples: Floats) -> tuple[Floats, Back]:
         def back(upstream: Floats) -> Floats:

@@ -51,7 +51,7 @@ def transformer(
     dropout: Share = 0.0,
     loss: LossName | None = None,
 ) -> Network:
-    """Build a transformer from blocks of multi-head attention and feed-forward layers.
+    """Multi-head attention network (transformer): encoder, decoder or encoder-decoder.
 
     Tokens are embedded, features are projected, and positional encodings are added. Each attention
     and feed-forward layer has a residual connection and layer normalization. A single prediction
@@ -133,7 +133,7 @@ def transformer(
 
 
 class _Plan(NamedTuple):
-    """A builder of transformer layers, with the settings that all blocks share."""
+    """The settings that all transformer blocks share, with methods that build their layers."""
 
     steps: int
     width: int

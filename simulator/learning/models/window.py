@@ -95,7 +95,9 @@ def window_mlp(
 
 @recorded('forward')
 def windows(steps: int, width: int, size: int) -> Layer:
-    """Concatenate the last *size* time steps at each position, oldest first, zero-padded.
+    """Concatenate each time step with its predecessors in a sliding window of *size* steps.
+
+    The oldest step comes first. Steps before the start of the sequence are zeros.
 
     Examples
     --------

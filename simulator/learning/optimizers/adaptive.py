@@ -25,7 +25,7 @@ class SquaresState(NamedTuple):
 
 @accepts_aliases
 def adagrad(*, lr: LearningRate = 0.01, eps: Epsilon = 1e-10) -> Optimizer:
-    """AdaGrad: divide each step by the root of the sum of past squared gradients.
+    """AdaGrad: divide each step by the square root of the sum of past squared gradients.
 
     s <- s + g^2, then w <- w - lr g / (sqrt(s) + eps).
 
@@ -70,7 +70,7 @@ def rmsprop(
     alpha: Annotated[Decay, Alias(was='decay')] = 0.9,
     eps: Epsilon = 1e-8,
 ) -> Optimizer:
-    """RMSProp: divide each step by the root of a moving average of squared gradients.
+    """RMSProp: divide each step by the square root of a moving average of squared gradients.
 
     s <- alpha s + (1 - alpha) g^2, then w <- w - lr g / (sqrt(s) + eps).
 
@@ -227,7 +227,7 @@ class YogiState(NamedTuple):
 
 @accepts_aliases
 def yogi(*, lr: LearningRate = 0.01, betas: Betas = (0.9, 0.99), eps: Epsilon = 1e-3) -> Optimizer:
-    """Yogi: Adam whose second moment changes additively, without bias correction.
+    """Yogi: an Adam variant with an additive second-moment update and no bias correction.
 
     m <- beta1 m + (1 - beta1) g, s <- s - (1 - beta2) g^2 sign(s - g^2), then
     w <- w - lr m / (sqrt(s) + eps). As a `server_optimizer`, it gives FedYogi.

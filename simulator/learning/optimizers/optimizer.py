@@ -19,11 +19,12 @@ LearningRate = Annotated[float, Gt(0), Alias('learning_rate', was='rate')]
 
 
 class Update(Protocol):
-    """An optimizer step: ``(gradient, state, parameters, factor) -> (parameters, state)``.
+    """The function that applies one optimizer step.
 
-    The learning rate is multiplied by *factor*, which comes from a schedule or from the gradient's
-    staleness; it is a scalar, or has shape (W, 1) with one value per worker. The inputs are not
-    modified, and the results have the parameters' dtype. A diverging run may produce inf and nan.
+    Its signature is ``(gradient, state, parameters, factor) -> (parameters, state)``. The learning
+    rate is multiplied by *factor*, which comes from a schedule or from the gradient's staleness; it
+    is a scalar, or has shape (W, 1) with one value per worker. The inputs are not modified, and the
+    results have the parameters' dtype. A diverging run may produce inf and nan.
     """
 
     def __call__(
@@ -57,7 +58,10 @@ class Optimizer(NamedTuple):
 
 
 def watched(call: Callable[[], Any]) -> Any:
-    """Wrap a plug-in's optimizer to warn when a step first turns finite values into NaN."""
+    """Wrap a plug-in optimizer so that it warns the first time it produces NaN or infinity.
+
+    Steps whose gradient or parameters are already non-finite do not trigger the warning.
+    """
     optimizer = call()
     if not isinstance(optimizer, Optimizer):
         return optimizer  # the caller reports the wrong type

@@ -138,7 +138,9 @@ def gamma_similarity(
     gamma: Annotated[float, Ge(0), Le(1)],
     groups: Annotated[int, Gt(0)] | None = None,
 ) -> Shards:
-    """Split a fraction `gamma` of the samples IID, and the rest in order of class.
+    """Assign a fraction `gamma` of the samples at random (IID), and the rest by class.
+
+    The remaining samples are sorted by class and cut into equal parts.
 
     Parameters
     ----------

@@ -63,7 +63,7 @@ def shards_of_owners(owners: Indices, workers: int) -> Shards:
 
 
 def equal_owners(samples: int, workers: int) -> Indices:
-    """Return each sample's worker index when samples are split into equal contiguous blocks."""
+    """Assign samples to workers in equal contiguous blocks, and return each sample's worker."""
     return np.repeat(np.arange(workers), equal_counts(samples, workers))
 
 

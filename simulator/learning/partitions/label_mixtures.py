@@ -38,7 +38,7 @@ def _check_sizes(
     if equal_sizes and (self_balancing or min_size is not None):
         raise ValueError(
             '`equal_sizes` cannot be combined with `min_size` or `self_balancing`. Remove '
-            'those options.'
+            'either `equal_sizes` or the other options.'
         )
 
 
@@ -117,9 +117,10 @@ def dirichlet(
             'workers.'
         )
     moved = _fill_undersized(rng, owners, workers, minimum)
+    instead = ' instead of `min_size`' if min_size else ''
     warn(
         f'dirichlet: Moved {plural(moved, "sample")} from the largest workers so that every '
-        f'worker has at least {minimum}. Set `equal_sizes: true` to avoid this.'
+        f'worker has at least {minimum}. Set `equal_sizes: true`{instead} to avoid this.'
     )
     return shards_of_owners(owners, workers)
 
@@ -139,9 +140,9 @@ def _split_classes(
 
 
 def _fill_undersized(rng: np.random.Generator, owners: Indices, workers: int, minimum: int) -> int:
-    """Move samples from the largest workers to those below *minimum*, and return their count.
+    """Move samples from the largest workers to those with fewer than *minimum* samples.
 
-    *owners* is modified in place.
+    *owners* is modified in place. Return the number of samples that were moved.
     """
     shuffled = rng.permutation(len(owners))
     by_owner = shuffled[np.argsort(owners[shuffled], kind='stable')]
@@ -157,7 +158,7 @@ def _fill_undersized(rng: np.random.Generator, owners: Indices, workers: int, mi
 def _equal_size_owners(
     rng: np.random.Generator, classes: list[Indices], workers: int, alpha: float
 ) -> Indices:
-    """Assign equally many samples to each worker, with Dirichlet-distributed class proportions.
+    """Give every worker the same number of samples, with Dirichlet class proportions.
 
     Workers request their missing samples from the classes that are left. An oversubscribed class
     grants a random subset of its requests, so every pass exhausts a class or is the last.

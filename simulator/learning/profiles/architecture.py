@@ -9,7 +9,9 @@ __all__ = ['Architecture']
 
 @dataclass(frozen=True)
 class Architecture:
-    """The dimensions of a decoder-only transformer, with the option names of `transformer`.
+    """The dimensions of a decoder-only transformer.
+
+    The fields are named after the options of the `transformer` profile.
 
     Attributes
     ----------
@@ -35,7 +37,7 @@ class Architecture:
 
     @property
     def kv_size(self) -> int:
-        """The size of one token's key vector, which equals that of its value vector."""
+        """The dimension of the key and value projections, summed over all key/value heads."""
         return self.hidden_size // self.num_heads * self.num_kv_heads
 
     @property
@@ -52,6 +54,9 @@ class Architecture:
 
     @property
     def flops_per_token(self) -> float:
-        """The FLOPs per token of a forward and backward pass, excluding recomputation (for MFU)."""
+        """The model FLOPs per token of a forward and backward pass, as used to compute MFU.
+
+        Recomputation is not counted.
+        """
         matrices = self.num_layers * self.layer_parameters + self.vocab_size * self.hidden_size
         return 6.0 * matrices + 12.0 * self.num_layers * self.hidden_size * self.seq_length

@@ -97,7 +97,9 @@ def _language_model(path: str) -> Mapping[str, Any]:
         )
     config = read_json(path, DataError)
     if not isinstance(config, dict):
-        raise DataError(f'{path}: Expected a JSON object, found a {type(config).__name__}.')
+        raise DataError(
+            f'{path}: Expected a JSON object, found a value of type {type(config).__name__}.'
+        )
     if isinstance(config.get('text_config'), dict):
         warn(f'{Path(path).name}: Only the language model (`text_config`) is counted.')
         config = config | config['text_config']
@@ -105,7 +107,8 @@ def _language_model(path: str) -> Mapping[str, Any]:
     if config.get('is_encoder_decoder') or 'MaskedLM' in classes:
         raise DataError(
             f'{path}: The file describes an encoder or encoder-decoder model, but only '
-            'decoder-only models are supported. Use a preset such as `bert_base`, or `size`.'
+            'decoder-only models are supported. Use a preset such as `bert_base`, or the '
+            '`size` profile.'
         )
     if (experts := _integer(path, config, _EXPERTS, minimum=0) or 0) > 1:
         raise DataError(
@@ -118,7 +121,10 @@ def _language_model(path: str) -> Mapping[str, Any]:
 def _integer(
     path: str, config: Mapping[str, Any], keys: tuple[str, ...], minimum: int = 1
 ) -> int | None:
-    """Return the integer value of the first of *keys* that is set in *config*, or None."""
+    """Read an integer setting that may be stored under any of several *keys*.
+
+    The first key that is set is used. Return None if none is set.
+    """
     key = next((key for key in keys if config.get(key) is not None), None)
     if key is None:
         return None

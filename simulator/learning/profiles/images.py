@@ -29,8 +29,9 @@ def size(
 ) -> Profile:
     """Describe a model by its parameter and FLOP counts only.
 
-    The name `size` may be omitted. This is enough when every device holds the whole model.
-    Splitting a model and estimating its activation memory require its layers.
+    These totals are enough when every device holds the whole model. Splitting a model and
+    estimating its activation memory require its layers. In a scenario, the name `size` may be
+    omitted.
 
     Parameters
     ----------
@@ -77,7 +78,7 @@ def mlp(
 def _published(
     doc: str, source: str, layers: Callable[[], Sequence[LayerProfile]]
 ) -> Callable[..., Profile]:
-    """Create the registered profile function for a published vision model."""
+    """Return a function that builds the cost profile of a published vision model."""
 
     def entry(*, precision: Precision = 'float32') -> Profile:
         return Profile(tuple(layers()), PIXELS, precision)

@@ -68,7 +68,7 @@ class Operator(NamedTuple):
         return sum(map(prod, self.arrays))
 
     def times(self, count: int) -> Operator:
-        """Return a copy whose costs are those of applying the operator *count* times per sample."""
+        """Return a copy with its FLOPs and activation sizes multiplied by *count*."""
         if count == 1:
             return self
         sizes = {
@@ -136,7 +136,7 @@ class Profile:
 
     @property
     def element(self) -> int:
-        """Bytes per element."""
+        """The size of one parameter or activation in bytes."""
         return ELEMENTS[self.precision]
 
     @cached_property

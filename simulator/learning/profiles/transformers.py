@@ -65,7 +65,10 @@ class Shape:
         )
 
     def attention(self) -> Operator:
-        """Return the cost of self-attention, which saves queries, keys, values and head outputs."""
+        """Return the cost of a self-attention layer.
+
+        The queries, keys, values and head outputs are saved for the backward pass.
+        """
         width, size = self.width, self.tokens * self.width
         kv_size = width // self.heads * self.groups  # width of the keys, and of the values
         matrices = ((width, width), (width, kv_size), (width, kv_size))
@@ -210,7 +213,7 @@ def transformer(
 def _language(
     name: str, source: str, sequence: int, precision: Precision, **shape: Any
 ) -> Callable[..., Profile]:
-    """Create the registered profile function for a published language model."""
+    """Return a function that builds the cost profile of a published language model."""
     tokens, usual = sequence, precision
 
     @accepts_aliases
@@ -325,7 +328,7 @@ def _bert(name: str, width: int, blocks: int) -> Callable[..., Profile]:
         pooler = LayerProfile('pooler', (shape.product(width, width),), numbers)
         return Profile((first, *shape.blocks(blocks), pooler), tokens, precision)
 
-    entry.__doc__ = f"""{name}, sequences of 512 tokens: embeddings, {blocks} blocks, the pooler.
+    entry.__doc__ = f"""{name}: {blocks} encoder blocks and a pooler, with 512 tokens per sample.
 
     Parameters
     ----------

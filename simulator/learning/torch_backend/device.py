@@ -19,7 +19,9 @@ AT_ONCE = 1024**3
 
 
 class Device:
-    """The PyTorch compute device: a GPU if one is available, otherwise one CPU thread.
+    """The device that PyTorch computes on.
+
+    This is a GPU if one is available, and otherwise a single CPU thread.
 
     Attributes
     ----------

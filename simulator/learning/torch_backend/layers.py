@@ -39,7 +39,7 @@ def dense(**_: object) -> Forward:
 
 
 def curve(name: ActivationName) -> Callable[[Tensor], Tensor]:
-    """Return an element-wise activation function without parameters."""
+    """Return the PyTorch function for a parameter-free activation such as ReLU or tanh."""
     from torch.nn import functional
 
     curves: dict[ActivationName, Callable[[Tensor], Tensor]] = {

@@ -41,10 +41,10 @@ def by_torch(model: Model) -> Model:
 
 
 class TorchNetwork(Network):
-    """A PyTorch implementation of a built-in network that matches NumPy up to rounding.
+    """A built-in network that runs on PyTorch.
 
-    Rounding may depend on which workers are batched together, and on a GPU it may vary between
-    runs.
+    The results match those of the NumPy backend up to rounding. Rounding may depend on which
+    workers are batched together, and on a GPU it may vary between runs.
 
     Parameters
     ----------
@@ -67,7 +67,10 @@ class TorchNetwork(Network):
         self.concurrent = not self._on.is_gpu
 
     def footprint(self, batch: int) -> float:
-        """Return a worker's memory footprint, scaled down on a GPU to allow larger chunks."""
+        """Return the per-worker memory estimate that determines how many workers are batched.
+
+        On a GPU, it is scaled so that a chunk of workers takes `AT_ONCE` bytes instead of `CACHE`.
+        """
         return super().footprint(batch) * (CACHE / AT_ONCE if self._on.is_gpu else 1)
 
     def _predict(self, parameters: Floats, samples: NDArray[Any], running: Floats) -> Floats:

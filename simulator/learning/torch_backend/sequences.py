@@ -1,4 +1,7 @@
-"""PyTorch versions of the sequence layers, following the conventions of `layers`."""
+"""PyTorch versions of the attention, recurrent and other sequence layers.
+
+The functions follow the conventions of the `layers` module.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ def last_step(**_: object) -> Forward:
 
 
 def last_steps(*, source: int, **_: object) -> Forward:
-    """Drop the first *source* time steps and keep the rest."""
+    """Drop the time steps of the source sequence and keep those of the target."""
     return lambda weights, inputs, context: inputs[:, :, source:]
 
 
@@ -83,7 +86,10 @@ def cross_attention(*, source: int, heads: int, **_: object) -> Forward:
 def _attend(
     queries: Tensor, keys: Tensor, values: Tensor, *, present: Tensor | None, causal: bool = False
 ) -> Tensor:
-    """Apply attention to inputs (W, B, steps, heads, units), and concatenate the heads."""
+    """Apply scaled dot-product attention and concatenate the heads.
+
+    The queries, keys and values have shape (W, B, steps, heads, units).
+    """
     from torch.nn import functional
 
     mask = None

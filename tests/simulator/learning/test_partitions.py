@@ -226,5 +226,5 @@ def test_feature_skew_rejects_what_it_cannot_alter():
         skewed(iris(), rotation=10)
     with pytest.raises(DataError, match='found tokens'):
         skewed(DATA['parity'](np.random.default_rng(0)), noise=0.1)
-    with pytest.raises(ValueError, match='`noise` or `rotation`'):
+    with pytest.raises(ValueError, match='`noise` or `rotation` must be greater than 0'):
         skewed(iris())

@@ -16,7 +16,9 @@ Order = Literal['after', 'before']
 
 
 class Region(NamedTuple):
-    """The range of time steps that a layer transforms, leaving the other steps unchanged.
+    """The range of time steps that a layer is applied to, such as the decoder's steps.
+
+    The other steps pass through unchanged.
 
     Attributes
     ----------
@@ -97,7 +99,10 @@ def residual(layer: Layer, norm: Layer, order: Order, region: Region, steps: int
 
 
 class _InnerPass:
-    """The forward and backward pass of a layer that also receives preceding time steps."""
+    """One forward and backward pass through the layer inside a residual connection.
+
+    A cross-attention layer also receives the source steps that precede its region.
+    """
 
     def __init__(self, weights: Views, context: Context, layer: Layer, shown: int):
         self._weights, self._context, self._layer, self._shown = weights, context, layer, shown
@@ -109,9 +114,9 @@ class _InnerPass:
         return outputs
 
     def back(self, upstream: Floats, gradients: Views) -> tuple[Floats | None, Floats]:
-        """Return the gradients with respect to the preceding steps and the region's steps.
+        """Backpropagate through the layer and return the source and target input gradients.
 
-        The first is None if the layer does not receive the preceding steps.
+        The source gradient is None if the layer does not receive the source steps.
         """
         assert self._vjp is not None  # noqa: S101 - set by the forward pass
         below = _required(self._vjp(upstream, gradients, True))
@@ -151,7 +156,7 @@ def _put_back(upstream: Floats, below: Floats, early: Floats | None, region: Reg
 
 @recorded('forward')
 def on_region(layer: Layer, region: Region, steps: int) -> Layer:
-    """Apply *layer* to the time steps of a region only."""
+    """Apply *layer* to a range of time steps, and pass the other steps through unchanged."""
     span = slice(region.first, region.last)
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:

@@ -199,7 +199,10 @@ class AttentionWeights(NamedTuple):
     def of(
         cls, queries: Floats, keys: Floats, values: Floats, causal: bool, present: Mask
     ) -> AttentionWeights:
-        """Compute scaled dot-product attention for inputs of shape (W, B, steps, heads, units)."""
+        """Compute scaled dot-product attention.
+
+        The queries, keys and values have shape (W, B, steps, heads, units).
+        """
         from simulator.learning import compiled
 
         attended = np.empty(queries.shape, queries.dtype)
@@ -260,9 +263,10 @@ def _project_output(attended: Floats, weights: Views) -> tuple[Floats, OutVjp]:
 def _projection_backward(
     below: Floats, rows: Floats, matrix: Floats, gradients: Views, samples: Floats, wanted: bool
 ) -> Floats | None:
-    """Backpropagate through a linear projection and return the input gradient, if wanted.
+    """Backpropagate through a linear projection.
 
-    The weight and bias gradients are written to the first two arrays of *gradients*.
+    The weight and bias gradients are written to the first two arrays of *gradients*. Return the
+    input gradient, or None if *wanted* is false.
     """
     above = below.reshape(len(below), rows.shape[1], -1)
     np.matmul(rows.swapaxes(1, 2), above, out=gradients[0])
@@ -283,7 +287,7 @@ def _linear(name: str, width: int, parts: int, init: Initialization) -> tuple[We
 
 
 def _flops(queries: int, keys: int, width: int, rows: int) -> float:
-    """Return the FLOP count of the projections (2 per weight) and of the attention itself."""
+    """Return the FLOP count of an attention layer, including its linear projections."""
     return 2.0 * (rows + queries) * width * width + _attention_flops(queries, keys, width)
 
 

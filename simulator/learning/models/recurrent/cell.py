@@ -35,7 +35,7 @@ class Way(Protocol):
 
 
 class Unrolled(NamedTuple):
-    """The states and the backward pass of a cell that was run over a sequence.
+    """The result of running a recurrent cell over a sequence.
 
     Attributes
     ----------
@@ -82,9 +82,9 @@ class Cell(NamedTuple):
 
 
 def room(incoming: Floats, gates: int) -> tuple[int, Floats]:
-    """Allocate the hidden states of an unrolled cell, and return the hidden size and the array.
+    """Allocate the array that stores a cell's hidden state at every time step.
 
-    The array is uninitialized and has shape (W, 1 + T, H, B).
+    Return the hidden size H and the uninitialized array, which has shape (W, 1 + T, H, B).
     """
     workers, steps, width, batch = incoming.shape
     units = width // gates
@@ -120,7 +120,7 @@ def keep_absent(present: Present, step: int, states: Floats) -> None:
 
 
 def part_absent(present: Present, step: int, upstream: Floats) -> tuple[Floats, Floats | None]:
-    """Split a gradient into the parts for real and for padded time steps.
+    """Split one time step's gradient between the unpadded and the padded sequences.
 
     The second part is None if there is no padding.
     """
@@ -131,16 +131,22 @@ def part_absent(present: Present, step: int, upstream: Floats) -> tuple[Floats, 
 
 
 def plus(below: Floats, past: Floats | None) -> Floats:
-    """Add the gradient *past*, which bypassed a padded time step, unless it is None."""
+    """Add the gradient that bypassed a padded time step, if there is one."""
     return below if past is None else below + past
 
 
 def by_units(steps: Floats) -> Floats:
-    """Merge the time and batch axes, from shape (W, T, units, B) to (W, units, T * B)."""
+    """Merge the time and batch axes of an array.
+
+    The shape changes from (W, T, units, B) to (W, units, T * B).
+    """
     workers, _, units, _ = steps.shape
     return np.ascontiguousarray(steps.swapaxes(1, 2)).reshape(workers, units, -1)
 
 
 def product(left: Floats, right: Floats, out: Floats | None = None) -> Floats:
-    """Return the batched product ``left @ right.T`` for shapes (W, a, n) and (W, b, n)."""
+    """Return ``left @ right.T`` for each worker.
+
+    *left* has shape (W, a, n) and *right* has shape (W, b, n).
+    """
     return np.matmul(left, right.swapaxes(1, 2), out=out)

@@ -28,7 +28,11 @@ Form = Literal['coupled', 'common']
 
 
 class _Steps(NamedTuple):
-    """Values saved for the backward pass: the gates, the states and the reset gate's operand."""
+    """The GRU activations that are saved for the backward pass.
+
+    `met` is the reset state in the form ``coupled``, and the term that the reset gate multiplies in
+    the form ``common``.
+    """
 
     gates: Floats
     states: Floats
@@ -137,7 +141,7 @@ def _common(incoming: Floats, weights: Views, start: Views, present: Present) ->
 
 
 def _parts(rows: Floats, units: int) -> tuple[Floats, Floats]:
-    """Split one time step's rows into views of the two gates and of the candidate state."""
+    """Split one time step's GRU activations into views of the gates and the candidate state."""
     return rows[:, : 2 * units], rows[:, 2 * units :]
 
 

@@ -63,10 +63,11 @@ def recurrent(cell: Cell, steps: int, inputs: int, units: int, draw: Draw) -> La
 def encoder_decoder(
     cell: Cell, source: int, steps: int, inputs: int, units: int, draw: Draw
 ) -> Layer:
-    """Return an encoder and a decoder that starts from the encoder's final state.
+    """Return a recurrent encoder-decoder layer.
 
-    The input is the source (source, inputs) followed by the decoder's inputs (steps, inputs). The
-    states of both are output, so that these layers can be stacked.
+    The decoder starts from the encoder's final state. The input is the source (source, inputs)
+    followed by the decoder's inputs (steps, inputs). The states of both are output, so that these
+    layers can be stacked.
 
     References
     ----------
@@ -118,7 +119,7 @@ def _run(
 
 
 class _Run:
-    """The NumPy forward pass of a recurrent cell over a batch, and its backward pass."""
+    """One forward and backward pass of a recurrent cell over a batch, computed with NumPy."""
 
     def __init__(self, cell: Cell, weights: Views, samples: Floats, start: Views, present: Present):
         matrix, bias = weights[:2]
@@ -135,7 +136,10 @@ class _Run:
     def back(
         self, upstream: Floats, final: Views, gradients: Views, wanted: bool
     ) -> tuple[Floats | None, list[Floats]]:
-        """Return the gradients with respect to the inputs (if wanted) and the initial states."""
+        """Backpropagate through time and return the input and initial-state gradients.
+
+        The input gradient is None if *wanted* is false.
+        """
         above = np.ascontiguousarray(upstream.transpose(0, 2, 3, 1))
         slopes, start = self._back(above, final, gradients[2:])
         seen = by_units(slopes)

@@ -26,7 +26,10 @@ from simulator.learning.models.recurrent.cell import (
 
 
 class _Gates(NamedTuple):
-    """Views of the four LSTM gates at one time step, each of shape (W, H, B)."""
+    """Views of the four LSTM gates at one time step.
+
+    Each has shape (W, H, B).
+    """
 
     input: Floats
     forget: Floats

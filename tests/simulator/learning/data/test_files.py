@@ -56,7 +56,7 @@ def test_idx_files_may_hold_real_numbers(write):
     ('images', 'message'),
     [
         (b'\x89PNG and so on', 'the number of axes, found 89 50 4e 47.'),
-        (b'', 'not in the IDX format'),
+        (b'', 'number of axes, found an empty file'),
         (as_idx(INPUTS)[:9], 'truncated inside its header'),
         (as_idx(INPUTS)[:-1], 'header declares 240 bytes of data, but the file contains 239'),
         (gzip.compress(as_idx(INPUTS), mtime=0)[:-9], 'gzip file is corrupt'),

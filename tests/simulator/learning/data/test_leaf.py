@@ -59,7 +59,7 @@ def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, mon
         ({'a': {'x': [[1], [1, 2]], 'y': [1, 2]}}, "samples of user 'a' are invalid"),
         ({'a': {'x': [[1]], 'y': [1, 2]}}, "User 'a' has 1 inputs .* but 2 targets"),
         ({'a': {'x': [[1]], 'y': [1]}, 'b': {'x': [[1, 2]], 'y': [1]}}, 'sample shapes differ'),
-        ([], 'a `user_data` object.'),
+        ([], 'Expected a `user_data` object'),
         ({}, 'sample shapes differ'),
     ],
 )

@@ -145,6 +145,7 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
             "'x' is empty. Add it to `drop`.",
         ),
         ('x,kind\n?,1\n?,0\n', {'missing': 'drop'}, 'Every row has missing values'),
+        ('x,kind\n1,?\n2,?\n', {'missing': 'mean'}, "target column 'kind' is empty"),
     ],
 )
 def test_what_is_no_table_is_refused(load, text, options, message):

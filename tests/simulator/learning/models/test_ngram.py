@@ -101,7 +101,7 @@ def test_the_share_of_grams_never_seen():
         (Task((7,), 4, tokens=4), {}, 'next-token prediction'),
         (Task((7,), 500, tokens=500, steps=7, causal=True), {}, 'exceeds the limit'),
         (TASK, {'amount': 1.0}, 'does not apply to witten_bell'),
-        (TASK, {'smoothing': 'interpolated', 'amount': 1.5}, 'less than 1 for'),
+        (TASK, {'smoothing': 'interpolated', 'amount': 1.5}, '`amount` must be less than 1'),
         (Task((2,), 4, tokens=4, steps=2, causal=True), {'n': 4}, '`n` must be at most 3'),
     ],
 )
