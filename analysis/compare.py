@@ -1,4 +1,4 @@
-"""Compare runs by their metrics, their settings and their Pareto optimality."""
+"""Compare the results and settings of runs, also across scenarios."""
 
 from __future__ import annotations
 
@@ -50,9 +50,9 @@ class Comparing:
 
     @property
     def differs_in(self) -> dict[str, list[Any]]:
-        """The settings that differ between the scenarios, each with one value per group.
+        """The settings that differ between the groups, as a mapping from dotted key to values.
 
-        For example, `', '.join(comparing.differs_in)` gives
+        Each list has one value per group. For example, `', '.join(comparing.differs_in)` gives
         `training.aggregation, cluster.link.bandwidth`.
         """
         return differences([g.scenario for g in self.groups])
@@ -118,17 +118,20 @@ class Comparing:
         return table.sort_values('mean', ascending=ascending, kind='stable', ignore_index=True)
 
     def difference(self, by: str, first: str, second: str) -> Contrast:
-        """Return the paired difference (or ratio) in the metric *by* between two variants.
+        """Return the paired difference (or ratio) between two variants.
 
-        The result compares *first* with *second*. Its `significant` attribute indicates whether the
-        difference is statistically significant.
+        The result compares *first* with *second* on the metric named *by*. Its `significant`
+        attribute indicates whether the difference is statistically significant.
         """
         if self._is_figure(by):
             return contrast(self._values(by, self[first]), self._values(by, self[second]))
         return Criterion(self.groups, by).contrast(self[first], self[second])
 
     def improvement(self, by: str, first: str, second: str) -> float:
-        """Return the probability that a run of *first* outperforms a run of *second* on *by*."""
+        """Return the probability that one variant outperforms another in a random pair of runs.
+
+        The variant *first* is compared with *second* on the metric named *by*.
+        """
         highest = self._higher_is_better(by)
         a, b = (self._values(by, self[name]) for name in (first, second))
         probability = Probability(probability_of_improvement(a, b, highest=highest))
@@ -143,7 +146,7 @@ class Comparing:
         return Criterion(self.groups, by).measure.best == 'highest'
 
     def _is_figure(self, by: str) -> bool:
-        """Return whether the metric *by* is computed from learning curves, using `figures`."""
+        """Return whether a metric is computed from learning curves rather than run summaries."""
         by = by.replace('_to_chosen_target', '_to_target')
         return not (by in FIGURES and applies(by, self.groups)) and by in self.figures
 
@@ -153,7 +156,7 @@ class Comparing:
         return Criterion(self.groups, by).values(g)
 
     def _table_measures(self) -> dict[str, str]:
-        """Map each metric name in the table's `measure` column to its name in `figure`."""
+        """Return the metrics to list in `table`, mapping each name to its name in version 0.1.0."""
         names = {by: FORMER_NAMES.get(by, by) for by in FIGURES if applies(by, self.groups)}
         for name, figure in self.figures.items():
             if name in names.values() or all(isnan(figure(g.first)) for g in self.groups):

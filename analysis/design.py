@@ -78,9 +78,9 @@ class Design:
     axis : str
         The name of the swept parameter, or '' if the conditions are not numeric.
     kind : str
-        How that number is formatted.
+        The kind of unit of the swept parameter, which determines how its values are formatted.
     baseline, reference : int, optional
-        The baseline variant, or the baseline condition.
+        The index of the baseline variant, and of the baseline condition.
     worst : bool
         Whether the conditions are attacks and variants are evaluated by their worst case.
     axis_is_key : bool
@@ -102,12 +102,12 @@ class Design:
         return [g for (_, c), g in sorted(self.cells.items()) if c == condition]
 
     def along(self, variant: int) -> list[tuple[float, Group]]:
-        """Return a variant's groups as (swept value, group) pairs, one per condition it ran."""
+        """Return a (swept value, group) pair for each condition under which a variant was run."""
         places = [c.value for c in self.conditions]
         return [(places[c], g) for (v, c), g in sorted(self.cells.items()) if v == variant]
 
     def pooled(self, variant: int) -> Group:
-        """Merge a variant's runs under all conditions into one group.
+        """Merge a variant's runs from all conditions into one group.
 
         In a worst-case evaluation, conditions that some variant has not run are excluded.
         """
@@ -129,9 +129,10 @@ class Design:
 
     @property
     def ends(self) -> list[int]:
-        """The indices of the first and last conditions, for comparison with the baseline condition.
+        """The indices of the first and last conditions, excluding the baseline condition.
 
-        The baseline condition itself is excluded. The list is empty if there is no such baseline.
+        The report compares these conditions with the baseline. The list is empty if there is no
+        baseline condition.
         """
         both = (0, len(self.conditions) - 1)
         return [] if self.reference is None else [end for end in both if end != self.reference]
@@ -146,15 +147,15 @@ class Design:
         return f'value of {self.axis}' if self.axis_is_key else self.axis
 
     def phrase(self, condition: int) -> str:
-        """Return the name of a condition for use inside a sentence."""
+        """Return a condition's name as it is written inside a report sentence."""
         return self.conditions[condition].phrase or self.label(condition)
 
     def at(self, condition: int) -> str:
-        """Return a condition on the axis as a phrase: `a bandwidth of 1 Gb/s`, `16 workers`."""
+        """Format a condition of a sweep as a phrase, such as `a bandwidth of 1 Gb/s`."""
         return self.on(self.label(condition))
 
     def on(self, value: str) -> str:
-        """Return a value or range on the axis as a phrase."""
+        """Combine a value or range with the swept parameter's name, as in `16 workers`."""
         if self.axis_is_key:
             return f'{self.axis} = {value}'
         counted = self.axis.removeprefix('number of ')
@@ -167,7 +168,10 @@ class Design:
         return count(value, counted)
 
     def where(self, condition: int) -> str:
-        """Return a phrase such as `at 16 workers` or `with krum`; '' for a single condition."""
+        """Format a condition as a prepositional phrase, such as `at 16 workers` or `with krum`.
+
+        Returns '' if the design has only one condition.
+        """
         if len(self.conditions) == 1:
             return ''
         if not self.axis:
@@ -339,7 +343,11 @@ def _factors(groups: Sequence[Group]) -> dict[str, list[Any]]:
 
 
 def _differ_otherwise(groups: Sequence[Group], varied: Sequence[str]) -> bool:
-    """Return whether differently named scenarios differ in more than the *varied* keys."""
+    """Return whether the scenario name must be treated as a factor of the experiment.
+
+    That is the case if the groups come from several scenarios that differ in more than the *varied*
+    keys.
+    """
     varied_prefixes = tuple(f'{key}.' for key in varied)
     by_variant: dict[str, list[Group]] = {}
     for g in groups:
@@ -357,7 +365,7 @@ def _differ_otherwise(groups: Sequence[Group], varied: Sequence[str]) -> bool:
 def _conditions(
     factors: Mapping[str, list[Any]], baseline_key: str | None, *, worst: bool
 ) -> list[str]:
-    """Select the factors that are experimental conditions, as opposed to compared methods."""
+    """Return the keys that define conditions (such as bandwidth) rather than variants."""
     numbers = [
         key for key, values in factors.items() if all(_number(key, value) for value in values)
     ]
@@ -379,7 +387,7 @@ def _conditions(
 def _repeat_across_conditions(
     groups: Sequence[Group], factors: Mapping[str, list[Any]], conditions: Sequence[str]
 ) -> tuple[list[Group], dict[str, list[Any]]]:
-    """Duplicate groups to which a condition key does not apply, once per value of that key.
+    """Repeat a group under every condition if the varied key does not apply to the group.
 
     For example, an attack-free baseline then appears under every attack. Returns the expanded
     groups and their factors.
@@ -414,7 +422,7 @@ def _is_method(key: str) -> bool:
 
 @dataclass(frozen=True)
 class _Combined:
-    """The distinct combinations of factor values in a list of groups.
+    """The distinct combinations of settings that form the rows or columns of a design.
 
     `names` and `parts` describe each combination. `numbers` holds the index of each group's
     combination.
@@ -453,7 +461,7 @@ def _combined(
 
 
 def _key_applies(group: Group, key: str) -> bool:
-    """Return whether the scenario key *key* applies to a group.
+    """Return whether a dotted scenario key is meaningful for a group's configuration.
 
     For example, an option of another training algorithm does not apply.
     """
@@ -464,7 +472,7 @@ def _key_applies(group: Group, key: str) -> bool:
 def _describe_conditions(
     factors: Mapping[str, list[Any]], columns: _Combined
 ) -> tuple[Condition, ...]:
-    """Return one `Condition` per combination of *factors*, with its label and its phrase."""
+    """Build a `Condition` for each distinct combination of the varied settings."""
     conditions = []
     for index, (label, parts) in enumerate(zip(columns.names, columns.parts, strict=True)):
         phrases = []
@@ -483,7 +491,7 @@ def _short_key(key: str) -> str:
 
 
 def _noun(key: str, kind: Kind = 'number') -> str:
-    """Return a noun for a varied numeric key, or '' if its name is not known to be a noun.
+    """Return the noun that reports use for a swept key, or '' if none is known.
 
     Examples
     --------
@@ -537,7 +545,7 @@ def _with_numeric_axis(
 
 
 def _number(key: str, setting: Any) -> tuple[float, Kind] | None:
-    """Parse a varied value as a number in base units, and return it with its kind of unit.
+    """Parse a setting such as `1 Gb/s` into its value in base units and its kind of unit.
 
     Returns None if the value is neither a number nor a quantity.
     """

@@ -76,7 +76,7 @@ class Group:
 
     @property
     def vary(self) -> dict[str, Any]:
-        """The varied keys and their values, without the seed."""
+        """The values of the keys under the scenario's `vary`, excluding the seed."""
         return self.first.vary
 
     def by_seed(self, figure: Callable[[Run], float]) -> dict[int, float]:
@@ -100,9 +100,10 @@ def group(runs: Iterable[Run]) -> tuple[Group, ...]:
 
 
 def superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...]]:
-    """Separate the most recent run of each scenario and seed from its older duplicates.
+    """Split runs into the latest ones and the older duplicates that they supersede.
 
-    Rerunning a scenario with newer code creates a second folder; the more recent one is used.
+    Rerunning a scenario and seed with newer code creates a second folder. A finished run is
+    preferred to an unfinished one, and otherwise the more recent run is used.
     """
     latest: dict[tuple[str, int], Run] = {}
     listed = list(runs)
@@ -112,7 +113,7 @@ def superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...
             latest[key] = run
     kept = [run for run in listed if latest[_key(run), run.seed] is run]
     older = [
-        Skipped(run.folder, f'The newer run {newer.id} has the same scenario and seed.')
+        Skipped(run.folder, f'Superseded by run {newer.id}, which has the same scenario and seed.')
         for run in listed
         if (newer := latest[_key(run), run.seed]) is not run
     ]
@@ -160,9 +161,10 @@ def differences(scenarios: Sequence[Mapping[str, Any]]) -> dict[str, list[Any]]:
 
 
 def changed(runs: Sequence[Run]) -> list[str]:
-    """Return the settings that differ between runs with the same variant and varied values.
+    """Return the keys that differ between runs although the scenario does not vary them.
 
-    Such differences come from command-line overrides or edits to the scenario between commands.
+    Only runs with the same variant and `vary` values are compared. Such differences come from
+    command-line overrides or edits to the scenario between commands.
     """
     by_variant: dict[str, list[Run]] = {}
     for run in runs:
@@ -258,7 +260,7 @@ def _age(run: Run) -> tuple[bool, int, str, str]:
 
 
 def _labels(firsts: Sequence[Run]) -> list[str]:
-    """Return a unique label for each group, given the first run of each."""
+    """Return a unique label per group. *firsts* holds the first run of each group."""
     varied = _without_constant_keys([run.vary for run in firsts])
     names = _without_constant_keys(
         [{'scenario': run.name, 'variant': run.variant} for run in firsts]
@@ -289,7 +291,7 @@ def _label(run: Run, names: Mapping[str, Any], varied: Mapping[str, Any]) -> str
 
 
 def setting(key: str, value: Any) -> str:
-    """Format a setting's value for a label, prefixed with the setting's name if it is numeric.
+    """Format a setting for use in a label, adding its key unless the value is a name.
 
     Examples
     --------

@@ -30,7 +30,13 @@ from simulator.errors import RunFolderError, must_be_known
 
 __all__ = ['DamagedRunError', 'Loaded', 'Run', 'Skipped', 'Units', 'at', 'load', 'read_run']
 
-_TYPES = {'id': str, 'seed': int, 'status': str, 'scenario': str, 'vary': dict | None}
+_TYPES = {
+    'id': (str, 'a string'),
+    'seed': (int, 'an integer'),
+    'status': (str, 'a string'),
+    'scenario': (str, 'a string'),
+    'vary': (dict | None, 'a mapping or null'),
+}
 _DEPTH = 4  # runs / scenario / variant / id
 _SECTION = re.compile(r'^(?=[A-Za-z_])', re.MULTILINE)  # keys that are not indented
 
@@ -45,7 +51,10 @@ class DamagedRunError(RunFolderError):
 
 
 class Units(dict[str, str]):
-    """A mapping from column name to unit that pandas shares between frames instead of copying."""
+    """A mapping from column name to unit, stored in `DataFrame.attrs`.
+
+    Deep copies return the same object, so pandas does not copy it on every operation.
+    """
 
     def __deepcopy__(self, memo: object) -> Units:
         return self
@@ -89,13 +98,13 @@ class Run:
 
     @property
     def vary(self) -> dict[str, Any]:
-        """The varied keys of this run and their values, excluding the seed."""
+        """The run's values for the keys under the scenario's `vary`, excluding the seed."""
         vary = self.manifest['vary'] or {}
         return {key: value for key, value in vary.items() if key != 'seed'}
 
     @property
     def plugins(self) -> dict[str, list[str]]:
-        """The names of the plug-in components that the run uses, keyed by plug-in."""
+        """A mapping from each plug-in to the names of its components that the run uses."""
         return dict(self.manifest.get('plugins') or {})
 
     @property
@@ -149,7 +158,10 @@ class Run:
         return key if lookup(self.scenario, key) is not None else standard_path(key)
 
     def written_key(self, key: str) -> str:
-        """Convert a standard dotted key to the name used in the user's scenario file, if known."""
+        """Return a dotted key as the user spelled it in the scenario file.
+
+        *key* is a standard key. It is returned unchanged if the user's spelling is unknown.
+        """
         spellings = self.manifest.get('standard_keys') or {}
         if self.manifest.get('format') == 1:
             spellings = {path: standard_path(path) for path in _paths(_parsed(self.text))}
@@ -328,7 +340,7 @@ class Loaded(NamedTuple):
     skipped: tuple[Skipped, ...]
 
     def without(self, damage: DamagedRunError) -> Loaded:
-        """Return a copy in which the run named by *damage* is listed as skipped."""
+        """Return a copy with the damaged run moved from `runs` to `skipped`."""
         runs = tuple(run for run in self.runs if run.folder != damage.folder)
         return Loaded(runs, (*self.skipped, Skipped(damage.folder, damage.reason)))
 
@@ -372,7 +384,7 @@ def load(folders: Sequence[Path] | Path) -> Loaded:
 
 
 def _with_common_keys(runs: Sequence[Run]) -> tuple[Run, ...]:
-    """Rename a varied key to its standard name if *runs* spell it in different ways."""
+    """Normalize the `vary` keys that different runs spell differently to their standard names."""
 
     def standard(run: Run, key: str) -> str:
         return str((run.manifest.get('standard_keys') or {}).get(key) or standard_path(key))
@@ -431,10 +443,10 @@ def _migrated(run: Run) -> Run:
 
 def _type_error(manifest: Mapping[str, Any]) -> str:
     """Return an error message for the first manifest value of the wrong type, or '' if none."""
-    for key, kind in _TYPES.items():
+    for key, (kind, expected) in _TYPES.items():
         value = manifest[key]
         if not isinstance(value, kind) or isinstance(value, bool):
-            return f'`{key}` has the wrong type, found {value!r}.'
+            return f'`{key}` must be {expected}, found {value!r}.'
     return ''
 
 
@@ -475,7 +487,10 @@ def leading_comment(text: str) -> str:
 
 
 def _candidates(folder: Path, depth: int) -> list[Path]:
-    """Return the run folders in *folder*, or *folder* itself if it contains none."""
+    """Recursively list the folders under *folder* that may hold a run.
+
+    A folder without subfolders is listed too, so that it is reported as skipped.
+    """
     if (folder / 'manifest.json').exists() or depth == 0:
         return [folder]
     children = _subfolders(folder)

@@ -1,4 +1,4 @@
-"""Metrics for comparing variants, each computed from one run.
+"""Compute the per-run metrics that are used to compare variants.
 
 A value is NaN if the metric does not apply. It is infinite (censored) if the run diverged or did
 not reach its target.
@@ -207,7 +207,7 @@ def applies(by: str, groups: Sequence[Group]) -> bool:
 
 
 class Criterion:
-    """The primary metric for ranking the variants of a study, and its significance test.
+    """The metric by which a study ranks its variants, with methods to compare and test them.
 
     Parameters
     ----------
@@ -267,18 +267,18 @@ class Criterion:
 
     @property
     def wins(self) -> str:
-        """The phrase that describes the winning variant in a report, following its name."""
+        """The verb phrase for the winning variant in a report, such as 'took the least time'."""
         return self._filled(self.measure.wins) + self.under
 
     @property
     def arrives(self) -> str:
-        """The phrase that describes a successful run in a report, such as 'converged'."""
+        """The verb phrase for a successful run in a report, such as 'converged'."""
         to_target = self.by.endswith('_to_target')
         return f'reached {self.target or "the target"}' if to_target else 'converged'
 
     @property
     def worst(self) -> bool:
-        """Whether each variant is scored by its worst-case condition."""
+        """Whether variants are ranked by their worst result across conditions."""
         return self.by in ('worst_accuracy', 'gradient_error')
 
     @property
@@ -287,7 +287,7 @@ class Criterion:
         return self.measure.kind in ('seconds', 'bytes', 'bytes_per_second') or self.by in RATIOS
 
     def titled(self, by: str, target: str = '') -> str:
-        """Return the display name of the metric *by*, with the study's target filled in."""
+        """Return the display name of a metric, including the target value if it has one."""
         return self._filled(measure_of(by).title, target)
 
     def figure(self, run: Run) -> float:
@@ -301,7 +301,10 @@ class Criterion:
         return float(run.memory[self.by]) * scale
 
     def values(self, g: Group) -> dict[int, float]:
-        """Return a group's metric values keyed by seed, using the worst if runs share a seed."""
+        """Return a group's metric values, keyed by seed.
+
+        If several runs share a seed, as in a group pooled over attacks, the worst value is used.
+        """
         if g.runs not in self._values:
             by_seed: dict[int, float] = {}
             for run in g.runs:
@@ -312,7 +315,7 @@ class Criterion:
         return dict(self._values[g.runs])
 
     def drawn(self, g: Group) -> bool:
-        """Return whether the metric depends on the seed or on wall-clock time."""
+        """Return whether the metric is nondeterministic, through the seed or wall-clock time."""
         if 'wall_second' in self.by:
             return True
         drawn = any(run.manifest.get('drawn', True) for run in g.runs)
@@ -321,11 +324,17 @@ class Criterion:
         return any(run.manifest.get('times_drawn', drawn) for run in g.runs)
 
     def mean(self, g: Group) -> float:
-        """Return a group's mean over seeds, which is infinite if any of its values is."""
+        """Return the mean of the metric over a group's seeds.
+
+        The mean is infinite if any value is infinite.
+        """
         return estimate(list(self.values(g).values())).mean
 
     def arrived(self, g: Group) -> bool:
-        """Return whether any run of the group converged or reached the target (is finite)."""
+        """Return whether at least one run of the group converged or reached the target.
+
+        Such a run has a finite value of the metric.
+        """
         return any(map(isfinite, self.values(g).values()))
 
     def diverged(self, g: Group) -> bool:
@@ -345,14 +354,17 @@ class Criterion:
         return f'{quantity(self.mean(g), self.measure.kind)} {self.unit}'.rstrip()
 
     def lacking(self, runs: Sequence[Run]) -> str:
-        """Return a label such as 'diverged' if *runs* have no finite mean, otherwise ''."""
+        """Return the label to show in place of the mean if some runs failed.
+
+        Examples are 'diverged', 'never' and '3 of 5 seeds'. Returns '' if no label is needed.
+        """
         if self.diverged(Group('', tuple(runs), 0)):
             return 'diverged'
         noun = 'seeds' if len({run.seed for run in runs}) == len(runs) else 'runs'
         return _finite_count_label([*map(self.figure, runs)], noun)
 
     def before(self, g: Group) -> float:
-        """Return a group's mean value before training, or NaN if it was not evaluated then."""
+        """Return a group's mean metric value before training, or NaN if it was not recorded."""
         column = self.by.replace('final_', 'test_')
         curves = [curve(run) for run in g.runs]
         if not all(column in c and len(c) and c['rounds'].iloc[0] == 0 for c in curves):
@@ -364,7 +376,7 @@ class Criterion:
         return a < b if self.measure.best == 'lowest' else a > b
 
     def is_worse(self, test: Evidence) -> bool:
-        """Return whether the first variant of a test did worse than the second."""
+        """Return whether a test result shows the first variant doing worse than the second."""
         return self.better(0.0, test.effect)
 
     def key(self, value: float) -> float:
@@ -445,16 +457,16 @@ class Criterion:
 
 
 def _unit(by: str, groups: Sequence[Group]) -> str:
-    """Return the unit to print after a metric that is a count or a rate, or '' if there is none."""
+    """Return the unit label for throughput or round counts, or '' for other metrics."""
     if by == 'throughput':
         return 'tokens/s' if all(tokens_per_sample(g.first) for g in groups) else 'samples/s'
     return 'rounds' if by == 'rounds_to_target' else ''
 
 
 def _finite_count_label(values: Sequence[float], noun: str) -> str:
-    """Describe how many of *values* are finite, as in '3 of 5 seeds' or 'never'.
+    """Summarize how many runs succeeded, as in '3 of 5 seeds' or 'never'.
 
-    Returns '' if all values are finite or all are NaN.
+    A run succeeded if its value is finite. Returns '' if all values are finite or all are NaN.
     """
     finite = int(np.isfinite(values).sum())
     if finite == len(values) or np.isnan(values).all():
@@ -463,7 +475,7 @@ def _finite_count_label(values: Sequence[float], noun: str) -> str:
 
 
 def _text_task(group: Group) -> str:
-    """Return the task of a text dataset (next, masked or topic), or '' for other data."""
+    """Return a text dataset's prediction task (`next`, `masked` or `topic`), or '' if not text."""
     data = (group.scenario.get('learning') or {}).get('data')
     options = data.get('text') if isinstance(data, Mapping) else None
     return str((options or {}).get('ask') or '')
@@ -471,6 +483,8 @@ def _text_task(group: Group) -> str:
 
 def _far_apart(*samples: Mapping[int, float]) -> bool:
     """Return whether the positive, finite values span more than three orders of magnitude.
+
+    The largest values would then dominate a mean difference, so ratios are compared instead.
 
     Examples
     --------

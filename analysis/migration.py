@@ -1,4 +1,4 @@
-"""Convert results stored by release 5acbe13 to the current format, in memory.
+"""Convert results from version 0.1.0 (commit 5acbe13) to the current format, in memory.
 
 Where nodes hold different models, that release recorded the accuracy of their average as
 `test_accuracy`. That value is now `average_model_accuracy`, and `test_accuracy` is the mean over
@@ -32,7 +32,7 @@ def has_averaged_accuracy(scenario: Mapping[str, Any]) -> bool:
 
 
 def migrate_metrics(metrics: pd.DataFrame) -> pd.DataFrame:
-    """Convert the `metrics` table to the current accuracy metrics, preserving row order."""
+    """Rewrite the accuracy rows of an old `metrics` table to match the current definitions."""
     metrics = metrics.astype({'metric': str})
     is_accuracy = metrics['metric'] == 'test_accuracy'
     is_averaged = is_accuracy & (metrics['device'] == -1)
@@ -52,7 +52,7 @@ def migrate_metrics(metrics: pd.DataFrame) -> pd.DataFrame:
 
 
 def migrate_summary(run: Run) -> dict[str, Any]:
-    """Return a run's summary, adding the values that only later releases record."""
+    """Return an old run's summary, with the fields that later releases added filled in."""
     summary = dict(run.summary)
     if has_averaged_accuracy(run.scenario) and summary.get('test_loss') is not None:
         summary['doubts'] = [AVERAGED_LOSS]

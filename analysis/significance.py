@@ -73,7 +73,7 @@ class Evidence(NamedTuple):
 
     @property
     def too_few_seeds(self) -> bool:
-        """Whether the results depend on the seed and there are too few seeds for a test."""
+        """Whether the test was skipped because there are too few seeds."""
         return self.contrast.drawn and self.contrast.seeds < SEEDS
 
 
@@ -146,11 +146,11 @@ def _sum_distribution(scores: tuple[int, ...]) -> tuple[NDArray[np.int64], Float
 
 
 def resolution_of(samples: Iterable[Iterable[float]], *, relative: bool = False) -> float:
-    """Return the step size of a discrete metric, given the values of each variant.
+    """Estimate the quantization step of a discrete metric from its observed values.
 
-    A metric counts as discrete if a variant has the same value in two seeds. Its step size is the
-    smallest gap between any two values (between their logarithms if *relative*). Otherwise the
-    result is 0.
+    *samples* holds the values of each variant. A metric counts as discrete if a variant has the
+    same value in two seeds. Its step size is the smallest gap between any two values (between their
+    logarithms if *relative*). Otherwise the result is 0.
 
     Examples
     --------

@@ -99,17 +99,24 @@ class Contrast(NamedTuple):
 
     @property
     def equal(self) -> bool:
-        """Whether both variants have the same value in every seed, up to rounding."""
+        """Whether the two variants have identical values for every seed, up to rounding error."""
         return self.low == self.high == self.neutral
 
     @property
     def finite(self) -> bool:
-        """Whether the difference is finite, which requires finite values from most runs."""
+        """Whether the difference is finite or, for a ratio, finite and positive.
+
+        This requires that most runs converged or reached the target.
+        """
         return bool(np.isfinite(self.value)) and (not self.relative or self.value > 0)
 
     @property
     def significant(self) -> bool:
-        """Whether the confidence interval excludes `neutral`, without multiple-test correction."""
+        """Whether the difference is significant, without correction for multiple comparisons.
+
+        That is the case if the confidence interval excludes `neutral`, or if deterministic results
+        differ.
+        """
         if self.equal or np.isnan(self.value):
             return False
         return not self.drawn or self.low > self.neutral or self.high < self.neutral
@@ -142,9 +149,10 @@ def estimate(values: ArrayLike) -> Estimate:
 def paired(
     first: Mapping[int, float], second: Mapping[int, float], *, relative: bool = False
 ) -> tuple[Floats, Floats]:
-    """Return two arrays with the values of the seeds that both variants share.
+    """Align two variants' values by seed, and return them as two arrays.
 
-    If *relative* is true, the arrays contain the logarithms of the values.
+    Only seeds that both variants have are included. If *relative* is true, the arrays contain the
+    logarithms of the values.
     """
     seeds = sorted(first.keys() & second.keys())
     a, b = (np.array([values[seed] for seed in seeds], float) for values in (first, second))
@@ -211,7 +219,7 @@ def contrast(
 
 
 def standard_deviation(differences: Floats, resolution: float = 0.0) -> float:
-    """Return the sample standard deviation, bounded below by the quantization noise.
+    """Return the sample standard deviation, with a floor that accounts for discrete metrics.
 
     A coarse metric, such as the number of epochs to a target, can differ by exactly one step in
     every seed by chance, and the sample standard deviation is then zero. The difference of two

@@ -101,11 +101,11 @@ def _long_duration(seconds: float) -> tuple[float, str] | None:
 
 
 def column_unit(values: Iterable[float], kind: Kind) -> tuple[float, str] | None:
-    """Choose a common unit for a column of durations, and return its size and name.
+    """Choose a common unit for a table column of durations.
 
-    It is the unit of the largest value, or a smaller unit if the smallest value would otherwise be
-    below 0.01. The result is None for other kinds, and if the values span more than six orders of
-    magnitude, which no single unit can show.
+    Returns the unit's size in seconds and its name. It is the unit of the largest value, or a
+    smaller unit if the smallest value would otherwise be below 0.01. The result is None for other
+    kinds, and if the values span more than six orders of magnitude, which no single unit can show.
 
     Examples
     --------
@@ -120,7 +120,7 @@ def column_unit(values: Iterable[float], kind: Kind) -> tuple[float, str] | None
 
 
 def alike(value: float, kind: Kind, texts: Sequence[str]) -> str:
-    """Format *value* in the best-fitting unit among those used in *texts*.
+    """Format *value* using one of the units that appear in the example strings *texts*.
 
     Examples
     --------
@@ -182,7 +182,7 @@ def _magnitude(value: float) -> int:
 
 
 def unit_of(kind: Kind, most: float) -> tuple[float, str]:
-    """Return the size and name of a suitable unit for values up to *most*.
+    """Choose a display unit for values up to *most*, and return its scale factor and name.
 
     Examples
     --------
@@ -250,7 +250,7 @@ def share(value: float) -> str:
 
 
 def times(ratio: float) -> str:
-    """Format a ratio as a multiplier, using more decimals for ratios below 2.
+    """Format a ratio such as a speedup, with fewer decimals the larger it is.
 
     Examples
     --------
@@ -288,7 +288,7 @@ def folded(label: str, width: int = 20, lines: int = 2, *, widest: int = 0) -> s
 
 
 def count(number: str, things: str) -> str:
-    """Join a count and the plural noun *things*, using the singular if the count is 1.
+    """Format a count with its noun, converting the noun to the singular if the count is 1.
 
     Examples
     --------
@@ -312,7 +312,7 @@ def listed(items: Sequence[str], word: str = 'and') -> str:
 
 
 def kind_of(name: str) -> Kind:
-    """Infer the kind of a metric (seconds, bytes and so on) from its name.
+    """Infer a metric's kind of unit, such as seconds or bytes, from its name.
 
     Examples
     --------

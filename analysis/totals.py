@@ -44,9 +44,10 @@ def totals(runs: Sequence[Run]) -> pd.DataFrame:
 
 
 def varied(runs: Sequence[Run]) -> list[dict[str, Any]]:
-    """Return each run's values of the varied keys, as numbers or strings in scenario syntax.
+    """Return the settings that vary across *runs*, as one dictionary per run.
 
-    Settings that were changed between commands count as varied too.
+    Values are numbers, or strings in scenario syntax. Settings that were changed between commands
+    count as varied too.
     """
     keys = dict.fromkeys([*(key for run in runs for key in run.vary), *changed(runs)])
     return [

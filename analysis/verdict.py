@@ -142,10 +142,11 @@ def _verdicts(yardstick: Criterion, cases: Sequence[Sequence[Group]]) -> list[Ve
 
 
 def _winner_p_value(yardstick: Criterion, order: Sequence[Group]) -> float:
-    """Return the p-value for the top-ranked variant being the best, or NaN if it is untestable.
+    """Return the p-value of the hypothesis test that the top-ranked variant is the best.
 
-    It is the largest two-sided p-value against any rival. No correction for the number of variants
-    is needed, because the claim requires every one of the tests to succeed [1]_.
+    It is the largest two-sided p-value against any other variant, or NaN if nothing could be
+    tested. No correction for the number of variants is needed, because the claim requires every one
+    of the tests to succeed [1]_.
 
     References
     ----------
@@ -178,7 +179,7 @@ def _verdict(yardstick: Criterion, order: Sequence[Group], *, won: bool, familie
 
 
 def leaders(yardstick: Criterion, groups: Sequence[Group]) -> list[Group]:
-    """Return the winning variant, or else the tied variants that beat all the others."""
+    """Return the best variant, or several if they are tied and significantly beat the rest."""
     return list(evaluate(yardstick, groups).leaders)
 
 
@@ -215,7 +216,7 @@ def baseline_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int]
 
 
 def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
-    """Test whether each variant's results differ from its results under the baseline condition."""
+    """Test each variant under each condition against itself under the baseline condition."""
     if (reference := design.reference) is None:
         return {}
     tests = {
@@ -269,7 +270,11 @@ def marked(yardstick: Criterion, design: Design) -> list[Crossing]:
 
 
 def ahead(yardstick: Criterion, design: Design, a: int, b: int) -> list[tuple[float, int]]:
-    """Return which of two variants is significantly better at each swept value (-1: neither)."""
+    """Return which of two variants is significantly better at each swept value.
+
+    The result is a list of (swept value, variant index) pairs. The index is -1 if neither variant
+    is significantly better.
+    """
     pair = min(a, b), max(a, b)
     return _ahead(yardstick, pair, pair_tests(yardstick, design)[pair])
 

@@ -84,7 +84,10 @@ def _attack_names(runs: Sequence[Run], keys: Sequence[str]) -> list[str]:
 
 
 def _with_common_attacks(design: Design, attacks: Mapping[Run, str]) -> Design:
-    """Keep only the (attack, seed) pairs that all attacked variants ran, for a fair comparison."""
+    """Restrict each group to the attacks and seeds that every variant has run.
+
+    This keeps the comparison fair. Variants without an adversary are ignored.
+    """
     cells = dict(design.cells)
     for condition in range(len(design.conditions)):
         attacked = [group for group in design.under(condition) if attacks[group.first]]

@@ -47,9 +47,10 @@ def lanes(start: Times, end: Times) -> NDArray[np.int64]:
 
 
 def steps(start: Times, end: Times, height: NDArray[np.float64]) -> Iterator[tuple[int, float]]:
-    """Yield (time, total height of the active intervals) whenever an interval starts or ends.
+    """Yield the (time, value) points of a step function that sums overlapping intervals.
 
-    The last total is 0.
+    Each interval adds its *height* while it is active. There is one point per distinct start or end
+    time, and the last value is 0.
 
     Examples
     --------

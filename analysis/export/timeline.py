@@ -96,7 +96,7 @@ def _microseconds(nanoseconds: int) -> float:
 
 
 def _name_event(process: int, name: str, track: int | None = None) -> Event:
-    """Return the metadata event that names a track or a group of tracks."""
+    """Return a trace metadata event that sets the name of a process or a track."""
     of = 'process_name' if track is None else 'thread_name'
     return {'ph': 'M', 'name': of, 'pid': process, 'tid': track or 0, 'args': {'name': name}}
 
@@ -176,7 +176,7 @@ def _link(number: int, name: str, messages: pd.DataFrame) -> Iterator[Event]:
 
 
 def _losses(lost: pd.DataFrame, since: int, until: int) -> Iterator[Event]:
-    """Yield the running count of lost messages, at the times they were sent."""
+    """Yield counter events with the cumulative number of lost messages, by send time."""
     for count, time in enumerate(np.sort(lost['started_ns'].to_numpy()).tolist(), 1):
         if since <= time <= until:
             yield _counter(LINKS, 'lost messages', time, count, 'messages')

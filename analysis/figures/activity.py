@@ -83,7 +83,7 @@ def gantt(ax: Axes, run: Run, *, until: float, transfers: bool = True) -> Axes:
 
 
 def lanes(run: Run) -> list[int]:
-    """Return the devices a Gantt chart of *run* shows, from top to bottom."""
+    """Return the ids of the devices to show in a Gantt chart, from top to bottom."""
     nodes = hosts(run)
     # skip hosts that have a cluster role but take no part in this run
     nodes = nodes[nodes.index.isin(activity_seconds(run).index)]
@@ -154,7 +154,10 @@ def _visible(spans: pd.DataFrame, until: float) -> list[tuple[int, float, float]
 def _merged(
     starts: NDArray[np.float64], ends: NDArray[np.float64], column: float
 ) -> list[tuple[float, float]]:
-    """Merge spans less than *column* apart, and widen each enough to be visible."""
+    """Merge spans that are too close to distinguish, and widen those too short to see.
+
+    *column* is the duration of one pixel column in seconds.
+    """
     order = np.argsort(starts, kind='stable')
     starts, reached = starts[order], np.maximum.accumulate(ends[order])
     first = np.flatnonzero(np.r_[True, starts[1:] - reached[:-1] >= column])

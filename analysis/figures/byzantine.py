@@ -1,4 +1,4 @@
-"""Figures for Byzantine studies: quorum membership, attack spread and aggregate direction."""
+"""Plot quorum membership and the effect of Byzantine attacks on aggregated vectors."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def quorum_picture(ax: Axes, found: Membership) -> Axes:
 
 
 def lie_picture(ax: Axes, found: Spread) -> Axes:
-    """Plot a heat map of the error that an attack causes at each rank and vector chunk.
+    """Plot a heat map of the error that an attack causes in each vector chunk at each rank.
 
     Parameters
     ----------
@@ -63,9 +63,10 @@ def lie_picture(ax: Axes, found: Spread) -> Axes:
 
 
 def directions(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot the angle and norm of each group's expected aggregate E[F], relative to the gradient.
+    """Plot each group's expected aggregated gradient as an arrow next to the true gradient.
 
-    The gradient points right and has norm 1. Long arrows are clipped. Values are means over seeds.
+    An arrow shows the angle and the relative norm of the expected aggregate E[F]. The true gradient
+    points right and has norm 1. Long arrows are clipped. Values are means over seeds.
     """
     ax.axvline(0, color=MUTED, linewidth=0.8)
     ax.plot([0, 1], [0, 0], color=INK, linewidth=4, solid_capstyle='butt')
@@ -100,7 +101,7 @@ def cells_size(values: NDArray[np.float64]) -> tuple[float, float]:
 
 
 def _levels(shares: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the color index of each fraction; NaN if it is missing."""
+    """Map fractions between 0 and 1 to indices into the color scale, preserving NaNs."""
     return np.asarray(np.minimum(np.floor(shares * len(USE_COLOURS)), len(USE_COLOURS) - 1))
 
 

@@ -40,7 +40,7 @@ def updates_by_client(ax: Axes, groups: Sequence[Group]) -> Axes:
 
 
 def labels_by_client(ax: Axes, group: Group) -> Axes:
-    """Draw the number of training samples of each class (row) at each client (column)."""
+    """Plot a heat map of training sample counts by class (row) and client (column)."""
     counts = label_counts(group.first)
     colors = LinearSegmentedColormap.from_list('samples', [PAPER, *USE_COLOURS[1:]])
     for label, row in enumerate(counts.to_numpy().T):
@@ -59,7 +59,7 @@ def labels_by_client(ax: Axes, group: Group) -> Axes:
 
 
 def accuracy_by_epsilon(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot each group's final test accuracy against its epsilon, with one line per variant."""
+    """Plot final test accuracy against the privacy budget epsilon, with one line per variant."""
     points: dict[int, list[tuple[float, float]]] = {}
     for group in groups:
         epsilon = float(np.mean([run.summary['epsilon'] for run in group.runs]))

@@ -1,4 +1,4 @@
-"""Learning curves."""
+"""Plot learning curves."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The distribution of message latency."""
+"""Plot the distribution of message latency."""
 
 from __future__ import annotations
 

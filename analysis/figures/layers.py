@@ -1,4 +1,4 @@
-"""Per-layer gradient norms."""
+"""Plot per-layer gradient norms."""
 
 from __future__ import annotations
 

@@ -70,13 +70,16 @@ def metadata(artist: Artist) -> dict[str, Any]:
 
 
 def read(text: str) -> dict[str, Any]:
-    """Decode the metadata in an artist's `gid`, given the text that follows `PREFIX`."""
+    """Decode the percent-encoded JSON metadata stored in an artist's `gid`.
+
+    *text* is the part of the `gid` that follows `PREFIX`.
+    """
     content: dict[str, Any] = json.loads(unquote(text))
     return content
 
 
 def plotted(figure: Figure) -> str:
-    """Return the data points and axis scales of a figure's tagged lines as JSON.
+    """Serialize a figure's line data and axis scales as JSON, for use in tooltips.
 
     The result is '' if no line was tagged with `trace`. Positions are in points from the upper left
     corner, as in the SVG. Values are in SI base units.

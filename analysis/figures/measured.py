@@ -1,4 +1,4 @@
-"""Plots of the primary metric: per seed, against a swept parameter, and as a heat map."""
+"""Plot the primary metric as a dot plot, a line plot over a sweep, or a heat map."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _SHORT = 9  # characters that fit in a cell
 
 
 def dots(ax: Axes, groups: Sequence[Group], yardstick: Criterion) -> Axes:
-    """Plot each group's metric with one marker per seed and a line at the mean."""
+    """Draw a dot plot of the metric, with one row per group and one marker per seed."""
     kind = yardstick.measure.kind
     for row, g in enumerate(groups):
         colour, _, marker = look(g.index)
@@ -191,7 +191,10 @@ def _axis(ax: Axes, design: Design) -> None:
 
 
 def _fitting_ticks(ax: Axes, conditions: Sequence[Condition]) -> list[Condition]:
-    """Return the conditions whose tick labels fit on the x axis, preferring later ones."""
+    """Select the conditions whose x-axis tick labels can be drawn without overlapping.
+
+    If two labels overlap, the one on the right is kept.
+    """
     inches = ax.transData.transform([(c.value, 0.0) for c in conditions])[:, 0] / ax.figure.dpi
     shown: list[Condition] = []
     end = np.inf

@@ -37,13 +37,13 @@ STEP_PARTS: Final[Parts] = {
     'tensor': ('tensor-parallel communication', _ORANGE),
     'pipeline': ('pipeline communication', _GREEN),
     'data': ('data-parallel communication', _RED),
-    'outside': ('between workers, and faults', _PINK),
+    'outside': ('inter-worker communication and faults', _PINK),
 }
 RUN_PARTS: Final[Parts] = {
-    'kept': ('steps that are kept (goodput)', _BLUE),
+    'kept': ('useful steps (goodput)', _BLUE),
     'saving': ('saving checkpoints', _ORANGE),
     'lost': ('lost work', _RED),
-    'down': ('waiting for a node, and restarting', _GRAY),
+    'down': ('downtime and restart', _GRAY),
 }
 MEMORY_PARTS: Final[Parts] = {
     'parameters': ('parameters', _BLUE),
@@ -57,7 +57,7 @@ MEMORY_PARTS: Final[Parts] = {
 
 
 def mean_parts(group: Group, key: str) -> dict[str, float]:
-    """Return a group's mean breakdown of step time, memory or total time.
+    """Return the components of step time, memory or total time, averaged over a group's runs.
 
     *key* is `step`, `memory` or `seconds`. Runs without that breakdown are ignored.
     """
@@ -68,7 +68,7 @@ def mean_parts(group: Group, key: str) -> dict[str, float]:
 
 
 def step_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot the time of a step by activity, one bar per group."""
+    """Plot a breakdown of the step time, with one stacked bar per group."""
     _stacks(ax, groups, 'step', STEP_PARTS, 'seconds')
     measure(ax, 'x', 'seconds', 'time per step')
     return ax
@@ -82,7 +82,10 @@ def run_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
 
 
 def memory_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot the peak memory usage of the most loaded GPU by component, and mark its capacity."""
+    """Plot a breakdown of peak GPU memory, with one stacked bar per group.
+
+    Each bar shows the GPU with the highest memory usage. A tick marks its capacity.
+    """
     _stacks(ax, groups, 'memory', MEMORY_PARTS, 'bytes')
     for row, group in enumerate(groups):
         capacity = group.first.summary['parallelism']['capacity']

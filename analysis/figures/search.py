@@ -1,4 +1,4 @@
-"""The progress of search-based placement algorithms."""
+"""Plot the progress of search-based device placement algorithms."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ __all__ = ['search_curves']
 
 
 def search_curves(ax: Axes, groups: Sequence[Group], *, y: str = 'best_seconds') -> Axes:
-    """Plot the makespan against the number of executions, with its mean and range over seeds.
+    """Plot the makespan against the number of simulated graph executions during a search.
+
+    Lines show the mean over seeds, and shaded bands show the range.
 
     Parameters
     ----------

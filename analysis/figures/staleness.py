@@ -1,4 +1,4 @@
-"""The distribution of gradient staleness."""
+"""Plot the distribution of gradient staleness."""
 
 from __future__ import annotations
 

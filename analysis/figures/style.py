@@ -187,7 +187,7 @@ def panel(width: float = 380, height: float = 270) -> tuple[Figure, Axes]:
 
 
 def fit(ax: Axes, margin: float = 4, box: tuple[float, float, float, float] | None = None) -> None:
-    """Shrink *ax* until its labels lie inside the figure, *margin* points from its edges.
+    """Resize *ax* so that its labels fit inside the figure with a margin of *margin* points.
 
     If *box* (left, bottom, right, top, in points) is given, fit into that part of the figure.
 
@@ -300,5 +300,5 @@ def _duration_ticks(low: float, high: float) -> list[float]:
 
 
 def _tick(value: float, kind: Kind) -> str:
-    """Format a tick; very large numbers, as in diverged runs, use scientific notation."""
+    """Format a tick label, using scientific notation for very large numbers."""
     return f'{value:.0e}' if kind == 'number' and value >= _LARGE else quantity(value, kind, 2)

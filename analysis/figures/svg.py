@@ -1,4 +1,7 @@
-"""Convert matplotlib figures to small, reproducible inline SVG that uses the page's colors."""
+"""Convert matplotlib figures to inline SVG for HTML reports.
+
+The output is compact and reproducible, and takes its colors from the page's style sheet.
+"""
 
 from __future__ import annotations
 
@@ -85,7 +88,10 @@ def inline(figure: Figure, key: str, alternative: str) -> Markup:
 
 
 def _prefixed(text: str, key: str) -> str:
-    """Remove unreferenced ids from the SVG *text* and prefix the remaining ones with *key*."""
+    """Prefix the element ids in an SVG with *key* to make them unique within a page.
+
+    Ids that nothing refers to are removed.
+    """
     used = set(re.findall(r'(?:url\(|href=")#([^)"]*)', text))
     text = re.sub(r' id="([^"]*)"', lambda m: f' id="{key}-{m[1]}"' if m[1] in used else '', text)
     text = re.sub(r'url\(#', f'url(#{key}-', text)

@@ -25,7 +25,7 @@ MATRIX = 128
 def front(
     ax: Axes, costs: Mapping[Group, Cost], *, x: Literal['seconds', 'bytes'] = 'seconds'
 ) -> Axes:
-    """Plot each group's accuracy against its time or bytes, filling Pareto-optimal markers.
+    """Plot accuracy against time or traffic, with filled markers for Pareto-optimal groups.
 
     Parameters
     ----------
@@ -54,7 +54,7 @@ def front(
 
 
 def traffic_matrix(ax: Axes, run: Run, *, most: float | None = None) -> Axes:
-    """Plot the bytes sent from each participating node (row) to each other one (column).
+    """Plot a heat map of the bytes sent between nodes, by sender (row) and receiver (column).
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""Traffic per host."""
+"""Plot network traffic per host."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ HOSTS: Final = 64
 
 
 def host_traffic(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot the bytes that each host sent and received in the first run, busiest first.
+    """Plot the total traffic per host, sorted in descending order.
 
-    A flat line indicates a balanced load; a peak on the left indicates that one host handles most
-    of the traffic.
+    Traffic is the sum of bytes sent and received in each group's first run. A flat line indicates a
+    balanced load. A peak on the left indicates that one host handles most of the traffic.
     """
     drawn: list[float] = []
     for g in groups:

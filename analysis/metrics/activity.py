@@ -124,7 +124,10 @@ def _in_flight(run: Run) -> Intervals:
 def _idle(
     work: Intervals, wait: Intervals, in_flight: Intervals, devices: pd.Index
 ) -> pd.DataFrame:
-    """Return each device's communication and waiting time in seconds, excluding busy periods."""
+    """Split each device's idle time into communication and waiting, in seconds.
+
+    Idle time counts as communication while one of the device's messages is in flight.
+    """
     last_owners = [intervals.owner.max(initial=-1) for intervals in (work, wait, in_flight)]
     count = 1 + int(max([*devices, *last_owners]))
     busy = work.seconds(count)

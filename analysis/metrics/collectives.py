@@ -60,9 +60,10 @@ def vector_bytes(run: Run) -> float:
 def bus_bandwidth(run: Run) -> float:
     """Return the bus bandwidth of a collective in bytes per second, or NaN if not recorded.
 
-    It is the minimum volume that the busiest rank must send or receive, divided by the time: 2 (m -
-    1) / m of the vector for an all-reduce, (m - 1) / m for a reduce-scatter or all-gather, and the
-    whole vector for a broadcast or reduce. It is directly comparable with the link bandwidth.
+    It is the minimum volume that the busiest rank must send or receive, divided by the time. With m
+    ranks, that volume is 2(m-1)/m of the vector for an all-reduce, (m-1)/m for a reduce-scatter or
+    all-gather, and the whole vector for a broadcast or reduce. It is directly comparable with the
+    link bandwidth.
     """
     recorded = _collective_summary(run).get('bus_bandwidth')
     return float('nan') if recorded is None else float(recorded)

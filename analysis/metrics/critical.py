@@ -35,7 +35,7 @@ _MESSAGES = 1_000_000  # per round; larger rounds are skipped
 
 
 class _Ended(NamedTuple):
-    """The events that ended at one device, sorted by their end time."""
+    """The computations and message transfers of one device, sorted by end time."""
 
     ends: list[int]
     rows: list[tuple[int, str, int]]  # (start, activity, source device)
@@ -118,7 +118,7 @@ def _rounds(run: Run) -> int:
 
 
 def _ended(run: Run, first: int, last: int) -> dict[int, _Ended]:
-    """Return each device's events that ended between *first* and *last* (in nanoseconds)."""
+    """Return the computations and transfers that ended in a time range (ns), keyed by device."""
     within = {
         name: (pc.field(name) > first) & (pc.field(name) <= last)
         for name in ('end_ns', 'delivered_ns')
@@ -163,7 +163,7 @@ def _by_device(device: Any, end: Any, rank: Any, *rest: Any) -> dict[int, _Ended
 
 
 def _value_ranges(values: NDArray[np.int64]) -> Iterable[tuple[int, int, int]]:
-    """Yield each distinct value of a sorted array with its start and end index."""
+    """Yield (value, start, end) for each run of equal values in a sorted array."""
     changes = np.flatnonzero(values[1:] != values[:-1]) + 1
     edges = [0, *changes.tolist(), len(values)] if len(values) else []
     for begin, end in pairwise(edges):
@@ -192,7 +192,7 @@ def _backwards(
 
 
 def _cause(ended: dict[int, _Ended], source: int, target: int, sent: int) -> int:
-    """Return whichever of a message's sender and receiver determined its start time.
+    """Return the endpoint of a message (sender or receiver) that was ready last.
 
     In a collective, both must be ready. The receiver was last if one of its events ended at that
     time and none of the sender's did.

@@ -60,7 +60,10 @@ def curve(run: Run) -> pd.DataFrame:
 
 
 def final(run: Run, metric: str) -> float:
-    """Return the final value of *metric* from the run's summary or, failing that, its curve."""
+    """Return the final value of a metric for a run.
+
+    The value is read from the summary, or from the learning curve if the summary lacks it.
+    """
     if run.summary.get(metric) is not None:
         return float(run.summary[metric])
     records = curve(run)
@@ -70,7 +73,10 @@ def final(run: Run, metric: str) -> float:
 
 @once
 def simulated_seconds(run: Run) -> float:
-    """Return the simulated duration of a run in seconds, or the time of its last record."""
+    """Return the simulated duration of a run in seconds.
+
+    If the summary lacks it, as in an unfinished run, the time of the last record is used.
+    """
     if run.summary.get('simulated_seconds') is not None:
         return float(run.summary['simulated_seconds'])
     ends = [run.table('spans', ['end_ns'])['end_ns'].max()]

@@ -29,7 +29,7 @@ class Intervals(NamedTuple):
 
     @classmethod
     def of(cls, owner: ArrayLike, start: ArrayLike, end: ArrayLike) -> Intervals:
-        """Build intervals from columns, dropping empty ones."""
+        """Create intervals from arrays of owners, starts and ends, dropping empty intervals."""
         columns = [np.asarray(column, dtype=np.int64) for column in (owner, start, end)]
         lasting = columns[2] > columns[1]
         return cls(*(column[lasting] for column in columns))
@@ -81,7 +81,7 @@ def accrued(
     amount: NDArray[np.float64],
     instants: NDArray[np.float64],
 ) -> NDArray[np.float64]:
-    """Return the cumulative sum, at each of *instants*, of amounts spread over time intervals.
+    """Return the total amount accumulated by each of the given times.
 
     Parameters
     ----------

@@ -30,7 +30,7 @@ by other messages, under both `fifo` and `fair` sharing; it includes jitter.
 
 _ROUNDING = 2  # ns; trace times are integers
 
-_BINS_PER_OCTAVE = 64  # bins per octave: values within 1.1 % are merged
+_BINS_PER_OCTAVE = 64  # durations within 1.1 % share a bin
 _BINS = 64 * _BINS_PER_OCTAVE
 
 
@@ -85,7 +85,7 @@ class Distribution:
         return float(self.sums.sum()) / self.size if self.size else float('nan')
 
     def quantile(self, share: float) -> float:
-        """Return the *share* quantile in seconds, where *share* is between 0 and 1."""
+        """Return a quantile of the durations in seconds. For example, 0.5 gives the median."""
         rank = share * self.size
         if not self.size:
             return float('nan')
@@ -95,12 +95,13 @@ class Distribution:
         return float(self.sums[at] / self.counts[at])
 
     def steps(self, most: int = 300) -> pd.DataFrame:
-        """Return the empirical CDF, downsampled to no more than *most* points.
+        """Return the empirical cumulative distribution function, downsampled for plotting.
 
         Returns
         -------
         DataFrame
-            Columns `seconds` (> 0) and `share` of all durations at or below it.
+            Up to *most* rows, with the columns `seconds` (> 0) and `share`, the fraction of all
+            durations at or below that value.
         """
         used = np.flatnonzero(self.counts)
         share = (self.zeros + self.counts.cumsum()[used]) / max(1, self.size)

@@ -42,6 +42,6 @@ def layer_norms(run: Run, moment: Moment) -> NDArray[np.float64]:
 
 
 def first_to_last(run: Run) -> float:
-    """Return the ratio of the first layer's gradient norm to the last layer's before training."""
+    """Return the ratio of the initial gradient norms of the first and last layers."""
     norms = layer_norms(run, 'first')
     return float(norms[0] / norms[-1]) if len(norms) > 1 and norms[-1] > 0 else float('nan')

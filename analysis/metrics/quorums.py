@@ -1,4 +1,4 @@
-"""Quorum membership statistics, and the errors that Byzantine ranks cause in a collective."""
+"""Compute quorum membership statistics and the errors that attacks cause in collectives."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Membership(NamedTuple):
 
     @property
     def of_byzantine(self) -> float:
-        """The fraction of honest nodes' quorums that include a given Byzantine sender, on average.
+        """The mean probability that a Byzantine sender is in an honest node's quorum.
 
         It is NaN if there is no Byzantine sender.
         """
@@ -45,7 +45,7 @@ class Membership(NamedTuple):
 
     @property
     def of_honest(self) -> float:
-        """The fraction of honest nodes' quorums that include a given honest peer, on average."""
+        """The mean probability that an honest sender is in another honest node's quorum."""
         byzantine = np.array(self.byzantine, bool)
         shares = self.shares.copy()
         np.fill_diagonal(shares, np.nan)
@@ -53,12 +53,14 @@ class Membership(NamedTuple):
 
 
 class Spread(NamedTuple):
-    """The relative error of each chunk at each rank in the first attacked round.
+    """The error that an attack on a collective causes in each vector chunk at each rank.
+
+    It is measured in the first attacked round.
 
     Attributes
     ----------
     devices : list of int
-    errors : array, shape (devices, pieces)
+    errors : array, shape (devices, chunks)
         Relative error, |value at the rank - true value| / |true value|.
     byzantine : list of bool
     """
@@ -92,7 +94,10 @@ def membership(run: Run) -> Membership | None:
 
 @once
 def lie_spread(run: Run) -> Spread | None:
-    """Return the error that Byzantine ranks caused per rank and chunk, or None if not recorded."""
+    """Return the error that Byzantine ranks caused in each vector chunk at each rank.
+
+    Returns None if the run did not record it.
+    """
     rows = run.table('metrics', ['step', 'device', 'metric', 'value'])
     names = rows['metric'].astype(str)
     rows = rows.assign(metric=names)[names.str.startswith(_PIECE)]
@@ -106,7 +111,7 @@ def lie_spread(run: Run) -> Spread | None:
 
 
 def _byzantine(run: Run) -> set[int]:
-    """Return the Byzantine nodes of all roles."""
+    """Return the ids of all Byzantine nodes in a run, regardless of their role."""
     by_role = run.summary.get('byzantine') or {}
     return {int(node) for nodes in by_role.values() for node in nodes}
 

@@ -83,7 +83,7 @@ def voting_byzantine(run: Run) -> int:
 
 
 def configured_f(run: Run) -> int | None:
-    """Return the aggregation rule's `f`, the number of Byzantine inputs it is set to tolerate.
+    """Return the number of Byzantine inputs, `f`, that the rule is configured to tolerate.
 
     Returns None if the rule has no such option.
     """
@@ -120,10 +120,11 @@ _SHARES: Final = {'relative': 'distance', 'promised': 'bound', 'share': 'length'
 
 
 def resilience(run: Run, key: str) -> float:
-    """Return the result *key* of a `resilience` run, or NaN if it is missing.
+    """Return one result of a `resilience` experiment by name, or NaN if it is missing.
 
-    In addition to the summary's keys, `relative`, `promised` and `share` give the distance, the
-    published bound and the aggregate's norm relative to |g|, and `degrees` gives the angle.
+    *key* is a key of the summary's `resilience` section, or a derived value. `relative`, `promised`
+    and `share` give the distance, the published bound and the aggregate's norm, each divided by the
+    norm of the true gradient. `degrees` gives the angle.
     """
     values: Any = run.summary.get('resilience') or {}
     if key == 'degrees':

@@ -16,7 +16,7 @@ _STRIDE = 2**32  # larger than any node count
 
 @once
 def routes(run: Run) -> pd.DataFrame:
-    """Return the routes that messages of a run took.
+    """Return the latency and bottleneck bandwidth of each route used in a run.
 
     Returns
     -------

@@ -29,7 +29,7 @@ def workers(run: Run) -> int:
 
 
 def samples_per_second(run: Run) -> float:
-    """Return the throughput in epochs per second.
+    """Return the throughput, measured in epochs (not samples) per simulated second.
 
     Throughput measures hardware efficiency alone, whereas time to target also depends on how much
     the algorithm learns from each sample.
@@ -39,7 +39,10 @@ def samples_per_second(run: Run) -> float:
 
 
 def simulated_model(run: Run) -> tuple[str, Mapping[str, Any]] | None:
-    """Return the name and options of `learning.simulate_as`; None if it is not set."""
+    """Return the name and options of the model whose costs a run simulates.
+
+    That model is set by `learning.simulate_as`. Returns None if the key is not set.
+    """
     learning = run.scenario.get('learning') or {}
     choice = learning.get('simulate_as') or learning.get('stands_for')
     if not isinstance(choice, Mapping):
@@ -50,7 +53,7 @@ def simulated_model(run: Run) -> tuple[str, Mapping[str, Any]] | None:
 
 @once
 def tokens_per_sample(run: Run) -> int:
-    """Return the sequence length of the model whose costs are simulated; 0 if it has none."""
+    """Return the number of tokens per sample, or 0 if the run has no sequence length."""
     if simulated := simulated_model(run):
         options = simulated[1]
         return int(options.get('seq_length') or options.get('sequence') or 0)

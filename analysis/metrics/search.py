@@ -15,7 +15,7 @@ FIGURES = ['best_seconds', 'trial_seconds']
 
 @once
 def search(run: Run) -> pd.DataFrame:
-    """Return the best and mean makespan over the course of a placement search.
+    """Return the makespans of the best and the trial placements as a search progresses.
 
     Returns
     -------

@@ -62,7 +62,7 @@ def link_use(run: Run) -> pd.DataFrame:
 
 
 def use_over_time(run: Run, of: str) -> pd.DataFrame:
-    """Return the utilization over time of a run's devices or links, as selected by *of*."""
+    """Return utilization over time. *of* is either 'devices' or 'links'."""
     return {'devices': device_use, 'links': link_use}[of](run)
 
 

@@ -193,7 +193,7 @@ class _Stage:
         )
 
     def _draw_cluster(self) -> None:
-        """Draw the static artists and create the animated ones."""
+        """Draw the links and switches, and create the artists that change between frames."""
         ax, nodes = self.ax, self.shown['nodes']
         links = self.places[np.array(self.shown['links'], int)]
         ax.add_collection(LineCollection(links, colors=RULE, linewidths=1.2, zorder=1))
@@ -299,7 +299,7 @@ def _numbers(places: np.ndarray, nodes: Iterable[int], radius: float) -> Patch:
 
 
 def _style_node(disc: Patch, ring: Wedge, span: Any, now: float) -> None:
-    """Color a node by its activity, and show the progress on its ring."""
+    """Color a node by its current activity, and draw that activity's progress as a ring."""
     colour = ACTIVITY_COLOURS[span.activity] if span else 'white'
     works = bool(span) and span.activity not in ('wait', 'down')
     disc.set(facecolor=(colour, 0.25) if works else colour, edgecolor=colour if span else MUTED)
@@ -322,7 +322,10 @@ def _frames(figure: Figure, stages: Sequence[_Stage], show: Iterable[float]) -> 
 
 
 def _save(frames: Sequence[Image.Image], out: Path) -> None:
-    """Save *frames* as a GIF with one shared palette that weights all colors equally."""
+    """Save the frames as a GIF with a single shared palette.
+
+    Every distinct color has the same weight in the palette, however few pixels use it.
+    """
     sampled = np.concatenate([np.asarray(frame.convert('RGBA')) for frame in frames[::_STRIDE]])
     colours = np.unique(sampled.view(np.uint32)).view(np.uint8).reshape(-1, 4)[:, :3]
     # pure white, added below, replaces near-whites

@@ -120,7 +120,7 @@ def scene(run: Run, until: int, name: str) -> dict[str, Any]:
 
 
 def on_their_way(shown: Mapping[str, Any]) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-    """Return the send, start and arrival times of a scene's messages in nanoseconds."""
+    """Return each message's send, transmission start and arrival times, in nanoseconds."""
     sent = np.cumsum(shown['messages']['sent'])
     started = sent + np.array(shown['messages']['queued'])
     return sent, started, started + np.array(shown['messages']['travel'])
@@ -149,7 +149,7 @@ def tempo(scenes: Sequence[Mapping[str, Any]]) -> tuple[np.ndarray, np.ndarray]:
 
 
 def _time_of_nth_event(run: Run, table: str, column: str, last: int, rows: int) -> int:
-    """Return the start time of the first event beyond the limit of *rows*, capped at *last*."""
+    """Return the time at which a table exceeds *rows* events, or *last* if that is earlier."""
     begins = run.table(table, [column], where=pc.field(column) < last)[column].to_numpy()
     return int(np.partition(begins, rows)[rows]) if len(begins) > rows else last
 
@@ -163,12 +163,16 @@ def _check(run: Run, nodes: pd.DataFrame) -> None:
     missing = [table for table in ('nodes', 'messages') if not run.rows(table)]
     if missing:
         raise RunFolderError(
-            f'{run.folder}: Cannot animate the run because it recorded no {listed(missing, "or")}.'
+            f'{run.folder}: Cannot animate the run because it recorded no '
+            f'{listed(missing, "or")}. Check the `record` section of the scenario.'
         )
 
 
 def _fit_positions(coordinates: np.ndarray) -> np.ndarray:
-    """Scale node coordinates to fill the drawing, stretching one axis by at most 1.6 times."""
+    """Scale node coordinates to fill the drawing area.
+
+    The aspect ratio is distorted by a factor of at most 1.6.
+    """
     low, high = coordinates.min(axis=0), coordinates.max(axis=0)
     wide = high - low > 1e-9
     scales = (np.array(SIZE) - 2 * _MARGIN) / np.where(wide, high - low, 1)
@@ -249,7 +253,10 @@ def _spans(run: Run, until: int) -> pd.DataFrame:
 
 
 def _columns(**columns: Iterable[Any]) -> dict[str, Any]:
-    """Convert columns to lists for JSON, encoding strings as indices into `names`."""
+    """Convert table columns to JSON-serializable lists.
+
+    String columns are dictionary-encoded, with their distinct values stored under `names`.
+    """
     result: dict[str, Any] = {'names': {}}
     for name, column in columns.items():
         values = pd.Series(column)
@@ -306,7 +313,7 @@ def _paths(run: Run, messages: pd.DataFrame) -> dict[str, list[int]]:
 
 
 def _figures(run: Run, until: int) -> dict[str, list[list[float]]]:
-    """Return the times and values of each global metric."""
+    """Return the time series of loss, accuracy and consensus distance for the status line."""
     records = curve(run)
     records = records[records['seconds'] * 1e9 <= until + 1]
     series = {}

@@ -26,7 +26,7 @@ _FORMATS: Final[tuple[Format, ...]] = ('html', 'md', 'tex', 'pdf')
 
 
 def format_of(out: Path | None) -> Format:
-    """Return the format that a file's suffix selects; HTML by default."""
+    """Infer the report format from a file's suffix, defaulting to HTML."""
     return next((form for form in _FORMATS if out and out.suffix == f'.{form}'), 'html')
 
 
@@ -93,7 +93,7 @@ def _save(loaded: Loaded, out: Path, form: Format, state: str, before: str) -> N
         if not study.groups:
             raise RunFolderError(
                 'There are no runs to report on, because every run failed before its first '
-                'evaluation.'
+                "evaluation. See `error` in each run's manifest.json for the cause."
             )
         try:
             return save(content(study), out, form, state=state, before=before)
@@ -116,7 +116,7 @@ def code_digest() -> str:
 
 
 def _state(folders: Sequence[Path], out: Path) -> str:
-    """Return a hash of a report's inputs: the manifests of its runs, and the code."""
+    """Return a hash of the run manifests and the analysis code, to detect outdated reports."""
     digest = hashlib.sha256(code_digest().encode())
     for manifest in sorted(file for folder in folders for file in folder.rglob('manifest.json')):
         name = os.path.relpath(manifest, out.parent)

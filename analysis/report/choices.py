@@ -17,9 +17,10 @@ _COMPRESSION: Final = ('compression', 'compression_down')
 
 
 def effective_differences(groups: Sequence[Group]) -> dict[str, list[str]]:
-    """Return every setting whose resolved value differs between *groups*, with all its options.
+    """Return the settings that differ between *groups* after defaults are filled in.
 
-    If the training algorithms differ, each of their options has its own entry.
+    Components are shown with all their options. If the training algorithms differ, each of their
+    options has its own entry.
     """
     settings: dict[str, list[str]] = {}
     for path, values in differences([group.scenario for group in groups]).items():
@@ -52,7 +53,7 @@ def choices(groups: Sequence[Group]) -> dict[str, list[str]]:
 
 
 def differing_defaults(groups: Sequence[Group]) -> dict[str, list[str]]:
-    """Return the compression settings that differ between the groups' training algorithms.
+    """Return the compression settings if they differ between the compared training algorithms.
 
     Some algorithms compress by default, which can explain most of a difference in time although the
     scenario never mentions it.
@@ -106,7 +107,10 @@ def _component(path: str, scenario: Mapping[str, Any]) -> str:
 
 
 def _adversary_keys(path: str, groups: Sequence[Group]) -> Iterator[str]:
-    """Yield the `attack`, `count` and `fraction` keys that summarize how adversaries differ."""
+    """Yield the keys that a table shows when entire `adversary` sections differ.
+
+    These are each role's `attack`, and its `count` and `fraction` if they differ.
+    """
     first, *below = path.split('.')
     if first != ADVERSARY or len(below) > 1:
         return

@@ -49,8 +49,9 @@ SOURCES: Final = {
     'global_test': 'Personal models are tested on the global test set.',
 }
 DEFINITIONS: Final = (
-    'Participation is the fraction of clients with an update in the model. Wasted work is the '
-    'fraction of training samples in updates that were late, lost or unfinished at the end.'
+    'Participation is the fraction of clients that contributed at least one update to the '
+    'model. Wasted work is the fraction of training samples in updates that were late, lost '
+    'or unfinished at the end.'
 )
 
 
@@ -80,7 +81,7 @@ def _table(title: str, groups: Sequence[Group], wanted: Columns, note: str) -> T
 
 
 def client_figures(study: Study) -> Iterator[Figure]:
-    """Yield the per-client figures for which the federated runs recorded data."""
+    """Yield the per-client figures of federated runs, skipping figures that have no data."""
     federated = _having(study.examples, 'clients')
     pooled = f'All seeds are pooled. {study.under_which}'.strip()
     private = _having(_having(study.design.groups, 'epsilon'), 'test_accuracy')

@@ -1,4 +1,4 @@
-"""Summary sentences for reports that compare results with a baseline variant or condition."""
+"""Generate the report sentences that compare results with a baseline."""
 
 from __future__ import annotations
 
@@ -70,9 +70,10 @@ def against_baseline(study: Study) -> list[Markup]:
 
 
 def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Evidence]) -> str:
-    """Describe a variant that diverged, has censored runs, or has no ratio to the baseline.
+    """Describe a variant whose result cannot be expressed as a ratio to the baseline.
 
-    Return '' for any other variant.
+    This happens if runs diverged or missed the target, or if a mean is zero. Returns '' for any
+    other variant.
     """
     yardstick, pooled = study.yardstick, study.design.pooled(variant)
     if yardstick.diverged(pooled):
@@ -120,7 +121,7 @@ def _across_conditions(study: Study, tests: Sequence[Evidence]) -> str:
 
 
 def _range(study: Study, tests: Sequence[Evidence]) -> str:
-    """Describe the smallest and largest of several differences, and how many are significant."""
+    """Describe the range of a variant's differences from the baseline, and their significance."""
     contrasts = [test.contrast for test in tests]
     if all(contrast.equal for contrast in contrasts):
         return 'no difference'
@@ -140,7 +141,7 @@ def _range(study: Study, tests: Sequence[Evidence]) -> str:
 
 
 def _censored_range(study: Study, tests: Sequence[Evidence]) -> str:
-    """Describe several differences of which some are infinite or undefined."""
+    """Describe a variant's differences from the baseline when some are infinite or undefined."""
     by_outcome: dict[str, list[Evidence]] = {}
     for test in tests:
         if not test.contrast.finite:
@@ -174,7 +175,7 @@ def _outcome(study: Study, test: Evidence) -> str:
 
 
 def against_reference(study: Study) -> list[Markup]:
-    """Describe how each variant's result changes from the baseline to the extreme conditions."""
+    """Compare each variant's results at the ends of a sweep with its baseline condition."""
     design, yardstick = study.design, study.yardstick
     if (reference := design.reference) is None:
         return []
@@ -195,7 +196,7 @@ def against_reference(study: Study) -> list[Markup]:
 
 
 def _values_like(study: Study, tests: Tests, end: int, reference: int) -> str:
-    """Return a label for the consecutive swept values that give the same result as *end*."""
+    """Return a label for the range of swept values that share the result of condition *end*."""
     changes = _changes(study, tests, end, reference)
     places = range(end, reference, -1 if end else 1)
     matching = [
@@ -206,7 +207,11 @@ def _values_like(study: Study, tests: Tests, end: int, reference: int) -> str:
 
 
 def _changes(study: Study, tests: Tests, place: int, reference: int) -> list[Markup]:
-    """Describe each variant's change between the conditions *reference* and *place*, best first."""
+    """Describe how each variant's result under one condition differs from the baseline.
+
+    *place* and *reference* are the indices of that condition and of the baseline condition. The
+    variants are ordered from best to worst.
+    """
     names = study.design.variants
     variants = [variant for variant in range(len(names)) if (variant, place) in tests]
     variants.sort(key=lambda variant: study.yardstick.key(tests[variant, place].contrast.value))
@@ -241,7 +246,7 @@ def _change(study: Study, test: Evidence, variant: int, places: tuple[int, int])
 
 
 def _robustness(study: Study, reference: int, end: int) -> Markup:
-    """Describe how far the swept parameter can change before each variant loses accuracy."""
+    """Describe the range of the sweep over which each variant retains 90 % of its accuracy."""
     design = study.design
     direction = -1 if reference else 1
     places = range(reference + direction, end + direction, direction)
@@ -265,11 +270,11 @@ def _robustness(study: Study, reference: int, end: int) -> Markup:
 def _limit(
     study: Study, variant: int, reference: int, places: range, alpha: float
 ) -> tuple[int, str]:
-    """Count the consecutive conditions in *places* under which a variant retains its accuracy.
+    """Count the consecutive conditions under which a variant retains 90 % of its accuracy.
 
-    Returns the count and the label of the last such condition. This is a fixed-sequence test:
-    conditions are tested in order until the first failure, so no correction for multiple
-    comparisons is needed.
+    Returns the count and the label of the last such condition. This is a fixed-sequence test: the
+    conditions in *places* are tested in order until the first failure, so no correction for
+    multiple comparisons is needed.
     """
     design, yardstick = study.design, study.yardstick
     start = design.cells[variant, reference]

@@ -32,9 +32,11 @@ def with_costs(table: Table, design: Design) -> Table:
         seconds = _mean_cell([*map(FIGURES['time_per_round'], runs)], 'seconds')
         traffic = _mean_cell([*map(_bytes_per_round, runs)], 'bytes')
         rows.append(row._replace(cells=[*row.cells, seconds, traffic]))
-    note = 'Time and bytes are simulated, and averaged over all runs of a row.'
+    note = 'Time and bytes are simulated, and averaged over all runs in each row.'
     if any(group.first.plugins for group in design.groups):
-        note += ' A plug-in rule takes time only if it declares its FLOP count.'
+        note += (
+            ' The compute time of a plug-in rule is included only if it declares its FLOP count.'
+        )
     head = [*table.head, 'time per round', 'bytes per round']
     return table._replace(head=head, rows=rows, note=f'{table.note} {note}'.strip())
 
@@ -96,7 +98,7 @@ def _with_backdoor(study: Study) -> list[Group]:
 
 
 def detection_table(study: Study) -> list[Table]:
-    """Return a table of how precisely and completely each rule rejected Byzantine updates."""
+    """Return a table of each rule's precision and recall in detecting Byzantine updates."""
     metrics = {'precision': 'detection_precision', 'recall': 'detection_recall'}
     note = (
         'Precision is the fraction of rejected updates that were Byzantine. Recall is the fraction '

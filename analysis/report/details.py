@@ -95,7 +95,7 @@ class Detail(NamedTuple):
     each : callable, optional
         Returns the size of a group's own panel. By default, all groups share one panel.
     legend : mapping, optional
-        Activities and their names; by default the variants.
+        A mapping from activity to label. By default, the legend lists the variants.
     """
 
     section: str
@@ -113,7 +113,7 @@ def _measured(metric: str) -> Callable[[Group], bool]:
 
 
 def _has_axis(x: Axis, g: Group) -> bool:
-    """Return whether the group's first run has a positive value on the x axis named *x*."""
+    """Return whether a group recorded positive values to plot on the given x axis."""
     return _measured(x)(g) and bool(curve(g.first)[x].max() > 0)
 
 
@@ -146,7 +146,7 @@ def _gantt(ax: Axes, g: Group) -> Axes:
 
 
 def _timeline_end(g: Group) -> float:
-    """Return the time in seconds at which the third round ends, or the end of a shorter run."""
+    """Return the end time of the Gantt chart in seconds, which covers at most three rounds."""
     ends = round_ends(g.first)
     return (float(ends.iloc[2]) if len(ends) > 3 else simulated_seconds(g.first)) or 1.0
 
@@ -190,7 +190,8 @@ DETAILS: Final = (
     ),
     Detail(
         'Learning', 'quorums', 'Quorums',
-        'How often each sender (column) was in the quorum of a node (row); * is Byzantine.',
+        'How often each sender (column) was in the quorum of a node (row); '
+        '* marks Byzantine nodes.',
         _recorded('quorums'),
         _quorums,
         lambda g: cells_size(membership(g.first).shares),  # type: ignore[union-attr]
@@ -224,7 +225,8 @@ DETAILS: Final = (
         lambda ax, g: step_diagram(ax, g.first), lambda g: (HALF[0], 80.0 + 20 * ranks(g.first)),
     ),
     Detail(
-        'Time', 'gantt', 'Timeline', 'Thin lines are messages. Vertical lines end a round.',
+        'Time', 'gantt', 'Timeline',
+        'Thin lines are messages. Vertical lines mark the end of a round.',
         lambda g: 'collective' not in g.first.summary and _busy(g),
         _gantt, lambda g: (HALF[0], 66.0 + 15 * max(6, len(lanes(g.first)))), ACTIVITIES,
     ),
@@ -335,7 +337,7 @@ def _figure(study: Study, detail: Detail, groups: Sequence[Group]) -> Figure:
 
 
 def _seed_caption(caption: str, groups: Sequence[Group]) -> str:
-    """Return *caption* if any group has several seeds, otherwise ''."""
+    """Return a caption about variation over seeds, or '' if every group has only one seed."""
     return caption if any(len(g.runs) > 1 for g in groups) else ''
 
 
@@ -379,14 +381,14 @@ def _heat_map_figure(study: Study) -> Figure:
 
 
 def _main_curve(yardstick: Criterion) -> str:
-    """Return the learning curve that illustrates the primary metric, or '' if there is none."""
+    """Return the name of the curve to plot for the primary metric, or '' if there is none."""
     if yardstick.target is not None and yardstick.by.endswith('_to_target'):
         return yardstick.target.figure
     return CURVES.get(yardstick.by, '')
 
 
 def _axes(by: str) -> list[Axis]:
-    """Return the x axes for learning curves, the most relevant to the metric *by* first."""
+    """Return the available x axes (time, rounds, bytes), starting with the metric's own unit."""
     first = {'bytes_to_target': 'bytes', 'rounds_to_target': 'rounds'}.get(by, 'seconds')
     return sorted(AXES, key=lambda x: x != first)
 

@@ -144,9 +144,9 @@ def _table(pdf: FPDF, table: Table) -> None:
 
 
 def _column_width(pdf: FPDF, column: Sequence[str]) -> float:
-    """Return the column width at which each cell fits on one line.
+    """Return the width that a table column needs to fit each cell on one line.
 
-    The heading may wrap between words.
+    The heading may wrap between words. The width is capped at `MAX_COLUMN_WIDTH` plus padding.
     """
     heading, *cells = column
     widest = max(map(pdf.get_string_width, ['–', *heading.split(), *cells]))
@@ -154,7 +154,10 @@ def _column_width(pdf: FPDF, column: Sequence[str]) -> float:
 
 
 def _column_blocks(widths: Sequence[float], available: float) -> list[list[int]]:
-    """Split the columns into blocks that fit the page and each start with column 0."""
+    """Split a table's columns into blocks that fit the page width.
+
+    Every block repeats the first column.
+    """
     blocks = [[0]]
     for column in range(1, len(widths)):
         if sum(widths[index] for index in (*blocks[-1], column)) > available:

@@ -113,7 +113,7 @@ class Pictures:
 
 
 def sample(index: int) -> Markup:
-    """Return the SVG legend symbol for the variant with the given *index*."""
+    """Return a variant's legend symbol (its line style and marker) as SVG."""
     colour, dash, marker = look(index)
     pattern = ' '.join(str(2 * part) for part in dash[1]) if isinstance(dash, tuple) else ''
     text = (
@@ -130,7 +130,7 @@ def swatch(activity: str) -> Markup:
 
 
 def patch(color: str) -> Markup:
-    """Return a legend patch in one of the report's colors."""
+    """Return a colored rectangle for a legend as SVG."""
     text = (
         '<svg class="sample" viewBox="0 0 16 12" aria-hidden="true">'
         '<rect width="16" height="12" rx="2" style="fill:var({})"/></svg>'

@@ -1,4 +1,4 @@
-"""Format analytical formulas with numeric values substituted for their symbols."""
+"""Substitute numeric values into the formulas shown in a report."""
 
 from __future__ import annotations
 

@@ -66,7 +66,10 @@ def _worst_nodes(study: Study) -> list[Markup]:
 
 
 def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
-    """Describe the best variant under a single condition, and any that failed in some seeds."""
+    """Describe which variant is best in a study that has only one condition.
+
+    Variants that diverged or missed the target in some seeds are mentioned too.
+    """
     yardstick = study.yardstick
     verdict = evaluate(yardstick, groups)
     if not any(map(yardstick.arrived, verdict.order)):
@@ -146,7 +149,10 @@ def _untested(seeds: int) -> str:
 
 
 def _more_seeds(undecided: Sequence[Verdict]) -> str:
-    """Return a sentence on how many seeds would determine a winner, or '' if no number would."""
+    """Return a sentence that estimates how many seeds are needed to determine a winner.
+
+    Returns '' if more seeds would not help, or if no test was run.
+    """
     candidates = [
         verdict
         for verdict in undecided
@@ -162,14 +168,14 @@ def _more_seeds(undecided: Sequence[Verdict]) -> str:
 
 
 def _with_value(yardstick: Criterion, group: Group) -> Markup:
-    """Format a variant's name, followed by its mean if that is finite."""
+    """Format a variant as `name (mean)`, omitting the mean if it is not finite."""
     if not np.isfinite(yardstick.mean(group)):
         return bold(group)
     return say('{} ({})', bold(group), yardstick.format_mean(group))
 
 
 def _success_counts(yardstick: Criterion, censored: Sequence[Group]) -> list[Markup]:
-    """Describe in how many seeds each variant reached the target or converged."""
+    """Describe how many seeds of each variant reached the target or converged."""
     verb = 'reached the target' if yardstick.by.endswith('_to_target') else 'converged'
     by_count: dict[str, list[Markup]] = {}
     for group in censored:
@@ -224,7 +230,7 @@ def _trend(study: Study) -> Markup:
 
 
 def _contests(study: Study) -> list[Verdict]:
-    """Return the rankings for the conditions in which at least two variants have results."""
+    """Return the variant rankings, skipping conditions with fewer than two variants."""
     return [verdict for verdict in verdicts(study.yardstick, study.design) if verdict.tests]
 
 
@@ -246,7 +252,7 @@ def _best_value(study: Study) -> list[Markup]:
 
 
 def _range(design: Design, lead: Lead, phrase: Callable[[str], str] = str) -> str:
-    """Format the range of swept values in which a variant wins, in the scenario's units."""
+    """Format the part of a sweep in which a variant wins, such as `up to 1 Gb/s`."""
     labels = {condition.value: condition.label for condition in design.conditions}
     start, end = labels[lead.start], labels[lead.end]
     if start == end:
@@ -296,7 +302,10 @@ def _best_means(study: Study) -> Markup:
 
 
 def _best_mean(yardstick: Criterion, groups: Sequence[Group]) -> Group | None:
-    """Return the group with the best finite mean, or None if it is tied or has no rival."""
+    """Return the group with the best mean, or None if no group is ahead.
+
+    The result is None for a tie, a non-finite mean, or fewer than two groups with results.
+    """
     ranked = yardstick.ranked(groups)
     if len(ranked) < 2 or not np.isfinite(yardstick.mean(ranked[0])):
         return None
@@ -305,7 +314,7 @@ def _best_mean(yardstick: Criterion, groups: Sequence[Group]) -> Group | None:
 
 
 def _describe_conditions(design: Design, conditions: Sequence[int]) -> str:
-    """Return a phrase for some conditions, such as `in 3 of 8 conditions`."""
+    """Format a subset of the conditions as a phrase, such as `in 3 of 8 conditions`."""
     if len(conditions) == 1:
         return design.where(conditions[0])
     if len(conditions) < len(design.conditions):
@@ -323,7 +332,10 @@ def _all_equal(study: Study) -> bool:
 
 
 def _by_condition(study: Study) -> list[Markup]:
-    """Describe the best variant under each condition, or the best condition of a single variant."""
+    """Describe which variant is best under each non-numeric condition.
+
+    If there is only one variant, its best condition is described instead.
+    """
     design, yardstick = study.design, study.yardstick
     if len(design.variants) == 1:
         if reason := yardstick.unlike(study.groups):

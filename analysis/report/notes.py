@@ -33,14 +33,18 @@ def notes(study: Study) -> list[Markup]:
 
 
 def proxy_notice(study: Study) -> Markup:
-    """Return a notice for runs that simulate only the costs of a large model, or '' if none do."""
+    """Return a notice that the runs simulate a large model's costs without training it.
+
+    Returns '' if no run sets `learning.simulate_as`.
+    """
     groups = [group for group in study.groups if simulated_model(group.first)]
     if not groups:
         return Markup('')
     if all('model' not in group.scenario['learning'] for group in groups):
         return say(
-            'The runs are timing-only: compute time, traffic and memory are simulated for {}. '
-            'Convergence is not, so a higher throughput need not reach a loss sooner.',
+            'The runs are timing-only: compute time, traffic and memory are simulated for '
+            '{}. Convergence is not simulated, so higher throughput does not imply a shorter '
+            'time to a target loss.',
             shortlist([*dict.fromkeys(map(_simulated_model, groups))], MAX_ITEMS),
         )
     groups = [group for group in groups if 'model' in group.scenario['learning']]
@@ -68,12 +72,14 @@ def _simulated_model(group: Group) -> str:
     profile = manifest.get('simulate_as') or manifest.get('stands_for') or {}
     size = profile.get('parameters') or options.get('parameters')
     if name == 'size':
-        return f'a model with {_parameters(size)}' if size else 'a model with another FLOP count'
+        return (
+            f'a model with {_parameters(size)}' if size else 'a model with a different FLOP count'
+        )
     return f'{name} with {_parameters(size)}' if size else name
 
 
 def _parameters(size: Any) -> str:
-    """Format a parameter count, which may be a number or a string from the scenario."""
+    """Format a model size as text, such as `1.3 billion parameters`."""
     if isinstance(size, str):
         return f'{size} parameters'
     for unit, name in ((1e12, 'trillion'), (1e9, 'billion'), (1e6, 'million')):
@@ -182,9 +188,9 @@ def _unequal_samples(study: Study) -> Markup | None:
 
 
 def _cases(study: Study) -> list[list[Group]]:
-    """Return the sets of groups that are compared with one another.
+    """Return the groups that the report compares directly, as one list per condition.
 
-    Conditions are compared too if one of them is the baseline or there is only one variant.
+    All groups form a single list if there is a baseline condition or only one variant.
     """
     design = study.design
     if design.reference is not None or len(design.variants) == 1:

@@ -172,7 +172,7 @@ def render(report: Content, form: str, out: Path, **more: Any) -> str:
 
 
 def _command(runs: Sequence[Run], scenario: str, here: Path) -> str:
-    """Return the command that reproduces a run, including every plug-in that *runs* used."""
+    """Return the command that reproduces a run, with the plug-ins that it needs."""
     used = {source: names for run in runs for source, names in run.plugins.items()}
     files = [Path(os.path.relpath(file, here)).as_posix() for file in used if file.endswith('.py')]
     if IN_MEMORY in used:

@@ -21,13 +21,19 @@ __all__ = ['plan_figures']
 
 _FIGURES = (
     ('step', 'Step time', 'Exposed time, averaged over pipeline stages.', step_bars, STEP_PARTS),
-    ('memory', 'GPU memory', 'The fullest GPU. Tick: its capacity.', memory_bars, MEMORY_PARTS),
-    ('seconds', 'Goodput', 'Where the time of the run went.', run_bars, RUN_PARTS),
+    (
+        'memory',
+        'GPU memory',
+        'GPU with the highest peak memory. The tick marks its capacity.',
+        memory_bars,
+        MEMORY_PARTS,
+    ),
+    ('seconds', 'Goodput', 'Breakdown of the total simulated time.', run_bars, RUN_PARTS),
 )
 
 
 def plan_figures(study: Study) -> Iterator[Figure]:
-    """Yield figures that break down step time, GPU memory and goodput, where they were recorded."""
+    """Yield the breakdowns of step time, GPU memory and goodput that the runs recorded."""
     for key, title, caption, draw, parts in _FIGURES:
         groups = [group for group in study.examples if mean_parts(group, key)]
         if not groups:

@@ -54,7 +54,7 @@ class Study:
 
     @property
     def unfinished(self) -> list[Group]:
-        """Groups that have no finished run."""
+        """The groups in which no run finished."""
         return [g for g in self.groups if not g.first.finished]
 
     @cached_property
@@ -72,7 +72,10 @@ class Study:
 
     @cached_property
     def unlike(self) -> str:
-        """The reason why the requested metric is not comparable across variants, or '' if it is."""
+        """An explanation of why the variants cannot be compared on the requested metric.
+
+        It is '' if they can be compared.
+        """
         named, design = self._instead_of_target or self._named_measure, self.design
         cases = [design.under(place) for place in range(len(design.conditions))]
         if design.reference is not None:
@@ -82,7 +85,10 @@ class Study:
 
     @property
     def missed(self) -> str:
-        """The reason why final values are compared instead of time to target, or '' if none."""
+        """A sentence that explains why the report compares final values instead of time to target.
+
+        It is '' if the report uses the requested metric.
+        """
         if self._instead_of_target is None:
             return ''
         if self._equal_targets:
@@ -117,7 +123,7 @@ class Study:
 
     @cached_property
     def worst_case(self) -> WorstCase | None:
-        """The study with its runs pooled over attacks, for worst-case benchmarks.
+        """A view of the study that scores each variant by its worst attack.
 
         It is None unless the study compares worst-case accuracy across several conditions.
         """
@@ -163,7 +169,10 @@ class Study:
 
     @property
     def under_which(self) -> str:
-        """A caption that names the condition in the detail figures, or '' if there is only one."""
+        """A caption that states which condition the detail figures show.
+
+        It is '' if the study has only one condition.
+        """
         where = self.design.where(self._middle)
         return where and f'{where[0].upper()}{where[1:]}.'
 

@@ -90,12 +90,15 @@ class Cell(NamedTuple):
 
     @property
     def suffix(self) -> str:
-        """The detail in parentheses, to follow the text; '' if there is none."""
+        """The cell's `detail` in parentheses, or '' if it has none."""
         return f' ({self.detail})' if self.detail else ''
 
 
 class Row(NamedTuple):
-    """A table row with a name, cells, and the index of the variant whose color it uses, if any."""
+    """A table row with a name and a list of cells.
+
+    `variant` is the index of the variant that determines the row's color, or None.
+    """
 
     variant: int | None
     name: str
@@ -223,7 +226,7 @@ def crossings(study: Study) -> list[Table]:
 def _without_crossing(
     yardstick: Criterion, names: tuple[str, str], tests: Sequence[Evidence]
 ) -> str:
-    """Describe a pair of variants whose order does not change along the axis."""
+    """Describe which of two variants is ahead when they have no crossover point in a sweep."""
     if decided := [test for test in tests if test.significant]:
         where = f'at {len(decided)} of {len(tests)} values'
         leader = names[yardstick.is_worse(decided[0])]
@@ -290,7 +293,7 @@ def _deviation(ratio: float) -> str:
 
 
 def rules(study: Study) -> list[Table]:
-    """Return a table of each aggregation rule's tolerance and whether its guarantee applied."""
+    """Return a table of each aggregation rule's Byzantine tolerance and variance bound."""
     rows: dict[str, Row] = {}
     labels: dict[str, list[str]] = {}
     for g in study.design.groups:
@@ -327,7 +330,10 @@ def rules(study: Study) -> list[Table]:
 
 
 def frame(table: Table) -> pd.DataFrame:
-    """Return a table as a DataFrame, with the mean, deviation and seed count of each metric."""
+    """Convert a report table to a DataFrame for CSV export.
+
+    Each metric has columns for its mean, standard deviation and number of seeds.
+    """
     rows = []
     for row in table.rows:
         values: dict[str, Any] = {table.first: row.name}
@@ -345,7 +351,7 @@ def frame(table: Table) -> pd.DataFrame:
 
 
 def _ranked_column(yardstick: Criterion, groups: Sequence[Group], verdict: Verdict) -> Column:
-    """Return a column of the primary metric with the winner marked."""
+    """Return the table cells of the primary metric, with the winning variant highlighted."""
     cells = zip(groups, metric_cells(yardstick, groups), strict=True)
     return {group.index: cell._replace(best=verdict.winner is group) for group, cell in cells}
 
@@ -364,7 +370,10 @@ def metric_cells(yardstick: Criterion, groups: Sequence[Group]) -> list[Cell]:
 
 
 def _cells(samples: Sequence[Sequence[float]], kind: Kind) -> list[Cell]:
-    """Format each sample as a cell with its mean and standard deviation, in a common unit."""
+    """Format each list of values as a `mean ± standard deviation` cell.
+
+    Durations share one unit.
+    """
     estimates = [estimate(sample) for sample in samples]
     unit = column_unit([value.mean for value in estimates], kind)
     return [
@@ -422,7 +431,7 @@ def _context_columns(study: Study) -> dict[str, Column]:
 
 
 def _shown_conditions(count: int) -> list[int]:
-    """Return evenly spaced indices of the conditions to show in the first table."""
+    """Select the evenly spaced conditions that appear as columns in the main results table."""
     places = np.linspace(0, count - 1, min(count, MAX_CONDITIONS)).round().astype(int)
     return [int(place) for place in np.unique(places)]
 

@@ -63,7 +63,7 @@ def series(parts: Sequence[Markup | str], word: str = 'and') -> Markup:
 
 
 def shortlist(parts: Sequence[Markup | str], limit: int = MAX_NAMES) -> Markup:
-    """Join the first *limit* items of *parts*, and summarize the rest as in "3 others".
+    """Join items into a list for a sentence, abbreviating long lists with "and 3 others".
 
     Examples
     --------
@@ -108,10 +108,10 @@ def by_how_much(contrast: Contrast) -> str:
 
 
 def support(test: Evidence, *, interval: bool = True) -> str:
-    """Format a test's statistics in parentheses, or return '' if the results are deterministic.
+    """Format the statistics of a significance test as a parenthetical remark.
 
-    Pass ``interval=False`` if the test was corrected for multiple comparisons, because its
-    uncorrected interval could then contradict the sentence.
+    Returns '' if the results are deterministic. Pass ``interval=False`` if the test was corrected
+    for multiple comparisons, because its uncorrected interval could then contradict the sentence.
     """
     if test.censored and interval:
         p_value = 'p < 0.001' if test.p_value < 0.001 else f'p = {test.p_value:.2g}'

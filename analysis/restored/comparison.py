@@ -1,4 +1,4 @@
-"""Backward-compatible metric names and result types for `compare()` from release 5acbe13."""
+"""Metric names and result types that `compare()` keeps for compatibility with version 0.1.0."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ HIGHER_IS_BETTER = ('final_accuracy', 'area')
 
 
 class Probability(float):
-    """A probability of improvement, with the attributes of release 5acbe13's `Comparison`.
+    """The probability that one variant outperforms another, as a float with extra attributes.
 
-    `tells_apart` is whether the paired difference between the two variants is significant.
+    The attributes are those of `Comparison` in version 0.1.0 (commit 5acbe13). `tells_apart` is
+    whether the paired difference between the two variants is significant.
     """
 
     neutral = 0.5

@@ -36,7 +36,7 @@ _AXIS_KINDS: dict[str, Kind] = {'seconds': 'seconds', 'rounds': 'number', 'bytes
 
 
 def against(ax: Axes, series: Sequence[Series], *, y: str = 'seconds', legend: bool = True) -> Axes:
-    """Plot the time per collective call, or its bus bandwidth, against the varied key."""
+    """Plot a collective's time per call or bus bandwidth against the swept parameter."""
     metric, kind, label = _CALL_METRICS[y]
     plotted: list[float] = []
     for line in series:
@@ -97,7 +97,10 @@ def node_traffic(ax: Axes, g: Group, *, most: float | None = None) -> Axes:
 
 
 def link_traffic(ax: Axes, g: Group, *, most: int = 10) -> Axes:
-    """Plot the bytes carried by the busiest links of the first run, up to *most* links."""
+    """Plot the bytes carried by the busiest links in a group's first run.
+
+    *most* is the maximum number of links to show.
+    """
     links = by_link(g.first).head(most)
     ax.barh(range(len(links)), links['bytes'], 0.68, color=look(g.index)[0])
     name_rows(ax, list(links['name']))

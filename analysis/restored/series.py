@@ -63,7 +63,10 @@ def arrange(groups: Sequence[Group]) -> tuple[Series, ...]:
 
 
 def _number(value: Any) -> tuple[float, Kind] | None:
-    """Parse a number or quantity into its SI value and kind, or return None if it is neither."""
+    """Parse a setting such as `1 MB` into its value in SI units and its kind of unit.
+
+    Returns None if the setting is neither a number nor a quantity.
+    """
     if isinstance(value, int | float) and not isinstance(value, bool):
         return float(value), 'number'
     for unit, kind in _UNITS:

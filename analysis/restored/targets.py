@@ -74,13 +74,17 @@ def best(run: Run, metric: str) -> float:
 
 
 def levels(groups: Sequence[Group], most: int = 5) -> list[float]:
-    """Return the highest accuracy thresholds that at least one variant reached in every run."""
+    """Return round accuracy thresholds that are suitable as targets.
+
+    The result holds up to *most* of the highest thresholds that some variant reached in all its
+    runs.
+    """
     reached = [min(best(run, 'test_accuracy') for run in group.runs) for group in groups]
     return [level for level in _LEVELS if any(top >= level for top in reached)][-most:]
 
 
 def choose_target(groups: Sequence[Group]) -> Target | None:
-    """Return the scenario's target, or choose a target that the best variants always reached.
+    """Return the scenario's target, or derive one from the learning curves if it has none.
 
     The chosen accuracy is the largest multiple of 0.05 that every run exceeded by 0.02, ignoring
     variants more than 0.1 behind the best. The chosen perplexity or loss is the lowest that every

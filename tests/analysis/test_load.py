@@ -169,9 +169,16 @@ def test_a_folder_that_is_not_there_is_passed_over(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ('key', 'value'), [('seed', None), ('seed', '7'), ('id', 3), ('vary', []), ('scenario', None)]
+    ('key', 'value', 'expected'),
+    [
+        ('seed', None, 'an integer'),
+        ('seed', '7', 'an integer'),
+        ('id', 3, 'a string'),
+        ('vary', [], 'a mapping or null'),
+        ('scenario', None, 'a string'),
+    ],
 )
-def test_a_manifest_of_something_else_is_skipped_by_name(make, tmp_path, key, value):
+def test_a_manifest_of_something_else_is_skipped_by_name(make, tmp_path, key, value, expected):
     make(tmp_path / 'good', manifest={'vary': None})
     make(tmp_path / 'odd', manifest={key: value})
 
@@ -180,7 +187,7 @@ def test_a_manifest_of_something_else_is_skipped_by_name(make, tmp_path, key, va
     assert [run.folder.name for run in found.runs] == ['good']
     [skipped] = found.skipped
     assert skipped.folder.name == 'odd'
-    assert f'is damaged. `{key}` has the wrong type, found {value!r}.' in skipped.reason
+    assert f'is damaged. `{key}` must be {expected}, found {value!r}.' in skipped.reason
 
 
 def test_frames_carry_units_and_categories(healthy):

@@ -16,7 +16,7 @@
   const size = (bytes) => written(bytes, 'bytes');
   const words = (name) => name.replaceAll('_', ' ');
   const sum = (values) => values.reduce((total, value) => total + value, 0);
-  const last = (times, now) => { // index of the last time that has passed, or -1
+  const last = (times, now) => { // index of the last time <= now, or -1
     let [low, high] = [0, times.length];
     while (low < high) {
       const middle = (low + high) >> 1;
@@ -25,7 +25,7 @@
     return low - 1;
   };
 
-  const latest = (known, now) => known[last(known.map(([instant]) => instant), now)]?.[1];
+  const latest = (series, now) => series[last(series.map(([instant]) => instant), now)]?.[1];
 
   const { scenes, instants, shares } = JSON.parse(document.getElementById('scenes').textContent);
   const until = Math.max(...scenes.map((scene) => scene.until));
@@ -62,7 +62,7 @@
     });
   }
 
-  // Draws one cluster at any point in time.
+  // A panel that draws the state of one cluster at a given time.
   class Stage {
     constructor(figure, scene) {
       Object.assign(this, scene);
@@ -70,15 +70,15 @@
       this.svg = figure.querySelector('svg');
       this.messages = messagesOf(scene);
       this.spans = spansOf(scene);
-      this.own = this.nodes.role.map(() => []);
-      for (const span of this.spans) this.own[span.device].push(span);
+      this.spansByNode = this.nodes.role.map(() => []);
+      for (const span of this.spans) this.spansByNode[span.device].push(span);
       this.sent = this.messages.map((message) => message.sent);
       let bytes = 0;
       this.total = this.messages.map((message) => (bytes += message.bytes));
       [this.evaluated, this.apart] = [this.accuracy, this.distance].map(({ device, time, value }) => {
-        const known = this.nodes.role.map(() => []);
-        device.forEach((node, i) => known[node].push([time[i], value[i]]));
-        return known;
+        const byNode = this.nodes.role.map(() => []);
+        device.forEach((node, i) => byNode[node].push([time[i], value[i]]));
+        return byNode;
       });
       this.links_ = this.links.map(() => draw('line', { class: 'link' }));
       this.awaited = draw('path', { class: 'awaited' });
@@ -150,7 +150,7 @@
       draw('text', { x: (r + 6) * across, y: (r + 10) * down + 4, 'text-anchor': anchor }, group).textContent = text;
     }
 
-    // A direction free of links, for the node's label; [0, 0] if there is none.
+    // Return a direction in which the node's label does not overlap a link, or [0, 0] if there is none.
     away(node) {
       const [x, y] = this.places[node];
       const directions = this.links.filter((ends) => ends.includes(node)).map(([a, b]) => {
@@ -163,7 +163,7 @@
       return length < 0.3 ? [0, 0] : whole.map((value) => value / length);
     }
 
-    // The points of the route between two nodes, with their cumulative distances.
+    // Return the points of the route between two nodes, with their cumulative distances.
     way(source, target) {
       const key = `${source}>${target}`;
       if (!this.ways.has(key)) {
@@ -177,7 +177,7 @@
       return this.ways.get(key);
     }
 
-    // Messages keep to the right, so that opposite ones do not overlap.
+    // Offset messages to the right, so that messages in opposite directions do not overlap.
     place({ source, target }, share) {
       const { points, far } = this.way(source, target);
       const whole = far.at(-1);
@@ -190,8 +190,8 @@
     }
 
     activity(node, now) {
-      const own = this.own[node].filter((span) => span.start <= now && now < span.end);
-      return Object.keys(ACTIVITIES).map((name) => own.find((span) => span.activity === name)).find(Boolean);
+      const active = this.spansByNode[node].filter((span) => span.start <= now && now < span.end);
+      return Object.keys(ACTIVITIES).map((name) => active.find((span) => span.activity === name)).find(Boolean);
     }
 
     draw(now) {
@@ -200,7 +200,7 @@
       this.drawMessages(under, now);
       this.discs.forEach((group, node) => this.drawNode(group, node, now));
       this.tellState(under, count, now);
-      this.tellNode(now);
+      this.describeNode(now);
     }
 
     drawMessages(under, now) {
@@ -213,7 +213,7 @@
         const [x, y] = this.place(message, lost ? 0.5 : gone);
         const r = radius(message.bytes) * Math.min(1, this.r / 11);
         const dot = pool[i];
-        const attacks = this.nodes.attack[message.source] ? ' false' : '';
+        const attacks = this.nodes.attack[message.source] ? ' byzantine' : '';
         dot.setAttribute('class', lost ? 'lost' : `message${now < message.started ? ' queued' : ''}${attacks}`);
         dot.setAttribute('d', lost ? 'M-5-5 5 5M-5 5 5-5' : `M${-r} 0a${r} ${r} 0 1 0 ${2 * r} 0a${r} ${r} 0 1 0 ${-2 * r} 0`);
         dot.setAttribute('transform', `translate(${x.toFixed(1)} ${y.toFixed(1)})`);
@@ -241,8 +241,8 @@
     tellState(under, count, now) {
       const round = Math.min(last(this.rounds, now) + 2, this.rounds.length);
       const parts = this.rounds.length ? [`round ${round}`] : [];
-      const known = { train_loss: 'training loss', test_accuracy: 'accuracy', consensus: 'consensus distance' };
-      for (const [metric, name] of Object.entries(known)) {
+      const labels = { train_loss: 'training loss', test_accuracy: 'accuracy', consensus: 'consensus distance' };
+      for (const [metric, name] of Object.entries(labels)) {
         const [times, values] = this.figures[metric] || [[], []];
         const i = last(times, now);
         if (i >= 0) parts.push(`${name} ${written(values[i], metric === 'test_accuracy' ? 'share' : 'number')}`);
@@ -252,16 +252,16 @@
       this.figure.querySelector('.state').textContent = parts.join(' · ');
     }
 
-    tellNode(now) {
-      const told = this.figure.querySelector('.told');
+    describeNode(now) {
+      const description = this.figure.querySelector('.told');
       const node = this.chosen;
       this.awaited.setAttribute('d', '');
       const text = node < 0 ? 'Hover over or tap a node to see what it is doing and what it is waiting for.' : this.doing(node, now);
-      if (told.dataset.text === text) return;
-      told.dataset.text = text;
+      if (description.dataset.text === text) return;
+      description.dataset.text = text;
       const name = document.createElement('b');
       name.textContent = node < 0 ? '' : `${this.nameOf(node)} `;
-      told.replaceChildren(name, text);
+      description.replaceChildren(name, text);
     }
 
     doing(node, now) {
@@ -283,7 +283,7 @@
       return parts.join('; ');
     }
 
-    // What a node waits for is what arrives when the wait ends.
+    // Describe a wait. The node is assumed to wait for the last message that arrives during it.
     waiting({ device, operation, start, end }) {
       const due = this.messages.filter((message) => message.target === device && !message.lost
         && start < message.arrived && message.arrived <= end);
@@ -392,10 +392,10 @@
     if (happening.has(activity)) explain(name, 'circle', { r: 7 }, `fill: var(--${activity})`);
   }
   for (const kind of kinds) {
-    const own = stages.flatMap((stage) => stage.messages.filter((message) => message.kind === kind));
-    const sizes = own.map((message) => message.bytes);
+    const messages = stages.flatMap((stage) => stage.messages.filter((message) => message.kind === kind));
+    const sizes = messages.map((message) => message.bytes);
     const ends = [...new Set([Math.min(...sizes), Math.max(...sizes)].map(size))];
-    const chunk = own.findLast((message) => message.fill.startsWith('hsl'));
+    const chunk = messages.findLast((message) => message.fill.startsWith('hsl'));
     const more = chunk ? '; one color per chunk, darker as it is reduced' : '';
     explain(`message: ${words(kind)}, ${ends.join(' to ')}${more}`, 'circle', { r: radius(Math.max(...sizes)) },
       `fill: ${chunk?.fill || colour(kind)}`);
@@ -421,7 +421,7 @@
   quicken(1);
   window.addEventListener('resize', layout);
   layout();
-  // player.html#2.5 opens in the middle of the third round
+  // The URL fragment sets the start: player.html#2.5 opens in the middle of the third round
   const round = Number(location.hash.slice(1));
   if (location.hash && round >= 0) {
     const whole = Math.min(Math.floor(round), rounds.length - 2);

@@ -7,7 +7,7 @@
     return element;
   };
 
-  // Hide a variant: in every figure, and dimmed in tables.
+  // Hide a variant in every figure, and dim it in the tables.
   const hidden = new Set();
   function toggle(variant) {
     if (!hidden.delete(variant)) hidden.add(variant);
@@ -26,7 +26,7 @@
     button.addEventListener('click', () => toggle(entry.dataset.v));
   }
 
-  // Switch an axis: time, rounds, bytes, or all side by side.
+  // Switch the x axis between time, rounds and bytes, or show all of them side by side.
   const switches = [];
   function show(axis) {
     for (const { figure, panels, buttons } of switches) {
@@ -82,7 +82,7 @@
     });
   }
 
-  // Tooltips: for the bar under the pointer, or for all lines at the pointer's x position.
+  // Show a tooltip for the bar under the pointer, or for all lines at the pointer's x position.
   const tip = make('div', { class: 'tip', role: 'status', hidden: '' });
   document.body.append(tip);
   function showTip(content, x, y) {

@@ -115,7 +115,7 @@ def test_a_run_without_traces_has_an_empty_timeline(run, tmp_path):
 
 def test_what_cannot_be_written_is_named_and_nothing_is_left(run, tmp_path):
     (tmp_path / 'file').touch()
-    with pytest.raises(RunFolderError, match=r't\.json: Cannot write the file'):
+    with pytest.raises(RunFolderError, match=r't\.json: Cannot write to this path'):
         write_timeline(run, tmp_path / 'file' / 't.json')
     assert [path.name for path in tmp_path.iterdir()] == ['file']
 
