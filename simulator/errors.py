@@ -1,4 +1,4 @@
-"""Exceptions for all errors that a user can cause.
+"""Exception classes for errors in a user's input or code.
 
 A message states in complete sentences what was expected, what was found and how to fix it::
 
@@ -57,7 +57,7 @@ class DataError(BosphorusError, ValueError):
 
 
 class ScheduleError(BosphorusError, ValueError):
-    """A collective's schedule does not satisfy its postcondition."""
+    """A communication schedule does not correctly implement its collective operation."""
 
 
 class PlacementError(BosphorusError, ValueError):
@@ -69,7 +69,7 @@ class RunFolderError(BosphorusError):
 
 
 class AlgorithmError(BosphorusError, ValueError):
-    """A training algorithm uses the runtime incorrectly.
+    """A training algorithm called the runtime API incorrectly.
 
     Parameters
     ----------
@@ -93,7 +93,10 @@ class AlgorithmError(BosphorusError, ValueError):
 
 
 class StalledError(BosphorusError):
-    """The simulation is deadlocked. The message lists the waiting nodes and their wait times."""
+    """The simulation is deadlocked.
+
+    The message lists the waiting nodes and their wait times.
+    """
 
 
 class HorizonError(BosphorusError, OverflowError):

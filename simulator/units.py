@@ -299,13 +299,16 @@ def format_bytes(size: float) -> str:
 
 
 def quantity_of(kind: Any) -> Quantity:
-    """Return the `Quantity` metadata of a type alias such as ``Seconds``."""
+    """Return the `Quantity` that defines the units of a type alias such as ``Seconds``."""
     parts = [kind] if isinstance(kind, Quantity) else get_args(kind)
     return next(part for part in parts if isinstance(part, Quantity))
 
 
 def _plain(number: Decimal) -> str:
-    """Format *number* with the fewest digits, using an exponent only for extreme values."""
+    """Format *number* without trailing zeros.
+
+    Scientific notation is used only for extremely large or small values.
+    """
     short = number.normalize()
     exponent = short.as_tuple().exponent
     return f'{short:f}' if isinstance(exponent, int) and -30 < exponent < 21 else str(short)

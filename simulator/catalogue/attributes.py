@@ -50,7 +50,10 @@ def with_attributes(properties: P, component: Callable[..., Any], name: str) -> 
 
 
 def _attribute(component: Callable[..., Any], key: str) -> Any:
-    """Return an attribute of the component, ignoring instance methods."""
+    """Read the attribute *key* from a plug-in's function or class.
+
+    The result is None if the attribute is missing or is an instance method.
+    """
     if not isinstance(component, type):
         return getattr(component, key, None)
     stored = inspect.getattr_static(component, key, None)
@@ -62,7 +65,10 @@ def _attribute(component: Callable[..., Any], key: str) -> Any:
 
 
 def _mismatch(key: str, value: Any) -> str:
-    """Describe the value that an attribute must have, or return '' if *value* is valid."""
+    """Validate a plug-in attribute and describe the expected value if it is invalid.
+
+    The result is '' if *value* is valid.
+    """
     if key in _FUNCTIONS and not callable(value):
         return 'a function'
     if key in _CHOICES and value not in _CHOICES[key]:

@@ -44,7 +44,7 @@ SELF_DESCRIBING_ERRORS = AlgorithmError, HorizonError, PluginError, ScenarioErro
 
 
 class Doubt(str):
-    """Description of a result that is suspicious but may be intended.
+    """A warning about a component's result that is suspicious but may be intentional.
 
     Validators return it to cause a warning instead of an error. See `collected_doubts`.
     """
@@ -95,9 +95,10 @@ def guarded(
     options: Mapping[str, Any],
     finished: Callable[..., Any] = lambda call, *_: call(),
 ) -> Any:
-    """Call a plug-in component, post-process its result with *finished*, and validate it.
+    """Call a plug-in component and validate its result.
 
-    A class without positional parameters is called without the context.
+    *finished* wraps the call and may convert the result before it is validated. *context* holds the
+    positional arguments, which are not passed to a class that has no positional parameters.
 
     Raises
     ------
@@ -174,10 +175,10 @@ def described_value(value: Any) -> str:
     --------
     >>> import numpy as np
     >>> described_value(np.zeros((3, 2))), described_value([1, 2]), described_value(None)
-    ('an array of shape (3, 2), float64', '[1, 2]', 'None')
+    ('an array of shape (3, 2) and dtype float64', '[1, 2]', 'None')
     """
     if hasattr(value, 'shape') and hasattr(value, 'dtype'):
-        return f'an array of shape {tuple(value.shape)}, {value.dtype}'
+        return f'an array of shape {tuple(value.shape)} and dtype {value.dtype}'
     dataclass = getattr(type(value), '__dataclass_params__', None)
     if dataclass is not None and dataclass.repr:  # a custom repr is used as it is
         kind = type(value)

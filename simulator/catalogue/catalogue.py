@@ -130,7 +130,10 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
 
     @property
     def names(self) -> list[str]:
-        """The names of all selectable components, including those of the wrapped registry."""
+        """The names of all components that a scenario can select from this registry.
+
+        They include the components of the nested registry, if `wraps` specifies one.
+        """
         return [*self, *(name for name in self.wrapped or () if name not in self)]
 
     def resolve(self, name: str) -> str | None:
@@ -141,9 +144,10 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return BUILTIN + key if key is not None and self._is_wrapped(key) else key
 
     def _is_wrapped(self, name: str) -> bool:
-        """Return whether *name* refers to a component of the wrapped registry.
+        """Return whether *name* refers to a component of the nested registry set by `wraps`.
 
-        A plug-in in the wrapped registry takes precedence over a built-in component of this one.
+        A plug-in in the nested registry takes precedence over a built-in component of this
+        registry.
         """
         if self.wrapped is None or self.is_taken(name):
             return False
@@ -156,7 +160,10 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return self.own_entry(name)
 
     def own_entry(self, name: str) -> Entry[P]:
-        """Look up a component like `entry`, but without searching the wrapped registry."""
+        """Look up a component in this registry only.
+
+        Unlike `entry`, this method does not search the nested registry set by `wraps`.
+        """
         key = self._names.resolve(name)
         if key is None:
             raise KeyError(name)
@@ -179,9 +186,10 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return (self.own_entry(BUILTIN + name) for name in self._names.builtins)
 
     def typed(self, kind: str, types: Types) -> Catalogue[P]:
-        """Return a view of this registry whose type variables are bound to *types*.
+        """Return a view of this registry with concrete types for its generic options.
 
-        The view includes plug-ins. This lets one set of distributions serve both times and rates.
+        *types* maps each type variable to a type, so that the same distributions can be used for
+        both times and rates. The view includes plug-ins.
         """
         view = Catalogue(kind, {}, type(self._defaults), types, self.returns)
         view._names = self._names  # shared, so that later plug-ins appear in both
@@ -320,7 +328,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         self._names.reserved = names
 
     def leaves_out_name(self, data: object) -> bool:
-        """Return whether *data* holds options of the default component without naming it."""
+        """Return whether *data* lists the default component's options but omits its name."""
         if not self.unnamed or not isinstance(data, Mapping):
             return False
         if len(data) == 1 and next(iter(data)) in self._names.plugins:
@@ -346,7 +354,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         raise ValueError(f'Expected the name of one {self.kind}, such as {example!r}.')
 
     def for_editors(self) -> dict[str, Any]:
-        """Return the JSON Schema of a choice from this registry."""
+        """Return the JSON Schema for a field that selects a component from this registry."""
         # A placeholder for `simulator.catalogue.schema`, because registries may be recursive.
         return {'x-catalogue': self}
 
@@ -402,7 +410,10 @@ class Choice(Generic[P]):
 
     @property
     def expanded(self) -> Choice[P]:
-        """The choice that this shorthand stands for, or this choice if it is not a shorthand."""
+        """The long form of this choice, with a shorthand replaced by its underlying component.
+
+        A choice that is not a shorthand is returned unchanged.
+        """
         if self.properties.shorthand_for is None:
             return self
         name, implied = self.properties.shorthand_for
@@ -414,7 +425,7 @@ class Choice(Generic[P]):
         return longhand
 
     def __call__(self, *context: Any) -> Any:
-        """Call the component with *context* and the bound options."""
+        """Call the component with the given positional arguments and its bound options."""
         return self.catalogue.call(self.entry, context, self.options)
 
     @cached_property

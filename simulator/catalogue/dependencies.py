@@ -89,7 +89,10 @@ def code_of_function(function: Callable[..., Any]) -> str:
 
 
 def _content(value: Any) -> tuple[bytes, Iterable[Any]]:
-    """Return the bytes that represent a value in the hash, and the values it refers to."""
+    """Serialize a value for hashing.
+
+    Return its bytes and the other values that it refers to, which must be hashed too.
+    """
     if isinstance(value, CodeType):
         return value.co_code + repr(value.co_names).encode(), value.co_consts
     if isinstance(value, FunctionType):
@@ -154,7 +157,10 @@ def modules_beside(file: Path) -> dict[str, Path]:
 
 
 def _imported(name: str, file: Path) -> Iterator[str]:
-    """Yield the dotted names that the module *name* may import, parent packages first."""
+    """Yield the dotted names of all modules that the source file *file* may import.
+
+    *name* is the file's own module name. Parent packages are yielded before their submodules.
+    """
     package = name if file.name == '__init__.py' else name.rpartition('.')[0]
     for node in ast.walk(_parsed(file)):
         if isinstance(node, ast.Import):

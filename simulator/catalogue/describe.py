@@ -90,7 +90,7 @@ def described_keys(section: Shape) -> list[dict[str, Any]]:
 
 
 def _spellings(annotation: Any) -> dict[str, Any]:
-    """Return an option's aliases, its allowed values, and the aliases of those values."""
+    """Return the accepted spellings of an option's name and of its allowed values."""
     alias, value_aliases = alias_of(annotation), value_aliases_of(annotation)
     return {
         'aliases': [*alias.names, *alias.parts],

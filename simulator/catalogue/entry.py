@@ -25,7 +25,7 @@ Types = Mapping[TypeVar, Any]
 
 
 class Given(NamedTuple):
-    """The registration record of a component.
+    """A registered function or class, with its origin and aliases.
 
     Attributes
     ----------
@@ -105,7 +105,7 @@ class Entry(Generic[P]):
 
     @cached_property
     def function(self) -> Callable[..., Any]:
-        """The function or class."""
+        """The component's function or class, imported on first access."""
         function = self.given.function
         resolved: Callable[..., Any] = (
             resolve_name(function) if isinstance(function, str) else function
@@ -181,7 +181,7 @@ class Entry(Generic[P]):
         return parameter.kind is not parameter.KEYWORD_ONLY
 
     def _is_misplaced(self, parameter: inspect.Parameter) -> bool:
-        """Return whether a plug-in function's parameter is positional but has a default."""
+        """Return whether a plug-in function's parameter has a default but is not keyword-only."""
         wraps_builtin = str(getattr(self.function, '__module__', '')).startswith('simulator.')
         if not self.source or self._is_foreign or wraps_builtin:
             return False
@@ -212,9 +212,10 @@ class Entry(Generic[P]):
         )
 
     def _inherited_alias(self, key: str) -> str | None:
-        """Resolve *key* to an option of this plug-in, using the aliases of built-in components.
+        """Find the option of this plug-in that *key* refers to as an alias.
 
-        The result is None if no option matches.
+        A plug-in inherits the option aliases of the built-in components in its category. The result
+        is None if no option matches.
         """
         for peer in self._peers():
             for name, alias in peer.spellings.aliases.items():

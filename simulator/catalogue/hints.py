@@ -14,7 +14,7 @@ __all__ = ['closest', 'question', 'valid']
 
 
 def closest(word: str, spellings: Mapping[str, str]) -> str | None:
-    """Return the standard name that the misspelled *word* most likely means, or None.
+    """Return the valid name that is closest to the misspelled *word*, or None.
 
     Parameters
     ----------

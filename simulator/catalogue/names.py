@@ -33,10 +33,10 @@ class Names:
         self._index()
 
     def resolve(self, name: str) -> str | None:
-        """Resolve a name or alias to its key in `given`, or return None if it is unknown.
+        """Return the registered name for a component name or alias, or None if it is unknown.
 
-        An exact match takes precedence over a match that differs in case, and a plug-in takes
-        precedence over a built-in component.
+        The result is a key of `given`. An exact match takes precedence over a match that differs in
+        case, and a plug-in takes precedence over a built-in component.
         """
         return self._exact.get(name) or self._folded.get(name.lower())
 

@@ -18,7 +18,7 @@ class Plain(ABC):
 
     @abstractmethod
     def read(self, data: object) -> Any:
-        """Parse *data* into a value."""
+        """Parse a field's value from plain data, such as strings, lists and dicts."""
 
     @abstractmethod
     def write(self, value: Any) -> Any:
@@ -26,7 +26,7 @@ class Plain(ABC):
 
     @abstractmethod
     def for_editors(self) -> dict[str, Any]:
-        """Return the JSON Schema of the plain data."""
+        """Return the JSON Schema that editors use to validate this field."""
 
     def __get_pydantic_core_schema__(
         self, source: Any, handler: GetCoreSchemaHandler

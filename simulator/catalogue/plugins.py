@@ -144,7 +144,7 @@ def installed(plugins: Iterable[Plugin], kinds: Mapping[str, Catalogue]) -> Iter
 
 
 def _category_suggestion(kind: str, kinds: Mapping[str, Catalogue]) -> str:
-    """Return the end of an error message that suggests the intended category."""
+    """Return a "Did you mean ...?" suffix for an unknown component category."""
     matches = [
         name for name, registry in kinds.items() if kind.rstrip('s') in registry.kind.split()
     ]
@@ -239,5 +239,5 @@ def _checked(entries: object, source: str) -> Mapping[str, Mapping[str, Callable
                 f'{place}: {requirement}, but the value of {kind!r} is not a dict of functions.'
             )
         if not all(isinstance(name, str) for name in [kind, *components]):
-            raise PluginError(f'{place}: {requirement}, but not all of its keys are strings.')
+            raise PluginError(f'{place}: {requirement}, but it has keys that are not strings.')
     return entries

@@ -14,7 +14,10 @@ Entry = TypeVar('Entry', bound=Callable[..., Any])
 
 
 def nothing(*_: Any, **__: Any) -> Iterator[Any]:
-    """Return an empty iterator. This is the default for properties that yield errors."""
+    """Accept any arguments and yield nothing.
+
+    This is the default for validation hooks, so it reports no errors.
+    """
     return iter(())
 
 
@@ -61,7 +64,7 @@ class Properties:
     resolve: Callable[..., Mapping[str, Any]] | None = None
 
     def __call__(self, entry: Entry) -> Entry:
-        """Attach these properties to *entry*."""
+        """Decorate the function or class *entry* with these properties."""
         setattr(entry, 'properties', self)  # noqa: B010 - functions declare no attributes
         return entry
 

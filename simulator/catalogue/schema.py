@@ -26,7 +26,10 @@ Schema = dict[str, Any]
 
 
 class _Generator(GenerateJsonSchema):
-    """A JSON Schema generator that adds scenario-syntax defaults and docstring descriptions."""
+    """A JSON Schema generator for scenario models.
+
+    It writes defaults in scenario syntax and takes descriptions from docstrings.
+    """
 
     def model_schema(self, schema: core_schema.ModelSchema) -> Schema:
         model: Any = schema['cls']
@@ -160,7 +163,10 @@ def _optional(schema: Any) -> Any:
 
 
 def _resolved(schema: Any, definitions: dict[str, Schema]) -> Any:
-    """Replace each registry placeholder with a reference, and collect the definitions."""
+    """Replace the `x-catalogue` placeholders in *schema* with JSON Schema references.
+
+    The referenced schemas are added to *definitions*.
+    """
     if isinstance(schema, list):
         return [_resolved(item, definitions) for item in schema]
     if not isinstance(schema, dict):

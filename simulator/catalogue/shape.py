@@ -25,7 +25,7 @@ _NO_KEYS = Spellings({})
 
 
 class Shape:
-    """The schema at one position of a scenario.
+    """The schema of one section or value in a scenario, derived from its type annotation.
 
     Parameters
     ----------
@@ -63,14 +63,17 @@ class Shape:
 
     @property
     def names(self) -> list[str]:
-        """The valid keys at this position. Empty if keys are arbitrary or not allowed."""
+        """The keys that are valid at this position in a scenario.
+
+        The list is empty if any key is allowed, or if the value is not a mapping.
+        """
         if self.catalogue is not None:
             return self.catalogue.names
         return [name for model in self._models for name in _fields(model)]
 
     @property
     def without(self) -> dict[str, str]:
-        """Unsupported keys that users may expect at this position, mapped to explanations."""
+        """Explanations of unsupported keys that users are likely to try, indexed by key."""
         tables = (getattr(model, 'without', {}) for model in self._models)
         return {name: reason for table in tables for name, reason in table.items()}
 
@@ -107,7 +110,7 @@ class Shape:
 
     @property
     def spellings(self) -> Spellings:
-        """The aliases of the keys of a section, or of a component's options."""
+        """The aliases that are accepted for the keys at this position."""
         if self.catalogue is not None and self.catalogue.unnamed:
             return self.at(self.catalogue.unnamed).spellings
         return spellings_of(self._models[0]) if self._models else _NO_KEYS
@@ -118,7 +121,7 @@ class Shape:
         return component or self.spellings.standard(key)
 
     def closest(self, key: str) -> str | None:
-        """Return the valid key that the misspelled *key* most likely means, or None."""
+        """Return the valid key that is closest to the misspelled *key*, or None."""
         aliases = self.spellings.aliases.items()
         spellings = {name: known for known, alias in aliases for name in (known, *alias.names)}
         return closest(key, spellings)
@@ -132,7 +135,10 @@ class Shape:
         return alias.was if alias and alias.was else key
 
     def rename(self, data: Mapping[str, Any]) -> dict[str, Any]:
-        """Return *data* with aliases replaced by standard keys; see `Spellings.rename`."""
+        """Return *data* with each aliased key renamed to its standard spelling.
+
+        See `Spellings.rename` for details.
+        """
         if self.catalogue is not None and len(data) == 1:
             return {self.standard(key): value for key, value in data.items()}
         return self.spellings.rename(data)

@@ -105,7 +105,10 @@ def check_adversary(
 
 
 def _are_peers(role: Role) -> bool:
-    """Return whether the nodes in a role are known to exchange vectors with each other."""
+    """Return whether the nodes that have this role send vectors to each other.
+
+    The result is False if the algorithm does not declare how they communicate.
+    """
     return role.is_known and (role.is_member or role.has_receiver)
 
 
@@ -125,11 +128,16 @@ def _devices(
     """
     hosts = nodes_with(graph, traits.hosts)
     if not hosts:
-        raise ScenarioError(f'The topology has no {traits.hosts}.')
+        raise ScenarioError(
+            f'The topology has no {traits.hosts}s. Add one, or remove this role from `adversary`.'
+        )
     if section.nodes is not None:
         chosen = named(section.nodes, graph.number_of_nodes(), 'node')
         if invalid := sorted(set(chosen) - set(hosts)):
-            raise ScenarioError(f'Node {invalid[0]} is not one of the {role}, {_listed(hosts)}.')
+            raise ScenarioError(
+                f'Node {invalid[0]} is not one of the {role}. Valid node numbers are '
+                f'{_listed(hosts)}.'
+            )
         return tuple(chosen)
     count = section.count or 0
     if section.fraction is not None:
@@ -140,7 +148,9 @@ def _devices(
                 'node. Increase `fraction`, or use `count`.'
             )
     if count > len(hosts):
-        raise ScenarioError(f'Expected at most the number of {role} ({len(hosts)}), found {count}.')
+        raise ScenarioError(
+            f'`count` must be at most the number of {role} ({len(hosts)}), found {count}.'
+        )
     if section.where == 'cut':
         return tuple(sorted(hosts_at_the_cut(graph, hosts)[:count]))
     order = seeds.stream('byzantine', role=f'{traits.hosts}s').permutation(len(hosts))
@@ -149,9 +159,9 @@ def _devices(
 
 def _listed(hosts: Sequence[int]) -> str:
     if list(hosts) == list(range(hosts[0], hosts[-1] + 1)) and len(hosts) > 2:
-        return f'which are {hosts[0]}..{hosts[-1]}'
+        return f'{hosts[0]}..{hosts[-1]}'
     shown = ', '.join(map(str, hosts[:8]))
-    return f'which are {shown}{", ..." if len(hosts) > 8 else ""}'
+    return f'{shown} and {len(hosts) - 8} more' if len(hosts) > 8 else shown
 
 
 def _check_nodes(
@@ -190,7 +200,7 @@ def _check_nodes(
 
 
 def _check_added(role: str, section: Byzantine, topology: Choice) -> Iterator[Violation]:
-    """Yield errors for invalid uses of `added` and `holds_data`."""
+    """Check the `added` and `holds_data` settings of the `adversary` section."""
     if role not in WORKER_ROLES:
         for key in ('added', 'holds_data'):
             if getattr(section, key) is not None:
@@ -204,9 +214,9 @@ def _check_added(role: str, section: Byzantine, topology: Choice) -> Iterator[Vi
         yield Violation(('adversary', role, 'added'), message, at_key=True)
     elif section.added:
         message = (
-            f'`added` requires a topology with a `workers` option, but {topology.name} has '
-            'none. Include the Byzantine workers in the topology and set `holds_data: false` '
-            'instead.'
+            f'`added` requires a topology with a `workers` option, which {topology.name} does '
+            'not have. Remove `added`, include the Byzantine workers in the topology, and '
+            'set `holds_data: false`.'
         )
         yield Violation(('adversary', role, 'added'), message, at_key=True)
 
@@ -231,7 +241,7 @@ def _is_empty_period(start: AttackTime, end: AttackTime) -> bool:
 def _attack_errors(
     attack: Choice[AttackProperties], role: str, traits: Role, algorithm: str, data: Dataset | None
 ) -> Iterator[str]:
-    """Yield the reasons why nodes in a role cannot carry out an attack."""
+    """Yield an error for each requirement of *attack* that the role or dataset does not meet."""
     yield from traits.problems(attack, role, algorithm)
     properties = attack.properties
     if properties.changes('data') and data is not None:

@@ -73,9 +73,10 @@ def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:
         return
     if scenario.parallelism is None and scenario.training.builtin not in SPLIT_MODELS:
         message = (
-            f'`checkpoint` requires `parallelism` or one of {", ".join(SPLIT_MODELS)}, but '
-            f'the training algorithm is {scenario.training.name}, whose workers recover from '
-            'their peers. Remove the section.'
+            '`checkpoint` requires `parallelism` or a model-parallel algorithm '
+            f'({", ".join(SPLIT_MODELS)}), found {scenario.training.name}. Its workers '
+            'recover from their peers instead of a checkpoint. Remove the `checkpoint` '
+            'section.'
         )
         yield Violation(('checkpoint',), message, at_key=True)
     elif not any(fault.builtin == 'node_failures' for fault in cluster.faults):

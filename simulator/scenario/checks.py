@@ -63,7 +63,9 @@ Find = Callable[[str], Any]
 
 
 def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violation]:
-    """Yield an error for each inconsistency in a run and each reason why it cannot finish.
+    """Run all consistency checks on a scenario and yield the errors.
+
+    The checks also detect runs that could not finish, for example for lack of memory.
 
     Parameters
     ----------
@@ -151,7 +153,7 @@ def _ends(scenario: Scenario) -> bool:
 
 
 def _check_timeless(scenario: Scenario) -> Iterator[Violation]:
-    """Yield errors for settings that a workload without simulated time would ignore."""
+    """Reject settings that have no effect when the workload does not simulate time."""
     name, section = scenario.training.name, scenario.learning
     unused: list[tuple[str, ...]] = [
         (key,) for key in ('stop', 'evaluate') if key in _non_default_keys(scenario)
@@ -210,9 +212,9 @@ def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
                     yield from _check_exists(find[option], str(name), (*place, option))
             if option == 'nodes' and not _are_connected(world, names):
                 message = (
-                    'These nodes would also be cut off from each other, because they are '
-                    'connected only through other nodes. Include their switch if it connects '
-                    'no other hosts, as in a dumbbell.'
+                    'The selected nodes are connected only through other nodes, so this '
+                    'fault would also cut them off from each other. Add their switch to '
+                    '`nodes` if it connects no other hosts, as in a dumbbell topology.'
                 )
                 yield Violation((*place, option), message)
 
@@ -273,7 +275,10 @@ def _check_learning(
 
 
 def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
-    """Load the dataset, or return None with a warning if it has not been downloaded."""
+    """Load the dataset, or return None with a warning if it has not been downloaded.
+
+    A dataset can only be missing here if downloads are disabled.
+    """
     try:
         return dataset_of(section.data, seed)
     except NotDownloadedError as error:
@@ -326,7 +331,10 @@ def _check_data_splits(
 def _check_held_out(
     section: Learning, data: Dataset, shards: Shards, seeds: Seeds
 ) -> Generator[Violation, None, Shards | None]:
-    """Check that there is enough data for `server_samples` and the per-worker test splits."""
+    """Check that the workers have enough samples for the requested held-out sets.
+
+    These are set by `server_samples` and `client_test_fraction`.
+    """
     split = partial(hold_out, data, shards, seeds, section.server_samples)
     result = yield from _built(('learning', 'server_samples'), lambda: split(0.0))
     if result is not None:
@@ -404,7 +412,10 @@ def _check_training(
 def _built(
     place: tuple[str | int, ...], build: Callable[[], Built]
 ) -> Generator[Violation, None, Built | None]:
-    """Call *build* and return its result, or yield its error as a violation and return None."""
+    """Call *build* and convert any `BosphorusError` into a validation error.
+
+    Return the result of *build*, or None if it failed.
+    """
     try:
         return build()
     except BosphorusError as error:

@@ -1,7 +1,7 @@
-"""Find the runs that a dotted key applies to.
+"""Determine which runs are affected by a key such as `training.diloco.steps`.
 
-`training.diloco.steps` applies only to DiLoCo runs. Setting it in a run of another algorithm would
-silently replace that algorithm.
+That key applies only to DiLoCo runs. Setting it in a run of another algorithm would silently
+replace that algorithm.
 """
 
 from __future__ import annotations
@@ -17,10 +17,11 @@ __all__ = ['detour', 'having']
 
 
 def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[bool]:
-    """Return, for each scenario tree, whether the dotted key *path* applies to it.
+    """Return one flag per run that indicates whether the key at *path* applies to that run.
 
-    A key applies to the trees that use every component that it names. If there are none, it applies
-    to the trees without a conflicting component. If all trees conflict, it applies to all of them.
+    *trees* holds the parsed scenario of each run. A key applies to the runs that use every
+    component that it names. If there are none, it applies to the runs without a conflicting
+    component. If all runs conflict, it applies to all of them.
     """
     matches = [_has(tree, path, shape) for tree in trees]
     if not any(matches):
@@ -29,9 +30,10 @@ def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[boo
 
 
 def detour(tree: Node, path: Sequence[str], shape: Shape) -> str:
-    """Return the component that *tree* selects instead of the one named in *path*.
+    """Return the name of the scenario's component that conflicts with the key at *path*.
 
-    The result is '' if there is no such conflict.
+    For example, the result is `gossip` if the key is `training.diloco.steps` and *tree* selects
+    gossip. It is '' if there is no conflict.
     """
     for key, node in zip(path, tree.trail(tuple(path)), strict=False):
         if shape.catalogue is not None and key in shape.names:
@@ -43,7 +45,7 @@ def detour(tree: Node, path: Sequence[str], shape: Shape) -> str:
 
 
 def _has(tree: Node, path: Sequence[str], shape: Shape) -> bool:
-    """Return whether every key on *path* is present, explicitly or by default."""
+    """Return whether the scenario contains the key at *path*, explicitly or by default."""
     default: Any = None
     for key, node in zip_longest(path, tree.trail(tuple(path))[: len(path)]):
         value = default if node is None or node.value is None else node.value

@@ -66,7 +66,7 @@ def read_comparison(
 
 
 def misfits(by: str, node: Node | None, specs: Sequence[RunSpec]) -> Iterable[Problem]:
-    """Yield an error if the metric *by* is not available for any of the runs."""
+    """Yield an error if none of the runs reports the comparison metric *by*."""
     if node is None or not by or not specs:
         return
     algorithms = dict.fromkeys(spec.scenario.training.name for spec in specs)
@@ -83,7 +83,7 @@ def misfits(by: str, node: Node | None, specs: Sequence[RunSpec]) -> Iterable[Pr
 
 
 def lacking(by: str, scenario: Scenario) -> str:
-    """Describe the prerequisite of the metric *by* that a scenario lacks.
+    """Describe what a scenario is missing in order to measure the metric *by*.
 
     The result completes the sentence "The metric requires ...". It is '' if nothing is missing.
     """
@@ -124,7 +124,10 @@ def _holds_one_model(scenario: Scenario) -> bool:
 
 
 def _name(value: Any) -> Any:
-    """Return the label of a varied value. The label of a component is its name."""
+    """Return the name by which `compare.baseline` refers to a varied value.
+
+    A component is referred to by its name, without its options.
+    """
     return next(iter(value)) if isinstance(value, dict) and len(value) == 1 else value
 
 

@@ -23,7 +23,7 @@ Place = tuple[str | int, ...]
 
 
 class Completed(NamedTuple):
-    """A validated scenario, with a record of how a default `f` was chosen.
+    """A validated scenario and an explanation of its default Byzantine tolerance `f`.
 
     Attributes
     ----------
@@ -60,7 +60,7 @@ def completed(data: Mapping[str, Any]) -> Completed:
 
 
 def _missing_f(data: Any, shape: Shape, place: Place) -> Iterator[Place]:
-    """Yield the paths of the components that require `f` but do not set it."""
+    """Yield the path of each aggregation rule whose Byzantine tolerance `f` is not set."""
     if isinstance(data, list):
         for index, item in enumerate(data):
             yield from _missing_f(item, shape.at(index), (*place, index))
@@ -90,7 +90,10 @@ def _with_f(data: Mapping[str, Any], places: list[Place], f: int) -> Mapping[str
 
 
 def _added_workers(scenario: Scenario) -> dict[Place, Any]:
-    """Return the scenario changes that add the Byzantine workers for `added: true`."""
+    """Return the scenario changes that add extra Byzantine workers to the topology.
+
+    Workers are added for each role that sets `added: true`.
+    """
     topology = scenario.cluster.topology
     workers = topology.options.get('workers')
     changes: dict[Place, Any] = {}

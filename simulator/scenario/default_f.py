@@ -26,9 +26,9 @@ COUNT: Final = 'the number of Byzantine workers'
 
 
 def default_f(scenario: Scenario) -> tuple[int, str]:
-    """Return the default `f` for a scenario's aggregation rules, and a description of it.
+    """Choose how many Byzantine inputs a scenario's aggregation rules tolerate by default.
 
-    The description is a noun phrase, for use in reports.
+    Return this number, `f`, and a noun phrase that describes it in reports.
     """
     training = scenario.training
     if training.builtin == 'resilience':
@@ -148,7 +148,7 @@ def _per_neighborhood(facts: RunInfo, training: Choice, aggregation: Choice) -> 
 
 
 def _largest_f(rule: Choice, count: int) -> int:
-    """Return the largest `f` that *rule* tolerates for *count* vectors.
+    """Return the largest number of Byzantine inputs that *rule* tolerates among *count*.
 
     A rule that declares no tolerance is assumed to tolerate fewer than half.
     """

@@ -96,7 +96,10 @@ def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Vio
         yield Violation(('cluster', 'device'), message, at_key=True)
     gpus = nodes_with(graph, 'worker')
     if gpus != list(range(len(gpus))):
-        message = '`parallelism` requires the workers to be the first hosts. List the servers last.'
+        message = (
+            '`parallelism` requires the workers to have the lowest node numbers. List the '
+            'servers after the workers in the topology.'
+        )
         yield Violation(('cluster', 'topology'), message, at_key=True)
     training = scenario.training
     properties = training.properties

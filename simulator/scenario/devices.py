@@ -106,13 +106,13 @@ class Device(WithPreset):
         return PRESETS[self.preset].profile if self.preset else None
 
     def is_supplied(self, key: str) -> bool:
-        """Return whether *key* has the value that the preset or the profile supplies."""
+        """Return whether the setting *key* matches the value in the device preset or profile."""
         defaults = Device(preset=self.preset, profile=self.profile)
         supplied = defaults.model_fields_set - {'preset', 'profile'}
         return key in supplied and getattr(self, key) == getattr(defaults, key)
 
     def notes(self) -> Iterator[str]:
-        """Yield the line that `bosphorus check` prints about a preset or a profile."""
+        """Yield a one-line summary of the device preset or profile for `bosphorus check`."""
         if profile := self.device_profile():
             name, source = profile.name, profile.calibration
         elif self.preset:

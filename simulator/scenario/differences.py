@@ -1,4 +1,4 @@
-"""Find the settings in which the resolved variants of a scenario differ."""
+"""Find the settings that differ between the variants of a scenario."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ def differences(resolved: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str
 
 
 def chosen(resolved: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a resolved scenario without the component options that are at their defaults."""
+    """Return a copy of a scenario without the component options that have default values."""
     return dict(_without_defaults(resolved, SHAPE))
 
 
 def _differing_paths(
     values: Sequence[Any], shape: Shape, place: Place
 ) -> Iterator[tuple[Place, Shape, Sequence[Any]]]:
-    """Yield the paths at which the values differ."""
+    """Yield the path of each setting that differs between the given scenarios."""
     if all(value == values[0] for value in values):
         return
     if shape.catalogue is not None:

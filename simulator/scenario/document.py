@@ -71,7 +71,13 @@ class Node:
     key: Mark | None = None
 
     def plain(self) -> Any:
-        """Convert the value to plain dicts, lists and scalars."""
+        """Convert the value to plain dicts, lists and scalars.
+
+        Examples
+        --------
+        >>> parse('a: [1, {b: 2 s}]').plain()
+        {'a': [1, {'b': '2 s'}]}
+        """
         if isinstance(self.value, dict):
             return {key: child.plain() for key, child in self.value.items()}
         if isinstance(self.value, list):
@@ -79,7 +85,10 @@ class Node:
         return self.value
 
     def trail(self, place: Place) -> list[Node]:
-        """Return the nodes along the path *place*, stopping at the first missing key."""
+        """Follow the keys in *place* and return the nodes visited, starting with this node.
+
+        The search stops at the first missing key.
+        """
         nodes = [self]
         for step in place:
             value = nodes[-1].value
@@ -91,7 +100,7 @@ class Node:
 
 
 def mapping(value: dict[str, Node], mark: Mark) -> Node:
-    """Create a mapping node that is not in the file, with errors reported at *mark*."""
+    """Create a synthetic mapping node that reports errors at the source position *mark*."""
     return Node(value, mark, mark)
 
 
@@ -199,7 +208,7 @@ class _Reader:
         return Mark(self._file, mark.line + 1, mark.column + 1)
 
     def problem(self, message: str, mark: Mark, path: str = '') -> None:
-        """Record a problem."""
+        """Record a parsing error at the source position *mark*."""
         self.problems.append(Problem(message, path, *mark))
 
     def read(self, events: Iterator[Event]) -> Node:
@@ -282,13 +291,17 @@ class _Reader:
         return replace(node, mark=mark)
 
     def _count(self, more: int, path: Place, mark: Mark) -> None:
-        """Add to the node count, and stop parsing if the size or depth limit is exceeded."""
+        """Count newly parsed nodes and enforce the limits on file size and nesting depth."""
         self._nodes += more
         if len(path) > MAX_DEPTH:
             self.problem(f'The file is nested more than {MAX_DEPTH} levels deep.', mark)
             raise _LimitExceededError
         if self._nodes > MAX_NODES:
-            self.problem(f'The file expands to more than {MAX_NODES} values.', mark)
+            self.problem(
+                f'The file expands to more than {MAX_NODES} values. Reduce its size or its '
+                'use of YAML aliases.',
+                mark,
+            )
             raise _LimitExceededError
 
     def _at(self, event: Event) -> Mark:

@@ -40,7 +40,7 @@ def scenario_schema() -> dict[str, Any]:
 
 
 def as_text(data: Any, levels: int = 6, indent: int = 0) -> str:
-    """Format *data* as JSON, indenting the outer *levels* and inlining the rest.
+    """Format *data* as JSON, indenting only the first *levels* levels of nesting.
 
     This keeps the schema file compact and its diffs readable.
 

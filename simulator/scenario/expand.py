@@ -1,4 +1,4 @@
-"""Expand a scenario file into validated runs, collecting the errors of all of them."""
+"""Expand a scenario file into validated runs and collect all errors."""
 
 from __future__ import annotations
 
@@ -51,7 +51,10 @@ class Assigned(NamedTuple):
 
     @property
     def decides_runs(self) -> bool:
-        """Whether this override changes the set of runs rather than the settings of each run."""
+        """Whether this override changes which runs exist, as an override of `vary` does.
+
+        Other overrides change the settings of each run.
+        """
         return self.path[0] in RUN_KEYS
 
     @property
@@ -74,7 +77,10 @@ class Assigned(NamedTuple):
 
 
 def _respelled(change: Node, tree: Node, place: tuple[str, ...]) -> Node:
-    """Rename the dotted keys of *change* at *place* to the spellings that *tree* uses."""
+    """Rename the keys of an override to the aliases that the scenario file uses.
+
+    Only the dotted keys in the section at *place* are renamed.
+    """
     if not isinstance(change.value, dict) or not isinstance(tree.value, dict):
         return change
     if not place:
@@ -222,7 +228,7 @@ class _Expansion:
                     yield name, own
 
     def _outermost_varied(self, key: str) -> list[str]:
-        """Return the path of the outermost varied key that contains *key*.
+        """Return the path of the outermost key in `vary` that is a parent of *key*.
 
         If there is none, return the path of *key* itself.
         """
@@ -245,7 +251,7 @@ class _Expansion:
         return trees
 
     def _tuned(self, trees: list[Node]) -> list[list[str]]:
-        """Return the keys that are tuned in each run."""
+        """Return, for each run, the keys that the hyperparameter search tunes."""
         axes = self._tuning.axes if self._tuning is not None else ()
         concerned = {key: having(trees, _path(key), SHAPE) for key in axes}
         return [
@@ -277,7 +283,10 @@ class _Expansion:
         return replace(spec, written=self._written[name], default_f=default_f)
 
     def _searched(self, tree: Node, scenario: Scenario, tuned: list[str]) -> Search | None:
-        """Return a run's hyperparameter search, after validating the bounds of each tuned key."""
+        """Return the hyperparameter search for one run, or None if there is no search.
+
+        The bounds of each tuned key are validated first.
+        """
         if self._tuning is None:
             return None
         self.problems.extend(self._tuning.misfits(scenario))
@@ -301,7 +310,10 @@ class _Expansion:
         return []
 
     def _explain(self, tree: Node, error: ValidationError) -> None:
-        """Record the validation errors of a run, unless another run had the same errors."""
+        """Record the validation errors of a run, with suggested fixes.
+
+        Nothing is recorded if earlier runs had the same errors.
+        """
         problems = frozenset(_problem(tree, violation) for violation in violations(error, SHAPE))
         if problems <= self._explained:
             return

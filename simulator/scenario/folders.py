@@ -17,14 +17,19 @@ _LINK: Final = re.compile(r'\]\(([^()\s]+\.yaml)\)')
 
 
 class Section(NamedTuple):
-    """A folder's title and its scenarios. The title is empty for a single file."""
+    """A titled group of scenario files from one folder.
+
+    The title is empty if a single file was requested.
+    """
 
     title: str
     files: list[Path]
 
 
 def _folder(path: Path) -> Path | None:
-    """Return *path* as a local folder or a folder of built-in scenarios, or None if neither.
+    """Resolve *path* to a local folder or a folder of built-in scenarios.
+
+    The result is None if neither folder exists.
 
     Examples
     --------
@@ -35,11 +40,11 @@ def _folder(path: Path) -> Path | None:
 
 
 def sections(path: Path) -> list[Section]:
-    """List the scenario files at *path*, which is a file or a folder, grouped into sections.
+    """List the scenario files at *path*, grouped by folder.
 
-    Scenarios linked from the folder's README come first, and may be located elsewhere. Each
-    subfolder with scenarios forms its own section, after that of the folder itself. Run folders are
-    skipped.
+    *path* may also be a single file. Scenarios linked from the folder's README come first, and may
+    be located elsewhere. Each subfolder with scenarios forms its own section, after that of the
+    folder itself. Run folders are skipped.
 
     Raises
     ------

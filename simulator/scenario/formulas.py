@@ -20,7 +20,7 @@ BYTES_PER_PARAMETER = 4  # bytes of a parameter on the wire
 
 
 class Formula(NamedTuple):
-    """A closed-form expression, as text and as a function of its symbols."""
+    """A textbook formula, with its display text and a function that evaluates it."""
 
     text: str
     value: Callable[..., float]
@@ -31,12 +31,8 @@ _PER_PROCESS_NOTE: Final = (
     'processes send 2 (m − 1) N, the same as master-worker, but with the load spread evenly.'
 )
 _GREEK: Final = {'alpha': 'α', 'beta': 'β'}
-_BALANCED_ALGORITHMS: Final = (
-    'ring',
-    'direct',
-    'halving_doubling',
-    'torus_2d',
-)  # equal traffic per rank
+_BALANCED_ALGORITHMS: Final = ('ring', 'direct', 'halving_doubling', 'torus_2d')
+"""Collective algorithms in which all ranks send the same number of bytes."""
 
 _TOTALS: Final = (
     Formula('2 (m − 1) N', lambda m, N: 2 * (m - 1) * N),
@@ -125,7 +121,10 @@ def formulas(
 
 
 def _values(training: Choice, facts: RunInfo) -> dict[str, Any]:
-    """Return the value of each symbol in a run, or None if it is unknown."""
+    """Return the values of the formula variables, such as the number of workers, for a run.
+
+    Unknown values are None.
+    """
     options = training.options
     vector = options.get('bytes')
     if vector is None and facts.parameters is not None:

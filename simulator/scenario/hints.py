@@ -37,7 +37,7 @@ _NOT_PART_OF_A_RUN = ('variants', 'vary', 'search', 'compare')
 
 
 class _Repair(NamedTuple):
-    """A candidate fix for a violation, with the scenario tree that results from it."""
+    """A candidate fix for a validation error, together with the corrected scenario."""
 
     tree: Node
     guess: str = ''
@@ -90,7 +90,10 @@ def explained(tree: Node, validate: Validate) -> Iterator[tuple[Node, Violation]
 
 
 def as_written(tree: Node, place: Sequence[str | int]) -> Place:
-    """Convert a validation path to the path in the file, which may omit component names."""
+    """Convert the path of a validation error to the corresponding path in the file.
+
+    The two differ where the file omits the name of a default component.
+    """
     shape = scenario_shape()
     written: Place = ()
     for key in place:
@@ -248,7 +251,7 @@ def _node_at(tree: Node, place: Place) -> Node | None:
 
 
 def _with_node(tree: Node, place: Place, node: Node) -> Node:
-    """Return a copy of *tree* with *node* at *place*, which must exist."""
+    """Return a copy of *tree* in which *node* replaces the node at the path *place*."""
     if not place:
         return node
     children = tree.value.copy()

@@ -98,7 +98,7 @@ def _devices(scenario: Scenario, facts: RunInfo, graph: nx.Graph[int]) -> Iterat
     if training.builtin and not _runs_collectives(training.options):
         reasons['reduce'] = f'it applies only to collectives, which {training.name} does not use'
     if training.builtin == 'collective':
-        reasons['memory'] = 'the collective workload does not account for memory'
+        reasons['memory'] = 'the `collective` workload does not simulate device memory'
         if not training.options['work']:
             reasons |= _unused_profile(training.options['algorithm'])
             reasons['speed'] = 'nothing is computed unless `training.collective.work` is set'
@@ -110,7 +110,7 @@ def _devices(scenario: Scenario, facts: RunInfo, graph: nx.Graph[int]) -> Iterat
 
 
 def _unused_profile(algorithm: Choice) -> dict[str, str]:
-    reason = 'nothing is computed, and only `algorithm: auto` uses the fitted constants'
+    reason = 'nothing is computed, and only `algorithm: auto` uses the calibrated device timings'
     return {} if algorithm.builtin == 'auto' else dict.fromkeys(('preset', 'profile'), reason)
 
 
@@ -150,7 +150,10 @@ def _adversary(scenario: Scenario) -> Iterator[Finding]:
             continue
         properties = [attack.properties for attack in nodes.attacks]
         if all(attack.knows == 'own' and attack.acts_on != 'time' for attack in properties):
-            yield f'adversary.{role}.knowledge', 'the attack does not use the honest vectors'
+            yield (
+                f'adversary.{role}.knowledge',
+                'the attack does not use the updates of honest nodes',
+            )
 
 
 def _parallelism(scenario: Scenario, facts: RunInfo) -> Iterator[Finding]:
@@ -168,7 +171,10 @@ def _parallelism(scenario: Scenario, facts: RunInfo) -> Iterator[Finding]:
         )
     for role, nodes in (scenario.adversary or ()) if scenario.timing_only else ():
         if nodes and all(attack.properties.acts_on != 'time' for attack in nodes.attacks):
-            yield f'adversary.{role}.attack', 'a timing-only run has no model to corrupt'
+            yield (
+                f'adversary.{role}.attack',
+                'a timing-only run trains no model that the attack could affect',
+            )
 
 
 def _sparse_average(training: Choice) -> Iterator[Finding]:
@@ -179,7 +185,10 @@ def _sparse_average(training: Choice) -> Iterator[Finding]:
     is_mean = rule_of(options.get('aggregation')).name == 'mean'
     if is_mean and is_sparse(composed(options['compression'], shapes=[(1, 1)]).form):
         if options.get('exchange', 'gather') != 'gather':
-            reason = f'`exchange: {options["exchange"]}` does not count senders'
+            reason = (
+                f'`exchange: {options["exchange"]}` does not track how many workers sent each '
+                'element'
+            )
             yield key, f'{reason}. Use `exchange: gather`'
     elif 'sparse_average' not in training.properties.defaults:
         yield key, 'it applies only to the mean of sparse vectors, such as those of `top_k`'

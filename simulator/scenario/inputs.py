@@ -63,7 +63,7 @@ def anchored(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
 
 
 def input_files(resolved: Mapping[str, Any]) -> list[Path]:
-    """Return the files that a run reads, in the order of the resolved scenario.
+    """Return the input files of a run, in the order in which its scenario lists them.
 
     Missing files are skipped; the run itself reports them.
     """
@@ -77,7 +77,7 @@ def input_files(resolved: Mapping[str, Any]) -> list[Path]:
 
 
 def companion_files(path: Path) -> list[Path]:
-    """Return the other files that are read along with *path*.
+    """Return the additional files that must be read to load the input at *path*.
 
     These are the profiles of a SimGrid platform, or the contents of a folder.
     """
@@ -115,7 +115,7 @@ def without_folders(data: Any, shape: Shape = SHAPE) -> Any:
 
 
 def _model(path: Path, seed: int) -> Path:
-    """Resolve a folder of runs to its checkpoint file. Other paths are returned unchanged."""
+    """Return the checkpoint file in a folder of runs, or *path* if none can be selected."""
     try:
         return kept_model(path, seed)
     except DataError:

@@ -86,7 +86,7 @@ def _finished(path: Path) -> Iterator[tuple[Path, dict[str, Any]]]:
 def _of_latest_release(
     runs: list[tuple[Path, dict[str, Any]]],
 ) -> list[tuple[Path, dict[str, Any]]]:
-    """Drop runs that are superseded by a rerun with a newer release."""
+    """Keep only the results from the latest release for each run that was repeated."""
 
     def identity(manifest: dict[str, Any]) -> str:
         varied = list((manifest['vary'] or {}).values())  # the keys may have been renamed

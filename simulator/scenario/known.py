@@ -52,7 +52,7 @@ _TIMES = ('collective_seconds', 'step_seconds', 'bubble_share')
 
 
 class World(NamedTuple):
-    """The static part of a run's cluster: topology, links and devices."""
+    """The topology, links and devices of a run's cluster, before the simulation starts."""
 
     graph: nx.Graph[int]
     network: Network
@@ -113,7 +113,10 @@ def world_of(cluster: Cluster, seed: int) -> World:
 
 
 def grouped(scenario: Scenario, world: World) -> World:
-    """Collapse each group of GPUs defined by `parallelism` into a single worker."""
+    """Return a view of the cluster in which each group of GPUs acts as one worker.
+
+    The `parallelism` section defines the groups. Without it, *world* is returned unchanged.
+    """
     deployment = deployment_of(scenario, world.graph, world.network, world.devices)
     if deployment is None:
         return world
@@ -132,7 +135,7 @@ def known_of(scenario: Scenario) -> tuple[World, LearningSetup | None]:
 
 
 def facts_of(scenario: Scenario) -> RunInfo:
-    """Build the `RunInfo` of a validated run, which describes it before it starts."""
+    """Build the static description of a validated run without simulating it."""
     return gathered(scenario, *known_of(scenario))
 
 
@@ -150,7 +153,7 @@ def scored_by(scenario: Scenario) -> str:
 
 
 def gathered(scenario: Scenario, world: World, setup: LearningSetup | None) -> RunInfo:
-    """Build a `RunInfo` from an existing cluster, dataset and model."""
+    """Build the static description of a run from its cluster, dataset and model."""
     return RunInfo.of(
         world.graph,
         world.network,
@@ -201,7 +204,10 @@ def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, flo
 
 
 def _inexact_predictions(scenario: Scenario, facts: RunInfo) -> set[str]:
-    """Return the predicted metrics that faults, packet loss, stragglers or jitter make inexact."""
+    """Return the names of the metrics whose closed-form predictions are only approximate.
+
+    Faults, packet loss, stragglers and jitter make predictions approximate.
+    """
     cluster = scenario.cluster
     if cluster.faults or (facts.network is not None and facts.network.loss.any()):
         return {*_TRAFFIC, *_TIMES, 'busy_seconds'}
@@ -229,7 +235,7 @@ def held_by(scenario: Scenario, facts: RunInfo) -> list[Holding]:
 
 
 def _batch(scenario: Scenario, setup: LearningSetup | None) -> int | None:
-    """Return the batch size that all workers share, or None if there is no such size."""
+    """Return the batch size if all workers use the same size, and None otherwise."""
     if setup is None or scenario.learning is None:
         return None
     shards = setup.shards
@@ -241,7 +247,7 @@ def _batch(scenario: Scenario, setup: LearningSetup | None) -> int | None:
 
 
 def _rounds(scenario: Scenario, setup: LearningSetup | None) -> int | None:
-    """Return the number of rounds if the stop conditions determine it, or else None."""
+    """Return the round limit that the stop conditions imply, or None if it is unknown."""
     stop = scenario.stop
     options = scenario.training.options
     if stop.accuracy is not None or stop.loss is not None:

@@ -1,4 +1,4 @@
-"""Build the dataset, shards and model from the `learning` section, for checks and runs."""
+"""Build the dataset, data shards and model that the `learning` section describes."""
 
 from __future__ import annotations
 
@@ -193,8 +193,8 @@ def check_teacher(known: Dataset, data: Dataset) -> None:
     """
     if known.task != data.task:
         raise DataError(
-            f'The teacher was trained for {known.task}, but this dataset is {data.task}. Use '
-            'a run on the same dataset.'
+            f'The teacher was trained for {known.task}, but the task of this run is '
+            f'{data.task}. Use a teacher that was trained on the same dataset.'
         )
     if known.vocabulary != data.vocabulary:
         raise DataError(
@@ -214,7 +214,10 @@ def regularization_of(section: Section) -> Regularization:
 
 
 def scale_of(section: Section | None, model: Model | None) -> Scale:
-    """Return the factors that scale the trained model's costs to those of `simulate_as`."""
+    """Return the factors that convert the trained model's costs to the simulated model's.
+
+    `learning.simulate_as` specifies the simulated model.
+    """
     if section is None or model is None:
         return Scale()
     if section.simulate_as is None:

@@ -60,7 +60,7 @@ def messages_at_once(scenario: Scenario, facts: RunInfo, figures: Mapping[str, f
 
 
 def _known_options(scenario: Scenario) -> Mapping[str, Any]:
-    """Return the training options whose meaning is known well enough to estimate costs."""
+    """Return the options of the training algorithm that cost estimates can rely on."""
     training = scenario.training
     if training.properties.accepts_all_options:
         return {}
@@ -109,9 +109,9 @@ def misfits(
     seconds = least_seconds(scenario, facts, figures)
     if scenario.stop.time is None and seconds >= HORIZON:
         yield (
-            f'The run requires at least {seconds / (365.25 * 86400):.3g} simulated years, but '
-            'traces are limited to 292 years. Use faster links and devices, or reduce the '
-            'workload.'
+            f'The run would take at least {seconds / (365.25 * 86400):.3g} simulated years, '
+            'but traces are limited to 292 years. Use faster links and devices, or reduce '
+            'the workload.'
         )
     messages, traced = messages_at_once(scenario, facts, figures), bool(scenario.record.messages)
     needed = messages.bytes(traced=traced)
@@ -121,7 +121,7 @@ def misfits(
         if traced and without <= memory:
             remedy = f'Set `record: {{messages: false}}` to reduce this to {format_bytes(without)}.'
         yield (
-            f'The run holds {max(messages):,.0f} messages at once, which requires '
+            f'Simulating {max(messages):,.0f} messages at once requires '
             f'{format_bytes(needed)} of memory, but only {format_bytes(memory)} is available. '
             f'{remedy}'
         )

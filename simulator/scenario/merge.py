@@ -1,4 +1,4 @@
-"""Merge rules shared by variants, varied keys and --set.
+"""Merge overrides from `variants`, `vary` and `--set` into a scenario.
 
 Mappings merge key by key. A component with a different name replaces the base component and all its
 options; one with the same name merges its options. Lists and scalars replace the base value, and
@@ -57,7 +57,7 @@ def _merge(base: Node, over: Node, shape: Shape) -> Node:
 def _without_overridden_parts(
     base: dict[str, Node], over: dict[str, Node], shape: Shape
 ) -> dict[str, Node]:
-    """Copy *base*, resolving conflicts between a list option and its per-element aliases.
+    """Prepare a copy of *base* for overrides that set a list option or one of its elements.
 
     Values are dropped or split so that, for example, `betas` and `beta1` merge correctly.
     """

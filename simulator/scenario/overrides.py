@@ -19,7 +19,7 @@ __all__ = ['DeviceOverride', 'LinkOverride', 'Overrides']
 
 
 class LinkOverride(Section):
-    """Properties of the selected links that replace those in `cluster.link`."""
+    """Overrides of `cluster.link` for selected links."""
 
     bandwidth: RateOrLaw | None = None
     """Link bandwidth."""
@@ -30,7 +30,7 @@ class LinkOverride(Section):
 
 
 class DeviceOverride(WithPreset):
-    """Properties of the selected devices that replace those in `cluster.device`."""
+    """Overrides of `cluster.device` for selected devices."""
 
     speed: SpeedOrLaw | None = None
     """Sustained compute speed."""
@@ -51,7 +51,9 @@ class Overrides(Section):
     """
 
     links: dict[str, LinkOverride] = Field(default={})
-    """Settings per link: "0-16" is both directions, "0>16" is one. Later entries take precedence.
+    """Settings per link, such as "0-16" for both directions or "0>16" for one direction.
+
+    Later entries take precedence.
     """
     devices: dict[str, DeviceOverride] = Field(default={})
     """Settings per device, such as 3, 0..7 or "*". Later entries take precedence."""

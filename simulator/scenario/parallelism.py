@@ -1,4 +1,4 @@
-"""The `parallelism` section of a scenario, and the defaults that it implies elsewhere."""
+"""The `parallelism` section of a scenario and the defaults that it sets in other sections."""
 
 from __future__ import annotations
 
@@ -76,8 +76,9 @@ class Parallelism(Section):
 
 
 def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]) -> Any:
-    """Add the `training`, NVLink, data and model defaults to a scenario with `parallelism`.
+    """Fill in the defaults that the `parallelism` section implies for the rest of a scenario.
 
+    These are the training algorithm, the NVLink bandwidth, and the placeholder data and model.
     *standardize* converts the keys of the `learning` section to their standard spelling.
     """
     if not isinstance(scenario, Mapping) or scenario.get('parallelism') is None:

@@ -49,7 +49,7 @@ def _check(scenario: Scenario) -> Iterator[Violation]:
 
 
 def best_plans(scenario: Scenario, top: int) -> tuple[SearchResult, int]:
-    """Search for the *top* fastest parallelism plans for one worker.
+    """Search for the *top* fastest ways to parallelize the model over the GPUs of a worker.
 
     Return the search result and the number of such workers that fit in the cluster.
 
@@ -76,8 +76,8 @@ def best_plans(scenario: Scenario, top: int) -> tuple[SearchResult, int]:
     result = search(replace(deployment, workers=1), gpus, settings, top)
     if result.smallest is None:
         raise _error(
-            f'No valid plan exists for {gpus} GPUs. One candidate was rejected as follows: '
-            f'{result.rejection}'
+            f'No valid parallelism plan exists for {gpus} GPUs. For example, one candidate '
+            f'failed with this error: {result.rejection}'
         )
     if not result.ranking:
         needed, plan = result.smallest

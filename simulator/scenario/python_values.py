@@ -199,7 +199,10 @@ class Converter:
 
 
 def _shape_at(place: Place) -> Shape:
-    """Return the schema at the path *place*, ignoring a `variants`, `vary` or `search` prefix."""
+    """Return the schema of the scenario value at the path *place*.
+
+    Values under `variants`, `vary` and `search` use the schema of the key that they override.
+    """
     keys: list[str | int] = [
         part for key in place for part in (split_key(key) if isinstance(key, str) else [key])
     ]
@@ -222,7 +225,7 @@ def _shape_at(place: Place) -> Shape:
 
 
 def _registries(registry: Catalogue[Any] | None) -> Iterator[Catalogue[Any]]:
-    """Yield *registry* and the registries that it wraps."""
+    """Yield *registry*, followed by the registries nested in it."""
     while registry is not None:
         yield registry
         registry = registry.wrapped

@@ -128,7 +128,7 @@ def _magnitude_warnings(data: Dataset) -> list[str]:
     """Return warnings for inputs or regression targets that should be standardized."""
     numbers = {
         'inputs': None if data.task.tokens else data.train.inputs,
-        'values': None if data.task.labels else data.train.targets,
+        'targets': None if data.task.labels else data.train.targets,
     }
     maxima = {name: float(np.abs(a).max()) for name, a in numbers.items() if a is not None}
     return [
@@ -168,7 +168,7 @@ def _quantity(
 def _sources(
     name: str, sources: Sequence[str], overrides: Iterable[tuple[NDArray[Any], Any]]
 ) -> dict[str, int]:
-    """Count how many links or devices take a property from each source, such as an override."""
+    """Count the links or devices by where their value of the property *name* was set."""
     labels = np.array(sources, object)
     for chosen, override in overrides:
         if name in override.model_fields_set:

@@ -83,7 +83,7 @@ RESERVED_NAMES = {'report.html', 'report.md', 'report-data', 'summary.csv', 'sea
 
 
 def as_name(text: str) -> str:
-    """Validate the name of a scenario or a variant, which is also used as a folder name.
+    """Check that a scenario or variant name can be used as a folder name, and return it.
 
     Raises
     ------
@@ -135,7 +135,9 @@ class Retransmit(Section):
     timeout: Annotated[Seconds, Gt(0)] = 0.2
     """Time from sending a lost message until its retransmission; doubles after each attempt."""
     max_timeout: Annotated[Seconds, Gt(0)] = MAX_RESEND
-    """Upper bound on the backoff, and thus on the delay after an outage. Never reduces `timeout`.
+    """Maximum retransmission timeout, which also bounds the delay after an outage.
+
+    If it is less than `timeout`, then `timeout` is used.
     """
     attempts: Annotated[int, Ge(1), Le(64)] = 16
     """Maximum transmissions per message. Retries at `max_timeout` during an outage do not count."""
@@ -286,17 +288,22 @@ class Learning(Section):
     @field_validator('simulate_as')
     @classmethod
     def _unwrap_profile(cls, choice: Choice | None) -> Choice | None:
-        """Replace `{profile: resnet50}` with `resnet50`, which preserves the model's layers."""
+        """Simplify `simulate_as: {profile: resnet50}` to `simulate_as: resnet50`.
+
+        Only the short form preserves the model's layers.
+        """
         profile: Choice | None = choice and choice.options.get('profile')
         is_bare = profile is not None and choice == PROFILES.choice('size', profile=profile)
         return profile if is_bare else choice
 
 
 class Byzantine(Section):
-    """Selection, attack and attack period of the Byzantine nodes of one role."""
+    """Settings that select the Byzantine nodes of one role and configure their attack."""
 
     count: Annotated[int, Ge(0)] | None = None
-    """Number of Byzantine nodes, chosen at random. A larger count selects a superset.
+    """Number of Byzantine nodes, chosen at random.
+
+    A larger count selects a superset of the nodes that a smaller count selects.
     """
     fraction: Annotated[float, Ge(0), Le(1)] | None = None
     """Fraction of the nodes of this role that are Byzantine, rounded down; replaces `count`."""
@@ -335,7 +342,10 @@ class Byzantine(Section):
 
 
 class Adversaries(Section):
-    """The nodes that one adversary controls, by role. The roles depend on the algorithm."""
+    """The Byzantine nodes of a run, grouped by role.
+
+    One adversary controls all of them. The available roles depend on the training algorithm.
+    """
 
     workers: Annotated[Byzantine, Alias('clients')] | None = None
     """Byzantine workers."""
@@ -379,8 +389,8 @@ def _known_metric(name: str) -> str:
         final = f'final_{name}'
         hint = f'. Did you mean {final!r}?' if final in MEASURES else did_you_mean(name, _METRICS)
         raise ValueError(
-            f'Expected one of {", ".join(MEASURES)}, or a numeric column of totals(), found '
-            f'{name!r}{hint}'
+            f'Expected one of {", ".join(MEASURES)}, or a numeric column of the `totals()` '
+            f'table, found {name!r}{hint}'
         )
     return name
 
@@ -393,7 +403,10 @@ Metric = Annotated[
 
 
 class Compare(Section):
-    """Metric and baseline for comparing runs in the report. They do not affect the simulation."""
+    """The metric and baseline that the report uses to compare runs.
+
+    These settings do not affect the simulation.
+    """
 
     by: Metric | None = None
     """Metric to compare by, such as `time_to_target` or `throughput`, or a column of `totals()`.
@@ -439,7 +452,10 @@ class Scenario(Section):
 
     @property
     def timing_only(self) -> bool:
-        """Whether the run uses `parallelism` with the placeholder data and model."""
+        """Whether the run only simulates the timing of `parallelism`, without real training.
+
+        Such a run uses a placeholder dataset and model.
+        """
         if self.parallelism is None or self.learning is None:
             return False
         placeholder = Learning.model_validate(dict(PLACEHOLDER))

@@ -121,7 +121,9 @@ class Search(Section):
 
     @property
     def count(self) -> int:
-        """The number of settings tried: `trials`, or the size of the search space if smaller.
+        """The number of hyperparameter configurations to try.
+
+        This is `trials`, or the size of the search space if that is smaller.
 
         Examples
         --------
@@ -131,7 +133,10 @@ class Search(Section):
         return int(min(self.trials, prod(map(_size, self.over.values()))))
 
     def settings(self) -> dict[int, dict[str, Any]]:
-        """Return the sampled settings by trial number. They are the same for all variants."""
+        """Sample one hyperparameter configuration per trial, keyed by trial number.
+
+        All variants use the same configurations.
+        """
         from simulator.seeds import Seeds
 
         seeds, distinct = Seeds(self.seed), dict[str, tuple[int, dict[str, Any]]]()
@@ -165,7 +170,9 @@ class Search(Section):
         return keys
 
     def shares(self) -> list[tuple[int, float]]:
-        """Return the number of trials and their fraction of a full run, for each rung.
+        """Return the number of trials and the budget per trial for each successive halving rung.
+
+        The budget is a fraction of the length of a full run.
 
         Examples
         --------

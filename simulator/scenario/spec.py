@@ -99,12 +99,15 @@ class RunSpec:
 
     @property
     def cell(self) -> dict[str, Any]:
-        """The varied keys and their values, excluding the seed."""
+        """The values that this run takes in the parameter grid, excluding the seed."""
         return {key: value for key, value in self.vary.items() if key != 'seed'}
 
     @property
     def standard_keys(self) -> dict[str, str]:
-        """A mapping from the aliased keys that the user wrote to their keys in `resolved`."""
+        """A mapping from each key alias that the user wrote to its standard key.
+
+        The standard keys are those of `resolved`.
+        """
         varied = {key: _resolved_key(key, self.resolved) for key in (*self.vary, *self.tuned)}
         # if a key has several spellings, use the one that takes precedence
         last = {_resolved_key(key, self.resolved): key for key in self.written}
@@ -141,7 +144,7 @@ def _set(data: dict[str, Any], place: tuple[str, ...], value: Any) -> None:
 
 
 def _resolved_key(key: str, resolved: Mapping[str, Any]) -> str:
-    """Return the dotted key under which a resolved scenario holds the value of *key*."""
+    """Translate a dotted key to the spelling used in the resolved scenario."""
     data: Any = resolved
     shape = scenario_shape()
     path = []
@@ -154,7 +157,10 @@ def _resolved_key(key: str, resolved: Mapping[str, Any]) -> str:
 
 
 def _resolved_name(key: str, data: Mapping[str, Any], shape: Shape) -> str:
-    """Return the component name in *data* that the shorthand *key* expands to, or else *key*."""
+    """Expand a shorthand component name to the full name that *data* uses.
+
+    Any other *key* is returned unchanged.
+    """
     if shape.catalogue is None or key not in shape.catalogue:
         return key
     shorthand = shape.catalogue.entry(key).properties.shorthand_for

@@ -104,7 +104,7 @@ def same_key(key: str, known: Iterable[str]) -> str:
 
 
 def written_keys(layers: Iterable[Node]) -> tuple[str, ...]:
-    """Return the dotted keys of all values in *layers*, in their original spelling."""
+    """Return the dotted keys that the scenario and its overrides set, spelled as written."""
     return tuple('.'.join(path) for layer in layers for path in _leaves(layer) if path)
 
 

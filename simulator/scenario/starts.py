@@ -52,9 +52,10 @@ def check_start(section: Section, seed: int, model: Model, data: Dataset) -> Non
 
 
 def check_unseen(file: Path, section: Section, data: Dataset) -> None:
-    """Check that a checkpoint was not trained on the text windows of this run's test set.
+    """Check that this run's test samples did not leak into a checkpoint's training data.
 
-    This can happen because changing `samples` splits the windows of a text differently.
+    This can happen with text datasets, because changing `samples` splits the windows of a text
+    differently.
 
     Raises
     ------
@@ -77,9 +78,9 @@ def check_unseen(file: Path, section: Section, data: Dataset) -> None:
     overlap = np.mean([row.tobytes() in before for row in data.test.inputs])
     if overlap > MAX_TEST_OVERLAP:
         raise DataError(
-            f"The checkpoint was trained on {overlap:.0%} of this run's test windows. Use the "
-            'same data settings as that run. To train on fewer samples, set `validation: '
-            '{fraction: 0.9, keep: last}`.'
+            f"The checkpoint was trained on {overlap:.0%} of this run's test samples. Use the "
+            'same dataset options as the run that saved it. To train on fewer samples, set '
+            '`validation: {fraction: 0.9, keep: last}`.'
         )
 
 
@@ -131,7 +132,7 @@ def to_run_before(scenario: Path, specs: Iterable[RunSpec], made: Iterable[Path]
 
 
 def _models_of(section: Section | None) -> Iterator[tuple[str, Path]]:
-    """Yield each key that refers to a checkpoint, with its path."""
+    """Yield the key and path of each checkpoint that the `learning` section refers to."""
     if section is not None and section.start is not None:
         yield 'start', Path(section.start)
     if section is not None and section.distillation is not None:
@@ -151,6 +152,6 @@ def _producer(scenario: Path, place: Path) -> Path | str:
 
 
 def _produces(scenario: Path, place: Path) -> bool:
-    """Return whether *place* is inside the result folder of a scenario."""
+    """Return whether the scenario file *scenario* writes its results to the path *place*."""
     named = _NAME.search(scenario.read_text('utf-8', errors='replace'))
     return (named[1].strip('\'"') if named else scenario.stem) in place.parts

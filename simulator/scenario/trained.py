@@ -103,6 +103,6 @@ def scenario_of(file: Path) -> Scenario:
                 if detail['type'] == 'unknown_name':
                     raise DataError(f'{file}: {detail["msg"]}') from None
         raise DataError(
-            f'{file} is not a valid scenario of a run ({type(error).__name__}). A teacher '
-            'requires the model.npz of a run together with its scenario.yaml.'
+            f'{file} is missing or is not a valid scenario ({type(error).__name__}). A '
+            'teacher requires both the model.npz and the scenario.yaml of its run.'
         ) from None

@@ -45,19 +45,22 @@ class Tuning:
 
     @property
     def axes(self) -> dict[str, Node]:
-        """The keys to tune, with their nodes in the file."""
+        """The keys to tune, each mapped to the YAML node that defines its search space."""
         return {k: v for k, v in self.node.value['over'].value.items() if k in self.search.over}
 
     @property
     def compared(self) -> dict[str, str]:
-        """The default `compare` settings, which compare runs by the metric they are tuned for."""
+        """The default `compare` settings for a scenario with a hyperparameter search.
+
+        Runs are compared by the metric that the search optimizes.
+        """
         by = self.search.by
         return {'by': str(by)} if by in MEASURES else {}
 
     def without(self, key: str) -> Tuning | None:
-        """Return the search without the keys that the override *key* sets.
+        """Stop tuning the keys that a command-line override of *key* sets.
 
-        The result is None if no tuned key remains.
+        Return the reduced search, or None if no tuned key remains.
         """
         over = {
             axis: values for axis, values in self.search.over.items() if not overlaps(axis, key)
@@ -67,7 +70,7 @@ class Tuning:
         )
 
     def varied(self, grid: Grid) -> Iterator[Problem]:
-        """Yield a problem for each key that appears in both `search.over` and `vary`."""
+        """Yield an error for each key that is both tuned in `search` and varied in `vary`."""
         keys = {*grid.axes, *(key for entry in grid.include for key in entry)}
         for key, axis in self.axes.items():
             if any(f'{standard_key(other)}.'.startswith(f'{standard_key(key)}.') for other in keys):
@@ -86,7 +89,10 @@ class Tuning:
             yield from (Node(value, node.mark, node.key) for value in ends(axis))
 
     def over(self, keys: Sequence[str], scenario: Scenario, compared: str) -> Search:
-        """Return the search for one run, restricted to *keys* and with its metric filled in."""
+        """Return the hyperparameter search for one run, restricted to *keys*.
+
+        If the search specifies no metric, the default metric is filled in.
+        """
         self._concerned.update(keys)
         axes = {key: self.search.over[key] for key in keys}
         default = 'time_to_target' if target_of(scenario.model_dump()) else 'final_loss'
@@ -94,13 +100,19 @@ class Tuning:
         return self.search.model_copy(update={'over': axes, 'by': by})
 
     def unused(self) -> Iterator[Problem]:
-        """Yield a problem for each key that applies to no run."""
+        """Yield an error for each tuned key that does not apply to any run."""
         for key in self.axes.keys() - self._concerned:
-            message = 'This key applies to no variant, because all variants use other components.'
+            message = (
+                'This key belongs to a component that no variant uses. Remove it from '
+                '`search.over`.'
+            )
             yield _problem(message, f'search.over.{key}', self.axes[key])
 
     def misfits(self, scenario: Scenario) -> Iterator[Problem]:
-        """Yield a problem for each unmet search requirement that has not been reported yet."""
+        """Yield an error if the scenario lacks something that the search requires.
+
+        Each missing requirement is reported only once.
+        """
         metric, node = self.search.by or '', self.node.value.get('by', self.node)
         if scenario.learning is None:
             requirement = 'a run that trains a model, but the scenario has no `learning` section.'
@@ -108,8 +120,8 @@ class Tuning:
             requirement = 'a validation split. Set `learning.validation`.'
         elif metric == 'worst_accuracy' and scenario.seed == self.search.seed:
             requirement = (
-                'a seed that the compared runs do not use, but `search.seed` is also '
-                f'{scenario.seed}. Change `search.seed`.'
+                'a seed that the compared runs do not use, but `search.seed` and `seed` are '
+                f'both {scenario.seed}. Change `search.seed`.'
             )
         else:
             requirement = lacking(metric, scenario)
@@ -139,7 +151,13 @@ def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
     problems.extend(spelled_twice('search.over', tuning.axes))
     for key, axis in tuning.axes.items():
         if key.partition('.')[0] in _FIXED:
-            problems.append(_problem('This key cannot be tuned.', f'search.over.{key}', axis))
+            problems.append(
+                _problem(
+                    'This key cannot be tuned. Remove it from `search.over`.',
+                    f'search.over.{key}',
+                    axis,
+                )
+            )
         problems.extend(_check_axis(f'search.over.{key}', search.over[key], axis))
     return tuning if len(problems) == before else None
 

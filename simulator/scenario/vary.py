@@ -1,9 +1,10 @@
-"""Variants and parameter grids, which work like the build matrices of CI systems.
+"""Parse the `variants` and `vary` sections, which expand a scenario into a grid of runs.
 
-The grid is the Cartesian product of the lists, with the first key varying slowest. Each combination
-of values is called a cell. `exclude` then removes the cells that match one of its entries. An
-`include` entry adds its other keys to each cell that it matches on the grid's keys, and becomes a
-new cell if it matches none. In both, the key `variant` restricts an entry to one variant.
+They work like the build matrices of CI systems. The grid is the Cartesian product of the lists,
+with the first key varying slowest. Each combination of values is called a cell. `exclude` then
+removes the cells that match one of its entries. An `include` entry adds its other keys to each cell
+that it matches on the grid's keys, and becomes a new cell if it matches none. In both, the key
+`variant` restricts an entry to one variant.
 """
 
 from __future__ import annotations
@@ -103,7 +104,11 @@ class Grid:
         )
 
     def without(self, key: str) -> Grid:
-        """Return the grid without the varied keys that the command-line override *key* sets."""
+        """Return a copy of the grid that no longer varies *key*.
+
+        This is used when a command-line override sets *key*. Its parent and child keys are removed
+        too.
+        """
         axes = {axis: values for axis, values in self.axes.items() if not overlaps(axis, key)}
 
         def rest(cells: list[Cell]) -> list[Cell]:
@@ -155,7 +160,10 @@ def read_variants(node: Node | None, problems: list[Problem]) -> dict[str, Node]
             valid[name] = variant
             problems.extend(
                 _problem(
-                    'This key cannot differ between variants.', f'{path}.{key}', inner, key=True
+                    'This key cannot differ between variants. Set it at the top level of the file.',
+                    f'{path}.{key}',
+                    inner,
+                    key=True,
                 )
                 for key, inner in variant.value.items()
                 if key in _FIXED
@@ -164,7 +172,7 @@ def read_variants(node: Node | None, problems: list[Problem]) -> dict[str, Node]
 
 
 def _with_plugin_rules(variants: Mapping[str, Node]) -> dict[str, Node]:
-    """Expand each variant named with `PLUGIN_RULE` into one variant per plug-in rule."""
+    """Expand the `$plugin_rule` placeholder into one variant per plug-in aggregation rule."""
     expanded = {}
     for name, node in variants.items():
         if PLUGIN_RULE not in name:
@@ -238,7 +246,7 @@ def _respelled(
     axes: Mapping[str, list[Node]],
     problems: list[Problem],
 ) -> Cell:
-    """Rewrite an `include` or `exclude` entry to use the same aliases as the grid."""
+    """Rewrite an `include` or `exclude` entry with the grid's spelling of keys and values."""
     problems.extend(spelled_twice(path, entry))
     respelled = {}
     for written, node in entry.items():
@@ -277,7 +285,9 @@ def _check_exclusion(
 def _values(key: str, node: Node, problems: list[Problem]) -> list[Node]:
     path = f'vary.{key}'
     if key.partition('.')[0] in _FIXED:
-        problems.append(_problem('This key cannot be varied.', path, node, key=True))
+        problems.append(
+            _problem('This key cannot be varied. Remove it from `vary`.', path, node, key=True)
+        )
         return []
     if not isinstance(node.value, list) or not node.value:
         problems.append(_problem('Expected a list of values, such as [1, 2, 3].', path, node))

@@ -19,9 +19,10 @@ _FLOATS = {'F64': '<f8', 'F32': '<f4', 'F16': '<f2'}
 
 
 def read_weights(file: Path) -> dict[str, NDArray[Any]]:
-    """Read a safetensors file into the `parameters` and `layout` arrays of a checkpoint.
+    """Load a safetensors file as a checkpoint.
 
-    Integer and boolean tensors, such as counters and masks, are skipped.
+    The result holds the flattened `parameters` and their `layout`. Integer and boolean tensors,
+    such as counters and masks, are skipped.
 
     Raises
     ------
@@ -38,7 +39,7 @@ def read_weights(file: Path) -> dict[str, NDArray[Any]]:
         if tensor['dtype'].startswith(('F', 'BF')):
             layer, _, parameter = name.rpartition('.')
             layout.append(f'{layer}/{parameter} {"x".join(map(str, tensor["shape"]))}')
-            arrays.append(_float32(tensor, f'{file}: tensor {name!r}'))
+            arrays.append(_float32(tensor, f'{file}: The tensor {name!r}'))
     if not arrays:
         raise DataError(f'{file} contains no floating-point tensors to use as parameters.')
     return {'parameters': np.concatenate(arrays), 'layout': np.array(layout)}
@@ -83,7 +84,7 @@ def _library() -> Any:
         import safetensors.numpy
     except ImportError:
         raise DataError(
-            'Reading safetensors files requires the safetensors package. Install it with '
-            '`pip install safetensors`.'
+            'Reading and writing safetensors files requires the safetensors package. Install '
+            'it with `pip install safetensors`.'
         ) from None
     return safetensors

@@ -1,4 +1,4 @@
-"""Build the topology, links and devices from the `cluster` section, for checks and runs."""
+"""Build the topology, links and devices that the `cluster` section describes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ Floats = NDArray[np.float64]
 
 
 def graph_of(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:
-    """Build the topology. A random topology uses the stream ``topology``.
+    """Build the network topology of a cluster as a graph.
+
+    Random topologies are sampled from the random number stream named ``topology``.
 
     Raises
     ------
@@ -147,7 +149,10 @@ def device_profile_of(cluster: Cluster) -> DeviceProfile | None:
 
 
 def _kinds_of(cluster: Cluster, hosts: int, seeds: Seeds) -> tuple[str, ...]:
-    """Return each device's kind ('' if unset), or an empty tuple if no device has one."""
+    """Return the type of each device, such as `gpu`.
+
+    A device without a type has ''. The tuple is empty if no device has a type.
+    """
     general = cluster.device.kind
     kinds = [''] * hosts if general is None else drawn_kinds(general, seeds.stream('kind'), hosts)
     for name, override in cluster.overrides.devices.items():

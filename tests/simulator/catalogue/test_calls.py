@@ -43,7 +43,15 @@ USES = {
             'return vectors',
             'must return one vector, an array of shape (3',
         ),
-        ('aggregation', 'vectors', 'return "abc"', "returned 'abc' (called with"),
+        (
+            'aggregation',
+            'vectors',
+            'return "abc"',
+            (
+                "returned 'abc' (called with vectors = an array of shape (5, 3) and dtype "
+                'float32). It must return one vector'
+            ),
+        ),
         (
             'aggregation',
             'vectors',
@@ -54,13 +62,16 @@ USES = {
             'aggregation',
             'vectors',
             'vectors[0] = 0',
-            'float32). Copy the array before modifying it.',
+            (
+                'read-only (called with vectors = an array of shape (5, 3) and dtype float32). '
+                'Copy the array before modifying it.'
+            ),
         ),
         (
             'aggregation',
             'vectors, *, f: int = 2',
             'return 1 / 0',
-            '(called with vectors = an array of shape (5, 3), float32, f = 2)',
+            '(called with vectors = an array of shape (5, 3) and dtype float32, f = 2)',
         ),
         (
             'aggregation',
@@ -78,7 +89,10 @@ USES = {
             'aggregation',
             'vectors, f: int',
             'return vectors[f]',
-            'float32). Add `*,` before `f` to make it an option.',
+            (
+                "argument: 'f' (called with vectors = an array of shape (5, 3) and dtype "
+                'float32). Add `*,` before `f` to make it an option.'
+            ),
         ),
         (
             'attacks',
@@ -126,7 +140,7 @@ USES = {
             'partitions',
             'rng, labels, workers',
             'return [[1.5]]',
-            'one array of sample indices',
+            'for each of the 2 workers',
         ),
     ],
 )

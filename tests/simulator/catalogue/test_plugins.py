@@ -102,7 +102,7 @@ def test_two_modules_of_one_name_are_refused(plugin, tmp_path, rules):
         ('BOSPHORUS = [1]', 'my_rules.py:1: `BOSPHORUS` must be a dict such as'),
         ('BOSPHORUS = {"aggregation": print}', "'aggregation' is not a dict of functions"),
         ('BOSPHORUS = {"aggregation": {"x": 1}}', "'aggregation' is not a dict of functions"),
-        ('BOSPHORUS = {"aggregation": {1: print}}', 'not all of its keys are strings'),
+        ('BOSPHORUS = {"aggregation": {1: print}}', 'has keys that are not strings'),
     ],
 )
 def test_a_broken_file_is_told_of_in_words(plugin, text, message):

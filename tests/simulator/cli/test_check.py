@@ -178,7 +178,7 @@ def test_values_far_from_1_are_told_as_inputs_are(study):
     Path('learning.yaml').write_text(
         SCENARIO.replace('data: iris', 'data: {npz: {path: homes.npz}}')
     )
-    assert 'values of homes.npz reach a magnitude of 952632.' in run('learning.yaml').stdout
+    assert 'targets of homes.npz reach a magnitude of 952632.' in run('learning.yaml').stdout
 
 
 def test_data_drawn_anew_by_each_seed_are_told_once(study):

@@ -36,7 +36,11 @@ def test_what_is_right_passes(runs):
                 'number of model parameters (650), found 651'
             ),
         ),
-        ('workers: 4', 'workers: 0', 'x.yaml:6:30: error: cluster.topology.star.workers: Expected'),
+        (
+            'workers: 4',
+            'workers: 0',
+            'x.yaml:6:30: error: cluster.topology.star.workers: Expected a value of at least 1',
+        ),
         (
             'workers: 4',
             'workers: 9000000',
@@ -101,8 +105,7 @@ def test_units_are_not_normalized_over_a_single_sample(small, wrong):
     [line] = wrong(text)
     assert line.startswith(
         'x.yaml:10:3: error: learning.batch_size: The batch size must be at least 2, because '
-        'batch normalization of '
-        'a single sample always returns'
+        'batch normalization of a single sample always returns 0.'
     )
     load_text(text.replace('mlp', 'cnn'))  # a map has many places
 

@@ -169,7 +169,7 @@ def test_added_and_holds_data_are_rejected_where_they_cannot_work(text, message)
 def test_workers_cannot_be_added_to_a_topology_from_a_file(tmp_path):
     (tmp_path / 'ring.csv').write_text('source,target\n0,1\n1,2\n2,3\n3,0\n')
     text = GOSSIP.replace('torus: {workers: 16}', f'file: {{path: {tmp_path / "ring.csv"}}}')
-    with pytest.raises(ScenarioError, match='file has none'):
+    with pytest.raises(ScenarioError, match='`workers` option, which file does not have'):
         load('adversary.peers={count: 1, added: true}', text=text)
 
 

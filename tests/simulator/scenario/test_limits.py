@@ -49,8 +49,7 @@ def test_messages_that_do_not_fit_are_refused_with_what_helps():
     assert needed == 300 * 299 * (300 + 190 + 130)
     told = refused(STUDY, memory=0.9 * needed)
     assert (
-        'holds 89,700 messages at once, which requires 55.61 MB of memory, but only 50.05 MB'
-        in told
+        'Simulating 89,700 messages at once requires 55.61 MB of memory, but only 50.05 MB' in told
     )
     assert 'Set `record: {messages: false}` to reduce this to 38.57 MB.' in told
     assert 'Use fewer workers' in refused(STUDY, memory=0.5 * needed)

@@ -99,7 +99,7 @@ def test_what_is_set_on_the_command_line_is_not_tuned(runs):
 @pytest.mark.parametrize(
     ('text', 'told'),
     [
-        (searching(f'learning.optimizer.adam.rate: {RATE}'), 'no variant, because'),
+        (searching(f'learning.optimizer.adam.rate: {RATE}'), 'that no variant uses'),
         (searching(f'learning.optimizer.sgd.rat: {RATE}'), 'Unknown key'),
         (searching(f'learning.optimizer.sgd.rate: {RATE}', ', minimize: best_loss'), 'final_loss'),
         (

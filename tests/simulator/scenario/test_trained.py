@@ -85,8 +85,8 @@ def test_a_model_that_has_seen_the_tests_is_refused(tmp_path):
     fewer = spec_of(data={'text': {**own, 'samples': 40}}, start=str(first))
     [fault] = check(fewer.scenario)
     assert fault.place == ('learning', 'start')
-    assert "of this run's test windows" in fault.message
-    with pytest.raises(DataError, match="of this run's test windows"):
+    assert "of this run's test samples" in fault.message
+    with pytest.raises(DataError, match="of this run's test samples"):
         execute(fewer, done(tmp_path / 'second', spec_of()))
     assert not [*check(spec_of(data={'text': own}, start=str(first)).scenario)]
 
@@ -145,5 +145,5 @@ def test_a_teacher_that_was_never_run_is_asked_for(tmp_path):
 def test_a_teacher_without_its_scenario_is_refused(tmp_path):
     first = done(tmp_path / 'first', spec_of())
     (first / 'scenario.yaml').unlink()
-    with pytest.raises(DataError, match=r'scenario\.yaml is not a valid scenario'):
+    with pytest.raises(DataError, match=r'scenario\.yaml is missing or is not a valid'):
         Trained.of(first, 0)

@@ -83,5 +83,5 @@ def test_the_search_follows_compare_by():
 
 
 def test_the_search_seed_must_not_be_reported_on():
-    with pytest.raises(ScenarioError, match=r'`search\.seed` is also 2'):
+    with pytest.raises(ScenarioError, match=r'`search\.seed` and `seed` are both 2'):
         load(sets=['search.seed=2'])

@@ -70,7 +70,7 @@ def test_given_keys_stay_fixed_and_the_best_plan_runs_as_ranked(file):
     [
         (['learning.simulate_as=gpt3_175b', 'parallelism.pipeline=1'], 'The smallest requires'),
         (['parallelism.tensor=3'], "does not divide the cluster's 8 GPUs"),
-        (['parallelism.micro_batch_size=5'], 'No valid plan exists for 8 GPUs'),
+        (['parallelism.micro_batch_size=5'], 'No valid parallelism plan exists for 8 GPUs'),
     ],
 )
 def test_no_plan_is_an_error_with_the_reason(file, sets, expected):

@@ -369,7 +369,7 @@ def evaluates_by_a_number(node):
         (gathers_without_a_name, 'as in `node.all_gather(model=...)`'),
         (all_reduces_with_others, 'Node 0 called a collective, but it is not in the group [1]'),
         (trains_no_steps, 'node.train: `steps` must be a positive integer, found 0'),
-        (computes_a_part, 'its first argument, but it returned an array of shape (3,), float32.'),
+        (computes_a_part, 'argument, but it returned an array of shape (3,) and dtype float32.'),
         (gives_all_weight_away, 'weights sum to 3, which leaves -2'),
         (
             mixes_with_too_few_weights,
