@@ -99,7 +99,7 @@ class AttackPeriod(NamedTuple):
     end: AttackTime | None = None
 
     def holds(self, done: int, now: float) -> bool:
-        """Return whether the attack is active after *done* completed rounds, at time *now*."""
+        """Return whether the attack is active, given the completed rounds and the current time."""
         here = {'rounds': done, 'seconds': now}
         begun = self.start is None or here[self.start.unit] >= self.start.count
         return begun and (self.end is None or here[self.end.unit] < self.end.count)
@@ -117,11 +117,14 @@ class Attackers(NamedTuple):
     machines: int | None = None  # number of physical devices that they share; by default one each
 
     def on(self, what: ActsOn) -> tuple[Choice, ...]:
-        """Return the attacks whose target is *what*: ``'values'``, ``'data'`` or ``'time'``."""
+        """Return the attacks of one type: ``'values'``, ``'data'`` or ``'time'``."""
         return tuple(attack for attack in self.attacks if attack.properties.changes(what))
 
     def acting(self, what: ActsOn, done: int, now: float) -> tuple[Choice, ...]:
-        """Return the attacks on the target *what* that are active after *done* rounds, at *now*."""
+        """Return the attacks of one type that are currently active.
+
+        *done* is the number of completed rounds, and *now* is the simulated time.
+        """
         return self.on(what) if self.period.holds(done, now) else ()
 
 
@@ -186,15 +189,15 @@ class Adversary:
         about: Hashable = None,
         **seen: Any,
     ) -> Floats:
-        """Apply a role's value attacks and return the vectors that its Byzantine nodes send.
+        """Return the vectors that the Byzantine nodes of a role send after their value attacks.
 
         The result has shape (b, d), with one row per Byzantine node. Value attacks are chained: the
         output of one attack is the input of the next. *own*, of shape (b, d), holds the vectors
         that the nodes would send if they were honest. *honest* returns the observed honest vectors,
         of shape (h, d), and is called only if an attack requires them and is allowed to see them.
         *place* separates the random streams of the same step and target. *about* identifies the
-        message and its receiver; attacks keep a separate state for each value. See `View` for the
-        other arguments.
+        message and its receiver, and attacks keep a separate state per distinct *about*. See `View`
+        for the other arguments.
         """
         attacks, knowledge = self.by_role[role].on('values'), self.by_role[role].knowledge
         sees_honest = knowledge == 'all' and any(
@@ -236,9 +239,10 @@ class Adversary:
 
 
 def wanted(learning: Learning, attacks: Sequence[Choice]) -> Iterator[Samples]:
-    """Yield the test samples of each targeted attack, labeled with the attacker's targets.
+    """Yield the test samples on which the success rate of each targeted attack is measured.
 
-    The attack success rate is the fraction of them that a model classifies as labeled.
+    The samples carry the labels that the attacker wants the model to predict. The success rate is
+    the fraction of them for which the model predicts that label.
     """
     test = Shard(*learning.data.test, learning.data.task.outputs)
     for attack in attacks:

@@ -164,7 +164,7 @@ class Algorithm:
         return {names.get(name, name): value for name, value in options.items()}
 
     def _normalized(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        """Convert options to the form that the algorithm's property functions expect.
+        """Normalize options before they are passed to callbacks such as `check` and `predict`.
 
         Shared options get their `Settings` field names, and `aggregation` is converted to an
         aggregation rule unless the algorithm declares `mix`.
@@ -202,10 +202,9 @@ class Algorithm:
         ]
         if not errors and (rule := self._rule(options)):
             count = declared.aggregated(facts, **options)
-            remedy = ''
+            errors = [as_sentence(problem) for problem in problems(rule, count)]
             if declared.too_few and count < facts.workers:
-                remedy = f' {as_sentence(declared.too_few)}'
-            errors = [as_sentence(problem) + remedy for problem in problems(rule, count)]
+                errors = [_with_remedy(error, declared.too_few) for error in errors]
         yield from errors
 
     def _rule(self, options: Mapping[str, Any]) -> Choice | None:
@@ -230,6 +229,21 @@ class Algorithm:
         if name := self._declared.steps_option:
             return options[name] if isinstance(options[name], int) else None
         return None if self._calls is None else options.get('local_steps', 1)
+
+
+def _with_remedy(error: str, remedy: str) -> str:
+    """Append an algorithm's *remedy* to the error of a rule that gets too few vectors.
+
+    The rule's own advice to add workers is reworded, because the algorithm aggregates the vectors
+    of only some of its workers at a time.
+
+    Examples
+    --------
+    >>> _with_remedy('Reduce `f` or add workers.', 'Here n is the quorum size')
+    'Reduce `f` or aggregate more vectors. Here n is the quorum size.'
+    """
+    error = error.replace('or add workers.', 'or aggregate more vectors.')
+    return f'{error.removesuffix(" Add workers.")} {as_sentence(remedy)}'
 
 
 def _own_options(functions: Iterable[Callable[..., Any]]) -> dict[str, inspect.Parameter]:
@@ -355,9 +369,10 @@ def algorithm(
 def chosen(
     uses: Uses | None = None, **properties: Any
 ) -> Callable[[Callable[..., Programs]], Algorithm]:
-    """Create an algorithm from a function that selects the worker programs based on options.
+    """Return a decorator for algorithms whose worker programs depend on their options.
 
-    *uses* lists the calls that any of those programs may make, which determines the shared options.
+    The decorated function receives the options and returns the `Programs`. *uses* lists the calls
+    that any of those programs may make, which determines the shared options.
     """
     declared = TrainingProperties(**properties)
     return lambda build: Algorithm(build, [build], declared, calls_by_host(uses, ['worker']))

@@ -69,7 +69,10 @@ def check_common(facts: RunInfo, options: Mapping[str, Any], *, sharded: bool) -
 
 
 def _server_update_problems(rule: Choice | None, facts: RunInfo, shards: int) -> Iterator[str]:
-    """Yield an error message if *rule* requires a server update that no server can compute."""
+    """Yield an error message if *rule* requires root data at a server that cannot provide it.
+
+    The server's update requires a server that holds the whole model.
+    """
     if rule is None or rule.catalogue is not RULES or 'server_update' not in inputs_of(rule):
         return
     if not facts.servers:

@@ -18,7 +18,7 @@ def attack_roles(
     properties: TrainingProperties,
     options: Mapping[str, Any],
 ) -> dict[str, Role]:
-    """Return the node roles that a scenario's `adversary` section can make Byzantine.
+    """Return the roles that can be Byzantine in an algorithm, with the attacks each supports.
 
     *calls* maps each kind of host to the calls that its programs make, or to None if unknown.
     """
@@ -39,9 +39,8 @@ def _role(
     tells_apart = host == 'server' or not properties.sharded
     sender_calls = calls[host]
     receivers = next((other for role, other in calls.items() if role != host), sender_calls)
-    if (
-        sender_calls is None or receivers is None
-    ):  # allow every attack; the run checks it afterwards
+    if sender_calls is None or receivers is None:
+        # Allow every attack. The run checks it afterwards.
         return Role(host, acts_on, True, True, tells_apart, True, False, None, is_known=False)
     rule = options.get('aggregation')
     is_plain_mean = rule is not None and rule.name == 'mean' and not options.get('compression')
@@ -71,7 +70,7 @@ def attack_warnings(
     for name, party in adversary.by_role.items():
         for attack in party.attacks if name in roles else ():
             for problem in roles[name].problems(attack, name, algorithm):
-                yield f'adversary.{name}: The attack may have had no effect. {problem}'
+                yield f'adversary.{name}: The attack may have been ineffective. {problem}'
         if names_sent and (unsent := party.vectors.difference(names_sent)):
             sent = ', '.join(sorted(filter(str.isidentifier, names_sent)))
             yield (

@@ -59,7 +59,7 @@ class Collective:
 
     @cached_property
     def ranks(self) -> Ranks:
-        """The participating ranks, with their groups and order from the topology."""
+        """The layout of the ranks: their order and their grouping in the topology."""
         graph, network, options = self.facts.graph, self.facts.network, self.algorithm.options
         if graph is None or network is None:
             return Ranks(self.facts.workers)

@@ -33,7 +33,7 @@ class Step(NamedTuple):
 
 
 class Pattern(NamedTuple):
-    """The communication pattern of a collective: its distinct steps."""
+    """The distinct communication steps that make up a collective."""
 
     steps: list[Step]
     chained: bool  # every transfer has an endpoint that was active in the previous step

@@ -1,4 +1,4 @@
-"""Select and validate the method by which an all-reduce exchanges compressed vectors."""
+"""Resolve and validate `exchange`, which sets how an all-reduce sends compressed vectors."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ def resolve_exchange(
     aggregation: Choice | None = None,
     **_: Any,
 ) -> dict[str, str]:
-    """Return the exchange method that ``exchange: auto`` resolves to."""
+    """Resolve ``exchange: auto`` to a method that suits the compressor and aggregation rule.
+
+    Returns the options to override, which is an empty dictionary if `exchange` is not `auto`.
+    """
     if exchange != 'auto':
         return {}
     needs_whole_vectors = aggregation is not None and aggregation.name != 'mean'

@@ -78,7 +78,7 @@ class Experiment:
         self._facts: RunInfo | None = None
 
     def rate_factor(self, done: float) -> float:
-        """Return the learning rate multiplier after *done* rounds."""
+        """Return the learning rate multiplier for the given number of completed rounds."""
         return 1.0 if self.schedule is None else self.schedule(done)
 
     def rate_factors(self, round_: int, steps: range, whole: int) -> Floats | None:
@@ -93,7 +93,10 @@ class Experiment:
 
     @property
     def facts(self) -> RunInfo:
-        """The static description of the run, excluding the number of rounds."""
+        """The `RunInfo` that describes this run's cluster and model.
+
+        Its `rounds` field is not set.
+        """
         if self._facts is not None:  # `cached_property` would slow down access to all attributes
             return self._facts
         cluster, learning = self.cluster, self.scoreboard.learning
@@ -120,7 +123,10 @@ class Experiment:
         return elements * ELEMENT * self.scale.parameters
 
     def waited(self, device: int, operation: str, step: int, since: float) -> None:
-        """Record the time from *since* until now as waiting time of *device*, if it is nonzero."""
+        """Add the interval from *since* until now to the traces as waiting time of *device*.
+
+        Empty intervals are skipped.
+        """
         now = self.clock.now
         if now > since:
             self.recorder.span(device, 'wait', operation, step, since, now)

@@ -27,7 +27,10 @@ __all__ = ['ELEMENT', 'RunInfo', 'Scale', 'nodes_with']
 
 @dataclass(frozen=True)
 class RunInfo:
-    """The combined settings of a scenario, as passed to `check` and `predict` functions."""
+    """A static description of a run, used to validate options and to predict costs.
+
+    It is passed to the `check` and `predict` functions of components.
+    """
 
     workers: int
     servers: int = 0
@@ -99,12 +102,15 @@ class RunInfo:
 
     @cached_property
     def reduce(self) -> float:
-        """The reduction rate of the slowest worker, in bytes per second (1 / gamma)."""
+        """The rate at which the slowest worker sums vectors, in bytes per second (1 / gamma)."""
         return np.inf if self.devices is None else float(self.devices.reduce[self.hosts].min())
 
     @cached_property
     def profile(self) -> Profile:
-        """The cost profile of the simulated model (`simulate_as`), or else of the trained model."""
+        """The cost profile of the model whose compute, traffic and memory are simulated.
+
+        This is the model in `simulate_as` if that is set, and otherwise the trained model.
+        """
         if self.scale.large is not None or self.model is None:
             return self.scale.large or Profile(())
         return profile_of(self.model, self.inputs)

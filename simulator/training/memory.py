@@ -22,7 +22,7 @@ SPLIT_MODEL_REMEDY = (
 
 
 class Holding(NamedTuple):
-    """The memory requirement of each device in a group of devices."""
+    """The peak memory that each of a set of devices requires."""
 
     who: str  # such as 'each worker'
     devices: Sequence[int]
@@ -71,11 +71,12 @@ def moments_of(optimizer: Optimizer | None) -> int:
 def of_part(
     profile: Profile, parameters: float, moments: int, activations: float | None
 ) -> dict[str, float]:
-    """Return the bytes required to train part of a model, broken down by purpose.
+    """Return the memory in bytes for the weights, gradients, optimizer state and activations.
 
-    *moments* is the number of optimizer state values per parameter. *activations* is the number of
-    values kept for the backward pass, or None if unknown. Optimizer state is float32, and in half
-    precision it includes a float32 master copy of the parameters [1]_.
+    The result covers a part of the model with the given number of *parameters*. *moments* is the
+    number of optimizer state values per parameter. *activations* is the number of values kept for
+    the backward pass, or None if unknown. Optimizer state is float32, and in half precision it
+    includes a float32 master copy of the parameters [1]_.
 
     References
     ----------

@@ -69,12 +69,12 @@ class Settings:
     compression_down : list of compressors
         Compressors applied to the vectors that servers send.
     exchange : {'auto', 'gather', 'merge', 'scatter'}
-        How an all-reduce handles compressed vectors. `gather`: every member receives all packets.
-        `merge`: packets are summed along the schedule. `scatter`: each member decodes and sums one
-        slice of all packets, compresses it again and sends it to all (always two steps).
-        `auto` follows the compressor's paper: `merge` for PowerSGD and 16-bit floats, `scatter` for
-        int8, float4 and sign (without error feedback), and otherwise, or with a robust rule,
-        `gather`.
+        How an all-reduce handles compressed vectors. With `gather`, every member receives all
+        packets. With `merge`, packets are summed at each hop. With `scatter`, each member decodes
+        and sums one slice of all packets, compresses it again and sends it to all members (always
+        two steps). `auto` follows the compressor's paper: `merge` for PowerSGD and 16-bit floats,
+        `scatter` for int8, float4 and sign (without error feedback), and `gather` for all other
+        compressors or with a robust rule.
     sparse_average : {'all', 'senders'}
         How the mean treats sparse vectors: divide each entry by the total number of workers
         (`all`), or by the number of workers that sent that entry (`senders`). `senders` results in
@@ -142,14 +142,14 @@ class Settings:
 
     @property
     def one_step(self) -> bool:
-        """Whether each round has one local step, so that workers send gradients."""
+        """Whether each round has a single local step, in which case workers send gradients."""
         return self.local_steps == 1 and self.local_growth == 1.0
 
     @property
     def averaged_over_senders(self) -> Form | None:
-        """The sparse encoding of the workers' vectors if `sparse_average` is ``'senders'``.
+        """The sparse format of the workers' vectors, if entries are averaged over their senders.
 
-        It is None otherwise, or if the compression is not sparse.
+        It is None unless `sparse_average` is ``'senders'`` and the compression is sparse.
         """
         if self.sparse_average == 'all':
             return None
@@ -240,11 +240,11 @@ ANY_AGGREGATION = (
 def common_options(
     calls: Calls | None, own: Collection[str], properties: TrainingProperties
 ) -> dict[str, inspect.Parameter]:
-    """Return the shared options of an algorithm, keyed by their name in `Settings`.
+    """Return the shared options that an algorithm accepts, keyed by `Settings` field name.
 
     An algorithm that declares its *calls* gets the options that apply to those calls. Any other
-    algorithm gets all options. Its *own* options take precedence over shared ones that are not
-    reserved.
+    algorithm gets all options. The algorithm-specific options in *own* take precedence over shared
+    options whose names are not reserved.
     """
     if reserved := RESERVED.intersection(own):
         raise TypeError(
@@ -300,7 +300,10 @@ def _adapted(
 
 
 def rule_of(aggregation: Choice | None) -> Choice:
-    """Return the rule selected by `aggregation`, or the mean for gossip-only methods."""
+    """Return the rule that `Node.aggregate` and `Node.all_reduce` use for this `aggregation`.
+
+    The mean is returned if *aggregation* is None or applies only to gossip.
+    """
     if aggregation is None:
         return MEAN
     if aggregation.catalogue is not MIXES:

@@ -16,7 +16,7 @@ HUGE_DIMENSION = 10**15  # larger than any `k` that a user would write
 
 @dataclass(frozen=True)
 class Scale:
-    """Cost ratios of the simulated model to the model that is actually trained.
+    """The factors that scale the costs of the trained model to those of the simulated model.
 
     Attributes
     ----------
@@ -29,8 +29,8 @@ class Scale:
     large : Profile, optional
         The simulated model. None if the trained model is simulated at its own size.
     statistics : float
-        Running statistics per parameter. They are sent with every vector, uncompressed, and
-        `bytes` includes them.
+        The number of running statistics per parameter. They are sent uncompressed with every
+        vector, and `bytes` includes them.
     """
 
     parameters: float = 1.0
@@ -41,13 +41,13 @@ class Scale:
 
     @classmethod
     def own_size(cls, model: Model) -> Scale:
-        """Return the cost ratios for a model that is simulated at its own size."""
+        """Return the scale factors for a run that does not simulate a larger model."""
         statistics = model.statistics.size / model.dimension
         return cls(bytes=1.0 + statistics, statistics=statistics)
 
     @classmethod
     def of(cls, large: Profile, model: Model) -> Scale:
-        """Return the cost ratios of the simulated model *large* to the trained *model*."""
+        """Return the scale factors for training *model* while simulating the costs of *large*."""
         parameters = (large.parameters or model.dimension) / model.dimension
         flops = (large.flops or model.forward_flops) / (model.forward_flops or 1.0)
         return cls(parameters, parameters * large.element / ELEMENT, flops, large)
@@ -86,7 +86,7 @@ class Scale:
         return ELEMENT * self.statistics * length
 
     def kept(self, compressor: Compressor, length: int, step: int = 0) -> float:
-        """Return the factor by which the number of values per packet grows in the simulated model.
+        """Return how many times more values the compressor keeps in the simulated model.
 
         The number of kept values is computed for the simulated vector, so that rounding in the
         small vector has no effect. A fixed `k` refers to the trained model, and a threshold depends
@@ -101,7 +101,10 @@ class Scale:
         return (compressor.kept(round(length * self.parameters), step) or 0) / small
 
     def factors(self, form: Factors) -> Factors:
-        """Adapt a low-rank encoding to the simulated model's matrix shapes, if they are known."""
+        """Return the low-rank format for the weight matrices of the simulated model.
+
+        If the shapes of those matrices are not known, *form* is returned unchanged.
+        """
         if self.large is None or not self.large.layers:
             return form
         return replace(form, shapes=tuple(self.large.shapes))

@@ -252,7 +252,10 @@ class Scoreboard:
         }
 
     def model(self) -> dict[str, NDArray[Any]]:
-        """Return the checkpoint arrays of the final model, or the best one with ``keep='best'``."""
+        """Return the trained model as a dictionary of arrays for saving in a checkpoint.
+
+        With ``keep='best'``, this is the model with the lowest validation loss.
+        """
         if self.parameters is None or self.learning is None:
             return {}
         learning, best = self.learning, self.best if self.keep == 'best' else None

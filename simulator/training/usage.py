@@ -61,7 +61,7 @@ _FEATURES: dict[Feature, frozenset[str]] = {
 
 
 def calls_by_host(uses: Uses | None, hosts: Collection[str]) -> Calls | None:
-    """Validate a `uses` declaration and return the declared calls per kind of host.
+    """Validate the `uses` argument of `@algorithm`, and return the calls of workers and servers.
 
     Returns None if *uses* is None.
 
@@ -95,14 +95,17 @@ def _validated(names: Iterable[str]) -> frozenset[str]:
 
 
 class Findings(NamedTuple):
-    """Properties of the algorithm detected during earlier attempts at the same run."""
+    """Information about an algorithm that is carried over when a run is restarted."""
 
     features: frozenset[Feature] = frozenset()
     relays: frozenset[int] = frozenset()  # servers that never update their model
 
 
 class ReplayNeededError(AlgorithmError):
-    """Raised to restart a run after the algorithm makes an unexpected `Node` call."""
+    """Raised to restart a run that relied on a wrong assumption about the algorithm.
+
+    For example, a program may call a collective after the runtime has assumed that none does.
+    """
 
     _findings: Findings | None = None
 
@@ -176,7 +179,10 @@ class Usage:
             self._listeners[feature].append(listener)
 
     def observe(self, *features: Feature) -> None:
-        """Record that a program uses *features*, and restart the run if it assumed otherwise."""
+        """Record that a program uses *features*.
+
+        The run is restarted if the runtime has already assumed that one of them is unused.
+        """
         if self.features.issuperset(features):
             return
         self.features.update(features)

@@ -51,11 +51,12 @@ class Aggregation:
     Attributes
     ----------
     quality : Quality, optional
-        Present under attack or with a robust rule.
+        Measures the quality of the aggregates. It is None if the rule is the mean and the run has
+        no Byzantine nodes.
     last_count : int
         The number of vectors in the latest aggregation. Attacks may use it.
     sparse_form : Form, optional
-        The encoding of the workers' updates, if their mean is taken over senders.
+        The sparse encoding of the workers' updates, if `sparse_average` is ``'senders'``.
     inputs : RuleInputs
     is_attacked : bool
         Whether the run has Byzantine nodes.
@@ -120,7 +121,11 @@ class Aggregation:
 
     @property
     def choice(self) -> Choice:
-        """The scenario's aggregation rule, or the mean if that rule applies to `Node.mix`."""
+        """The aggregation rule that `Node.aggregate` and `Node.all_reduce` use by default.
+
+        This is the scenario's rule. If the algorithm calls `Node.mix`, the scenario's rule applies
+        to that call instead, and the mean is used here.
+        """
         if self._settings.mixing_takes_rule:
             self._usage.has('mix')  # the result changes if the program later calls mix
         return self._choice
@@ -155,7 +160,7 @@ class Aggregation:
         vectors: Sequence[Vector],
         server_update: Vector | None = None,
     ) -> tuple[Callable[..., Floats], list[Any]]:
-        """Return a function and operands that apply *rule* to *vectors* in the lazy graph."""
+        """Return the function and the operands that define an aggregation in the lazy graph."""
         first = vectors[0]
         key = label, first.start
         if not takes_context(rule.choice):
@@ -189,8 +194,8 @@ class Aggregation:
         if problem := self._problem(choice, count):
             raise StalledError(
                 f'Device {node.device} has only {count} vectors to aggregate at '
-                f'{node.clock.now:.6g} s. {as_sentence(problem)} If messages arrived too '
-                'late, increase `timeout`.'
+                f'{node.clock.now:.6g} s. {as_sentence(problem)} If the missing messages were '
+                'only late, increase `timeout` instead.'
             )
 
     def aggregate(
@@ -206,8 +211,8 @@ class Aggregation:
         if not messages and own is None:
             raise StalledError(
                 f'Device {node.device} has nothing to aggregate at {node.clock.now:.6g} s, '
-                'because no message arrived in time. Use more nodes, or make the program '
-                'wait for a message.'
+                'because no message arrived in time. Add more senders, or make the program '
+                'wait for at least one message before it calls `node.aggregate`.'
             )
         name = name or (first_vector(messages[0]) if messages else '')
         busy = self._costs.vector_operations
@@ -265,7 +270,11 @@ class Aggregation:
         return busy(node, cost + training_cost, choice.name, 'aggregate', result)
 
     def _counts_senders(self, choice: Choice, rule: Any, vector: Vector) -> bool:
-        """Return whether `sparse_average: senders` applies to an aggregation."""
+        """Return whether to average each sparse entry over only the workers that sent it.
+
+        This applies to gradients and model changes if the scenario sets
+        ``sparse_average: senders``.
+        """
         is_scenarios_mean = rule is None and choice.name == 'mean'
         return self.sparse_form is not None and is_scenarios_mean and not vector.is_model()
 
@@ -281,7 +290,8 @@ class Aggregation:
     ) -> Vector:
         """Aggregate with *own_rule* if given, otherwise with the scenario's rule.
 
-        A program's rule, and any rule applied to models, keeps state only if it needs a context.
+        A rule that the program specifies, and any rule that is applied to models, keeps state
+        between calls only if it requires a `Context`.
         """
         first = vectors[0]
         choice = own_rule or self.choice
@@ -300,7 +310,10 @@ class Aggregation:
     def _takes_weighted_mean(
         self, choice: Choice, rule: Any, weights: Sequence[float], vectors: Sequence[Vector]
     ) -> bool:
-        """Validate *weights*, and return whether to use a weighted mean instead of *choice*."""
+        """Validate *weights*, and return whether the aggregation reduces to a weighted mean.
+
+        That is the case for the mean itself, and if the scenario's rule does not support weights.
+        """
         check_weights('aggregate', weights, vectors)
         if not float(sum(weights)):
             raise AlgorithmError('node.aggregate: The weights must not sum to 0.')

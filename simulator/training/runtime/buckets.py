@@ -29,7 +29,7 @@ class Bucket(NamedTuple):
 
 
 class Buckets:
-    """Releases each bucket of a gradient as soon as the backward pass has produced it."""
+    """Splits gradients into buckets that can be all-reduced during the backward pass."""
 
     def __init__(self, experiment: Experiment, count: int | str, costs: ComputeCosts, usage: Usage):
         large = experiment.scale.large
@@ -53,7 +53,7 @@ class Buckets:
         return first
 
     def parts(self, node: NodeState, vector: Vector | None) -> Iterable[tuple[slice, Work]]:
-        """Return the gradient slices to all-reduce, each with the `Work` that computes it."""
+        """Return the slice of each gradient bucket, with a `Work` that ends when it is ready."""
         if not self.are_several or 'contribution' not in node.calls:
             return [(slice(None), finished('contribution'))]
         if vector is None or (node.byzantine and not node.backward_pass):
@@ -74,9 +74,10 @@ def buckets_of(
 ) -> list[Bucket]:
     """Return the buckets of a model's gradient, in the order in which they become ready.
 
-    *buckets* is a number of equal buckets, or ``'layers'`` for one per layer with parameters. If
-    the model is a proxy for a *large* one, it is split in proportion to the large model's layers.
-    Layers that would get less than one parameter are merged with a neighbor.
+    *buckets* is a number of equal buckets, or ``'layers'`` for one bucket per layer with
+    parameters. If a larger model is simulated, the gradient is split in proportion to its layers,
+    which are passed as *large*. Layers that would get less than one parameter are merged with a
+    neighbor.
     """
     if buckets != 'layers':
         return [Bucket(part, 1 / int(buckets)) for part in cut(model.dimension, int(buckets))[::-1]]

@@ -43,9 +43,10 @@ class Packed(NamedTuple):
 
 
 class Place(NamedTuple):
-    """Identifies the compressor state for one slice of a named vector in one kind of message.
+    """The key under which a sender stores the compressor state of an outgoing vector.
 
-    *target* is set if the sender crafts a separate message for each receiver.
+    There is one state per message kind, vector name and slice. *target* is set if the sender crafts
+    a separate message for each receiver.
     """
 
     kind: str
@@ -95,8 +96,8 @@ class Channel:
         The workers' compressor for gradients and changes, and its wire format; or None.
     kept_fraction : float
         The contraction parameter delta that the workers' compressor guarantees.
-    factors_have_feedback : bool
-        Whether low-rank factors that are summed in an all-reduce use error feedback.
+    without_feedback : Compressor or None
+        The workers' compressor without its error feedback stage, which is used for models.
     sizes_vary : bool
         Whether packet sizes depend on the values or on the step.
     """
@@ -204,7 +205,10 @@ class Channel:
         return vector if self._attacks is None else self._attacks.sent(node, names, vector, target)
 
     def typical_size(self, length: int) -> float:
-        """Return the size in bytes of a worker's first packet for *length* values."""
+        """Return the size in bytes of a worker's vector of *length* values after compression.
+
+        If the size depends on the step, this is the size in the first step.
+        """
         if self.compressor is None:
             return length * self.bytes_per_element
         size = self.compressor.size(length) or 0
@@ -212,7 +216,7 @@ class Channel:
         return self._experiment.scale.packet(self.compressor, length, size, kept)
 
     def public_copy(self, node: NodeState, kind: str, name: str, own: Vector) -> Vector:
-        """Return the version of the vector *own* that the node's receivers have decoded.
+        """Return the receivers' reconstruction of a model that the node has sent compressed.
 
         If *own* is not the last compressed model that the node sent, it is returned unchanged.
         """
@@ -221,7 +225,7 @@ class Channel:
         return decoded if sent is own else own
 
     def catch_up_size(self, node: NodeState, target: NodeState, place: Place) -> float:
-        """Return the bytes required to update one receiver's copy of a compressed model.
+        """Return the bytes to send to bring a receiver's copy of a compressed model up to date.
 
         The receiver gets every packet that it has missed, or the whole model if that is smaller.
         """
@@ -333,5 +337,6 @@ def _check_finite(choice: Choice, compressor: Compressor, length: int) -> None:
         if problem := not_finite(packet.vector):
             raise PluginError(
                 f'{defined_at(choice.function)}{choice.name} (compressor): Compressing and '
-                f'decoding a vector of {description} produced non-finite values ({problem}).'
+                f'decoding a vector of {description} produced non-finite values ({problem}). '
+                'The result must be finite for every finite input.'
             )

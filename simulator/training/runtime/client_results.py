@@ -1,4 +1,4 @@
-"""Per-client results of a federated run: accuracy, participation, wasted work and labels."""
+"""Per-client metrics of a federated run, such as accuracy, participation and label counts."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class ClientResults:
         self._participants.update(contribution.worker for contribution in contributions)
 
     def message_sent(self, sender: NodeState, receiver: NodeState, size: float) -> None:
-        """Count the bytes sent by and to clients, excluding retransmissions."""
+        """Add a message to the clients' upload and download totals, excluding retransmissions."""
         if sender.host == 'worker':
             self._bytes_up += size
         if receiver.host == 'worker':

@@ -1,4 +1,4 @@
-"""The collectives that programs call: all-reduce, all-gather, reduce-scatter and broadcast."""
+"""Collective operations: all-reduce, all-gather, reduce-scatter and broadcast."""
 
 from __future__ import annotations
 
@@ -57,10 +57,12 @@ class Collectives:
         members = self._members(node, group)
         is_active = brought is None or brought.get(node.id, 0) > 0
         if is_active is not (vector is not None):
+            passed = 'None' if vector is None else 'a vector'
             raise AlgorithmError(
-                'node.all_reduce: `brought` must list exactly the members that pass a '
-                'vector. If any member passes None, pass `brought={member: count}` on all '
-                'members.'
+                'node.all_reduce: `brought` must list exactly the members that pass a vector, but '
+                f'node {node.id} passed {passed} with `brought={brought}`. If any member passes '
+                'None, every member must pass `brought`, which maps each contributing member to '
+                'the number of vectors summed in its input.'
             )
         name = _next_call_name(node, members, node.initial if vector is None else vector)
         if group is not None:  # each group has its own compressor state
@@ -163,7 +165,7 @@ class Collectives:
         return values[rank]
 
     def diagnosis(self) -> Iterator[str]:
-        """Report a deadlock caused by members whose vectors differ in length."""
+        """Yield a diagnosis if an all-reduce is stuck because its input lengths do not match."""
         lengths = defaultdict[Any, list[int]](list)
         for (members, start, length, name), exchange in self._exchanges.items():
             if any(group.running for group in exchange.groups):

@@ -106,7 +106,7 @@ class LocalTraining:
         return work
 
     def contribution(self, node: NodeState, model: Vector) -> Work:
-        """Start computing a gradient, or the model change after the scenario's local steps."""
+        """Start computing the node's update for this round, as described in `Node.contribution`."""
         if not self._sends_gradients:
             return self.train(node, model, TrainingRequest(), 'contribution')
         if not self._buckets.are_several or node.rushes or not self._buckets.apply():
@@ -135,9 +135,11 @@ class LocalTraining:
         factors = self._rate_factors(node, steps, request.round_steps)
         stepped = None if request.reset_optimizer else node.optimizer_states.get(optimizer)
         trained = model
-        taken = 0
+        steps_taken = 0
         for batches, noise in segments:
-            own_factors = None if factors is None else factors[taken : taken + len(batches)]
+            segment_factors = (
+                None if factors is None else factors[steps_taken : steps_taken + len(batches)]
+            )
             trained, stepped = self._graph.local_steps(
                 node.data_owner,
                 trained,
@@ -145,11 +147,11 @@ class LocalTraining:
                 noise,
                 optimizer,
                 stepped,
-                own_factors,
+                segment_factors,
                 extras,
             )
             self._record(node, stepped)
-            taken += len(batches)
+            steps_taken += len(batches)
         if stepped is not None and has_state(optimizer) and not request.reset_optimizer:
             keep_optimizer_state(node.optimizer_states, optimizer, stepped, self._summary)
         work = Work(method, self._as_result(node, method, model, trained))
@@ -243,7 +245,10 @@ class LocalTraining:
         return self._experiment.rate_factors(node.round, positions, round_steps or steps)
 
     def _rushed_result(self, node: NodeState, method: str, model: Vector) -> Work | None:
-        """Return a finished `Work` if a rushing attacker skips this computation, otherwise None."""
+        """Return a substitute result if the node is a rushing attacker that skips this computation.
+
+        The result is a `Work` that has already finished. Returns None for all other nodes.
+        """
         if self._attacks is None or node.host != 'worker':
             return None
         if not node.rushes or node.spins >= MAX_RUSHED:

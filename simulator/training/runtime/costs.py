@@ -1,4 +1,4 @@
-"""Compute the simulated duration of computations.
+"""The cost model that determines how much simulated time each computation takes.
 
 All compute time in the runtime is charged through `ComputeCosts`. To make a worker something other
 than a single device, such as a group of GPUs, subclass it and pass the subclass to `Runtime`.
@@ -35,7 +35,8 @@ class ComputeCosts:
     def run_steps(self, node: NodeState, work: Work, steps: int, samples: int | None) -> None:
         """Simulate *steps* forward and backward passes, and complete *work* after the last one.
 
-        *samples* is their total number of samples; None means full batches of a worker.
+        *samples* is the total number of samples in these steps. If it is None, each step uses the
+        worker's configured batch size.
         """
         if samples is None:
             flops = self._experiment.gradient_flops[node.number]
@@ -59,7 +60,10 @@ class ComputeCosts:
             yield work
 
     def slowest_steps(self, steps: int) -> float:
-        """Return the seconds that the slowest worker takes for *steps*, ignoring stragglers."""
+        """Return the time in seconds that the slowest worker requires for *steps* local steps.
+
+        Straggler delays are not included.
+        """
         if steps not in self._slowest:
             speeds = self._cluster.devices.speed[self._experiment.workers]
             seconds = steps * np.array(self._experiment.gradient_flops) / speeds

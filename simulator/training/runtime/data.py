@@ -24,7 +24,7 @@ Segment: TypeAlias = tuple[Indices, Floats | None]
 
 @dataclass(frozen=True, eq=False)
 class Batch:
-    """A mini-batch of a node's data, including its dropout noise.
+    """A mini-batch of a node's data, with the random numbers that determine its dropout masks.
 
     ``len(batch)`` is the number of samples.
     """
@@ -63,7 +63,7 @@ class LocalData:
     def batch_size(self, node: NodeState) -> int:
         """Return the node's batch size.
 
-        Servers use the workers' batch size if it is the same for all workers.
+        Servers use the batch size of the first worker.
         """
         if node.host == 'worker':
             return self._learning.batch(node.number)
@@ -115,13 +115,13 @@ class LocalData:
         return [self._segment(node, batches) for batches in segments]
 
     def as_segment(self, node: NodeState, batch: Any, method: str) -> Segment:
-        """Convert a `Batch` or an array of sample indices to a `Segment` with a single batch."""
+        """Convert a `Batch` or an array of sample indices to the format of `next_batches`."""
         if isinstance(batch, Batch):
             return batch.indices[None], batch.noise
         return self._segment(node, self.indices(batch, method)[None])
 
     def indices(self, samples: Any, method: str) -> Indices:
-        """Validate a `Batch` or an array of sample indices, and return the indices."""
+        """Return the sample indices of a `Batch`, or validate an array of indices and return it."""
         if isinstance(samples, Batch):
             return samples.indices
         indices = np.array(samples)

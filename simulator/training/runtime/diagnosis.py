@@ -25,7 +25,8 @@ NO_ROUNDS = (
 BYPASSED = {
     'aggregation': (
         'the programs call `node.aggregate` with an explicit `rule`, or with `weights` that '
-        "the scenario's rule does not support. Remove those arguments to apply it"
+        "the scenario's rule does not support. Remove those arguments to use the scenario's "
+        'rule'
     ),
     'local_steps': 'the programs set the number of steps explicitly',
     'local_growth': 'the programs set the number of steps explicitly',
@@ -123,7 +124,7 @@ def behavior_warnings(
 def stall_report(
     roster: Roster, rounds: Rounds, inboxes: Mapping[int, Inbox], lifecycle: Lifecycle
 ) -> Iterator[str]:
-    """Describe what each node of a stalled run is waiting for, and where in its program."""
+    """Describe what each node of a stalled run is waiting for, with the source location."""
     nodes = roster.nodes
     for id_ in sorted(rounds.joining()):
         yield f'device {nodes[id_].device} crashed and has not received a model since'

@@ -82,9 +82,10 @@ class Evaluator:
         return [node for node in holders if node.device not in down] or holders
 
     def models(self, also: Iterable[Vector] = ()) -> list[Floats]:
-        """Return the parameters of each available node, or a single array if all are equal.
+        """Return the parameter arrays of the models that are being evaluated.
 
-        The vectors in *also* are evaluated in the same batch.
+        The list has one array per available node, or a single array if the nodes hold the same
+        model or are shards of one model. The vectors in *also* are evaluated in the same batch.
         """
         if self.is_sharded:
             nodes = sorted(self.scored, key=lambda node: node.initial.start)
@@ -138,10 +139,10 @@ class Evaluator:
             warn(DETACHED_STATISTICS)
 
     def evaluate(self, center: Floats) -> Evaluation:
-        """Evaluate the global model *center* on the test set.
+        """Evaluate the global model on the test set.
 
-        If the nodes hold different models, their mean scores are returned instead, and both the
-        lowest accuracy and the accuracy of *center* are recorded.
+        *center* is the global model. If the nodes hold different models, their mean scores are
+        returned instead, and both the lowest accuracy and the accuracy of *center* are recorded.
         """
         learning = self._experiment.learning
         available = self.available()
@@ -179,14 +180,14 @@ class Evaluator:
         if not (self._usage.is_declared or self._have_differed or self._board.now):
             self._postponed = [available[index].device for index in indices]
             return
-        spread = distances(models, average(models))
-        self._board.figure('consensus', float(spread.mean()))
+        model_distances = distances(models, average(models))
+        self._board.figure('consensus', float(model_distances.mean()))
         for index in indices:
-            distance = float(spread[index % len(spread)])
+            distance = float(model_distances[index % len(model_distances)])
             self._board.metric('consensus', distance, device=available[index].device)
 
     def record_initial_consensus(self) -> None:
-        """Record a consensus distance of 0 for time 0, unless the nodes are replicas.
+        """Record the initial consensus distance of 0, unless collectives keep all models identical.
 
         For an algorithm that does not declare its calls, this is not known until a round has ended.
         """
@@ -196,7 +197,7 @@ class Evaluator:
         self._postponed = []
 
     def finish(self) -> dict[str, float]:
-        """Pass the final model to the scoreboard, and return the final consensus distance."""
+        """Store the final global model for evaluation, and return the final consensus distance."""
         models = self.models()
         if len(models) == 1:
             return {}
@@ -235,7 +236,7 @@ def average(models: Sequence[Floats]) -> Floats:
 
 
 def distances(models: Sequence[Floats], center: Floats) -> Floats:
-    """Return the L2 distance of each model to *center*.
+    """Return the L2 distance between each model and the reference model *center*.
 
     Examples
     --------

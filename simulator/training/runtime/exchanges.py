@@ -46,7 +46,7 @@ Broadcast: TypeAlias = Callable[[NodeState, Vector, tuple[int, ...]], Steps]
 
 @dataclass(frozen=True)
 class ExchangeContext:
-    """The runtime components that all all-reduce implementations of a run share."""
+    """The runtime components that are shared by the all-reduce implementations of a run."""
 
     experiment: Experiment
     settings: Settings
@@ -144,7 +144,7 @@ class Exchange:
     def _new_reference(
         self, node: NodeState, model: Vector, counts: list[int], broadcast: Broadcast
     ) -> Steps:
-        """Return the common reference model that the members subtract before compression.
+        """Return the reference model from which the members compute their compressed differences.
 
         This is the initial model in round 1 or if a member passes no vector. Otherwise the first
         member broadcasts its model.
@@ -156,7 +156,7 @@ class Exchange:
         return (yield from broadcast(node, uncompressed, self.members))
 
     def outcome(self, call: Call) -> tuple[list[Vector], list[Contribution]]:
-        """Return the results of an all-reduce and the contributions that went into them.
+        """Return the results of an all-reduce, and a record of the computations that produced them.
 
         There is either one result for all ranks or one result per rank.
         """
@@ -273,7 +273,10 @@ class Gathered(Exchange):
         return results
 
     def _aggregate(self, entries: Sequence[Entry], rank: Any) -> Vector:
-        """Return the aggregate at *rank*, or the one shared by all ranks if *rank* is None."""
+        """Aggregate the gathered vectors that one rank has received.
+
+        If *rank* is None, all ranks have received the same vectors and share the result.
+        """
         vectors = [entry.per_rank[rank] if entry.per_rank else entry.vector for entry in entries]
         aggregation = self.context.aggregation
         counts = [entry.times for entry in entries]
@@ -326,7 +329,7 @@ class Scattered(Gathered):
 
 
 class Merged(Exchange):
-    """An all-reduce that sums compressed packets along the schedule.
+    """An all-reduce that sums compressed vectors at each hop without decompressing them.
 
     Sparse packets grow as they are merged.
     """
@@ -419,7 +422,10 @@ class Factored(Exchange):
 
 
 def exchange_of(context: ExchangeContext, members: tuple[int, ...], length: int) -> Exchange:
-    """Create the all-reduce implementation for the scenario's rule, compression and `exchange`."""
+    """Create the all-reduce implementation that matches the scenario's options.
+
+    The choice depends on `aggregation`, `compression` and `exchange`.
+    """
     method = context.settings.exchange
     is_mean = context.aggregation.choice.name == 'mean'
     kind = Exchange
@@ -431,7 +437,7 @@ def exchange_of(context: ExchangeContext, members: tuple[int, ...], length: int)
 
 
 def mean_of_means(counts: Sequence[int], *vectors: Floats) -> Floats:
-    """Return the mean of *vectors*, weighted by the number of inputs averaged in each."""
+    """Combine partial means into the overall mean, weighting each by its entry in *counts*."""
     total = np.zeros_like(vectors[0])
     for count, vector in zip(counts, vectors, strict=True):
         total += vector if count == 1 else count * vector

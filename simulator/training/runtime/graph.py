@@ -50,9 +50,9 @@ class Training(Batched):
     samples: int
 
     def __call__(self, rows: list[Any]) -> Iterator[Any]:
-        """Yield one gradient or trained model per row.
+        """Yield a gradient or a trained model for each request in the batch.
 
-        See `Graph.local_steps` for the operands in a row.
+        Each row holds the operands of one request. See `Graph.local_steps`.
         """
         contributions: list[Contribution] = []
         for start, *optimizer_inputs, contribution in rows:
@@ -88,7 +88,7 @@ class Graph:
     ----------
     learning : Learning
     has_adversary : bool
-        Whether vectors may be unbound: the adversary decides their value when they are used.
+        Whether the run has attacks, whose vectors are deferred until they are used (see `later`).
     """
 
     def __init__(self, learning: Learning, *, has_adversary: bool = False):
@@ -111,13 +111,13 @@ class Graph:
         return vector
 
     def later(self, make: Callable[[], Vector], like: Vector) -> Vector:
-        """Return a deferred vector whose value is produced by *make* on first use."""
+        """Return a placeholder vector that is resolved by calling *make* when it is first used."""
         vector = self.derive(make, like=like, pure=False)
         vector.level = UNBOUND
         return vector
 
     def bind(self, operands: Iterable[Any]) -> None:
-        """Resolve each deferred vector (see `later`) among *operands* by calling its function."""
+        """Resolve any placeholder vectors among *operands* that were created by `later`."""
         for vector in operands:
             if type(vector) is Vector and vector.level == UNBOUND:
                 decided = vector.function()
@@ -203,11 +203,11 @@ class Graph:
         factors: Floats | None = None,
         extras: Sequence[Any] = (),
     ) -> tuple[Vector, Vector]:
-        """Take one optimizer step per row of *batches*.
+        """Add a worker's local optimizer steps to the graph, with one step per mini-batch.
 
-        Returns the new model, and the vector to pass as *previous* to continue with the same
-        optimizer state. *factors* scale the learning rate per step, and *extras* are the extra
-        inputs of an `adjusted` optimizer.
+        Each row of *batches* is one mini-batch. Returns the new model, and the vector to pass as
+        *previous* to continue with the same optimizer state. *factors* scale the learning rate per
+        step, and *extras* are the extra inputs of an `adjusted` optimizer.
         """
         contribution = Contribution(EMPTY, batches, noise, optimizer, (), factors, worker)
         stepped = self._trained((start, previous, *extras, contribution), start.weight)
@@ -273,7 +273,7 @@ class Graph:
         return vector
 
     def settle_with_honest_version(self, vector: Vector) -> None:
-        """Evaluate *vector* now, and cache the value it would have without data poisoning."""
+        """Evaluate *vector* now, and cache its unpoisoned counterpart for later recomputation."""
         honest = self.honest(vector)
         self.settle((vector, honest))
         if honest is not vector:
@@ -295,7 +295,7 @@ class Graph:
                 singles.pop().compute()
 
     def _pending(self, wanted: Iterable[Vector]) -> list[Vector]:
-        """Return the unevaluated vectors that *wanted* depends on, oldest first."""
+        """Return the unevaluated vectors required to compute *wanted*, in creation order."""
         wanted = [*wanted]
         pending: list[Vector] = []
         if self._has_adversary:  # their operands are bound already
@@ -310,7 +310,11 @@ class Graph:
 
 
 def _after_batches(before: Floats, _: Any, contribution: Contribution) -> Floats:
-    """Return the running statistics after local steps, or a gradient's batch statistics."""
+    """Return the batch normalization statistics that result from a training computation.
+
+    For local steps, these are the updated running statistics. For a gradient, they are the
+    statistics of its batch.
+    """
     assert contribution.measured is not None  # noqa: S101 - the second operand is evaluated first
     added, remains = contribution.measured
     if contribution.optimizer is GRADIENT:

@@ -33,9 +33,10 @@ class Groups:
         return group
 
     def ranks(self, members: tuple[int, ...], elements: float = 0.0) -> Ranks:
-        """Return the order and grouping of the ranks in a collective among *members*.
+        """Return the topology-aware rank layout for a collective among *members*.
 
-        *elements* is the length of the vectors.
+        The layout defines the order of the ranks and their grouping. *elements* is the length of
+        the vectors.
         """
         experiment = self._experiment
         nodes = [self._nodes[member] for member in members]

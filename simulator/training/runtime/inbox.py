@@ -102,10 +102,10 @@ class Waiting(Work):
         return False
 
     def stop_expecting(self, sender: int, before: float) -> None:
-        """Stop waiting for *sender* if the awaited round is earlier than round *before*."""
+        """Stop waiting for *sender* in all rounds before the round numbered *before*."""
 
     def outdated(self) -> Iterator[str]:
-        """Yield descriptions of received messages that are from earlier rounds than expected."""
+        """Yield a description of each round whose messages arrived too late for this operation."""
         return iter(())
 
 
@@ -207,9 +207,9 @@ class Inbox:
         return False
 
     def append_bounded(self, log: list[Any], envelope: Any, minimum: int) -> list[Any]:
-        """Append *envelope* to *log*, then remove and return the entries of finished rounds.
+        """Append a message to a redelivery log, and evict the entries of finished rounds.
 
-        At least *minimum* entries are kept.
+        Returns the evicted entries. At least *minimum* entries are kept.
         """
         log.append(envelope)
         removed = []
@@ -218,7 +218,10 @@ class Inbox:
         return removed
 
     def hand_over(self, waiting: Waiting) -> bool:
-        """Pass the first matching unread message to *waiting*, and return whether there was one."""
+        """Deliver the first matching unread message to a receive operation.
+
+        Returns whether there was a matching message.
+        """
         for kind in [kind for kind in waiting.kinds if kind in self.arrived]:
             messages = self.arrived[kind]
             for index, message in enumerate(messages):
@@ -256,7 +259,10 @@ class Inbox:
         return any(waiting.would_be_satisfied_by(senders) for waiting in self.waiting)
 
     def stop_expecting(self, sender: int, before: float = inf) -> None:
-        """Stop waiting for *sender* in rounds earlier than *before* (by default, in all rounds)."""
+        """Stop waiting for messages from *sender*.
+
+        If *before* is given, this applies only to the rounds with a lower number.
+        """
         if before == inf:
             self.gone.add(sender)
         for waiting in self.waiting:
@@ -269,7 +275,7 @@ class Inbox:
         return sorted(kinds.union(*(waiting.outdated() for waiting in self.waiting)))
 
     def set_alarm(self, seconds: float, callback: Callable[[], Any]) -> None:
-        """Schedule *callback* to run after *seconds*, and record that time as the deadline."""
+        """Start a timeout that calls *callback* after *seconds*, and update `deadline`."""
         clock = self.node.clock
         self.deadline = clock.now + seconds
         clock.timeout(seconds).callbacks.append(lambda _: callback())

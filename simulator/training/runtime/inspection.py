@@ -61,7 +61,7 @@ class Inspection:
         self._usage = usage
 
     def sample(self, rng: np.random.Generator, count: int, of: int | Message | None) -> Indices:
-        """Sample the indices of *count* training samples, as described in `Node.samples`."""
+        """Return the indices of *count* random training samples, as described in `Node.samples`."""
         if of is None:
             return rng.choice(self._learning.samples_per_epoch, count)
         if isinstance(of, Message) and of.contributions:
@@ -90,7 +90,7 @@ class Inspection:
         return self._costs.forward_passes(node, len(split.inputs), 'evaluate', scores)
 
     def recompute(self, node: NodeState, message: Message) -> Work:
-        """Start recomputing the vector that an honest sender would have put in *message*."""
+        """Start recomputing a message's vector honestly, as described in `Node.recompute`."""
         honest = message.remarks.get('truth') or getattr(message, first_vector(message))
         passes = 3 * samples_of(message.contributions)
         return self._costs.forward_passes(node, passes, 'recompute', honest)
@@ -136,7 +136,10 @@ class Inspection:
 
 
 def _call(*operands: Any) -> Any:
-    """Call the user-defined function in the last operand with the other operands as arguments."""
+    """Call a function that was passed to `Node.compute`, and validate the shape of its result.
+
+    The last operand is the function, and the other operands are its arguments.
+    """
     *values, function = operands
     result = function(*values)
     if np.shape(result) not in {(), np.shape(values[0])}:

@@ -25,7 +25,7 @@ def create_roster(
     initial: Vector,
     usage: Usage,
 ) -> Roster:
-    """Create the nodes of a run and return them as a `Roster`.
+    """Create the worker and server nodes of a run.
 
     There is one node per device that runs a program. A sharded model has one server node per shard.
     """

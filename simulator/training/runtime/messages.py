@@ -81,7 +81,7 @@ class Message:
 def message_from(
     node: NodeState, kind: str, content: Mapping[str, Any], round_: int | None, remarks: Content
 ) -> Message:
-    """Create a message from *node*, with a record of the computations that it is based on."""
+    """Create a message from *node*, and attach the node's recent training contributions."""
     if not HEADER.isdisjoint(content):
         name = min(HEADER & content.keys())
         raise AlgorithmError(
@@ -127,7 +127,7 @@ class Messages(list[Message]):
 
 
 class Sent(list[Any]):
-    """A handle to sent messages, which lists their arrival events."""
+    """The return value of `Node.send`: a list with one arrival event per sent message."""
 
     __slots__ = ()
 

@@ -110,7 +110,10 @@ class Mixing:
         own: Floats,
         *received: Floats,
     ) -> Floats:
-        """Apply the gossip rule, and record which of the senders in *measured* it accepted."""
+        """Apply the gossip aggregation rule, and update the Byzantine detection metrics.
+
+        *measured* lists the senders to include in these metrics.
+        """
         if self._needs_context:
             context = replace(context, model=own)
         model, selected = mixed(self._combine, own, received, weights, context)

@@ -66,7 +66,7 @@ class Neighbors:
         return {*self.sources(node.number, node.round), node.id}
 
     def precompute_routes(self) -> None:
-        """Compute the routes between all pairs of neighbors in one batch, for speed."""
+        """Compute the routes between all neighbors in advance, which is faster than on demand."""
         graph = self.graph(1)
         if sum(graph.degrees) > MAX_PRECOMPUTED_ROUTES:
             return

@@ -142,10 +142,10 @@ class Node:
 
     @property
     def returns(self) -> str:
-        """How the node recovers from a crash.
+        """The node's crash recovery mode, either ``'copy'`` or ``'nothing'``.
 
-        With ``'copy'``, it gets a copy of a live node's state. With ``'nothing'``, it gets no
-        state.
+        With ``'copy'``, a restarted node receives a copy of a live node's state. With
+        ``'nothing'``, it restarts without any state.
         """
         return self._state.returns
 
@@ -190,7 +190,7 @@ class Node:
 
     @property
     def memory(self) -> dict[Any, Any]:
-        """A dictionary for algorithm state that belongs with the model.
+        """A dictionary for volatile algorithm state, such as momentum buffers.
 
         Like the model, it is lost in a crash and copied from another node during recovery.
         """
@@ -223,7 +223,12 @@ class Node:
         return normalization_layers(self._services.experiment.learning.model)
 
     def score_personal_layers(self, layers: Iterable[str]) -> None:
-        """Evaluate each worker on the global model, with *layers* taken from its personal model."""
+        """Evaluate the run with personalized layers on top of the global model.
+
+        Each worker is evaluated on the current global model, in which *layers* are replaced by
+        those of its `personal_model`. The mean over workers becomes the run's test loss and
+        accuracy.
+        """
         slices = self._services.training.layers
         names = list(layers)
         if unknown := [name for name in names if name not in slices]:
@@ -285,7 +290,7 @@ class Node:
         self._services.rounds.finish(state, skip_to)
 
     def updated(self) -> None:
-        """Count one model update in an asynchronous algorithm.
+        """Report that the node has applied one model update in an asynchronous algorithm.
 
         A round consists of one update per worker. For workers that call collectives, an update ends
         the round.
@@ -298,7 +303,7 @@ class Node:
             self._services.rounds.count_update(state, in_lockstep=in_lockstep)
 
     def follow(self, message: Any) -> None:
-        """Set the node's round to that of a message or of a `collect` result."""
+        """Set the node's round to the round of a message or of a list returned by `collect`."""
         self._services.rounds.follow(self._state, message)
 
     def sleep(self, seconds: float) -> Work:
@@ -424,7 +429,7 @@ class Node:
     in_neighbours = in_neighbors
 
     def neighbors_of(self, worker: int) -> Sequence[int]:
-        """Return the neighbors of another worker in this node's current round."""
+        """Return the ids of the workers that *worker* sends to in this node's current round."""
         self._state.calls.add('neighbors')
         number = self._services.roster.nodes[worker].number
         return self._services.neighbors.targets(number, self._state.round)
@@ -456,7 +461,10 @@ class Node:
 
     @property
     def gone(self) -> set[int]:
-        """The ids of the nodes that have left, or have timed out and sent nothing since."""
+        """The ids of the peers that this node considers unreachable.
+
+        These are the peers that have left, and those that have timed out and sent nothing since.
+        """
         return self._inbox.gone
 
     def exclude(self, peer: int) -> None:
@@ -482,7 +490,7 @@ class Node:
     def optimizer(self) -> Choice:
         """The scenario's local optimizer.
 
-        Its hyperparameters, such as ``'lr'``, are in `options`.
+        The `options` attribute of the result holds the hyperparameters, such as ``'lr'``.
         """
         choice = self._services.experiment.optimizer_choice
         if choice is None:
@@ -504,7 +512,7 @@ class Node:
 
     @property
     def kept_fraction(self) -> float:
-        """The contraction parameter delta of the workers' compressor.
+        """The contraction parameter (delta) of the compressor that the workers use.
 
         The compressor C satisfies ||x - C(x)||^2 <= (1 - delta) ||x||^2.
         """
@@ -555,7 +563,7 @@ class Node:
         return self._services.data.next_batch(self._state)
 
     def samples(self, count: int, of: int | Message | None = None) -> Indices:
-        """Sample the indices of *count* training samples, with replacement.
+        """Return the indices of *count* random training samples, drawn with replacement.
 
         By default they come from **all workers' data**, as if it were public. Pass ``of=node.id``
         for the node's own data, another id for that node's data, or a message for the samples that
@@ -615,11 +623,11 @@ class Node:
         correction : Vector, optional
             A term that is added to every gradient.
         round_steps : int, optional
-            The total steps of the round, if this call takes only some of them. The learning-rate
-            schedule then continues across calls.
+            The total number of steps in the round, if this call takes only some of them. The
+            learning rate schedule then continues across calls.
         epochs : float, optional
-            Shuffled passes over the node's data, instead of *steps*. The last batch of each pass
-            may be short.
+            The number of shuffled passes over the node's data, as an alternative to *steps*. The
+            last batch of each pass may be smaller than the others.
         proximal : float
             Add ``proximal * (current model - anchor)`` to every gradient, as in FedProx.
         anchor : Vector, optional
@@ -629,8 +637,8 @@ class Node:
         reset_optimizer : bool
             Start from a fresh optimizer state, and discard it afterwards, as FedAvg does.
         drift : Vector, optional
-            Added to the model after every step, outside the optimizer, as in SCAFFOLD. The
-            learning-rate schedule scales it.
+            A term that is added to the model after every step, outside the optimizer, as in
+            SCAFFOLD. It is scaled by the learning rate schedule.
         """
         state = self._state
         state.calls.add('train')
@@ -678,7 +686,7 @@ class Node:
         return self._state.claim(self._services.inspection.evaluate(self._state, model))
 
     def recompute(self, message: Message) -> Work:
-        """Recompute the vector that an honest sender would have put into a message."""
+        """Recompute the vector in a message as an honest sender would, in order to verify it."""
         self._state.calls.add('recompute')
         self._services.usage.observe('recompute')
         return self._state.claim(self._services.inspection.recompute(self._state, message))
@@ -716,11 +724,18 @@ class Node:
     def busy(
         self, flops: float, name: str, activity: str = 'aggregate', result: Any = None
     ) -> Work:
-        """Simulate a computation of *flops* operations, shown in the traces under *name*."""
+        """Keep the device busy for *flops* floating-point operations.
+
+        *flops* is scaled to the size of the simulated model. The computation appears in the traces
+        under *name*.
+        """
         return self._services.costs.vector_operations(self._state, flops, name, activity, result)
 
     def values(self, vectors: Iterable[Vector]) -> list[np.ndarray]:
-        """Return the values of several vectors, which is faster than reading each `value`."""
+        """Evaluate several vectors in one batch, and return their values as arrays.
+
+        This is faster than reading the `value` of each vector separately.
+        """
         vectors = [checked('values', vector) for vector in vectors]
         self._services.graph.settle(vectors)
         return [vector.value for vector in vectors]
@@ -744,8 +759,9 @@ class Node:
         ----------
         kind : str
             The label by which receivers select it. The default is the first name in *content*.
-        The size in bytes of any content other than vectors, numbers (8 bytes each) and ``bytes``.
-            The bytes of any content other than vectors, numbers (8 bytes each) and ``bytes``.
+        size : float, optional
+            The size in bytes of any content other than vectors, numbers (8 bytes each) and
+            ``bytes``.
         round : int, optional
             The round that the message belongs to. The default is the node's round.
         lost : callable, optional
@@ -783,11 +799,12 @@ class Node:
         size: float | None = None,
         **content: Any,
     ) -> Sent:
-        """Send a task like `send`, and get a notification if it will never be answered.
+        """Send a task to one or more nodes, and receive a notification if it is lost.
 
-        For each receiver, this node gets either the reply or a message of kind ``'lost'``, whose
-        `source` is that receiver and whose `task` is the original message. A task is lost if the
-        receiver is offline, crashes or leaves, or if the network gives up on the task or reply.
+        The arguments are those of `send`. For each receiver, this node gets either the reply or a
+        message of kind ``'lost'``, whose `source` is that receiver and whose `task` is the original
+        message. A task is lost if the receiver is offline, crashes or leaves, or if the network
+        fails to deliver the task or the reply.
         """
         self._state.calls.add('send')
         return self._services.tasks.assign(self._state, to, kind, content, size)
@@ -855,9 +872,9 @@ class Node:
         Parameters
         ----------
         count : int, optional
-            Wait for this many senders.
+            The number of senders to wait for.
         senders : iterable of int, optional
-            Instead, wait for all of these, except those that are `gone`.
+            The senders to wait for, as an alternative to *count*. Senders in `gone` are skipped.
         later : bool
             Also accept a later round, choosing the most recent one that has enough messages.
         since : int, optional
@@ -865,10 +882,10 @@ class Node:
         older : bool
             Also return late messages of earlier rounds, instead of dropping them.
         grace : float, optional
-            Seconds to wait for further members once there are enough messages.
+            Seconds to keep waiting for the remaining members after enough messages have arrived.
         timeout : float, optional
-            Seconds after which to return what has arrived, and mark missing senders as `gone`.
-            The default is the scenario's timeout.
+            Seconds after which to return the messages that have arrived, and to add the missing
+            senders to `gone`. The default is the scenario's timeout.
         """
         if (count is None) == (senders is None):
             raise AlgorithmError(
@@ -1013,9 +1030,10 @@ class Node:
         return state.claim(services.mixing.mix(state, messages, name, own, weights, step))
 
     def use(self, *contributions: Sequence[Contribution], result: Any = None) -> Any:
-        """Count the samples in the given `message.contributions` as used for training.
+        """Mark the samples behind received messages as used for training.
 
-        Returns *result*. `aggregate` and `all_reduce` do this automatically.
+        Pass the `contributions` attribute of each message. `aggregate` and `all_reduce` do this
+        automatically. Returns *result*.
         """
         record_use(self._state, contributions, result)
         return result
@@ -1035,7 +1053,7 @@ class Node:
         return self._services.experiment.cluster.seeds.stream(name, round=self._state.round)
 
     def common(self, name: str, draw: Callable[[np.random.Generator], T]) -> T:
-        """Sample a random value that all nodes share in this round.
+        """Return a random value that is identical on all nodes in this round.
 
         The result is ``draw(node.common_rng(name))``, which is computed only once per round.
         """

@@ -28,7 +28,7 @@ __all__ = ['IdleClients']
 
 MEMORY_BUDGET = 16 * 2**20  # bytes of models that idle clients may keep in memory
 SEGMENT_BYTES = 256 * 2**20
-MAX_DEPTH = 4  # of containers that are searched for vectors
+MAX_DEPTH = 4  # maximum nesting depth of the containers that are searched for vectors
 MAX_ITEMS = 1000  # longer sequences, such as node.workers, are not searched
 
 
@@ -126,7 +126,10 @@ class IdleClients:
 
 
 def _vectors_in(objects: Iterable[Any], depth: int) -> Iterator[Vector]:
-    """Yield the vectors found in generator locals, messages and built-in containers."""
+    """Recursively yield the vectors that are reachable from *objects*.
+
+    The search covers the local variables of generators, messages and built-in containers.
+    """
     for item in objects:
         if isinstance(item, Vector):
             yield item

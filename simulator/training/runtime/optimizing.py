@@ -31,7 +31,7 @@ parameters_of = operator.attrgetter('parameters')
 
 
 class Stepped(NamedTuple):
-    """The parameters and the optimizer state that result from a stateful optimizer's steps."""
+    """The parameters and the optimizer state after one or more optimizer steps."""
 
     parameters: Floats
     state: State
@@ -55,7 +55,7 @@ def has_state(optimizer: Optimizer) -> bool:
 
 @lru_cache(maxsize=256)
 def stepping(optimizer: Optimizer, factor: float) -> tuple[Callable[..., Any], bool]:
-    """Return a function for one optimizer step, and whether the optimizer is stateful.
+    """Return a function that performs one optimizer step, and whether the optimizer has state.
 
     The function is ``(parameters, gradient) -> parameters`` for a stateless optimizer, and
     ``(parameters, gradient, previous=None) -> Stepped`` otherwise.
@@ -73,12 +73,15 @@ def stepping(optimizer: Optimizer, factor: float) -> tuple[Callable[..., Any], b
 
 
 class ExtendedState(tuple[Any, ...]):
-    """The state of an optimizer wrapped by `adjusted`: the extra inputs, then the inner state."""
+    """The state of an optimizer that has been wrapped by `adjusted`.
+
+    It holds the extra inputs, followed by the state of the wrapped optimizer.
+    """
 
     __slots__ = ()
 
     def __new__(cls, *parts: Any) -> Self:
-        """Create the state from separate arguments, like a named tuple."""
+        """Create the tuple from positional arguments, to match the constructor of a named tuple."""
         return super().__new__(cls, parts)
 
 
@@ -93,9 +96,9 @@ def adjusted(
 ) -> Optimizer:
     """Wrap an optimizer to add terms to each gradient and to freeze parts of the model.
 
-    The extra inputs are prepended to the state, so that workers with different inputs share one
-    batch: the correction and the drift, where present, then the anchor and the coefficient (1,) of
-    the proximal term.
+    The extra inputs are prepended to the state, so that workers with different inputs can share one
+    batch. They are the correction and the drift, where present, followed by the anchor and the
+    coefficient (an array of shape (1,)) of the proximal term.
     """
     count = correction + drift + 2 * proximal
     inner_type = type(optimizer.init(np.zeros(3, np.float32)))

@@ -45,7 +45,10 @@ class PersonalEvaluator:
             self._board.observers.append(self._observe)
 
     def score_parts(self, parts: list[slice]) -> None:
-        """Evaluate each worker on the global model, with *parts* taken from its personal model."""
+        """Switch the evaluation to the global model combined with each worker's personal layers.
+
+        *parts* are the slices that are taken from the personal model.
+        """
         self._own_parts = parts
         model = self._learning.model
         personal_layers = {layer.name for layer in model.layers if layer.place in parts}

@@ -173,7 +173,7 @@ class Process:
 
 
 def _note_arguments(error: Exception) -> None:
-    """Attach the arguments of the user's program to *error* as a note."""
+    """Add a note to *error* that lists the arguments with which the user's program was called."""
     frames = [
         frame for frame, _ in walk_tb(error.__traceback__) if is_own(frame.f_code.co_filename)
     ]

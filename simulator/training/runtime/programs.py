@@ -68,8 +68,8 @@ class Programs:
         for role, count in self.counts.items():
             if self.hosts.get(role) != 'server' or not isinstance(count, int) or count < 1:
                 raise TypeError(
-                    f'counts: Expected a server role with a positive integer, found {role!r}: '
-                    f'{count!r}.'
+                    'counts: Expected a server role as the key and a positive integer as the '
+                    f'value, found `{role!r}: {count!r}`.'
                 )
 
     def _keeper(self, main_role: str) -> str:

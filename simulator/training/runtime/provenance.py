@@ -1,4 +1,4 @@
-"""Track which workers' computations went into each update, so that each is counted once."""
+"""Track which workers' computations went into each update, so that none is counted twice."""
 
 from __future__ import annotations
 

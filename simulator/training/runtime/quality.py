@@ -21,7 +21,10 @@ __all__ = ['Quality', 'record_detection']
 
 
 def record_detection(summary: Summary, is_byzantine: Sequence[bool], selected: Indices) -> None:
-    """Update the detection precision and recall with the vectors that a rule selected."""
+    """Update the precision and recall of Byzantine detection after one aggregation.
+
+    *selected* holds the indices of the vectors that the rule accepted.
+    """
     rejected = set(range(len(is_byzantine))).difference(selected.tolist())
     detected = sum(is_byzantine[row] for row in rejected)
     summary.pool('detection_precision', detected, len(rejected))

@@ -19,7 +19,10 @@ __all__ = ['Quorum', 'QuorumLog']
 
 
 class QuorumLog:
-    """Records statistics about `Node.collect` calls, optionally including their senders."""
+    """Records statistics about the messages that `Node.collect` returns.
+
+    If the algorithm sets `notes_quorums`, the sender of each message is recorded as well.
+    """
 
     def __init__(
         self, experiment: Experiment, settings: Settings, roster: Roster, summary: Summary
@@ -68,11 +71,11 @@ class QuorumLog:
 
 
 class Quorum(Waiting):
-    """An operation that waits for one round's messages from *count* senders or all *senders*.
+    """A receive operation that waits until enough senders have sent their message for a round.
 
-    Only the first message from each sender counts. See `Node.collect` for the parameters. If
-    *yields_to_restart* is true, the timeout is ignored while crashed members are awaited, because
-    the round will then be restarted anyway.
+    It waits for *count* senders, or for all of *senders*. Only the first message from each sender
+    counts. See `Node.collect` for the parameters. If *yields_to_restart* is true, the timeout is
+    ignored while crashed members are awaited, because the round will then be restarted anyway.
     """
 
     is_exclusive = False
@@ -137,13 +140,13 @@ class Quorum(Waiting):
         return self._is_complete(self._round, senders)
 
     def stop_expecting(self, sender: int, before: float) -> None:
-        """Stop waiting for *sender* if this quorum's round is earlier than round *before*."""
+        """Stop waiting for *sender* if the number of this quorum's round is less than *before*."""
         if self._round < before and sender in self._awaited:
             self._awaited.discard(sender)
             self._try_to_end(self._round)
 
     def outdated(self) -> Iterator[str]:
-        """Yield descriptions of stored messages that are from earlier rounds than expected."""
+        """Yield a description of each round whose messages arrived too late for this quorum."""
         for round_ in self._held:
             if round_ < self._round:
                 yield f'{self.kinds[0]} of round {round_} instead of {self._round}'

@@ -108,7 +108,7 @@ class Rounds:
         return set()
 
     def rejoin(self, node: NodeState, *, repeats_rounds: bool) -> None:
-        """Mark the rounds that a restarted node has missed as finished for that node."""
+        """Let a restarted node rejoin, so that the rounds it has missed no longer wait for it."""
         if node in self._finished:
             finished = 0 if repeats_rounds else self._finished[node]
             self._finished[node] = max(finished, node.round - 1)
@@ -124,7 +124,7 @@ class Rounds:
         self.advance()
 
     def exclude(self, node: NodeState) -> None:
-        """Stop evaluating a node's model, unless no other evaluated node remains."""
+        """Exclude a node from evaluation, unless it is the only node that is still evaluated."""
         if node in self._finished and len(self._finished) > 1:
             del self._finished[node]
             self.advance()
@@ -146,7 +146,7 @@ class Rounds:
             self._score(round_)
 
     def are_counted(self) -> bool:
-        """Return whether any program iterates over rounds or has reported a round or update."""
+        """Return whether the programs report their progress in rounds or in updates."""
         return self._any_reported or any(node.counts_rounds for node in self._roster.nodes.values())
 
     def update_rates(self) -> dict[str, float]:
@@ -158,7 +158,7 @@ class Rounds:
         return {'updates': updates, 'updates_per_second': updates / max(self._board.now, 1e-12)}
 
     def _collect_contributions(self, node: NodeState, round_: int, *, counts: bool) -> None:
-        """Attribute the gradients and updates that a node has just used to round *round_*.
+        """Record which workers' computations a node has used in round *round_*.
 
         If the node aggregated nothing, these are its own contributions and those of the messages
         that it read.

@@ -1,4 +1,4 @@
-"""Provide the additional inputs of aggregation rules: layers, model and server update."""
+"""Provide the extra inputs that some aggregation rules require, such as the current model."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ __all__ = ['RuleInputs', 'matching_part']
 
 
 def matching_part(model: Vector | None, vector: Vector) -> Vector | None:
-    """Return the slice of *model* that *vector* covers, or None if it is out of range."""
+    """Return the slice of *model* that corresponds to *vector*.
+
+    Returns None if there is no model, or if the model does not contain the whole slice.
+    """
     if model is None:
         return None
     offset = vector.start - model.start
@@ -47,7 +50,10 @@ class RuleInputs:
         self._requests = Counter[tuple[int, str]]()
 
     def context(self, round_: int, senders: Sequence[int], vector: Vector) -> Context:
-        """Build the aggregation `Context` from the fields that do not depend on vector values."""
+        """Build an aggregation `Context` with the senders, the round and the model's layers.
+
+        The fields that depend on vector values are filled in later.
+        """
         return Context(
             senders=tuple(senders),
             round=round_,

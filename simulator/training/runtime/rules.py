@@ -123,10 +123,10 @@ class Rule:
         return self._record_outcome(key, context.senders or (), received, result)
 
     def _outcome(self, vectors: Floats, context: Context, *, are_models: bool) -> Outcome:
-        """Apply the aggregation rule to *vectors*.
+        """Run the aggregation rule, and return the aggregate with the indices it selected.
 
-        If they are models and the rule is defined on updates, it is applied to their differences
-        from the current model.
+        If *vectors* are models and the rule is defined on updates, the rule is applied to their
+        differences from the current model.
         """
         if not (are_models and on_updates(self.choice)):
             return outcome(self.choice, vectors, context)
@@ -210,7 +210,10 @@ def check_weights(method: str, weights: Sequence[float], vectors: Sequence[Vecto
 
 
 def weighted_mean(vectors: Sequence[Vector], weights: Sequence[float]) -> Vector:
-    """Return the weighted mean of *vectors*, for weights that do not sum to 0."""
+    """Return the weighted mean of *vectors*.
+
+    The weights must not sum to 0.
+    """
     total = float(sum(weights))
     pairs = zip(vectors, weights, strict=True)
     return summed([vector * (float(weight) / total) for vector, weight in pairs])

@@ -137,7 +137,10 @@ class Sender:
         return message_from(node, message.kind, decoded, message.round, remarks), total
 
     def _honest_vector(self, node: NodeState, content: Content) -> Vector | None:
-        """Return the first vector in *content* as an honest validator would recompute it."""
+        """Return the value that `Node.recompute` should produce for a message with this *content*.
+
+        This is the first vector in the message, without the effects of any attack.
+        """
         vector = next((value for value in content.values() if isinstance(value, Vector)), None)
         is_poisoned = node.byzantine is not None and node.byzantine.on('data')
         if vector is not None and is_poisoned and self._usage.has('recompute'):
@@ -174,7 +177,7 @@ class Sender:
         return sent
 
     def _plain_size(self, content: Content, declared: float | None) -> float:
-        """Return the size in bytes of content that is sent unmodified."""
+        """Return the size in bytes of a message's content, without attacks or compression."""
         total = declared or 0.0
         for name, value in content.items():
             if type(value) is Vector and value.bytes is None:  # the common case

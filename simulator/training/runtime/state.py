@@ -99,12 +99,15 @@ class NodeState:
         return f'{self.role} {self.number} in round {self.round}'
 
     def claim(self, work: Work) -> Work:
-        """Register *work* as an operation that the program must yield or start next."""
+        """Register a new operation, in order to detect whether the program forgets to yield it."""
         self.unclaimed += (work,)
         return work
 
     def count_spin(self) -> None:
-        """Count a resumption that took no simulated time, to detect infinite loops."""
+        """Raise an error if the program keeps resuming without advancing the simulated time.
+
+        Each call counts as one such resumption.
+        """
         self.spins += 1
         if self.spins > MAX_SPINS:
             raise AlgorithmError(
@@ -114,13 +117,13 @@ class NodeState:
             )
 
     def attacks(self, target: ActsOn, round_: int | None = None) -> tuple[Choice, ...]:
-        """Return the node's currently active attacks on *target*: values, data or time."""
+        """Return the node's active attacks of one type: ``'values'``, ``'data'`` or ``'time'``."""
         if self.byzantine is None:
             return ()
         return self.byzantine.acting(target, (round_ or self.round) - 1, self.clock.now)
 
     def timing(self) -> Timing:
-        """Return how the node's active timing attacks delay, withhold or flood messages."""
+        """Return the combined effect of the node's active timing attacks."""
         return reduce(lambda timing, attack: attack(timing), self.attacks('time'), HONEST)
 
     @property

@@ -46,12 +46,18 @@ class Statistics:
     age: int = 0
 
     def scaled(self, factor: float) -> Statistics:
-        """Return these statistics with their weight multiplied by ``abs(factor)``."""
+        """Return the statistics of a vector after the vector is multiplied by *factor*.
+
+        Only their weight changes: it is multiplied by ``abs(factor)``.
+        """
         return replace(self, mass=self.mass * abs(factor))
 
 
 def combined(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> Statistics:
-    """Combine the running statistics in *inputs* with *function*, giving a result of weight 1."""
+    """Combine the running statistics of several vectors by applying *function* to them.
+
+    The result has weight 1.
+    """
     estimates = [statistics.estimate for statistics in inputs]
     estimate = first = estimates[0]
     if any(other is not first for other in estimates):
@@ -60,7 +66,7 @@ def combined(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> S
 
 
 def pooled(inputs: Sequence[Statistics]) -> Statistics:
-    """Return the running statistics of a sum of vectors, as the weighted mean of *inputs*."""
+    """Return the weighted mean of the running statistics of vectors that are being summed."""
     masses = [statistics.mass for statistics in inputs]
     if not sum(masses):
         return inputs[0]

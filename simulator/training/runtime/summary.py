@@ -25,7 +25,7 @@ class Summary:
         self.pool(name, value, 1)
 
     def pool(self, name: str, total: float, count: int) -> None:
-        """Add *count* values that sum to *total* to the mean called *name*."""
+        """Update the running mean called *name* with *count* values whose sum is *total*."""
         if count:
             previous_total, previous_count = self.sums.get(name, (0.0, 0))
             self.sums[name] = previous_total + total, previous_count + count

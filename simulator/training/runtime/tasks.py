@@ -27,7 +27,10 @@ class Task:
         open_tasks[self] = None
 
     def accept_reply(self) -> bool:
-        """Close the task, and return False if it was already reported as lost."""
+        """Close the task when its reply arrives, and return whether to deliver the reply.
+
+        The reply is dropped if the task was already reported as lost.
+        """
         self._open_tasks.pop(self, None)
         return not self._is_lost
 
@@ -62,7 +65,10 @@ class Tasks:
         return tuple(filter(self.is_online, ids))
 
     def offline_workers(self) -> tuple[int, ...]:
-        """Return the offline workers without iterating over the online ones."""
+        """Return the ids of the workers that have crashed or left.
+
+        The cost does not depend on the number of online workers.
+        """
         candidates = set(self._roster.departed)
         for device in self._cluster.down:
             candidates.update(node.id for node in self._roster.on_device(device))
@@ -70,7 +76,10 @@ class Tasks:
         return tuple(sorted(id_ for id_ in workers if not self.is_online(id_)))
 
     def wait_online(self, ids: Sequence[int]) -> Work:
-        """Return a `Work` that ends with the online nodes in *ids* once there are any."""
+        """Return a `Work` that waits until any of the given nodes is online.
+
+        Its result holds the ids of the nodes in *ids* that are online at that time.
+        """
         if online := self.online(ids):
             return finished('wait_online', online)
         work = Work('wait_online')

@@ -264,7 +264,7 @@ def cut(length: int, parts: int) -> list[slice]:
 
 
 def wire_size(vector: Vector, scale: Scale) -> float:
-    """Return the size in bytes of a vector that is sent without further compression."""
+    """Return the size in bytes of a vector that bypasses the scenario's compression."""
     if vector.bytes is None:
         return vector.length * (ELEMENT * scale.bytes)
     return vector.bytes * scale.parameters + scale.statistics_bytes(vector.length)
@@ -307,8 +307,9 @@ def operand(vector: Vector, other: Any) -> Any:
     """
     size = other.length if isinstance(other, Vector) else getattr(other, 'shape', ())
     if size not in ((), vector.length, (vector.length,)):
+        other_size = f'an array of shape {size}' if isinstance(size, tuple) else size
         raise AlgorithmError(
-            f'The operands must have the same length, found {vector.length} and {size}.'
+            f'The operands must have the same length, found {vector.length} and {other_size}.'
         )
     if isinstance(other, Vector):
         return other
@@ -319,7 +320,10 @@ def operand(vector: Vector, other: Any) -> Any:
 
 
 def _combined(function: Callable[..., Any], left: Vector, right: Any) -> Vector:
-    """Apply an arithmetic operator to a vector, and track whether the result is a model."""
+    """Return the lazy result of a binary arithmetic operation on a vector.
+
+    The operation is also applied to the vector's weight, which tracks whether it is a model.
+    """
     is_additive = function in (operator.add, operator.sub)
     if is_additive and isinstance(right, Vector):
         return summed((left, right), function)
@@ -335,7 +339,7 @@ def _combined(function: Callable[..., Any], left: Vector, right: Any) -> Vector:
 
 
 def trained_statistics(models: Sequence[Vector]) -> Floats | None:
-    """Return the running statistics of P models as an array of shape (P, s).
+    """Stack the running statistics of several models into an array with one row per model.
 
     Returns None if any of the models has no trained statistics yet.
     """
@@ -370,7 +374,10 @@ def joint_statistics(
 
 
 def summed(vectors: Sequence[Vector], function: Any = operator.add) -> Vector:
-    """Return the sum (or difference) of *vectors*, with their combined contributions."""
+    """Return the sum of *vectors*, or their difference if *function* is `operator.sub`.
+
+    The result lists the contributions of all terms, without duplicates.
+    """
     total, *others = vectors
     for vector in others:
         left = total

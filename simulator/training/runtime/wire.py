@@ -41,7 +41,10 @@ class Wire:
     def carry_to_all(
         self, node: NodeState, targets: Iterable[int], message: Message, size: float
     ) -> Sent:
-        """Send the same message to several nodes, faster than calling `carry` for each."""
+        """Send the same message to several nodes.
+
+        This is faster than calling `carry` once per receiver.
+        """
         if self.on_send is not None:
             receivers = [self.inboxes[target].node for target in targets]
             return Sent(self.carry(node, receiver, message, size) for receiver in receivers)

@@ -91,10 +91,11 @@ class ForwardingAttacks:
         results: list[Vector],
         unattacked: Sequence[Vector],
     ) -> None:
-        """Record the error that an attack causes in the first aggregate of a robust rule.
+        """Measure how much an attack changes the output of a robust aggregation rule.
 
-        *results* holds either one vector for all members or one vector per member. The first honest
-        member's result is replaced by a vector that records the error when it is evaluated.
+        Only the first attacked all-reduce is measured. *results* holds either one vector for all
+        members or one vector per member. The first honest member's result is replaced by a vector
+        that records the error when it is evaluated.
         """
         is_measured = 'lie_error' in self._summary.values
         if rule.name == 'mean' or is_measured or not attacking_ranks(members):

@@ -21,7 +21,7 @@ MARGIN = 1e-6  # seconds before the deadline at which a delayed message arrives
 
 
 class TimingAttacks:
-    """Delays, withholds or multiplies the messages that Byzantine nodes send."""
+    """Applies delay, withholding and flooding attacks to the messages of Byzantine nodes."""
 
     def __init__(self, experiment: Experiment, nodes: Mapping[int, NodeState], wire: Wire):
         self._experiment = experiment
@@ -74,8 +74,8 @@ class TimingAttacks:
             cause = 'withhold' if timing.silence else '`devices`'
             raise ScenarioError(
                 f'adversary.{party.role}: {cause} cannot be used with collectives, which '
-                'require all members to take part, each on a separate device. Remove it, or '
-                'use another algorithm.'
+                'require all members to take part and to run on separate devices. Remove '
+                f'{cause}, or use an algorithm without collectives.'
             )
         if timing.copies:
             members = node.members
@@ -111,7 +111,7 @@ class TimingAttacks:
             send(node.device, target.device, timing.bytes or size, kind='flood', step=round_)
 
     def _release_if_awaited(self, target: NodeState) -> None:
-        """Release the delayed messages for *target* if they are the last ones it is waiting for."""
+        """Release the delayed messages for *target* once that node is waiting for no others."""
         held = self._held.get(target.id)
         inbox = self._wire.inboxes[target.id]
         if held and inbox.would_be_satisfied_by({node.id for node, _ in held}):

@@ -38,7 +38,7 @@ Vectors: TypeAlias = dict[int, Vector]  # by sender, or for one sender by round
 
 
 class Slot(NamedTuple):
-    """Identifies a transmitted vector by its key, round and receiver.
+    """Identifies a transmitted vector by its name, slice, round and receiver.
 
     A *target* of None means all receivers.
     """
@@ -49,7 +49,7 @@ class Slot(NamedTuple):
 
 
 def sends_per_receiver(node: NodeState, targets: Sequence[NodeState]) -> bool:
-    """Return whether a node's attacks produce a separate message for each receiver."""
+    """Return whether a Byzantine node must craft a separate message for each receiver."""
     if node.byzantine is None:
         return False
     attacks = [attack.properties for attack in node.byzantine.on('values')]
@@ -170,7 +170,7 @@ class ValueAttacks:
         return result
 
     def _remember(self, node: NodeState, names: Key, vector: Vector, round_: int) -> Key:
-        """Record the vector that a node would send without an attack, and return its key."""
+        """Store a node's unattacked vector for use by attacks, and return its lookup key."""
         self._graph.bind((vector,))
         key = *names, vector.start, vector.length
         by_round = self._seen[key].setdefault(node.id, {})
@@ -180,10 +180,10 @@ class ValueAttacks:
         return key
 
     def _visible(self, slot: Slot) -> tuple[Vectors, Vectors]:
-        """Return the vectors that the adversary can see for *slot*, by sender.
+        """Return the vectors that the adversary can observe when it attacks a message.
 
-        The first result has all vectors of the slot's round. The second has the honest vectors that
-        an attack may use.
+        Both results map each sender to its vector. The first has all vectors of the round in
+        *slot*. The second has the honest vectors that an attack may use.
         """
         seen = self._seen[slot.key]
         neighbors = None if slot.target is None else self._neighbors.heard_by(slot.target)
@@ -206,7 +206,7 @@ class ValueAttacks:
         receiver: Vector | None,
         model: Vector | None,
     ) -> Vector:
-        """Run the joint attack of all Byzantine nodes for *slot*, and return *node*'s vector."""
+        """Run the joint attack of all Byzantine nodes, and return the vector that *node* sends."""
         originals, crafted = self._crafted.get(slot, ({}, own))
         if originals.get(node.id) is not own:
             current, honest = self._visible(slot)
@@ -228,7 +228,7 @@ class ValueAttacks:
     def _attack(
         self, party: Attackers, own: Vector, slot: Slot, byzantine: list[int], honest: list[int]
     ) -> Callable[..., Floats]:
-        """Return a function that computes the vectors of all Byzantine nodes for *slot*.
+        """Return a function that computes the attack vectors of all Byzantine nodes for a message.
 
         The function takes the receiver's model, the global model, the Byzantine nodes' original
         vectors and the honest vectors. It returns an array of shape (b, d).
@@ -280,7 +280,7 @@ class ValueAttacks:
 
 
 def reject_receiver_attacks(party: Attackers) -> None:
-    """Raise an error if any of the attacks requires the model of a single receiver."""
+    """Raise an error if an attack in a collective requires the receiver's local model."""
     for attack in party.on('values'):
         if attack.properties.needs_receiver:
             raise ScenarioError(

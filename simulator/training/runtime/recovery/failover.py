@@ -98,7 +98,10 @@ class Failover:
         return max(copies, key=lambda copy: (copy[1].round, -copy[0]))
 
     def _take_over(self, node: NodeState) -> None:
-        """Restore a crashed server on the device with its newest replica, and restart programs."""
+        """Restore a crashed server from its newest replica, and restart the programs of all nodes.
+
+        The server moves to the device that holds this replica.
+        """
         node.device, snapshot = self._newest_copy(node)
         node.byzantine = self._experiment.adversary.by_device.get(node.device)
         snapshot.restore(node)

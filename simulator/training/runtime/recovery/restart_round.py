@@ -47,7 +47,7 @@ class RestartRound:
         self._latest_round = 0  # latest round entered by any node
 
     def save_initial(self, node: NodeState) -> None:
-        """Store the snapshot of round 1 for a node that has already started."""
+        """Save the initial state of a running node as its snapshot for round 1."""
         self._snapshots[node.id] = {1: Snapshot(1, 0.0, node.initial, {}, {})}
         self._latest_round = 1
 
@@ -74,7 +74,10 @@ class RestartRound:
             node.members = present if absent else roster.members
 
     def crashed(self, node: NodeState) -> None:
-        """Discard a crashed node's snapshots, and start the timeout if it is a group member."""
+        """Discard a crashed node's snapshots, and start waiting for the node to recover.
+
+        The others wait only if the node is a group member, and at most until the timeout.
+        """
         roster = self._roster
         self._snapshots.pop(node.id, None)
         if node.id in roster.waiting:
@@ -106,7 +109,7 @@ class RestartRound:
             self._send_round_start(node)
 
     def is_awaited(self, node: NodeState) -> bool:
-        """Return whether any member still expects the departed *node* in its current round."""
+        """Return whether any member is still waiting for a node that has left the run."""
         members = [self._roster.nodes[member] for member in self._roster.members]
         return any(node.id in peer.members and peer.round >= node.round for peer in members)
 

@@ -15,9 +15,10 @@ __all__ = ['Snapshot', 'elements_of']
 
 
 class Snapshot(NamedTuple):
-    """A copy of a node's state: its round, model and memory.
+    """A copy of a node's training state, from which the node can be restored after a crash.
 
-    *outgoing* holds the worker momentum and the compressor state.
+    It holds the round, the model and `Node.memory`. *outgoing* holds the worker momentum and the
+    compressor state.
     """
 
     round: int

@@ -81,7 +81,7 @@ class StateTransfer:
 
 
 def same_group(member: int, nodes: Sequence[NodeState]) -> Sequence[NodeState]:
-    """Return the nodes whose last collective was in a group that included *member*.
+    """Return the nodes that ran their last collective together with *member*.
 
     If there are none, return the nodes that used no explicit group, or else all nodes.
     """

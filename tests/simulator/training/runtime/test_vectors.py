@@ -112,7 +112,7 @@ def test_parts_make_the_whole_and_can_be_put(length, parts, which):
         ),
         (
             lambda vector: np.ones(4) - vector,
-            'The operands must have the same length, found 9 and (4,).',
+            'The operands must have the same length, found 9 and an array of shape (4,).',
         ),
         (lambda vector: vector.put(slice(0, 2), vector), 'Expected 2 values, found 9'),
         (lambda vector: vector[3], 'a slice, found 3. Use `vector.value`'),
