@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import product
-from math import prod
+from math import log10, prod
 from typing import Annotated
 
 import numpy as np
@@ -53,10 +53,11 @@ def exhaustive(
     choices = [np.flatnonzero(row).tolist() for row in problem.allowed]
     count = prod(map(len, choices))
     if count > executions:
+        # The count can be too large to convert to a float.
+        ways = f'{count:,}' if count < 10**12 else f'about 10^{round(log10(count))}'
         raise PlacementError(
-            f'exhaustive: The {problem.units} operations or groups can be placed in '
-            f'{count:.6g} ways, which exceeds `executions` ({executions}). Increase '
-            '`executions` or use another placement method.'
+            f'exhaustive: The graph has {ways} possible placements, which exceeds `executions` '
+            f'({executions:,}). Increase `executions` or use another placement method.'
         )
     best, best_seconds = None, np.inf
     for devices in product(*choices):

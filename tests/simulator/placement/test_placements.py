@@ -97,9 +97,16 @@ def test_what_is_found_by_trying_all_is_no_worse_than_any_other(seed):
 def test_who_tries_all_does_not_begin_what_it_can_not_end():
     rng = np.random.default_rng(0)
     problem, executor = make_world(rng, random_graph(rng, 12), 3)
-    with pytest.raises(PlacementError, match=r'531441 ways, which exceeds `executions` \(20000\)'):
+    with pytest.raises(PlacementError, match=r'531,441 possible .* `executions` \(20,000\)'):
         exhaustive(problem, rng)
     assert executor.count == 0
+
+
+def test_exhaustive_search_reports_a_count_that_overflows_a_float():
+    graph = OperationGraph([str(k) for k in range(1100)], 1e9, 0.0, 0.0, [], [])
+    problem, _ = make_world(np.random.default_rng(0), graph, 2)
+    with pytest.raises(PlacementError, match=r'about 10\^331 possible placements'):
+        exhaustive(problem, np.random.default_rng(0))
 
 
 def test_nothing_that_is_tried_fits():
