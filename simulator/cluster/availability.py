@@ -53,8 +53,8 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
             end = _time(f'{place}: to', table.plain(record['to']))
         if not 0 <= start <= end or (start == end and not failures):
             raise DataError(
-                f'{place}: `from` must be at least 0 and less than `to`, found '
-                f'{record["from"]} and {record["to"]}.'
+                f'{place}: Expected 0 <= `from` < `to`, found `from` {record["from"]} and '
+                f'`to` {record["to"]}.'
             )
         windows[int(device)].append((start, end, line))
     if failures:

@@ -66,7 +66,7 @@ def churn(
     trace: InputFile | None = None,
     listed: Literal['absences', 'sessions'] = 'absences',
 ) -> None:
-    """Crash devices and restart them without state, or let them join late or leave.
+    """Device churn: crash and restart devices, or let them join late or leave early.
 
     Unlike a device that is only down, a crashed device loses its running work, its unread messages,
     its state, and all messages in flight to and from it. Each training algorithm defines how it
@@ -121,7 +121,7 @@ def _absences_by_device(
 
 
 def _gaps(sessions: list[Window]) -> Iterator[Window]:
-    """Yield the gaps between *sessions*."""
+    """Yield the time windows in which a device is absent, given those in which it is present."""
     before = 0.0
     for start, end in sessions:
         if start > before:

@@ -21,13 +21,16 @@ __all__ = ['Clock', 'Completion']
 
 LOST = KINDS.index('lost')  # followed by 'gone'
 
-MAX_FUTILE_RESTARTS = (
-    200  # average restarts per device without progress before the run counts as stalled
-)
+# The run counts as stalled after this many restarts per device, on average, without progress.
+MAX_FUTILE_RESTARTS = 200
 
 
 class Completion(Event):
-    """A SimPy event that fires when the fabric completes a task or opens a dependency gate."""
+    """A SimPy event that fires when the network simulator completes a task or a group of tasks.
+
+    The completion of a group is signaled by a *gate*, a counter that opens when all of its
+    dependencies are complete.
+    """
 
     def __init__(self, clock: Clock):
         super().__init__(clock)
@@ -48,7 +51,7 @@ class _Repeating:
 
     @callbacks.setter
     def callbacks(self, _cleared: None) -> None:
-        """Ignore the assignment, so that the callbacks persist after the event fires."""
+        """Ignore SimPy's attempt to clear the callbacks when the event fires."""
 
 
 class Clock(simpy.Environment):
@@ -115,33 +118,33 @@ class Clock(simpy.Environment):
         return event
 
     def on_each_opening(self, gates: Iterable[int], callback: Callable[[Any], None]) -> None:
-        """Register *callback* to be called whenever one of the dependency *gates* opens.
+        """Register a callback that runs whenever one of the given dependency counters reaches zero.
 
-        This avoids creating an event per gate.
+        The counters (*gates*) share one event, which avoids creating an event for each of them.
         """
         keys = [GATES + gate for gate in gates]
         self.completions.update(dict.fromkeys(keys, _Repeating(callback)))
 
     def forget(self, gates: Iterable[int]) -> None:
-        """Discard the events that are registered for the given dependency *gates*."""
+        """Unregister the events that wait on the given dependency counters (*gates*)."""
         for gate in gates:
             self.completions.pop(GATES + gate, None)
 
     def progress(self) -> None:
-        """Record that the run has made progress, which resets stall detection."""
+        """Reset the stall detector because the run has made progress."""
         self._revived = 0
 
     def nap(self, delay: float, *, heals: bool = False, revives: bool = False) -> Event:
-        """Return a background timeout that does not prevent a deadlock from being detected.
+        """Return a timeout event that deadlock detection does not count as pending work.
 
         Parameters
         ----------
         delay : float
-            Seconds.
+            The timeout in seconds.
         heals : bool
-            Whether it ends a fault, so that blocked work may resume.
+            Whether the timeout ends a fault, so that blocked work may resume.
         revives : bool
-            Whether it restarts a device, which creates new work.
+            Whether the timeout restarts a device, which creates new work.
         """
         self._naps += 1
         self._healing += heals
@@ -162,7 +165,10 @@ class Clock(simpy.Environment):
         self.steps(1, self._never)
 
     def steps(self, most: int, over: Any) -> None:
-        """Process up to *most* events, stopping early if the event *over* fires."""
+        """Process a bounded number of events.
+
+        Processing stops after *most* events, or earlier if the event *over* fires.
+        """
         queue, due, completions, run = self._queue, self._due, self.completions, self.fabric.run
         now, next_ = self.fabric.hands
         for _ in range(most):
@@ -201,7 +207,10 @@ class Clock(simpy.Environment):
         super().step()
 
     def _can_heal(self) -> bool:
-        """Return whether the fabric has pending events, or may have some once a fault ends."""
+        """Return whether the simulation can still make progress.
+
+        This is the case if the fabric has pending events, or may have some once a fault ends.
+        """
         ends = self._reviving or (self._healing and self.fabric.active)
         return self.fabric.next < Infinity or bool(ends)
 
@@ -212,7 +221,7 @@ class Clock(simpy.Environment):
         self._revived += revives
 
     def _missed(self, event: Event, why: int) -> None:
-        """Handle an event that will never fire because its task was lost or canceled."""
+        """Call `on_loss` if an awaited event will never fire because its message was lost."""
         if why == LOST:  # discarded work needs no handling, because its process crashed too
             self.on_loss(event)
 

@@ -38,7 +38,7 @@ class Devices:
     Attributes
     ----------
     speed : array, shape (hosts,)
-        flop/s.
+        The compute speed in FLOP/s.
     reduce : array, shape (hosts,)
         The reduction rate of a collective's receiver, in bytes per second; infinity means no cost.
     memory : array, shape (hosts,)
@@ -93,13 +93,13 @@ class Cluster:
     graph : networkx.Graph
         The topology: hosts 0..h-1 with a ``role``, then switches.
     network : Network
-        Its links.
+        The directed links of the topology.
     devices : Devices
     recorder : Recorder
         Receives the traces.
     link_settings : LinkSettings
     straggler : Straggler, optional
-        Slows down the steps of devices.
+        The straggler model, which slows down compute steps.
     seeds : Seeds
 
     Attributes
@@ -131,7 +131,8 @@ class Cluster:
     spare_nodes : int
         Working nodes that are not in use now.
     vacancies : dict of int to list of callable
-        Failed nodes that await a replacement, by first GPU, with the calls that restore their GPUs.
+        The failed nodes that await a replacement. Each key is a node's first GPU, and each value
+        lists the callbacks that restore its GPUs.
     on_crash, on_return : list of callable
         Called with each device that crashes, or that recovers from a crash.
     """
@@ -200,7 +201,7 @@ class Cluster:
         Returns
         -------
         Event
-            Fires when all are done.
+            An event that fires when all steps are complete.
         """
         seconds = self.seconds(device, flops, count)
         return self.work(device, seconds, operation, 'compute', step)
@@ -238,7 +239,7 @@ class Cluster:
         return done
 
     def stop(self, device: int, *, crashes: bool) -> None:
-        """Take *device* down at the start of a fault.
+        """Pause or crash *device* because a fault has started.
 
         If *crashes* is true, the device loses its work and its messages. Otherwise it only pauses.
         Several faults may affect a device at once, and it resumes when all have ended.
@@ -256,7 +257,10 @@ class Cluster:
                     notify(device)
 
     def go_on(self, device: int, *, crashed: bool) -> None:
-        """End one fault on *device*, and resume the device if no other fault is active."""
+        """Record that a fault on *device* has ended.
+
+        The device resumes if no other fault is active on it.
+        """
         now = self.clock.now
         self._stops[device] -= 1
         self._crashes[device] -= crashed
@@ -349,7 +353,7 @@ class Cluster:
 
 
 def _most_informative(waits: list[str]) -> list[str]:
-    """Select the most informative descriptions of blocked processes for a deadlock report.
+    """Choose which blocked processes to list in a deadlock report.
 
     The order is kept, and distinct descriptions are preferred. For example, if all workers wait for
     a server, the server's own wait is the most informative.

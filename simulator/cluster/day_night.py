@@ -45,11 +45,11 @@ def day_night(
     peak: Moment = 0.0,
     spread: Moment | None = None,
 ) -> None:
-    """Bring each device online once a day, like a phone that trains while it charges at night.
+    """Diurnal availability: each device is online for one session per day.
 
-    Each device has its own session, at the same time every day. Going offline is a crash, as with
-    ``churn``: work in progress is lost. With the defaults, 50% of the devices are online at the
-    peak, and 17% half a day later.
+    This models phones that train while they charge at night. Each device has its own session, at
+    the same time every day. Going offline is a crash, as with ``churn``: work in progress is lost.
+    With the defaults, 50% of the devices are online at the peak, and 17% half a day later.
 
     Parameters
     ----------

@@ -120,8 +120,7 @@ INTRA_NODE_BANDWIDTH = {
     'l40s': 32e9,
     'rtx_4090': 32e9,
 }
-"""The NVLink bandwidth of each GPU (PCIe if it has no NVLink), in bytes per second per direction.
-"""
+"""The NVLink (or else PCIe) bandwidth of each GPU, in bytes per second per direction."""
 
 
 def settings_of(profile: DeviceProfile) -> dict[str, Any]:

@@ -20,13 +20,13 @@ class DeviceProfile:
     calibration : str
         A description of the measurements that the constants were fitted to, and the expected error.
     sustained_flops : float
-        FLOP/s of a typical training run: the device speed outside `parallelism`.
+        FLOP/s of a typical training run. This is the device speed unless `parallelism` is used.
     peak_flops : float
         Dense half-precision FLOP/s from the data sheet. MFU is relative to it.
     memory : float
         Capacity in bytes.
     memory_bandwidth : float
-        Bytes per second.
+        Memory bandwidth in bytes per second.
     gemm_efficiency : float
         Fraction of the peak that large matrix products reach.
     gemm_knee : float
@@ -44,7 +44,8 @@ class DeviceProfile:
     intra_node_efficiency, network_efficiency : float
         Achieved fractions of the link bandwidth within a node and between nodes.
     tree_efficiency : float
-        Bandwidth of a tree all-reduce over more than two nodes, relative to the achieved one.
+        Bandwidth of a tree all-reduce over more than two nodes, as a fraction of the achieved
+        network bandwidth.
     switch_reduction_gain : float
         Speedup of an all-reduce within one node from reducing in the NVSwitch.
     call_seconds : float
@@ -66,10 +67,11 @@ class DeviceProfile:
     reserved_bytes : float
         Memory that the framework and the allocator reserve regardless of the model.
     state_factor, gradient_factor, activation_factor, logits_factor : float
-        Measured memory relative to the counted bytes of each component.
+        Ratio of the measured to the theoretical memory use of each component.
     gated_copies, gathered_copies : float
-        Tensors per layer that the framework stores beyond the count: of the width of a gated
-        feed-forward layer, and of the gathered input under sequence parallelism.
+        Extra tensors per layer that the framework stores beyond the theoretical count. The first
+        are as wide as a gated feed-forward layer, and the second as the gathered input under
+        sequence parallelism.
     """
 
     name: str = 'a100_80gb'

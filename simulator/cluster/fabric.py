@@ -201,7 +201,7 @@ class Fabric:
         return self.number(now, COMPUTATION, device, seconds, tag, step, priority, watch * WATCH)
 
     def number(self, *task: Any) -> int:
-        """Submit a task from the kernel's low-level arguments, and return its ID.
+        """Submit a transfer or a computation to the kernel, and return its task ID.
 
         The arguments are the start time, `TRANSFER` or `COMPUTATION`, the route or device, the size
         in bytes or seconds, a tag, a step, a priority, and the sum of the flags `WATCH`, `RELIABLE`
@@ -219,15 +219,16 @@ class Fabric:
         return number  # type: ignore[no-any-return]
 
     def advance(self, until: float) -> list[Woken]:
-        """Advance the simulation to time *until*, stopping early when a watched task completes.
+        """Advance the simulation to time *until*, or until an event that the caller waits for.
 
-        Events at exactly *until* are included. Returns the awaited events that occurred.
+        Events at exactly *until* are included. Returns the awaited events that occurred: completed,
+        lost or canceled tasks, and opened gates.
         """
         woken = self.woken(self.run(until), until)
         return [Woken(KINDS[why], key & ~GATES) for key, why in reversed(woken)]
 
     def woken(self, code: int, until: float) -> list[tuple[int, int]]:
-        """Convert the return value of `run` into the list of awaited events that occurred.
+        """Decode the status code of `run` into a list of notifications.
 
         The list is in reverse order.
 
@@ -272,7 +273,7 @@ class Fabric:
                 records[name] = 0
 
     def tap(self, **takers: Callable[[Records], None]) -> None:
-        """Register callbacks that receive all future rows of the *messages* or *spans* trace."""
+        """Subscribe callbacks to the `messages` or `spans` trace."""
         self.flush()
         for name, take in takers.items():
             if not self._takers[name]:
@@ -304,20 +305,21 @@ class Fabric:
         Parameters
         ----------
         columns : arrays (rows,)
-            step (sorted), source and target ranks, first chunk, chunks, reduce.
+            The step (sorted), source rank, target rank, first chunk, chunk count and reduce flag of
+            each transfer.
         offsets : float array, shape (chunks + 1,)
             The byte offset of each chunk.
         devices : int array, shape (ranks,)
             The device of each rank.
         more : bool
-            Whether another piece will be attached with `chain`.
+            Whether another batch of steps will be attached with `chain`.
         """
         return lay_schedule(
             self._store, columns, offsets, devices, tag=tag, reliable=reliable, more=more
         )
 
     def abandon(self, now: float, launched: Launched | LaunchedGraph) -> None:
-        """Cancel all remaining tasks of a submitted schedule or task graph."""
+        """Cancel all remaining tasks of a submitted schedule, batch of steps or task graph."""
         self._prepare()
         first = launched.entry if isinstance(launched, LaunchedGraph) else launched.entries.min()
         tasks, gates = launched.ends
@@ -332,7 +334,7 @@ class Fabric:
         self._change('wipe', now, device, messages)
 
     def chain(self, now: float, exits: NDArray[np.int64], entries: NDArray[np.int64]) -> None:
-        """Link two consecutive batches of a schedule, so that each rank runs them in order.
+        """Make each rank run one batch of schedule steps after another batch.
 
         *exits* are the exit gates of the first batch, and *entries* the entry gates of the second.
         """
@@ -340,7 +342,9 @@ class Fabric:
             self._raise_error(int(words.EARLY), now, '')
 
     def launch_graph(self, graph: TaskGraph, *, reliable: bool = True) -> LaunchedGraph:
-        """Submit a task graph, which starts when its entry gate is opened.
+        """Submit a task graph without starting it.
+
+        To start the graph, call `open` on the entry gate of the returned handle.
 
         Parameters
         ----------
@@ -361,7 +365,10 @@ class Fabric:
         return flows
 
     def open(self, now: float, gate: int) -> None:
-        """Release the tasks that wait on *gate*, for example when a rank enters a collective."""
+        """Signal the dependency counter *gate* to release the tasks that wait on it.
+
+        For example, a rank opens its entry gate when it starts a collective.
+        """
         self._change('open_gate', now, gate)
 
     def set_device_rate(self, now: float, device: int, rate: float) -> None:
@@ -398,7 +405,10 @@ class Fabric:
         self._link_changed(link)
 
     def restore(self, link: int, now: float | None = None) -> None:
-        """Bring a failed link back up at time *now* (default: the time of the last event)."""
+        """Bring a failed link back up.
+
+        *now* is the time of the repair, and defaults to the time of the last event.
+        """
         down = self._store.arrays['links']['down']
         self._world['failed'] -= bool(down[link])
         down[link] = 0
@@ -420,7 +430,10 @@ class Fabric:
             self._raise_error(int(words.EARLY), now, '')
 
     def _prepare(self) -> None:
-        """Reserve space for the trace rows of lost messages and for the list of ready tasks."""
+        """Make room in the kernel's buffers before tasks are canceled.
+
+        Canceling writes trace rows for the lost messages, and rebuilds the list of ready tasks.
+        """
         self.flush()
         self._store.reserve_slots(self._ready)
 

@@ -213,7 +213,7 @@ def partition(
     at: Moment,
     until: Moment | None = None,
 ) -> None:
-    """Partition the network by cutting some nodes off from all others.
+    """Partition the network by taking down all links between the given nodes and the rest.
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""Dependency graphs of computations and transfers, which the fabric executes without Python."""
+"""Dependency graphs of computations and transfers, executed by the compiled network simulator."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class TaskGraph:
     target : array of int32, shape (tasks,)
         The target of a transfer; -1 for a computation.
     size : array of float64, shape (tasks,)
-        Seconds of a computation, bytes of a transfer.
+        The duration of a computation in seconds, or the size of a transfer in bytes.
     before, after : arrays of int32, shape (edges,)
         Task ``after[e]`` cannot start until task ``before[e]`` is complete. Tasks on a cycle never
         start.

@@ -45,7 +45,7 @@ Floats = NDArray[np.float64]
 
 def _valid_uniform(*, low: float, high: float) -> None:
     if low > high:
-        raise ValueError(f'`low` must be at most `high`, found {low:g} and {high:g}.')
+        raise ValueError(f'`low` must be at most `high` ({high:g}), found {low:g}.')
 
 
 @Properties(valid=_valid_uniform, example={'low': '20 us', 'high': '80 us'})

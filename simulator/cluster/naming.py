@@ -37,8 +37,13 @@ def nodes_named(name: str, nodes: int, what: str = 'node') -> NDArray[np.int64]:
     if match[3]:
         return np.arange(nodes)
     first, last = int(match[1]), int(match[2] or match[1])
-    if not first <= last < nodes:
-        raise ScenarioError(f'Unknown {what} {name!r}. Valid {what} numbers are 0..{nodes - 1}.')
+    if first > last:
+        raise ScenarioError(f'The {what} range {name!r} is empty. Use {last}..{first} instead.')
+    if last >= nodes:
+        problem = f'Unknown {what} {name!r}'
+        if first < last:
+            problem = f'The {what} range {name!r} is out of bounds'
+        raise ScenarioError(f'{problem}. Valid {what} numbers are 0..{nodes - 1}.')
     return np.arange(first, last + 1)
 
 

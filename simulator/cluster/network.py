@@ -135,9 +135,10 @@ class Network:
 
 
 def edge_table(graph: nx.Graph[int]) -> tuple[Integers, dict[int, Mapping[str, Any]]]:
-    """Return the edges as sorted (lower, higher) pairs, and their attributes by edge number.
+    """Return the sorted edge list of *graph*, and the attributes of its edges.
 
-    Edges without attributes are left out of the mapping.
+    Each edge is a pair of nodes with the smaller node first. The attributes are keyed by edge
+    index, and edges without attributes are left out.
 
     Examples
     --------
@@ -159,7 +160,7 @@ def edge_table(graph: nx.Graph[int]) -> tuple[Integers, dict[int, Mapping[str, A
 
 
 def _edge_values(data: Mapping[str, Any], rate: float, delay: float) -> tuple[float, float]:
-    """Return the bandwidth and latency of an edge, using the defaults where it sets none."""
+    """Return the bandwidth and latency of an edge, falling back to the given defaults."""
     return data.get('bandwidth', rate * data.get('scale', 1.0)), data.get('latency', delay)
 
 

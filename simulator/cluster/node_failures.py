@@ -26,7 +26,7 @@ def check_node_failures(
 ) -> None:
     """Check that either `mtbf` and `repair` or a readable `trace` is given."""
     if trace is None and (mtbf is None or repair is None):
-        raise ValueError('Either both `mtbf` and `repair`, or `trace`, must be set.')
+        raise ValueError('Specify either both `mtbf` and `repair`, or a `trace` file.')
     if trace is not None:
         if mtbf is not None or repair is not None:
             raise ValueError(
@@ -135,9 +135,9 @@ def _add_node_after(cluster: Cluster, delay: float) -> None:
 
 
 def _add_node(cluster: Cluster, _: Event) -> None:
-    """Use a newly available node to replace the node that has been down longest.
+    """Replace the longest-failed node with a node that has just become available.
 
-    If no node is down, it becomes a spare.
+    If no node is down, the available node becomes a spare.
     """
     if not cluster.vacancies:
         cluster.spare_nodes += 1

@@ -44,7 +44,7 @@ class Outage:
     cluster : Cluster
     device : int
     crashes : bool
-        Whether it loses its work and state. Otherwise it pauses and resumes later.
+        Whether the device loses its work and state. Otherwise it pauses and resumes later.
     """
 
     def __init__(self, cluster: Cluster, device: int, *, crashes: bool = False):
@@ -128,32 +128,38 @@ def windows(
 
 
 def fail(cluster: Cluster, link: int) -> None:
-    """Start a fault on *link*, and take the link down if it is the first active fault."""
+    """Record that a fault on *link* has started.
+
+    The link goes down unless another fault has already taken it down.
+    """
     cluster.outages[link] += 1
     if cluster.outages[link] == 1:
         cluster.fabric.fail(cluster.clock.now, link)
 
 
 def mend(cluster: Cluster, link: int) -> None:
-    """End one fault on *link*, and restore the link if no other fault is active."""
+    """Record that a fault on *link* has ended.
+
+    The link is restored if no other fault is active on it.
+    """
     cluster.outages[link] -= 1
     if cluster.outages[link] == 0:
         cluster.fabric.restore(link, cluster.clock.now)
 
 
 def links_in(cluster: Cluster, names: Names) -> list[int]:
-    """Return the directed links that the selectors *names* refer to."""
+    """Resolve link selectors such as ``0-16`` to a sorted list of directed links."""
     selectors = names if isinstance(names, list) else [names]
     return sorted({int(k) for name in selectors for k in links_named(str(name), cluster.network)})
 
 
 def devices_in(cluster: Cluster, names: Names) -> list[int]:
-    """Return the devices that the selectors *names* refer to."""
+    """Resolve device selectors such as ``0..7`` to a sorted list of devices."""
     return named(names, cluster.network.hosts, 'device')
 
 
 def named(names: Names, nodes: int, what: str) -> list[int]:
-    """Return the nodes among 0..nodes-1 that the selectors *names* refer to."""
+    """Resolve node selectors such as ``0..7`` to a sorted list of nodes."""
     selectors = names if isinstance(names, list) else [names]
     return sorted({int(k) for name in selectors for k in nodes_named(str(name), nodes, what)})
 
@@ -171,5 +177,9 @@ def check_times(
         raise ValueError('Specify either `at` (optionally with `until`) or both `up` and `down`.')
     if (up is None) != (down is None):
         raise ValueError('`up` and `down` must be specified together.')
-    if until is not None and (at is None or until <= at):
-        raise ValueError('`until` requires `at` and must be later than `at`.')
+    if until is None:
+        return
+    if at is None:
+        raise ValueError('`until` requires `at`. Remove `until`, or use `at` instead of `up`.')
+    if until <= at:
+        raise ValueError(f'`until` must be later than `at` ({at:g} s), found {until:g} s.')

@@ -1,4 +1,4 @@
-"""Apply the time-varying speeds, bandwidths and on/off states from a topology file as faults."""
+"""Vary device speeds, link bandwidths and availability over time, as a topology file specifies."""
 
 from __future__ import annotations
 

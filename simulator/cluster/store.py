@@ -39,7 +39,7 @@ _BY_SLOT = ('slots', 'cargo', 'buckets', 'heap', 'work', 'ready')
 
 
 class Store:
-    """The owner of all arrays that the compiled kernel uses for one fabric.
+    """The memory of the compiled kernel: all arrays that it uses to simulate one network.
 
     Attributes
     ----------
@@ -79,7 +79,10 @@ class Store:
         self._lengthen({name: max(1024, 2 * len(self.arrays['slots']))})
 
     def expect(self, count: int) -> None:
-        """Reserve space for the notifications of *count* more watched tasks or gates."""
+        """Reserve space for *count* more completion notifications.
+
+        Each task or gate that Python waits for needs one notification.
+        """
         self.world['watched'] += count
         watched = int(self.world['watched'][0])
         if watched > len(self.arrays['woken']):
@@ -92,7 +95,7 @@ class Store:
         return self._calls[name]
 
     def make_room(self) -> None:
-        """Reserve space for one more task that starts immediately."""
+        """Grow the kernel's arrays so that one more task can be submitted."""
         size = len(self.arrays['slots'])
         if max(self.world['active'][0], self.world['ready'][0]) >= size:
             self._add_slots(2 * size)
@@ -100,7 +103,7 @@ class Store:
         self.world['watched'] -= 1
 
     def widen_rings(self, tasks: int, gates: int, opens: int) -> None:
-        """Grow the ring buffers to hold the given numbers of additional entries.
+        """Grow the ring buffers to fit additional tasks and dependency counters (gates).
 
         *opens* is the number of dependents (tasks or gates) that the new gates release.
         """
@@ -150,7 +153,10 @@ class Store:
         self._bind(name)
 
     def _widen_hops(self, old: int, bits: int) -> None:
-        """Widen the per-hop arrays from 2**old to 2**bits hops per slot."""
+        """Grow the per-hop arrays to accommodate longer routes.
+
+        The capacity per slot changes from 2**old to 2**bits hops.
+        """
         for name in self._by_hop:
             narrow = self.arrays[name].reshape(-1, 1 << old)
             wide = _allocate(len(narrow) << bits, narrow.dtype)
@@ -163,10 +169,10 @@ class Store:
             self._lengthen({'members': self._members_for(len(self.arrays['slots']))})
 
     def _members_for(self, slots: int) -> int:
-        """Return the required length of the `members` array for *slots* slots.
+        """Return the array length needed for the per-link flow lists of up to *slots* active tasks.
 
-        After packing, the largest block must still be able to double. The two entries per link
-        keep packing rare in a large network with few flows.
+        After compaction, the largest block must still be able to double. The two extra entries per
+        link keep compaction rare in a large network with few flows.
         """
         hops = slots << int(self.world['hop_bits'][0])
         return 2 * (hops + slots + len(self.arrays['links']))
@@ -253,9 +259,10 @@ def _allocate_block(wanted: dict[str, tuple[int, np.dtype[Any]]]) -> dict[str, R
 
 
 def _padded_size(size: int) -> int:
-    """Round *size* bytes up to whole cache lines, plus padding.
+    """Return the number of bytes to allocate for a cache-line-aligned array of *size* bytes.
 
-    The padding keeps entries with the same index in different arrays out of the same cache set.
+    The size is rounded up to whole cache lines and padded. The padding keeps entries with the same
+    index in different arrays out of the same cache set.
     """
     return (size // state.LINE + 9) * state.LINE
 

@@ -15,7 +15,10 @@ KINDS: tuple[Kind, ...] = ('done', 'gate', 'lost', 'gone')
 
 
 class Woken(NamedTuple):
-    """A notification that a task completed, a gate opened, or a task was lost or canceled."""
+    """A notification from the network simulator about an event that Python was waiting for.
+
+    The event is a completed task, an opened gate, a lost message or a canceled computation.
+    """
 
     kind: Kind
     id: int

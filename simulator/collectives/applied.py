@@ -159,7 +159,7 @@ def _by_round(
 
 
 def _steps(schedule: Schedule) -> Iterable[list[Round]]:
-    """Return the conflict-free batches of transfers (`Round`) in each step of the schedule.
+    """Split each step of the schedule into batches of transfers without write conflicts.
 
     The result is cached for small schedules.
     """
@@ -179,7 +179,7 @@ def _deliver(
     reduction: Reduction,
     corrupted: dict[int, Array],
 ) -> None:
-    """Apply a batch of transfers to *state*, using the *corrupted* values where there are any."""
+    """Apply a batch of transfers to *state*, substituting the payloads of Byzantine senders."""
     arrived = before.take(transfers.source, axis=0)  # faster than indexing
     for row, sent in corrupted.items():
         mine = np.flatnonzero(transfers.row == row)
@@ -205,7 +205,7 @@ def _byzantine_rows(
 
 
 def _corrupt_chunks(schedule: Schedule, row: int, before: Array, d: int, corrupt: Corrupt) -> Array:
-    """Apply *corrupt* to the transfer in *row*, and return its zero-padded chunks."""
+    """Return the zero-padded chunks that a Byzantine rank sends in the transfer at index *row*."""
     first, count = int(schedule.first_chunk[row]), int(schedule.count[row])
     cell = int(schedule.source[row]) * schedule.chunks + first
     chunks = before[cell : cell + count].copy()

@@ -14,9 +14,10 @@ __all__ = ['AutoSchedule', 'auto']
 
 
 class AutoSchedule(Schedule):
-    """The schedule of an `auto` all-reduce, which defines only the summation order.
+    """The schedule type that identifies an `auto` all-reduce.
 
-    Calls are timed as pipelined network flows instead of by the transfers of this schedule.
+    Its transfers define only the order of summation. The time of a call is modeled by pipelined
+    network flows instead.
     """
 
 

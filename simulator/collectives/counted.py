@@ -96,7 +96,7 @@ def least_traffic(promise: Postcondition, ranks: int) -> float:
 
 
 def _blocks(schedule: Schedule, sizes: ArrayLike) -> Iterator[tuple[slice, Floats]]:
-    """Yield the schedule's rows in blocks, together with the size of each transfer in bytes."""
+    """Iterate over the transfers in blocks, yielding each block's slice and transfer sizes."""
     chunk = np.broadcast_to(np.asarray(sizes, np.float64), (schedule.chunks,))
     if (chunk < 0).any():
         raise ScheduleError(f'traffic: `sizes` must be non-negative, found {chunk.min()}.')

@@ -31,9 +31,9 @@ def predict_double_binary_tree(
 ) -> Prediction:
     """Predict the time and traffic of a double binary tree all-reduce.
 
-    With a good number of segments, the time is about 4 log2(m) alpha + 2 n beta + O(sqrt(n alpha
-    beta log m)). The returned time is exact for these trees. It is None with *overlap* or several
-    channels.
+    With the optimal number of segments, the time is about
+    4 log2(m) alpha + 2 n beta + O(sqrt(n alpha beta log m)).
+    The returned time is exact for these trees. It is None with *overlap* or several channels.
 
     Examples
     --------
@@ -146,7 +146,7 @@ def _shifted(label: Integers, m: int) -> Integers:
 
 
 def _colors(child: Integers, parent: Integers) -> Integers:
-    """Color the edges with two colors, so that edges that share a child or a parent differ.
+    """Two-color the tree edges so that edges with the same child or parent get different colors.
 
     Each input and output port has at most two edges, so the edges form paths and even cycles, which
     are colored by walking along them.

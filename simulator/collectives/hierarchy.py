@@ -102,8 +102,9 @@ def hierarchical(
 ) -> Steps:
     """Hierarchical all-reduce: reduce within groups, all-reduce among leaders, then broadcast.
 
-    This keeps most traffic inside the groups, where links are fast. The leader is a group's first
-    rank. Several channels split the vector, and each has its own leader.
+    The leaders broadcast the sum within their groups. This keeps most traffic inside the groups,
+    where links are fast. The leader is a group's first rank. Several channels split the vector, and
+    each has its own leader.
 
     Parameters
     ----------
@@ -168,9 +169,10 @@ def hierarchical(
 def _within_groups(
     trees: dict[int, Steps], rotated: list[list[NDArray[np.int32]]], chunks: int
 ) -> Iterator[Transfers]:
-    """Yield the steps of an intra-group reduce or broadcast, combined over groups and channels.
+    """Yield the steps in which all groups run their reduce or broadcast in parallel.
 
-    *trees* maps each group size to the schedule for a group of that size.
+    *trees* maps each group size to the schedule for a group of that size. Each step covers all
+    channels.
     """
     for steps in zip_longest(*(tree.transfers for tree in trees.values())):
         by_size = dict(zip(trees, steps, strict=True))
@@ -202,7 +204,7 @@ def _among_leaders(among: Steps, leaders: NDArray[np.int32], chunks: int) -> Ite
 
 
 def _mapped(step: Transfers, members: NDArray[np.int32], finer: int, offsets: Any) -> Transfers:
-    """Replicate one step of a smaller schedule for each group of ranks in *members*.
+    """Apply one step of a single-group schedule to several groups of ranks at once.
 
     Each row of *members* is a group. Every chunk is split into *finer* chunks, and the chunk
     indices are shifted by *offsets*.
@@ -220,7 +222,7 @@ def _mapped(step: Transfers, members: NDArray[np.int32], finer: int, offsets: An
 
 
 def _first_chunks(step: Transfers, copies: int, finer: int, offsets: Any) -> NDArray[np.int32]:
-    """Return the index of the first chunk of each transfer in a replicated step."""
+    """Return the starting chunk index of each transfer when a step is applied to several groups."""
     first = np.empty((copies, len(step.source)), np.int32)
     np.add(step.first_chunk * finer, offsets, out=first)
     return first.ravel()

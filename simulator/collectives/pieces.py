@@ -65,10 +65,10 @@ class Streamed:
 
 
 def in_pieces(schedule: Schedule | Streamed) -> Iterator[Columns]:
-    """Yield the columns of *schedule* in batches of whole steps.
+    """Yield the transfers of *schedule* in batches of consecutive steps.
 
-    A stored `Schedule` is yielded as a single batch. At least one batch is yielded, even if it is
-    empty.
+    Each batch is a tuple of column arrays. A stored `Schedule` is yielded as a single batch. At
+    least one batch is yielded, even if it is empty.
     """
     if isinstance(schedule, Schedule):
         yield tuple(getattr(schedule, name) for name in ('step', *COLUMNS))
@@ -89,7 +89,7 @@ _NOTHING = (np.empty(0, np.int32),) * 4
 
 
 def _columns(step: int, transfers: Transfers) -> Columns:
-    """Return the columns of one step as arrays, broadcasting any scalar values."""
+    """Convert the transfers of one step to equal-length arrays, broadcasting scalar fields."""
     size = len(transfers.source)
     columns = [np.asarray(step, np.int32)]
     columns += [np.asarray(getattr(transfers, name), np.int32) for name in COLUMNS[:-1]]

@@ -113,7 +113,7 @@ class PipelinedAllReduce:
         return Transmission(np.tile(half * self._weight, 2), seconds - flows, seconds)
 
     def _travel(self, source: Integers, target: Integers, weight: Floats) -> tuple[Floats, Floats]:
-        """Return the latency of each flow and its transfer time per byte on its bottleneck link.
+        """Return the latency and the bottleneck transfer time per byte of each flow.
 
         The time is in seconds per byte of the collective's `Volume`.
         """
@@ -130,7 +130,7 @@ class PipelinedAllReduce:
 def rail_flows(
     groups: NDArray[Any], node: NDArray[Any]
 ) -> tuple[Integers, Integers, Integers, Floats]:
-    """Return the intra-node and inter-node flows of a collective for each group of GPUs.
+    """Return the network flows that each GPU group uses for a collective.
 
     Each row of *groups* lists the members of a group, and *node* holds the node of each member.
     Each member sends to its neighbor in the node, and to its counterpart in the next node.

@@ -67,7 +67,8 @@ class Ranks:
             )
         if self.order is not None and sorted(self.order) != list(range(self.count)):
             raise ScheduleError(
-                f'ranks: `order` must contain each rank from 0 to {self.count - 1} exactly once.'
+                f'ranks: `order` must contain each rank from 0 to {self.count - 1} exactly '
+                f'once, found {self.order!r:.60}.'
             )
 
     def arranged(self, order: Order) -> NDArray[np.int32]:

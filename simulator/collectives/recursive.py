@@ -137,7 +137,7 @@ def _log2(power: int) -> int:
 
 
 def _core(m: int) -> Integers:
-    """Return the ranks that take part in the recursive exchange, whose count is a power of two.
+    """Return the power-of-two subset of ranks that takes part in the recursive exchange.
 
     For m = 2^k + r, these are all ranks except the first r odd ones.
     """
@@ -153,9 +153,10 @@ def _partners(power: int) -> Iterator[Integers]:
 
 
 def _folded(m: int, chunks: int, inner: Iterator[Transfers]) -> Iterator[Transfers]:
-    """Extend the steps *inner* to a number of ranks that is not a power of two.
+    """Add the steps that handle the extra ranks when *m* is not a power of two.
 
-    The extra ranks send their vectors to their partners first, and receive the sums at the end.
+    The extra ranks send their vectors to their partners before the steps *inner*, and receive the
+    sums afterward.
     """
     odd = np.arange(1, 2 * (m - (1 << _log2(m))), 2, dtype=np.int32)
     if len(odd):
@@ -181,6 +182,9 @@ def _halve_and_double(core: Integers) -> Iterator[Transfers]:
 
 
 def _powers(m: int) -> tuple[int, int, int]:
-    """Return floor(log2 m), the largest power of two up to *m*, and whether *m* exceeds it."""
+    """Round *m* down to a power of two.
+
+    Returns the exponent, the power of two, and 1 if *m* exceeds that power or else 0.
+    """
     k = m.bit_length() - 1
     return k, 1 << k, int(m > 1 << k)

@@ -18,12 +18,13 @@ Indices = NDArray[np.int64]
 
 
 class Round(NamedTuple):
-    """A batch of single-chunk transfers from one step that all write to different locations.
+    """A batch of transfers without write conflicts, which can be applied in one operation.
 
     Attributes
     ----------
     row : array of int64, shape (k,)
-        Row of the schedule.
+        The row of each transfer in the schedule. All transfers belong to one step and carry one
+        chunk.
     source, target : array of int64, shape (k,)
         The locations read and written, as rank * chunks + chunk. Chunks are counted within the
         block.
@@ -69,9 +70,10 @@ def replay(schedule: Schedule, first: int = 0, last: int | None = None) -> Itera
 
 
 def _chunk_transfers(schedule: Schedule, begin: int, end: int, first: int, last: int) -> Round:
-    """Split the rows from *begin* to *end* - 1 into one transfer per chunk.
+    """Expand a range of multi-chunk transfers into single-chunk transfers.
 
-    Only the chunks from *first* to *last* - 1 are included.
+    The range covers the rows from *begin* up to *end*, and the chunks from *first* up to *last*.
+    Both upper bounds are exclusive.
     """
     low = np.maximum(schedule.first_chunk[begin:end], first)
     high = np.minimum(schedule.first_chunk[begin:end] + schedule.count[begin:end], last)

@@ -46,10 +46,10 @@ def predict_ring(
 def ring(ranks: Ranks, *, order: Order = 'as_given', channels: Channels | None = None) -> Steps:
     """Ring all-reduce: a reduce-scatter followed by an all-gather around a ring.
 
-    It is bandwidth-optimal for any number of ranks. The vector is split into m chunks. In each of m
-    - 1 steps, every rank sends one chunk to its successor, which adds it to its own. In m - 1
-    further steps, the reduced chunks circulate. Several channels split the vector among rings that
-    enter and leave each group through different members.
+    It is bandwidth-optimal for any number of ranks. The vector is split into m chunks. In each of
+    the first m - 1 steps, every rank sends one chunk to its successor, which adds it to its own. In
+    m - 1 further steps, the reduced chunks circulate. Several channels split the vector among rings
+    that enter and leave each group through different members.
 
     Parameters
     ----------

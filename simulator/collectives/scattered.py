@@ -180,8 +180,8 @@ def _check_ring(name: str, algorithm: Algorithm, order: Order, channels: int | N
     if algorithm != 'ring' and (order != 'as_given' or channels is not None):
         option = f'`order: {order}`' if channels is None else f'`channels: {channels}`'
         raise ScheduleError(
-            f'{name}: {option} applies only to the ring algorithm, found `algorithm: '
-            f'{algorithm}`. Remove it or set `algorithm: ring`.'
+            f'{name}: {option} applies only to the ring algorithm, but `algorithm` is '
+            f'{algorithm!r}. Remove the option or set `algorithm: ring`.'
         )
 
 

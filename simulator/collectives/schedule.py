@@ -236,10 +236,8 @@ def chunk_sizes(total: float, chunks: int, *, whole: bool = False) -> NDArray[np
     ([2.5, 2.5, 2.5, 2.5], [3.0, 3.0, 2.0, 2.0])
     """
     if total < 0 or (whole and total != int(total)):
-        raise ScheduleError(
-            'chunk_sizes: `total` must be non-negative, and an integer if `whole` is set, '
-            f'found {total}.'
-        )
+        expected = 'a non-negative integer' if whole else 'non-negative'
+        raise ScheduleError(f'chunk_sizes: `total` must be {expected}, found {total}.')
     if not whole:
         return np.full(chunks, total / chunks)
     least, larger = divmod(int(total), chunks)
@@ -293,7 +291,7 @@ def _assemble(name: str, steps: Steps) -> Schedule:
 
 
 def repeated_steps(steps: Steps) -> Iterator[tuple[int, Transfers]]:
-    """Yield each run of consecutive steps with the same communication pattern, and its length.
+    """Group consecutive steps that have the same communication pattern.
 
     Such steps differ only in which chunks they carry, like the steps of a ring.
 
@@ -301,7 +299,7 @@ def repeated_steps(steps: Steps) -> Iterator[tuple[int, Transfers]]:
     ------
     repeats : int
     transfers : Transfers
-        The first step of the run. Empty steps are left out.
+        The first step of the group. Empty steps are left out.
 
     Examples
     --------
@@ -331,7 +329,7 @@ def same_pattern(one: Transfers, other: Transfers) -> bool:
 
 
 def steps_of(schedule: Schedule | Steps) -> Steps:
-    """Convert a stored or lazily generated schedule to `Steps`."""
+    """Return *schedule* as an iterable `Steps` object, converting it if necessary."""
     if isinstance(schedule, Steps):
         return schedule
     columns = [getattr(schedule, name) for name in COLUMNS]
@@ -347,7 +345,11 @@ def _check(schedule: Schedule) -> None:
     """Validate the columns of a schedule, and report the first invalid row."""
     columns = [getattr(schedule, name) for name in ('step', *COLUMNS)]
     if {column.shape for column in columns} != {(len(schedule.step),)}:
-        raise ScheduleError('schedule: All columns must be one-dimensional and of equal length.')
+        shapes = ', '.join(str(column.shape) for column in columns)
+        raise ScheduleError(
+            'schedule: All columns must be one-dimensional and of equal length, found '
+            f'shapes {shapes}.'
+        )
     if schedule.ranks < 1 or schedule.chunks < 1:
         raise ScheduleError(
             f'schedule: `ranks` and `chunks` must be at least 1, found {schedule.ranks} and '
@@ -367,7 +369,7 @@ def _row_checks(schedule: Schedule, rows: slice) -> Iterator[tuple[str, Booleans
     first, count = schedule.first_chunk[rows], schedule.count[rows]
     before = schedule.step[rows.start - 1 : rows.start] if rows.start else np.zeros(1, np.int32)
     yield (
-        '`step` must start at 0 or later and must not decrease.',
+        '`step` must be non-negative and sorted in ascending order.',
         np.diff(schedule.step[rows], prepend=before) < 0,
     )
     for name, rank in (('source', source), ('target', target)):

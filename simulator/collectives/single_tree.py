@@ -34,8 +34,8 @@ def predict_tree(
 ) -> Prediction:
     """Predict the time and traffic of a tree all-reduce.
 
-    A binomial tree takes 2 ceil(log2 m)(alpha + n beta), and a chain with s segments takes 2(m + s
-    - 2)(alpha + n beta/s). The total traffic is 2(m-1) n bytes.
+    A binomial tree takes 2 ceil(log2 m)(alpha + n beta), and a chain with s segments takes
+    2(m + s - 2)(alpha + n beta/s). The total traffic is 2(m-1) n bytes.
 
     Examples
     --------

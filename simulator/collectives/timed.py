@@ -145,7 +145,7 @@ class Call:
             self._clock.opening(gate, leaving)
 
     def _on_piece_done(self, piece: int, _: Event) -> None:
-        """Submit another batch of steps when the first rank finishes batch number *piece*."""
+        """Submit the next batch of steps as soon as any rank has finished batch *piece*."""
         if self._unsubmitted and self._submitted < piece + 2:
             self._submit_piece()
 
@@ -155,7 +155,10 @@ class Call:
 
 
 class PipelinedCall(Call):
-    """A call of the `auto` all-reduce, whose flows start after the last rank has entered."""
+    """A single invocation of the `auto` all-reduce.
+
+    Its network flows start only after the last rank has entered the call.
+    """
 
     def __init__(
         self,
@@ -296,8 +299,8 @@ class Group:
             number = '' if call.number is None else f' call {call.number}'
             for rank in call.staying:
                 yield (
-                    f'rank {rank} (device {self.devices[rank]}) waits in {self.name}{number} '
-                    f'since {call.entered[rank]:.6g} s{missing}'
+                    f'rank {rank} (device {self.devices[rank]}) has been waiting in '
+                    f'{self.name}{number} since {call.entered[rank]:.6g} s{missing}'
                 )
 
     def _drop_completed(self) -> None:

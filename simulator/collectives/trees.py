@@ -61,11 +61,11 @@ class Tree(NamedTuple):
         return int(self.first.max()) + 1 if len(self.first) else 0
 
     def steps(self, segments: int) -> int:
-        """Return the number of steps for *segments* segments to traverse the tree."""
+        """Return the number of steps needed to pipeline a segmented vector through the tree."""
         return self.depth + (segments - 1) * self.period if self.depth else 0
 
     def fitting(self, length: float | None, unknown: int = 1) -> int:
-        """Return the number of pipeline segments that minimizes the time to send a vector.
+        """Return the optimal number of segments for pipelining a vector through the tree.
 
         s segments take (depth + (s - 1) period)(alpha + n beta / s), which is minimal at s^2 =
         (depth / period - 1) n beta / alpha.
@@ -150,9 +150,10 @@ def chain(m: int) -> Tree:
 
 
 def with_parity(child: Integers, parent: Integers, colour: Integers, height: Integers) -> Integers:
-    """Return the earliest step in which each tree edge can send its first segment.
+    """Return the step in which each tree edge starts sending, given a two-coloring of the edges.
 
-    Edges of color 0 send only in even steps, and edges of color 1 only in odd steps.
+    Each edge starts as early as possible. Edges of color 0 send only in even steps, and edges of
+    color 1 only in odd steps.
 
     Parameters
     ----------
@@ -205,7 +206,7 @@ def _pipelined(
     *,
     reduce: bool,
 ) -> Columns:
-    """Return the transfers of all segments over all edges, ordered by segment."""
+    """Build the transfers that pipeline each vector segment over the given tree edges."""
     segment = np.arange(segments, dtype=np.int32)[:, None]
     shape = (segments, len(source))
     return Columns(

@@ -26,7 +26,11 @@ SWITCH_REDUCTION_GPUS = 5
 
 
 class Volume(NamedTuple):
-    """The intra-node bytes per GPU, inter-node bytes per node and latency of a collective."""
+    """The communication volume and latency of a collective.
+
+    *inside* is the intra-node traffic in bytes per GPU, *across* is the inter-node traffic in bytes
+    per node, and *latency* is in seconds.
+    """
 
     inside: Numbers = 0.0
     across: Numbers = 0.0
@@ -119,7 +123,7 @@ def call_volume(
 def call_seconds(
     is_all_reduce: Numbers, size: Numbers, links: Links, profile: DeviceProfile
 ) -> Numbers:
-    """Return the duration of a collective on an idle network, using the faster of ring and tree."""
+    """Return the duration of a collective on an idle network, using the faster algorithm."""
     return links.seconds(call_volume(is_all_reduce, size, links, profile))
 
 

@@ -99,9 +99,10 @@ def verify(
 
 
 def _contributions(schedule: Schedule, block: range) -> Bits:
-    """Return the set of ranks that have contributed to each chunk in *block* after the last step.
+    """Replay the schedule and return which ranks have contributed to each final chunk.
 
-    The sets are bit sets in an array of shape (ranks * len(block), words).
+    Only the chunks in *block* are replayed. The result is an array of bit sets with shape (ranks *
+    len(block), words).
     """
     ranks, width = schedule.ranks, len(block)
     own = np.repeat(_singleton_sets(ranks), width, axis=0)
@@ -120,7 +121,7 @@ def _contributions(schedule: Schedule, block: range) -> Bits:
 
 
 def _singleton_sets(ranks: int) -> Bits:
-    """Return one bit set per rank that contains only that rank.
+    """Return the one-hot bit set of each rank.
 
     The result has shape (ranks, words).
     """
@@ -137,7 +138,7 @@ def _report_double(schedule: Schedule, transfers: Round, block: range, both: Bit
     raise ScheduleError(
         f'row {row}, step {schedule.step[row]}: Rank {schedule.target[row]} adds chunk '
         f'{chunk} from rank {schedule.source[row]}, but already holds the contributions of '
-        f'{_format_ranks(both[first])}.'
+        f'{_format_ranks(both[first])}. Each contribution must be added exactly once.'
     )
 
 

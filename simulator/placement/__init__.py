@@ -9,7 +9,7 @@ operations on a device. Usage from Python::
     problem = replace(problem, seconds=executor.seconds)  # for methods that search
     execution = executor.run(PLACEMENTS['simulated_annealing'](problem, rng))
     execution.makespan, execution.busy, execution.peak, execution.bytes
-    critical_path(execution)  # which operations and transfers made the time
+    critical_path(execution)  # the operations and transfers that determined the makespan
 """
 
 from __future__ import annotations

@@ -63,7 +63,7 @@ def critical_path(execution: Execution) -> list[Link]:
 
 
 def _step(execution: Execution, operation: int, before: int) -> tuple[list[Link], int]:
-    """Follow the critical path backward through one operation.
+    """Find the predecessor of *operation* on the critical path.
 
     Returns the path entries for *operation*, latest first, and the preceding operation on the path.
     """

@@ -59,7 +59,10 @@ def min_cut(
 def _bisect(
     problem: Problem, units: Integers, hosts: Integers, passes: int, rng: np.random.Generator
 ) -> list[tuple[Integers, Integers]]:
-    """Split the operations and the devices into two halves with work proportional to speed."""
+    """Bisect the graph and the set of devices.
+
+    Each half of the graph gets work in proportion to the total speed of its devices.
+    """
     speed = problem.platform.speed[hosts]
     here, there = hosts[::2], hosts[1::2]
     work = np.cumsum(problem.of_units(problem.graph.flops)[units])
@@ -95,9 +98,10 @@ def _bytes_between(problem: Problem, units: Integers) -> nx.Graph[int]:
 
 
 def _assign_feasibly(problem: Problem, wanted: Integers) -> Placement:
-    """Assign each colocation group to its preferred device if it fits there.
+    """Turn a preferred device assignment into a placement that satisfies all constraints.
 
-    A group that does not fit goes to the feasible device whose speed is closest.
+    A colocation group that does not fit on its preferred device goes to the feasible device whose
+    speed is closest.
     """
     ledger, speed = Ledger(problem), problem.platform.speed
     for unit in range(problem.units):

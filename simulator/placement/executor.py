@@ -1,4 +1,7 @@
-"""Simulate placed graphs on an idle cluster, for placement searches and learned placers."""
+"""Evaluate device placements by simulating them on an idle cluster.
+
+Search-based and learned placement methods use this as their objective.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ __all__ = ['Executor', 'Rows']
 
 
 class Rows:
-    """A collector that extracts the start and end times of tasks from the fabric's trace rows."""
+    """A trace listener that collects the start and end times of simulated tasks."""
 
     def __init__(self, fabric: Fabric):
         self._fabric = fabric
@@ -42,7 +45,7 @@ class Rows:
 
 
 class Executor:
-    """A simulator that executes placed graphs on an otherwise idle cluster.
+    """A simulator that evaluates device placements on an otherwise idle cluster.
 
     There are no stragglers, faults, packet loss or jitter. Links are shared as on the original
     cluster. Executions are independent, so a placement always takes the same time.

@@ -166,7 +166,7 @@ def _table_rows(
 
 
 def _report_gaps(path: str, nodes: Sequence[_Row]) -> None:
-    """Warn about costs that are null or empty, and about nearly identical operation names."""
+    """Warn about missing costs and about operation names that look like misspellings."""
     file = Path(path).name
     for quantity in SIZES:
         names = [

@@ -83,7 +83,10 @@ def layered(
 
 
 def _join(sketch: Sketch, one: int, other: int) -> None:
-    """Put operation *other* in the colocation group of operation *one*, creating it if needed."""
+    """Colocate two operations.
+
+    Operation *other* joins the group of operation *one*, which is created if necessary.
+    """
     sketch.groups[one] = sketch.groups[one] or sketch.names[one]
     sketch.groups[other] = sketch.groups[one]
 
@@ -303,7 +306,7 @@ def _cell(
 
 
 def _attended(sketch: Sketch, name: str, query: int, memory: int, weights: int) -> int:
-    """Add one step of attention over the encoder's *memory* and return its output."""
+    """Add an attention layer for one decoder step, and return the index of its output operation."""
     scores = sketch.add(f'{name}.scores', 'matmul', [query, memory])
     shares = sketch.add(f'{name}.softmax', 'softmax', [scores])
     context = sketch.add(f'{name}.context', 'matmul', [shares, memory])

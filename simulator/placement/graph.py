@@ -184,7 +184,7 @@ def _edges(graph: OperationGraph) -> tuple[Integers, Integers]:
             known = other[invalid[0]]
             name = repr(graph.names[known]) if 0 <= known < count else f'number {known}'
             raise PlacementError(
-                f'Operation {name} has an edge to the unknown operation number '
+                f'An edge connects operation {name} to the unknown operation number '
                 f'{one[invalid[0]]}. Operations are numbered from 0 to {count - 1}.'
             )
     pairs = np.unique(before * count + after)

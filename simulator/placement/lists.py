@@ -95,10 +95,11 @@ class _Plan:
         return starts
 
     def seconds(self, operation: int) -> Floats:
-        """Return the duration of *operation* on each device, plus a small tie-breaking term.
+        """Return the cost of running *operation* on each device, in seconds.
 
-        An operation that takes no time, such as a variable, is equally fast everywhere. The
-        tiebreak is the time of its group plus that of the groups already assigned to the device.
+        The cost is the duration plus a small tie-breaking term, because an operation that takes no
+        time, such as a variable, is equally fast everywhere. The term grows with the duration of
+        the operation's group and of the groups already assigned to the device.
         """
         problem, unit = self._problem, self._problem.unit[operation]
         alone: Floats = problem.compute[operation]
@@ -199,7 +200,7 @@ class _Earliest:
                 self._add(user)
 
     def _follow(self, unit: int) -> None:
-        """Restrict the remaining ready operations of a colocation group to the group's device."""
+        """Pin the ready operations of a colocation group to the device chosen for that group."""
         device = self._ledger.device[self._problem.members[unit][0]]
         for row, operation in enumerate(self._operations):
             if self._problem.unit[operation] == unit:

@@ -1,4 +1,4 @@
-"""Compute the memory that a placement requires, regardless of execution order.
+"""Compute an upper bound on the device memory that a placement requires.
 
 A device holds the parameters of its operations, their outputs until all consumers have run, and
 copies of remote inputs. This module counts all of them as live at the same time, so a placement
@@ -90,7 +90,8 @@ def check_placement(problem: Problem, placement: Placement) -> None:
         raise PlacementError(
             f'Device {platform.nodes[device]} requires {format_bytes(needed[device])} of '
             f'memory but has only {format_bytes(platform.memory[device])}. Its largest '
-            f'operation is {graph.names[int(largest)]!r}.'
+            f'operation is {graph.names[int(largest)]!r}. Use another placement or increase '
+            'the device memory.'
         )
 
 
@@ -181,7 +182,8 @@ class Ledger:
         best = int(np.argmax(room - needed))
         name = problem.graph.names[problem.members[unit][0]]
         return (
-            f'Operation {name!r} requires {format_bytes(needed[best])} of memory including '
-            f'its inputs, but no {problem.kinds[unit] or "device"} has more than '
-            f'{format_bytes(room[best])} left. Use another placement method or add memory.'
+            f'Operation {name!r} does not fit on any device. Together with its inputs it '
+            f'requires {format_bytes(needed[best])} on device {problem.platform.nodes[best]}, '
+            f'the closest fit, which has only {format_bytes(room[best])} left. Use another '
+            'placement method or increase the device memory.'
         )

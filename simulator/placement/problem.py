@@ -1,4 +1,4 @@
-"""A placement problem: a graph, its devices and the constraints between them."""
+"""The device placement problem: an operation graph, the available devices and the constraints."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.errors import PlacementError
+from simulator.notices import plural
 from simulator.placement.graph import OperationGraph
 from simulator.placement.paths import rows_of
 from simulator.placement.platform import Platform
@@ -102,7 +103,10 @@ has only 4 B. Increase the device memory or split the operation.
 
     @cached_property
     def allowed(self) -> NDArray[np.bool_]:
-        """A mask of the devices whose kind suits each colocation group, of shape (units, k)."""
+        """A boolean mask of the devices that each colocation group may run on.
+
+        It has shape (units, k) and takes only the device kind into account.
+        """
         kinds = np.array(self.platform.kinds)
         rows = {kind: (kinds == kind) | (kind == '') for kind in set(self.kinds)}
         return np.array([rows[kind] for kind in self.kinds])
@@ -114,7 +118,10 @@ has only 4 B. Increase the device memory or split the operation.
 
     @cached_property
     def mean_compute(self) -> Floats:
-        """The mean duration of each operation over the devices that it may run on."""
+        """The mean duration of each operation over the devices that it may run on.
+
+        The result is in seconds and has shape (n,).
+        """
         seconds = np.where(self.allowed, 1 / self.platform.speed, 0.0).sum(axis=1)
         mean: Floats = self.graph.flops * (seconds / self.allowed.sum(axis=1))[self.unit]
         return mean
@@ -150,9 +157,7 @@ def _check_kinds(problem: Problem) -> None:
     for k, kind in enumerate(graph.kinds):
         if kind and kind not in available:
             known = ', '.join(sorted(available - {''}))
-            detail = (
-                f'the only available kinds are {known}' if known else 'the devices have no kind'
-            )
+            detail = f'the cluster has only {known} devices' if known else 'no device has a `kind`'
             raise PlacementError(
                 f'Operation {graph.names[k]!r} requires a {kind!r} device, but {detail}. '
                 'Change the `kind` of the operation or of a device.'
@@ -175,7 +180,8 @@ def _check_memory(problem: Problem) -> None:
     for unit in np.flatnonzero(needed > capacity)[:1]:
         k = problem.members[unit][0]
         others = len(problem.members[unit]) - 1
-        group = f', together with {others} more in its group,' if others else ''
+        companions = plural(others, 'other operation')
+        group = f', together with {companions} in its group,' if others else ''
         raise PlacementError(
             f'Operation {graph.names[k]!r}{group} requires {format_bytes(needed[unit])} of '
             f'memory, but the largest {problem.kinds[unit] or "device"} has only '

@@ -1,4 +1,4 @@
-"""Placements that score devices by memory, importance, traffic and execution time."""
+"""Greedy placement methods that choose a device for each operation by a weighted score."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ def multi_objective(
     execution: Weight = 1.0,
     floor: Share = 0.001,
 ) -> Placement:
-    """Place each operation on the device with the best multi-objective (MITE) score.
+    """Multi-objective placement: assign each operation to the device with the lowest score.
 
-    The score is the product of four terms (memory, importance, traffic and execution time), and
-    lower is better. Each term is scaled to [0, 1] across devices and raised to the power of its
-    weight. Operations with the longest path to an exit are placed first.
+    The score (MITE) is the product of four terms: memory, importance, traffic and execution time.
+    Each term is scaled to [0, 1] across devices and raised to the power of its weight. Operations
+    with the longest path to an exit are placed first.
 
     Parameters
     ----------
@@ -182,9 +182,10 @@ class _Scores:
 
 
 def _importance(problem: Problem) -> Floats:
-    """Return the length of the longest path through each operation, relative to the critical path.
+    """Return how close each operation is to being on the critical path, from 0 to 1.
 
-    Only compute time is counted. The result has shape (n,).
+    This is the length of the longest path through the operation, divided by the length of the
+    critical path. Only compute time is counted. The result has shape (n,).
     """
     graph, free = problem.graph, np.zeros(problem.graph.edges)
     cost, back = problem.mean_compute, graph.order[::-1].copy()

@@ -70,7 +70,7 @@ def hash_(problem: Problem, rng: np.random.Generator) -> Placement:
 
 
 def critical_path(problem: Problem, rng: np.random.Generator) -> Placement:
-    """Place the longest path on the fastest device, and balance the remaining operations.
+    """Place the critical path on the fastest device, and load-balance the other operations.
 
     The path is the one with the most compute time. Its operations go to the fastest device that has
     room. The remaining operations go, in topological order, to the device that would finish its

@@ -30,8 +30,8 @@ def check_size(count: float) -> None:
     """
     if count > MAX_SIZE:
         raise PlacementError(
-            f'The graph exceeds the limit of {MAX_SIZE:,} operations and edges. Reduce one of '
-            'its dimensions.'
+            f'The graph exceeds the limit of {MAX_SIZE:,} operations and edges. Reduce the '
+            'size options of the graph generator.'
         )
 
 
@@ -174,7 +174,7 @@ class Sketch:
         return gradients
 
     def _update(self, name: str, variable: int, gradient: int, learning_rate: int) -> int:
-        """Add the optimizer update of a variable, including its two moment estimates.
+        """Add an Adam-style optimizer update for a variable, with two moment buffers.
 
         Returns the index of the update operation.
         """

@@ -1,4 +1,4 @@
-"""The timeline of an executed graph, and the metrics derived from it."""
+"""The timeline of a simulated graph execution, and metrics such as makespan and peak memory."""
 
 from __future__ import annotations
 
@@ -89,14 +89,14 @@ class Execution:
 
     @cached_property
     def ready(self) -> Floats:
-        """The time at which the last input of each operation arrived."""
+        """The time at which the last input of each operation arrived, as an array of shape (n,)."""
         ready = np.zeros(len(self.problem.graph))
         np.maximum.at(ready, self.problem.graph.after, self.arrival)
         return ready
 
     @cached_property
     def arrival(self) -> Floats:
-        """The time at which the tensor on each edge reached its consumer."""
+        """The arrival time of each edge's tensor at its consumer, as an array of shape (edges,)."""
         local = self.end[self.problem.graph.before]
         if not len(self.delivered):
             return local
@@ -156,5 +156,6 @@ class Execution:
             raise PlacementError(
                 f'Device {platform.nodes[device]} used {format_bytes(self.peak[device])} of '
                 f'memory but has only {format_bytes(platform.memory[device])}. Its largest '
-                f'operation is {self.problem.graph.names[int(np.argmax(largest))]!r}.'
+                f'operation is {self.problem.graph.names[int(np.argmax(largest))]!r}. Use '
+                'another placement or increase the device memory.'
             )

@@ -195,7 +195,9 @@ def _collective(node: Node) -> Collective:
         known = ', '.join(sorted({*_COLLECTIVES}))
         raise node.error(f'Unknown collective {stated!r:.60}. Valid collectives: {known}.')
     if kind != 'barrier' and 'comm_size' not in node.attributes:
-        raise node.error(f'The {kind} has no `comm_size` attribute. Set it to the number of bytes.')
+        raise node.error(
+            f'The {kind} node has no `comm_size` attribute. Set it to the message size in bytes.'
+        )
     return Collective(kind, node.number('comm_size'))
 
 
@@ -204,7 +206,8 @@ def _message(node: Node, *, sends: bool) -> Message:
     for name in (peer, 'comm_size') if sends else (peer,):
         if name not in node.attributes:
             raise node.error(
-                f'The {"send" if sends else "receive"} is missing the required attribute `{name}`.'
+                f'The {"send" if sends else "receive"} node is missing the required attribute '
+                f'`{name}`.'
             )
     rank = int(node.number(self_key)) if self_key in node.attributes else None
     tag = int(node.number('comm_tag'))
@@ -227,7 +230,8 @@ def _process_groups(node: Node) -> Iterator[tuple[str, tuple[int, ...]]]:
             raise node.error(f'Cannot parse the process group definition {match[0]:.80}.') from None
         if len(set(ranks)) < len(ranks) or min(ranks, default=0) < 0:
             raise node.error(
-                f'The ranks of process group {name!r} must be distinct and non-negative.'
+                f'The ranks of process group {name!r} must be distinct and non-negative, '
+                f'found {list(ranks)!r:.60}.'
             )
         is_world = group.get('pg_desc') == 'default_pg' or (
             name == '0' and ranks == tuple(range(len(ranks)))

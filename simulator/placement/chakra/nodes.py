@@ -46,7 +46,10 @@ class Node(NamedTuple):
 
     @property
     def id(self) -> str:
-        """The node's id, which defaults to 0 because protobuf omits that value."""
+        """The node's id as a string.
+
+        It defaults to 0, because protobuf omits fields that are 0.
+        """
         return str(self.fields.get('id') or 0)
 
     @property

@@ -1,4 +1,4 @@
-"""Find the files of a trace that has one file per rank."""
+"""Locate the per-rank files of a Chakra execution trace."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ class Transfer(NamedTuple):
 
 
 class RankPlan(NamedTuple):
-    """The trace that one rank replays, with its communication matched to the other ranks.
+    """The replay plan of one rank: its trace, collective calls and point-to-point messages.
 
     Attributes
     ----------
@@ -154,7 +154,7 @@ def _issue_order(trace: ExecutionTrace) -> list[int]:
 
 
 def _successors(trace: ExecutionTrace, order: list[int]) -> list[list[int]]:
-    """Return the successors of each operation, including those implied by issue order.
+    """Return the successors of each operation, adding dependencies that keep collectives in order.
 
     The collectives of a process group run in order. So do all kernels on a named stream that has
     collectives.
@@ -185,10 +185,14 @@ def _shared_groups(file: str, trace: ExecutionTrace, workers: int) -> list[dict[
         groups = _tile(ranks, workers)
         if len(groups) > 1:
             warn(
-                f'{prefix} has {len(ranks)} ranks. The other workers form groups of the same shape.'
+                f'{prefix} has only {plural(len(ranks), "rank")}. It is replicated with '
+                f'shifted ranks to cover all {workers} workers.'
             )
         elif len(ranks) < workers:
-            warn(f'{prefix} has {len(ranks)} ranks. The other workers skip its collectives.')
+            warn(
+                f'{prefix} has only {plural(len(ranks), "rank")}. The other workers skip its '
+                'collectives.'
+            )
         for group in groups:
             for rank in group:
                 by_rank[rank][name] = group
@@ -196,9 +200,9 @@ def _shared_groups(file: str, trace: ExecutionTrace, workers: int) -> list[dict[
 
 
 def _tile(ranks: Members, workers: int) -> list[Members]:
-    """Partition the workers into shifted copies of the process group *ranks*.
+    """Replicate a process group at increasing rank offsets until it covers all workers.
 
-    If that is not possible, the result contains only the group itself.
+    If the copies cannot partition the workers, the result contains only the group itself.
 
     Examples
     --------
@@ -246,7 +250,7 @@ def _check_members(file: str, name: str, ranks: Members, workers: int) -> None:
     if max(ranks) >= workers:
         raise PlacementError(
             f'{file}: Process group {name!r} contains rank {max(ranks)}, but the cluster has '
-            f'only {workers} workers. Add more workers.'
+            f'only {workers} workers. Use a topology with at least {max(ranks) + 1} workers.'
         )
 
 
@@ -300,7 +304,8 @@ def _transfers(
         if message.peer >= workers:
             raise PlacementError(
                 f'{place}: The operation communicates with rank {message.peer}, but the '
-                f'cluster has only {workers} workers.'
+                f'cluster has only {workers} workers. Use a topology with at least '
+                f'{message.peer + 1} workers.'
             )
         recorded_by = file_rank if message.rank is None else message.rank
         peer = (message.peer - recorded_by + rank) % workers if shared else message.peer
@@ -328,7 +333,10 @@ def _match_messages(file: str, plans: list[RankPlan], *, shared: bool) -> None:
         )
     name = Path(file).name
     if shared and sent:
-        warn(f'{name}: All workers replay this file, with senders and receivers shifted by rank.')
+        warn(
+            f'{name}: All workers replay this file. The peer of each send and receive is '
+            "treated as an offset from the worker's own rank."
+        )
     if unclaimed := sent - received:
         warn(
             f'{name}: The trace has {plural(len(unclaimed), "send")} without a matching '

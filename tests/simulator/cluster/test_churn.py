@@ -58,9 +58,9 @@ def test_a_trace_lists_windows_by_device_in_order_of_time(trace):
         (['1,0'], r'trace\.csv:2: Expected 3 cells as in the header, found 2'),
         (['0,0,1', 'x,0,1'], r"trace\.csv:3: `device` must be a non-negative integer, found 'x'"),
         (['1,one,2'], r"trace\.csv:2: from: Expected a time .*, found 'one'"),
-        (['1,5,2'], r'trace\.csv:2: `from` must be .* less than `to`, found 5 and 2'),
-        (['1,-1,2'], r'trace\.csv:2: `from` must'),
-        (['1,nan,2'], r'trace\.csv:2: `from` must'),
+        (['1,5,2'], r'trace\.csv:2: Expected 0 <= `from` < `to`, found `from` 5 and `to` 2'),
+        (['1,-1,2'], r'trace\.csv:2: Expected 0 <= .* found `from` -1'),
+        (['1,nan,2'], r'trace\.csv:2: Expected 0 <= .* found `from` nan'),
         (
             ['1,0,5', '2,0,1', '1,4,6'],
             r'trace\.csv:4: The window that starts at 4 s overlaps another window, which ends at 5',

@@ -37,8 +37,8 @@ def test_columns_become_small_integers():
 @pytest.mark.parametrize(
     ('changed', 'said'),
     [
-        ({'step': [1, 0]}, 'row 1: `step` must start at 0'),
-        ({'step': [-1, 0]}, 'row 0: `step` must start at 0'),
+        ({'step': [1, 0]}, 'row 1: `step` must be non-negative and sorted'),
+        ({'step': [-1, 0]}, 'row 0: `step` must be non-negative and sorted'),
         ({'source': [0, 3]}, r'row 1: `source` must be between 0 and 2\.'),
         ({'target': [-1, 2]}, r'row 0: `target` must be between 0 and 2\.'),
         ({'target': [1, 1]}, 'row 1: `source` and `target` must differ'),

@@ -33,5 +33,5 @@ def test_where_sizes_depend_on_what_all_bring_nothing_is_sent_before(tmp_path):
     assert [round(now, 9) for now, *_ in left.values()] == [2 + 4 * 3000 / 1e6] * 3
     assert all(brought == [0, 1000, 2000] for _, brought, _ in left.values())
     assert left[1][2] == [
-        'rank 1 (device 1) waits in test since 0 s, which ranks [0, 2] have not entered'
+        'rank 1 (device 1) has been waiting in test since 0 s, which ranks [0, 2] have not entered'
     ]

@@ -29,8 +29,8 @@ def graph(names='abc', flops=1.0, parameters=0.0, outputs=0.0, edges=(), **words
         ({'flops': [1.0, -2.0, 1.0]}, r"operation 'b': `flops` must be finite .*, found -2"),
         ({'outputs': [1.0, 2.0, np.nan]}, r"operation 'c': `outputs` .* found nan"),
         ({'parameters': [1.0, 2.0]}, r'`parameters` must .* \(3\), found shape \(2,\)'),
-        ({'edges': [(0, 3)]}, r"'a' has an edge to the unknown operation number 3\."),
-        ({'edges': [(-1, 1)]}, r"'b' has an edge to the unknown operation number -1\."),
+        ({'edges': [(0, 3)]}, r"connects operation 'a' to the unknown operation number 3\."),
+        ({'edges': [(-1, 1)]}, r"connects operation 'b' to the unknown operation number -1\."),
         ({'edges': [(0, 0)]}, "'a' is part of a dependency cycle: a -> a."),
         ({'edges': [(0, 1), (1, 2), (2, 1)]}, 'cycle: (b -> c -> b|c -> b -> c)'),
         ({'kinds': ['cpu']}, 'Expected 3 `kinds` .*, found 1'),
@@ -72,18 +72,18 @@ def platform(memory=np.inf, kinds=('cpu', 'gpu')):
         (
             {'kinds': ['', 'gpi', '']},
             {},
-            "'b' requires a 'gpi' device, .* available kinds are cpu, gpu",
+            "'b' requires a 'gpi' device, but the cluster has only cpu, gpu devices",
         ),
         (
             {'kinds': ['', 'gpu', '']},
             {'kinds': ('', '')},
-            "'b' requires a 'gpu' device, .* no kind",
+            "'b' requires a 'gpu' device, but no device has a `kind`",
         ),
         ({'parameters': [1.0, 9.0, 1.0]}, {'memory': 8.0}, "'b' requires 9 B of memory, .* 8 B"),
         (
             {'parameters': 3.0, 'groups': ['g', 'g', 'g']},
             {'memory': 8.0},
-            "Operation 'a', together with 2 more in its group, requires 9 B",
+            "Operation 'a', together with 2 other operations in its group, requires 9 B",
         ),
         (
             {'kinds': ['cpu', 'gpu', ''], 'groups': ['g', 'g', '']},

@@ -80,9 +80,19 @@ def test_kinds_by_value_law_and_override(world):
     assert world(some)[2].kinds == ('', 'tpu', 'gpu', '', '')
 
 
-@pytest.mark.parametrize('name', ['', 'x', '5', '2..1', '0..5', '-1'])
-def test_names_that_name_nothing(name):
-    with pytest.raises(ScenarioError):
+@pytest.mark.parametrize(
+    ('name', 'message'),
+    [
+        ('', 'not a valid node selector'),
+        ('x', 'not a valid node selector'),
+        ('-1', 'not a valid node selector'),
+        ('5', "Unknown node '5'"),
+        ('2..1', r'is empty\. Use 1\.\.2 instead'),
+        ('0..5', r'out of bounds\. Valid node numbers are 0\.\.4'),
+    ],
+)
+def test_invalid_node_selectors_are_rejected(name, message):
+    with pytest.raises(ScenarioError, match=message):
         nodes_named(name, 5)
 
 

@@ -239,7 +239,7 @@ def test_in_a_shared_trace_peers_shift_with_the_rank(replay):
     with collect_warnings() as warnings:
         seconds = replay([send(1, 1), receive(2, 3), node(3, ms=5, after=[2])])
     assert seconds == pytest.approx(5e-3 + ALPHA + SIZE / BANDWIDTH)
-    assert 'shifted by rank' in warnings[0]
+    assert 'treated as an offset' in warnings[0]
 
 
 def test_a_deadlock_names_the_receives(replay):

@@ -239,7 +239,7 @@ def test_without_a_timeout_a_group_waits_and_begins_its_round_anew(make_experime
 def test_a_group_that_waits_for_ever_says_for_whom(make_experiment, train):
     experiment = churn(make_experiment(stop={'rounds': 10}), devices=1, at='30 ms')
     with pytest.raises(
-        StalledError, match=r'waits in all_reduce .*device 1 has been down since 0\.03 s'
+        StalledError, match=r'waiting in all_reduce .*device 1 has been down since 0\.03 s'
     ):
         train(experiment, 'all_reduce')
 

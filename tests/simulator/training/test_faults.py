@@ -112,7 +112,7 @@ def test_what_never_heals_ends_with_a_diagnosis(make_experiment, train, fault, k
 def test_a_collective_names_the_ranks_that_wait(make_experiment, train):
     experiment = make_experiment(workers=4, servers=0, stop={})
     break_(experiment, {'link_down': {'links': '0-4', 'at': 0.001}})
-    waits = r'rank 1 \(device 1\) waits in ring call 0 since 0 s.*; link 0-4 is down\.$'
+    waits = r'rank 1 \(device 1\) has been waiting in ring call 0 since 0 s.*; link 0-4 is down\.$'
     with pytest.raises(StalledError, match=waits):
         train(experiment, 'collective', algorithm='ring', bytes='1 MB')
 
@@ -153,7 +153,7 @@ def test_faults_by_chance_strike_at_the_same_times_under_every_algorithm(make_ex
         ({'links': '0-5', 'up': '1 s'}, 'together'),
         (
             {'links': '0-5', 'at': '2 s', 'until': '1 s'},
-            '`until` requires `at` and must be later than `at`.',
+            'must be later than `at`',
         ),
     ],
 )

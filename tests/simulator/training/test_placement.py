@@ -110,7 +110,7 @@ def test_kinds_come_by_law_and_by_override(tmp_path):
     needs_gpu = {'layered': {'levels': 2, 'width': 2, 'kinds': {'gpu': 1.0}}}
     device = {'device': {'kind': kinds}}
     [told] = messages(scenario(graph=needs_gpu, cluster=device))
-    assert "'0.0' requires a 'gpu' device, but the only available kinds are cpu" in told
+    assert "'0.0' requires a 'gpu' device, but the cluster has only cpu devices" in told
     one = {**device, 'overrides': {'devices': {'2': {'kind': 'gpu'}}}}
     made = scenario(graph=needs_gpu, method='hash', cluster=one)
     assert not messages(made)

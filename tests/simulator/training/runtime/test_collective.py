@@ -195,7 +195,7 @@ def test_who_waits_for_a_member_that_never_comes_is_told(play, name, compressor)
         play(program, workers=3, stop={'rounds': 1}, settings=settings)
     assert found.match('device 1 has been waiting for hint')
     for device in (0, 2):
-        assert found.match(rf'device {device}\)? waits in {name} ')
+        assert found.match(rf'device {device}\)? has been waiting in {name} ')
 
 
 def test_a_rule_takes_the_place_of_the_mean(play):
