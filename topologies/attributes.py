@@ -28,7 +28,7 @@ _NAMES = {'id', 'key', 'label', 'name'}
 
 
 def quantities(place: str, given: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, float]:
-    """Parse the attributes in *given* that are listed in *known*, and convert them to SI units.
+    """Parse the supported attributes of a node or edge into values in SI units.
 
     Raises
     ------
@@ -62,7 +62,7 @@ def is_gap(value: Any) -> bool:
 
 
 def sources(items: Iterable[Mapping[str, Any]], known: Iterable[str]) -> dict[str, str]:
-    """Map each quantity in *known* to the attribute names that the file uses for it."""
+    """Map each supported quantity, such as bandwidth, to its attribute names in the file."""
     present = {name for item in items for name in item}
     result = {}
     for quantity in known:

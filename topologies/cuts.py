@@ -1,4 +1,4 @@
-"""Find the hosts at the sparsest cut of a network."""
+"""Find the hosts that are closest to a network's bottleneck (its sparsest cut)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ['hosts_at_the_cut']
 
 
 def hosts_at_the_cut(graph: Graph, hosts: Sequence[int]) -> list[int]:
-    """Return *hosts* sorted so that those at the sparsest cut come first.
+    """Sort hosts by their proximity to the network's sparsest cut, closest first.
 
     The signs of the Fiedler vector split the neighbor graph (see `host_graph`) in two. This is the
     eigenvector of the Laplacian's second smallest eigenvalue. Hosts are sorted by most links across

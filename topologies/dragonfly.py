@@ -80,9 +80,9 @@ def dragonfly(
     groups = ceil(hosts / (p * a))
     if groups > a * h + 1:
         raise TopologyError(
-            f'dragonfly: {p} hosts per router, {a} routers per group and {h} global links '
-            f'support at most {p * a * (a * h + 1)} hosts, but workers + servers = {hosts}. '
-            'Increase `hosts_per_router`, `routers_per_group` or `global_links`.'
+            f'dragonfly: With `hosts_per_router: {p}`, `routers_per_group: {a}` and '
+            f'`global_links: {h}`, the network supports at most {p * a * (a * h + 1)} hosts, '
+            f'but workers + servers = {hosts}. Increase one of these options.'
         )
     edges = hosts + groups * (a * (a - 1) // 2 + a * h)
     graph = with_hosts(
@@ -100,10 +100,10 @@ def dragonfly(
 
 
 def _global_links(groups: int, a: int, h: int) -> Iterator[tuple[int, int]]:
-    """Yield the two routers of each global link, numbered across all groups.
+    """Yield each global link as a pair of router indices.
 
-    The ports of a group cycle through the groups 1, 2, ... ahead of it. Ports left over after the
-    last full cycle stay unused.
+    Routers are numbered across all groups. The ports of a group cycle through the groups 1, 2, ...
+    ahead of it. Ports left over after the last full cycle stay unused.
     """
     rounds = a * h // (groups - 1) if groups > 1 else 0
     for group in range(groups):

@@ -169,8 +169,8 @@ def _switches(path: str, raw: RawGraph, requested: Sequence[str] | None) -> set[
     switches = {node for name in requested for node in by_name[name]}
     if hosts := [str(name) for name in raw.nodes if name in passive and name not in switches]:
         warn(
-            f'{Path(path).name}: `switches` omits some {described}, so they are treated as '
-            f'hosts (ids {preview(hosts)}).'
+            f'{Path(path).name}: Some {described} are not listed in `switches`, so they are '
+            f'treated as hosts (ids {preview(hosts)}).'
         )
     return switches
 
@@ -178,7 +178,10 @@ def _switches(path: str, raw: RawGraph, requested: Sequence[str] | None) -> set[
 def _connected(
     path: str, raw: RawGraph, labels: Mapping[Hashable, str], *, keep_largest: bool
 ) -> RawGraph:
-    """Validate the edges, and reject or drop nodes outside the largest connected component."""
+    """Check that the edges are valid and that the graph is connected.
+
+    With *keep_largest*, nodes outside the largest component are dropped instead of rejected.
+    """
     graph: nx.Graph[Hashable] = nx.Graph()
     graph.add_nodes_from(raw.nodes)
     for edge in raw.edges:
@@ -249,15 +252,19 @@ def _check_choice(place: str, name: str, value: Any, known: Sequence[str]) -> No
 def _assign_roles(
     path: str, nodes: list[dict[str, Any]], workers: int | None, servers: int
 ) -> None:
-    """Check the roles in the file, or assign roles to the first hosts if it has none."""
+    """Assign the worker and server roles to hosts, in file order.
+
+    If the file already assigns roles, only check that they match the requested numbers.
+    """
     hosts = [node for node in nodes if node['kind'] == 'host']
     roles = [node['role'] for node in hosts if 'role' in node]
     if not roles:
         wanted = len(hosts) - servers if workers is None else workers
         if wanted < 1 or wanted + servers > len(hosts):
             raise TopologyError(
-                f'{path}: The file has {len(hosts)} hosts, too few for {max(wanted, 1)} '
-                f'workers and {servers} servers. Reduce `workers` or `servers`.'
+                f'{path}: The file has {plural(len(hosts), "host")}, too few for '
+                f'{plural(max(wanted, 1), "worker")} and {plural(servers, "server")}. Reduce '
+                '`workers` or `servers`.'
             )
         for index, host in enumerate(hosts[: wanted + servers]):
             host['role'] = 'worker' if index < wanted else 'server'
@@ -265,7 +272,8 @@ def _assign_roles(
     for role, count in (('worker', workers), ('server', servers or None)):
         if count is not None and roles.count(role) != count:
             raise TopologyError(
-                f'{path}: Expected {plural(count, role)}, but the file defines {roles.count(role)}.'
+                f'{path}: Expected {plural(count, role)}, but the file defines '
+                f'{roles.count(role)}. Change `{role}s` or the roles in the file.'
             )
     if 'worker' not in roles:
         raise TopologyError(
@@ -275,7 +283,7 @@ def _assign_roles(
 
 
 def _numbered(nodes: dict[Hashable, dict[str, Any]]) -> tuple[Graph, dict[Hashable, int]]:
-    """Build a graph of the nodes, and return it with a mapping from node names to numbers.
+    """Create an edgeless graph with numbered nodes, and a mapping from names to numbers.
 
     The order is workers, servers, other hosts, then switches.
     """
@@ -351,7 +359,7 @@ def _estimate_latencies(graph: Graph, route_factor: float) -> None:
 
 
 def _record_sources(graph: Graph, raw: RawGraph) -> None:
-    """Record which attributes were read, and warn about unused numeric attributes."""
+    """Record which file attribute supplied each quantity, and warn about unused attributes."""
     links = [edge.attributes for edge in raw.edges]
     nodes = list(raw.nodes.values())
     graph.graph['sources'] = sources(links, EDGE) | sources(nodes, NODE)
@@ -383,6 +391,6 @@ def _report_gaps(path: str, graph: Graph, raw: RawGraph, *, latency_expected: bo
         for name in names:
             if name in expected and (count := sum(name not in item for item in items)):
                 warn(
-                    f'{Path(path).name}: The {name} is missing for {count:,} of '
+                    f'{Path(path).name}: `{name}` is missing for {count:,} of '
                     f'{plural(len(items), noun)}. `cluster.{section}.{name}` is used instead.'
                 )

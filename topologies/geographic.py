@@ -1,4 +1,4 @@
-"""Hosts in cities around the world, with latencies from the speed of light in fiber."""
+"""Wide-area topology whose latencies are derived from the distances between cities."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def _names(
     workers: int,
     servers: int,
 ) -> list[str]:
-    """Validate the cities, and return the names of all cities that host a worker or server."""
+    """Validate the city options, and return the cities that contain at least one host."""
     for name in [*cities, *([server_city] if server_city else [])]:
         if name not in places:
             raise TopologyError(

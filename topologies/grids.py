@@ -175,10 +175,9 @@ def _sides(name: str, hosts: int, dimensions: int, shape: list[int] | None) -> l
     if shape is None:
         return balanced(hosts, dimensions)
     if not shape or min(shape) < 1 or prod(shape) != hosts:
-        size = ' x '.join(map(str, shape)) or 'an empty shape'
         raise TopologyError(
-            f'{name}: The product of `shape` ({shape}) must equal workers + servers = '
-            f'{hosts}, but {size} gives {prod(shape) if shape else 0}.'
+            f'{name}: `shape` must contain positive integers, and their product must equal '
+            f'workers + servers = {hosts}, found {shape}.'
         )
     return list(shape)
 

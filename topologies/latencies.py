@@ -1,4 +1,4 @@
-"""A topology from a matrix of measured latencies."""
+"""Build a topology from a matrix of measured latencies."""
 
 from __future__ import annotations
 

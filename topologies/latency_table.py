@@ -1,4 +1,4 @@
-"""Parse a latency matrix: host names, cells, and estimates for unmeasured pairs."""
+"""Parse latency matrices, and estimate the latencies that were not measured."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _UNITS = {'s': 1.0, 'ms': 1e-3, 'us': 1e-6}
 
 @dataclass(frozen=True)
 class Matrix:
-    """A square latency matrix, located within a parsed table.
+    """A latency matrix, stored as a table with the row and column index of each host.
 
     Attributes
     ----------
@@ -51,8 +51,9 @@ class Matrix:
         if empty.any() and not (estimate_missing or is_triangular):
             source, target = np.argwhere(empty)[0]
             raise TopologyError(
-                f'{self._place(source, target)}: {self._cell(source, target)!r} is not a '
-                'latency. Fill in the cell, or set `missing: estimate`.'
+                f'{self._place(source, target)}: Expected a latency, found '
+                f'{self._cell(source, target)!r}. Fill in the cell, or set '
+                '`missing: estimate`.'
             )
         zero = (values == 0) & (triangle | triangle.T) & (not keep_zeros)
         estimated = _estimate(np.where(zero, np.nan, values))
@@ -60,8 +61,9 @@ class Matrix:
             source, target = np.argwhere(np.isinf(estimated))[0]
             or_keep = ', or set `zeros: keep` if the zeros are real' if zero.any() else ''
             raise TopologyError(
-                f'{self._place(source, target)}: No latency from {self.names[source]!r} was '
-                f'measured, directly or through other hosts. Fill in the cell{or_keep}.'
+                f'{self._place(source, target)}: No latency from {self.names[source]!r} to '
+                f'{self.names[target]!r} was measured, and it cannot be estimated through '
+                f'other hosts. Fill in the cell{or_keep}.'
             )
         self._report(empty, 'empty cell', '')
         self._report(zero, 'off-diagonal zero', ' Set `zeros: keep` if the zeros are real.')
@@ -104,9 +106,10 @@ class Matrix:
                 ) from None
             value = -1.0
         if not 0 <= value < np.inf:
+            in_unit = f' in {unit}' if unit else ''
             raise TopologyError(
-                f'{self._place(source, target)}: {cell!r} is not a latency in {unit}. Correct '
-                'the cell, or leave it empty and set `missing: estimate`.'
+                f'{self._place(source, target)}: Expected a non-negative latency{in_unit}, found '
+                f'{cell!r}. Correct the cell, or leave it empty and set `missing: estimate`.'
             )
         return value
 
@@ -204,7 +207,10 @@ def _match_names(table: Table) -> Matrix:
 
 def _check_names(table: Table, names: list[str]) -> None:
     if '' in names:
-        raise TopologyError(f'{table.path}: Host {names.index("") + 1} has no name. Add one.')
+        raise TopologyError(
+            f'{table.path}: The name of host number {names.index("") + 1} is empty. Specify a '
+            'name for every host.'
+        )
     if repeated := [name for name, count in Counter(names).items() if count > 1]:
         raise TopologyError(
             f'{table.path}: Host names must be unique, found duplicates of {preview(repeated)}.'

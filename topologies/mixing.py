@@ -19,7 +19,7 @@ _MAX_HOSTS = 4096  # the matrices are dense
 
 
 def host_graph(graph: Graph, hosts: Sequence[int] | None = None) -> Graph:
-    """Return the graph of hosts that are neighbors, either directly or through switches.
+    """Return the graph that connects hosts linked directly or only through switches.
 
     Parameters
     ----------
@@ -142,7 +142,10 @@ def spectral_gap(weights: Matrix) -> float:
 
 def _adjacency(near: Graph) -> Matrix:
     if len(near) > _MAX_HOSTS:
-        raise TopologyError(f'mixing: At most {_MAX_HOSTS} hosts are supported, found {len(near)}.')
+        raise TopologyError(
+            f'mixing: Dense mixing matrices support at most {_MAX_HOSTS} hosts, found '
+            f'{len(near)}. Use fewer workers.'
+        )
     index = {node: k for k, node in enumerate(sorted(near))}
     adjacent = np.zeros((len(index), len(index)))
     for one, two in near.edges:

@@ -83,7 +83,7 @@ def cycle_of_cycles(sides: Sequence[int]) -> list[int]:
 
 
 def cycle_of_paths(sides: Sequence[int]) -> list[int]:
-    """Return a Hamiltonian path of a mesh, which is a cycle if the mesh has one.
+    """Return a Hamiltonian cycle of a mesh, or a Hamiltonian path if no cycle exists.
 
     Examples
     --------
@@ -101,12 +101,12 @@ def cycle_of_paths(sides: Sequence[int]) -> list[int]:
 
 
 def _wind(slow: int, fast: int) -> list[tuple[int, int]]:
-    """Return a Hamiltonian cycle of a 2D torus with *slow* rings of *fast* positions each.
+    """Return a Hamiltonian cycle of a 2D torus.
 
-    The rings are traversed one after another. A lap that starts at s ends at s - 1 going forward,
-    or at s + 1 going backward. The last lap must end where the first began. If *slow* is even, half
-    the laps go in each direction. If both are odd, *fast* more laps go forward, which requires
-    *slow* >= *fast*.
+    The torus consists of *slow* rings of *fast* positions each, which are traversed one after
+    another. A lap that starts at s ends at s - 1 going forward, or at s + 1 going backward. The
+    last lap must end where the first began. If *slow* is even, half the laps go in each direction.
+    If both are odd, *fast* more laps go forward, which requires *slow* >= *fast*.
     """
     forward = slow // 2 if slow % 2 == 0 else (slow + fast) // 2
     path, start = [], 0
@@ -142,7 +142,7 @@ def _snake(sides: Sequence[int]) -> list[int]:
 def _widest_ring(
     graph: Graph, hosts: Sequence[int], bandwidths: Mapping[tuple[int, int], float]
 ) -> list[int] | None:
-    """Search for the ring of adjacent hosts with the highest bottleneck bandwidth."""
+    """Search for a ring of directly linked hosts that maximizes the bottleneck bandwidth."""
     wanted = set(hosts)
     rates = {
         (host, near): _rate(bandwidths, host, near)

@@ -31,10 +31,11 @@ class Percentiles(NamedTuple):
     high: float
 
     def transform(self, normal: NDArray[np.float64], median: float) -> NDArray[np.float64]:
-        """Map standard normal samples to a two-piece log-normal distribution around *median*.
+        """Transform standard normal samples to match these percentiles, rescaled to *median*.
 
-        The distribution preserves the ratios between these percentiles. Values are clipped to the
-        1st and 99th percentiles, because the data do not cover the tails.
+        The result follows a log-normal distribution with a different spread on each side of the
+        median. Values are clipped to the 1st and 99th percentiles, because the data do not cover
+        the tails.
         """
         z = normal.clip(-Z_99, Z_99) / Z_90
         ratios = np.where(z < 0, self.median / self.low, self.high / self.median)

@@ -65,7 +65,13 @@ def random_regular(
     {3}
     """
     _check_degree('random_regular', workers + servers, degree)
-    return _connected('random_regular', workers, servers, lambda n: _regular(rng, n, degree))
+    return _connected(
+        'random_regular',
+        workers,
+        servers,
+        lambda n: _regular(rng, n, degree),
+        hint=' Increase `degree`.',
+    )
 
 
 @accepts_aliases
@@ -79,8 +85,8 @@ def expander(
 ) -> Graph:
     """Sparse expander: a random regular graph with a verified spectral gap.
 
-    An expander has no bottlenecks. Almost all random regular graphs are expanders.
-    Any other graph is resampled.
+    An expander has no bottlenecks. Almost all random regular graphs are expanders, and a sample
+    that is not one is discarded.
 
     Parameters
     ----------
@@ -123,6 +129,7 @@ def expander(
         servers,
         lambda n: _regular(rng, n, degree),
         lambda pairs, n: _second_eigenvalue(pairs, n, degree) <= max_eigenvalue,
+        hint=' Graphs whose spectral gap is too small were also rejected. Increase `slack`.',
     )
 
 
@@ -232,15 +239,15 @@ def small_world(
             return np.empty((0, 2), np.int64)
         return _pairs(nx.watts_strogatz_graph(n, neighbors, rewiring, seed=rng))
 
-    return _connected('small_world', workers, servers, draw)
+    return _connected('small_world', workers, servers, draw, hint=' Increase `neighbors`.')
 
 
 def _check_degree(name: str, hosts: int, degree: int) -> None:
     check_size(name, nodes=hosts, edges=hosts * degree // 2)
     if degree >= hosts or hosts * degree % 2:
         raise TopologyError(
-            f'{name}: `degree` ({degree}) must be less than the number of hosts ({hosts}), '
-            'and their product must be even.'
+            f'{name}: `degree` must be less than the number of hosts, and `degree` times the '
+            f'number of hosts must be even, found degree={degree} and {hosts} hosts.'
         )
 
 
@@ -262,7 +269,7 @@ def _connected(
             on_circle(graph, range(hosts))
             return graph
     raise TopologyError(
-        f'{name}: No suitable graph with {hosts} hosts was found in {_DRAWS} random samples.{hint}'
+        f'{name}: Failed to sample a connected graph of {hosts} hosts in {_DRAWS} attempts.{hint}'
     )
 
 

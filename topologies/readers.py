@@ -131,7 +131,10 @@ def read(path: str, hosts: int | None = None) -> RawGraph:
     }
     reader = readers.get(Path(path).suffix.lower())
     if reader is None:
-        raise TopologyError(f'{path}: Unsupported file extension. Use one of {", ".join(readers)}.')
+        raise TopologyError(
+            f'{path}: Unsupported file extension {Path(path).suffix!r}. Use one of '
+            f'{", ".join(readers)}.'
+        )
     check_size(path, TopologyError, MAX_BYTES)
     return reader(path)
 
@@ -187,7 +190,7 @@ def _gml(path: str) -> RawGraph:
 
 def _from_networkx(path: str, graph: nx.Graph[Any]) -> RawGraph:
     if loops := nx.number_of_selfloops(graph):
-        warn(f'{Path(path).name}: Dropped {plural(loops, "edge")} from a node to itself.')
+        warn(f'{Path(path).name}: Dropped {plural(loops, "self-loop")}.')
     edges = [
         RawEdge(source, target, data, f'{path}: edge {source}-{target}')
         for source, target, data in graph.edges(data=True)
@@ -269,7 +272,10 @@ def _check_edge_count(table: Table) -> None:
 
 
 def _quantity_columns(table: Table, records: list[dict[str, str]]) -> dict[str, tuple[str, str]]:
-    """Map each bandwidth, latency or scale column to its quantity and the unit in its header."""
+    """Find the bandwidth, latency and scale columns of an edge list.
+
+    The result maps each column name to the quantity and to the unit given in the header.
+    """
     columns = {}
     for column in list(records[0] if records else ()):
         match = _UNIT_IN_HEADER.fullmatch(column)
@@ -291,7 +297,7 @@ def _quantity_columns(table: Table, records: list[dict[str, str]]) -> dict[str, 
 
 
 def _quantity_by_unit(table: Table, column: str, cells: list[str]) -> str:
-    """Infer whether an unnamed column holds bandwidths or latencies from its first value's unit."""
+    """Infer whether an unnamed column holds bandwidths or latencies, based on the unit used."""
     first = next((cell for cell in cells if not is_missing(cell)), '')
     for name in ('bandwidth', 'latency'):
         try:
@@ -300,8 +306,9 @@ def _quantity_by_unit(table: Table, column: str, cells: list[str]) -> str:
             continue
         return name
     raise TopologyError(
-        f'{table.path}: The file has no header, and column {column} ({first!r}) has no unit '
-        'that identifies it. Add a header such as `source,target,bandwidth,latency`.'
+        f'{table.path}: Cannot determine whether column {column} holds bandwidths or '
+        f'latencies, because the file has no header and {first!r} has no recognized unit. Add '
+        'a header such as `source,target,bandwidth,latency`.'
     )
 
 

@@ -28,8 +28,9 @@ def multi_site(
 ) -> Graph:
     """GPU clusters at several sites, with a wide-area link between every two sites.
 
-    With `parallelism`, each site is one worker by default. Otherwise, each GPU is one worker. Each
-    site is built like `gpu_nodes`, and `cluster.link` describes the network link of each GPU.
+    With `parallelism`, each site is one worker by default. Without `parallelism`, each GPU is one
+    worker. Each site is built like `gpu_nodes`, and `cluster.link` describes the network link of
+    each GPU.
 
     Parameters
     ----------

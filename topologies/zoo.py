@@ -72,7 +72,7 @@ def with_label_speeds(path: str, raw: RawGraph) -> RawGraph:
     if labels:
         distinct = list(dict.fromkeys(labels))
         inexact = any(_INEXACT.search(label) for label in distinct)
-        note = ' A bound is used as the speed, and a range as its lower end.' if inexact else ''
+        note = ' Bounds are treated as exact, and ranges use their lower end.' if inexact else ''
         warn(
             f'{Path(path).name}: The bandwidth of {plural(len(labels), "link")} was read from '
             f'labels ({preview(distinct, 3)}).{note}'

@@ -25,7 +25,7 @@ def is_sparse(form: Form | None) -> bool:
 def mean_over_senders(
     vectors: Sequence[Vector], form: Form | None, weights: Sequence[float] | None = None
 ) -> Vector:
-    """Average each entry over only the vectors that contain it.
+    """Average sparse vectors, dividing each entry by the number of senders that transmitted it.
 
     The reference implementations of DeMo and SparseLoCo aggregate this way. An entry counts as sent
     if it is not zero.
@@ -37,7 +37,7 @@ def mean_over_senders(
     form : Form
         Wire format of the packets. For `Frequencies`, the mean is taken per DCT coefficient.
     weights : sequence of float, optional
-        One per vector; equal by default.
+        Weight of each vector. By default, all weights are equal.
 
     Examples
     --------

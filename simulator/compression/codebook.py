@@ -1,4 +1,4 @@
-"""Codebook quantizers with a per-chunk scale: 4-bit floats and 2-bit magnitudes."""
+"""Quantizers that encode each entry as an index into a small codebook (float4, two_bit)."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Codebook:
     magnitudes: Callable[[Rows], Rows]
 
     def size(self, d: int, kept: int) -> int:
-        """Return the size in bytes of *kept* entries and their scales."""
+        """Return the encoded size in bytes, including the scales."""
         return 4 * self.scales * chunks_of(kept, self.chunk) + packed_bytes(kept, self.choices)
 
     def encode(self, content: Coded, d: int) -> bytes:
@@ -85,10 +85,11 @@ class Codebook:
 @CompressorProperties(exchange='scatter')
 @accepts_aliases
 def float4(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256) -> Compressor:
-    """Quantize each entry to 4 bits: a sign, and zero or one of seven powers of two.
+    """Quantize each entry to a 4-bit float with one sign bit and three exponent bits.
 
-    This is the E3M0 format with one float32 scale per chunk, its largest magnitude. A chunk that
-    contains inf or NaN decodes to all NaN, so the receiver can detect it.
+    This is the E3M0 format, whose magnitudes are zero and seven powers of two. Each chunk has one
+    float32 scale, which is its largest magnitude. A chunk that contains inf or NaN decodes to all
+    NaN, so the receiver can detect it.
 
     Parameters
     ----------
@@ -127,7 +128,7 @@ def float4(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256) -> Compres
 
 @accepts_aliases
 def two_bit(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 4096) -> Compressor:
-    """Quantize each entry to 2 bits: a sign, and whether its magnitude is above average.
+    """Quantize each entry to 2 bits, one for its sign and one for its magnitude.
 
     Within a chunk, the entries above and below the mean magnitude each decode to the mean of their
     group; the two means are sent as float32. A chunk that contains inf or NaN decodes to all NaN,
@@ -176,7 +177,7 @@ def _signed(codes: NDArray[Any], rows: Rows, half: int, count: int) -> NDArray[A
 
 
 def _mean(sizes: NDArray[np.float64], where: NDArray[np.bool_]) -> NDArray[np.float64]:
-    """Return the mean of the selected entries of each row, or 0 if there are none."""
+    """Return the masked mean of each row, or 0 for a row whose mask is empty."""
     count = np.maximum(where.sum(axis=1, keepdims=True), 1)
     total = np.where(where, sizes, 0).sum(axis=1, keepdims=True)
     mean: NDArray[np.float64] = total / count

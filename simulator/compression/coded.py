@@ -27,7 +27,7 @@ class Code:
         return content
 
     def decode(self, data: bytes, d: int) -> bytes:
-        """Return *data* unchanged, because decoding happens in `vector`."""
+        """Return the bytes unchanged, because the `vector` method decodes them."""
         return data
 
     def vector(self, content: bytes, d: int) -> Vector:

@@ -95,13 +95,13 @@ def default_exchange(choices: Sequence[Choice[CompressorProperties]]) -> Exchang
 
 
 def problems(choices: Sequence[Choice]) -> Iterator[tuple[int, str]]:
-    """Yield an index and an error message for each conflict in a list of compressors.
+    """Validate a list of compressors, yielding the list index and message of each error.
 
     Examples
     --------
     >>> from simulator.registry import COMPRESSORS
-    >>> list(problems([COMPRESSORS.read(name) for name in ('float16', 'top_k')]))
-    [(1, 'top_k must come before float16. Use the order sparsifier, quantizer, error_feedback.')]
+    >>> next(problems([COMPRESSORS.read(name) for name in ('float16', 'top_k')]))
+    (1, 'top_k must come before float16. The order must be sparsifier, quantizer, error_feedback.')
     """
     for number, (before, after) in enumerate(pairwise(choices), start=1):
         first, second = _stage(before), _stage(after)
@@ -109,7 +109,7 @@ def problems(choices: Sequence[Choice]) -> Iterator[tuple[int, str]]:
             message = f'{before.name} and {after.name} both {_PURPOSES[first]}.'
             yield number, f'{message} Use only one of them.'
         elif _STAGES.index(first) > _STAGES.index(second):
-            order = 'Use the order sparsifier, quantizer, error_feedback.'
+            order = 'The order must be sparsifier, quantizer, error_feedback.'
             yield number, f'{after.name} must come before {before.name}. {order}'
     for number, choice in enumerate(choices):
         if _stage(choice) == 'wrapper':
@@ -117,7 +117,7 @@ def problems(choices: Sequence[Choice]) -> Iterator[tuple[int, str]]:
 
 
 def chained(first: Compressor, second: Compressor) -> Compressor:
-    """Return a compressor that applies *first* and quantizes its values with *second*.
+    """Chain a sparsifier or low-rank compressor with a quantizer for the values that it sends.
 
     Parameters
     ----------
@@ -204,11 +204,11 @@ def _stage(choice: Choice[CompressorProperties]) -> str:
 def _feedback_problems(
     choice: Choice[CompressorProperties], before: Sequence[Choice[CompressorProperties]]
 ) -> Iterator[str]:
-    """Yield an error message for each reason why error feedback cannot wrap *before*."""
+    """Yield an error message for each preceding compressor that cannot use error feedback."""
     if not before:
         yield (
             f'{choice.name} requires a compressor whose error it can feed back. Add a '
-            'compressor before it.'
+            'compressor such as top_k before it.'
         )
     for stage in before:
         if reason := stage.properties.unfit(**stage.options):
@@ -218,12 +218,12 @@ def _feedback_problems(
 def _context(
     choice: Choice, inner: Compressor | None, shapes: Shapes | None, workers: int
 ) -> Iterator[Any]:
-    """Yield the values of a compressor's positional parameters, matched by name."""
+    """Yield the arguments to pass for a compressor's positional parameters."""
     available = {'inner': inner, 'shapes': shapes, 'workers': workers}
     for name in choice.context:
         if available.get(name) is None:
             raise CompressionError(
-                f'{choice.name}: The positional parameter `{name}` is not available. A '
-                f'compressor can request: {", ".join(available)}.'
+                f'{choice.name}: No value is available for the positional parameter `{name}`. '
+                f'Supported positional parameters: {", ".join(available)}.'
             )
         yield available[name]

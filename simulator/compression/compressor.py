@@ -1,4 +1,4 @@
-"""The compressor interface: two pure functions and a wire format.
+"""The interface that all compressors and wire formats implement.
 
 A packet's size is the true length of its encoding. Sender and receiver both know the number of
 parameters d, the compressor and its options, so these are never transmitted. Everything else is.
@@ -49,7 +49,10 @@ class Form(Protocol):
     """
 
     def size(self, d: int, kept: int) -> int | None:
-        """Return the size in bytes of *kept* of *d* entries, or None if it is data-dependent."""
+        """Return the encoded size in bytes, or None if it depends on the data.
+
+        *d* is the dimension of the vector, and *kept* is the number of entries that are sent.
+        """
         ...
 
     def encode(self, content: Any, d: int) -> bytes:
@@ -67,14 +70,14 @@ class Form(Protocol):
 
 @runtime_checkable
 class Choosing(Form, Protocol):
-    """Wire format for a selection of values, which a second wire format can quantize."""
+    """Protocol for sparse and low-rank wire formats, whose values can also be quantized."""
 
     def overhead(self, d: int, kept: int) -> int:
-        """Return the size in bytes of everything except the kept values."""
+        """Return the size in bytes of the header and the indices."""
         ...
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this wire format that encodes its values with *numbers*."""
+        """Return a copy of this wire format that uses another format for its values."""
         ...
 
 
@@ -166,7 +169,7 @@ class Compressor(NamedTuple):
         states: Sequence[State],
         rngs: Sequence[np.random.Generator],
     ) -> list[tuple[Packet, State]]:
-        """Compress each sender's row of *vectors*, using that sender's state and generator."""
+        """Compress a batch of vectors, each with its sender's state and random generator."""
         if self.stack is not None:
             return self.stack(vectors, states, rngs)
         return [self.apply(*arguments) for arguments in zip(vectors, states, rngs, strict=True)]
@@ -202,7 +205,7 @@ def decode(data: bytes, form: Form, d: int) -> Vector:
 
 
 def contraction(compressor: Compressor, dimension: int) -> tuple[float, float | None]:
-    """Return the scaling factor and the contraction parameter delta of a compressor.
+    """Return the factor that scales a compressor to a contraction, and the contraction's delta.
 
     In expectation, ||x - factor C(x)||^2 <= (1 - delta) ||x||^2. An unbiased C with variance omega
     ||x||^2 is scaled by 1 / (1 + omega) [1]_. Delta is None if there is no guarantee.

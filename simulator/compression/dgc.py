@@ -37,7 +37,7 @@ class DgcState(NamedTuple):
 
 
 def _unfit_dgc(**_: Any) -> str:
-    return 'DGC already accumulates its own compression error. Remove one of them.'
+    return 'DGC already accumulates its own compression error. Remove the error feedback.'
 
 
 @CompressorProperties(stage='selection', unfit=_unfit_dgc)

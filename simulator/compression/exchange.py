@@ -1,4 +1,4 @@
-"""All-reduce of compressed vectors, by gathering packets or by merging them in transit.
+"""All-reduce for compressed vectors, using either an all-gather or hop-by-hop summation.
 
 A schedule is a table of transfers, so the size of each transfer is known before it is simulated.
 """
@@ -20,7 +20,7 @@ __all__ = ['Columns', 'Exchanged', 'added', 'all_send_their_own', 'gathered', 'm
 
 
 class Exchanged(NamedTuple):
-    """The traffic and the result of an all-reduce.
+    """The result of an all-reduce, and the size of each of its transfers.
 
     Attributes
     ----------

@@ -40,7 +40,7 @@ class Piece(NamedTuple):
 
     @property
     def numbers(self) -> int:
-        """The number of values sent for this array."""
+        """The number of floats that are sent for this parameter array."""
         return self.rank * (self.rows + self.columns) or self.rows * self.columns
 
 
@@ -78,7 +78,7 @@ class Factors:
 
     @cached_property
     def pieces(self) -> tuple[Piece, ...]:
-        """The matrix layout of each parameter array."""
+        """The position, matrix shape and rank of each parameter array."""
         return tuple(_pieces(self.shapes, self.rank))
 
     @cached_property
@@ -88,7 +88,7 @@ class Factors:
 
     @property
     def phases(self) -> tuple[int, int]:
-        """The number of values in each of the two all-reduces that sum the senders' factors.
+        """The payload sizes of PowerSGD's two all-reduces, as numbers of values.
 
         The first carries the left factors and the uncompressed arrays. The second carries the right
         factors, which are computed from the orthonormalized sum of the left ones. By linearity, the
@@ -102,7 +102,7 @@ class Factors:
         return 0
 
     def size(self, d: int, kept: int) -> int | None:
-        """Return the size in bytes of *kept* values."""
+        """Return the encoded size of the factors in bytes."""
         return self.numbers.size(kept, kept)
 
     def encode(self, content: Factored, d: int) -> bytes:
@@ -124,7 +124,7 @@ class Factors:
         return vector
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this wire format that encodes its values with *numbers*."""
+        """Return a copy of this wire format that uses another format for its values."""
         return replace(self, numbers=numbers)
 
 
@@ -139,7 +139,7 @@ def _pieces(shapes: Shapes, rank: int) -> Iterator[Piece]:
 
 
 def _matrix_shapes(shape: tuple[int, ...]) -> list[tuple[int, int]]:
-    """Return the matrix shapes obtained by splitting an array's axes at each position."""
+    """Return the candidate (rows, columns) shapes for flattening an array into a matrix."""
     return [(prod(shape[:axis]), prod(shape[axis:])) for axis in range(1, max(len(shape), 2))]
 
 

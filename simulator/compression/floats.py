@@ -58,12 +58,14 @@ def counted_overflows() -> Iterator[Counter[str]]:
 
 @dataclass(frozen=True)
 class Floats:
-    """Wire format of raw floats without a header, which can be summed in transit.
+    """Wire format that stores a dense vector as raw floats.
+
+    It has no header, so intermediate ranks of an all-reduce can sum the values directly.
 
     Parameters
     ----------
     kind : {'float32', 'float16', 'bfloat16'}
-        bfloat16 is the upper half of a float32.
+        The floating-point type. bfloat16 is the upper half of a float32.
     """
 
     kind: Literal['float32', 'float16', 'bfloat16']
@@ -74,7 +76,7 @@ class Floats:
         return _WIRE[self.kind].itemsize
 
     def size(self, d: int, kept: int) -> int:
-        """Return the size in bytes of *kept* values."""
+        """Return the encoded size in bytes."""
         return self.itemsize * kept
 
     def content(self, numbers: Vector) -> NDArray[Any]:

@@ -45,7 +45,7 @@ class Frequencies:
     chosen: Chunked
 
     def rest(self, d: int) -> tuple[int, int]:
-        """Return the shape of the final partial block."""
+        """Return the shape of the last DCT block, which holds the leftover entries."""
         left = d % self.side**2
         columns = min(self.side, ceil(sqrt(left)))
         return (-(-left // columns) if left else 0), columns
@@ -60,12 +60,12 @@ class Frequencies:
         return self.chosen.kept(self.coefficients(d))
 
     def size(self, d: int, kept: int) -> int | None:
-        """Return the size in bytes of *kept* coefficients."""
+        """Return the encoded size in bytes, including the indices."""
         numbers = self.chosen.numbers.size(kept, kept)
         return None if numbers is None else self.overhead(d, kept) + numbers
 
     def overhead(self, d: int, kept: int) -> int:
-        """Return the size in bytes of everything except the kept values."""
+        """Return the size in bytes of the coefficient indices."""
         return self.chosen.overhead(self.coefficients(d), kept)
 
     def encode(self, content: Scattered, d: int) -> bytes:
@@ -81,7 +81,7 @@ class Frequencies:
         return self.transformed(self.chosen.vector(content, self.coefficients(d)), d, back=True)[:d]
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this wire format that encodes its values with *numbers*."""
+        """Return a copy of this wire format that uses another format for its values."""
         return replace(self, chosen=self.chosen.holding(numbers))
 
     def transformed(self, vector: Vector, d: int, *, back: bool = False) -> Vector:

@@ -66,7 +66,10 @@ def largest_in_chunks(vector: Vector, chunk: int, count: int) -> Indices:
 
 
 def _estimate_threshold(vector: Vector, count: int) -> np.uint32:
-    """Estimate a magnitude threshold that selects slightly more than *count* entries."""
+    """Estimate a magnitude threshold that selects slightly more than *count* entries.
+
+    The threshold is returned as the bit pattern of a float32, as in `_bits`.
+    """
     sample = _bits(vector[::_STRIDE])
     expected = count / _STRIDE
     rank = min(int(expected + 4 * expected**0.5 + 8), len(sample))

@@ -64,7 +64,7 @@ class Levels:
     chunk: int | None
 
     def size(self, d: int, kept: int) -> int | None:
-        """Return the size in bytes of *kept* quantized entries and their step sizes."""
+        """Return the encoded size in bytes, including the step sizes."""
         return 4 * chunks_of(kept, self.chunk) + packed_bytes(kept, 2 * self.levels + 1)
 
     def encode(self, content: Counted, d: int) -> bytes:
@@ -87,7 +87,7 @@ class Levels:
 
 
 def width_of(chunk: int | Literal['whole']) -> int | None:
-    """Convert a `chunk_size` option to a number of entries, or None for the whole vector."""
+    """Return the chunk size as an integer, or None if it is 'whole'."""
     return None if chunk == 'whole' else chunk
 
 

@@ -1,4 +1,4 @@
-"""Simulate the summation of compressed vectors along a collective's schedule."""
+"""Simulate an all-reduce in which each hop sums the compressed vectors that it receives."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Columns(Protocol):
 
 
 class _Transfers(NamedTuple):
-    """The transfers of one step, split into single-chunk transfers.
+    """The transfers in one step of a collective, with one entry per transferred chunk.
 
     Attributes
     ----------
@@ -77,7 +77,7 @@ class _Transfers(NamedTuple):
 
 
 class Merging:
-    """The partial sums of all ranks during an all-reduce, with one buffer per rank and chunk.
+    """Simulator of an all-reduce that tracks each rank's partial sum of each chunk.
 
     Parameters
     ----------

@@ -31,13 +31,11 @@ Rows = NDArray[np.float32]
 def _unfit_int8(*, chunk_size: int | str, rounding: str, **_: Any) -> str:
     max_chunk = 4 * 127**2
     wide = rounding == 'stochastic' and (isinstance(chunk_size, str) or chunk_size > max_chunk)
+    if not wide:
+        return ''
     return (
-        (
-            'the quantization error can exceed the norm of the vector. Set `chunk_size` to at '
-            f'most {max_chunk}.'
-        )
-        if wide
-        else ''
+        'the quantization error can exceed the norm of the vector. '
+        f'Set `chunk_size` to at most {max_chunk}.'
     )
 
 
@@ -94,7 +92,9 @@ def int8(
 def _unfit_qsgd(*, levels: int, chunk_size: int | str, **_: Any) -> str:
     if not isinstance(chunk_size, str) and chunk_size <= levels**2:
         return ''
-    or_levels = '' if isinstance(chunk_size, str) else f', or `levels` to {_ceil_sqrt(chunk_size)}'
+    or_levels = (
+        '' if isinstance(chunk_size, str) else f', or `levels` to at least {_ceil_sqrt(chunk_size)}'
+    )
     return (
         'the quantization error can exceed the norm of the vector. '
         f'Set `chunk_size` to at most {levels**2}{or_levels}.'
@@ -109,11 +109,12 @@ def qsgd(
     chunk_size: Annotated[Chunk, Alias(was='chunk')] = 512,
     coding: Literal['fixed', 'elias'] = 'fixed',
 ) -> Compressor:
-    """QSGD: stochastically round each entry to a multiple of its chunk's norm / levels.
+    """QSGD: quantize each entry with unbiased stochastic rounding, relative to the L2 norm.
 
-    This is unbiased. A chunk that contains inf or NaN, or whose norm overflows float32, decodes to
-    all NaN, so the receiver can detect it. The second-moment bound 1 + min(d/s^2, sqrt(d)/s) holds
-    per chunk, where d is the chunk's length.
+    Each entry is rounded to a multiple of its chunk's norm divided by `levels`. A chunk that
+    contains inf or NaN, or whose norm overflows float32, decodes to all NaN, so the receiver can
+    detect it. The second-moment bound 1 + min(d/s^2, sqrt(d)/s) holds per chunk, where d is the
+    chunk's length.
 
     Parameters
     ----------
@@ -170,10 +171,11 @@ def terngrad(
     chunk_size: Annotated[Chunk, Alias(was='chunk')] = 'whole',
     clip: Annotated[float, Gt(0)] | None = None,
 ) -> Compressor:
-    """TernGrad: stochastically round each entry to -1, 0 or 1 times the largest magnitude.
+    """TernGrad: stochastically quantize each entry to one of three values.
 
-    This is unbiased. Five entries share a byte. A chunk that contains inf or NaN decodes to all
-    NaN, so the receiver can detect it.
+    The values are -1, 0 and 1 times the chunk's largest magnitude. The result is unbiased. Five
+    entries share a byte. A chunk that contains inf or NaN decodes to all NaN, so the receiver can
+    detect it.
 
     Parameters
     ----------

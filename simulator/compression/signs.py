@@ -30,7 +30,7 @@ class Signs:
     chunk: int | None
 
     def size(self, d: int, kept: int) -> int:
-        """Return the size in bytes of *kept* signs and their scales."""
+        """Return the encoded size in bytes, including the scales."""
         return 4 * chunks_of(kept, self.chunk) + -(-kept // 8)
 
     def encode(self, content: Signed, d: int) -> bytes:
@@ -46,7 +46,7 @@ class Signs:
         return Signed(below, np.frombuffer(data, '<f4', chunks).astype(np.float32))
 
     def vector(self, content: Signed, d: int) -> Vector:
-        """Reconstruct the vector by applying the signs to the scales."""
+        """Reconstruct the vector by multiplying each sign by its chunk's scale."""
         scales = content.scales[:, None]
         return np.where(chunked(content.below, self.chunk), -scales, scales).reshape(-1)[:d]
 

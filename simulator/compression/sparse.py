@@ -1,4 +1,4 @@
-"""Wire formats of sparse vectors: indices, followed by values in any format."""
+"""Wire formats that store a sparse vector as indices and values."""
 
 from __future__ import annotations
 
@@ -49,24 +49,24 @@ class Sparse:
     numbers: Form = FLOAT32
 
     def layout(self, d: int, kept: int) -> str:
-        """Return the index layout for *kept* of *d* entries: 'list', 'bitmap' or 'all'."""
+        """Return the most compact index encoding: 'list', 'bitmap' or 'all' (dense)."""
         costs = self._costs(d, kept)
         return min(costs, key=costs.__getitem__)
 
     def size(self, d: int, kept: int) -> int | None:
-        """Return the size in bytes of *kept* of *d* entries."""
+        """Return the encoded size in bytes, including the header and the indices."""
         numbers = self.numbers.size(kept, kept)
         return None if numbers is None else self.overhead(d, kept) + numbers
 
     def sizes(self, d: NDArray[np.int64], kept: NDArray[np.int64]) -> NDArray[np.int64]:
-        """Return the encoded sizes in bytes of many floating-point vectors at once."""
+        """Return the encoded sizes in bytes for a batch of sparse floating-point vectors."""
         itemsize = self.numbers.size(1, 1) or 0
         index_bytes = np.minimum(4 * kept, -(-d // 8))
         index_bytes = np.minimum(index_bytes, itemsize * (d - kept))
         return np.asarray(HEADER + index_bytes + itemsize * kept)
 
     def overhead(self, d: int, kept: int) -> int:
-        """Return the size in bytes of everything except the kept values."""
+        """Return the size in bytes of the header and the indices."""
         return HEADER + min(self._costs(d, kept).values())
 
     def encode(self, content: Scattered, d: int) -> bytes:
@@ -82,7 +82,10 @@ class Sparse:
         return header + positions.tobytes() + self.numbers.encode(numbers, len(indices))
 
     def decode(self, data: bytes, d: int) -> Scattered:
-        """Deserialize the indices and values, with all indices for the dense layout."""
+        """Deserialize the indices and values.
+
+        If the vector was sent dense, the result contains every index.
+        """
         kept = int(np.frombuffer(data, '<u4', 1)[0])
         layout = self.layout(d, kept)
         if layout == 'all':
@@ -100,7 +103,7 @@ class Sparse:
         return vector
 
     def holding(self, numbers: Form) -> Self:
-        """Return a copy of this wire format that encodes its values with *numbers*."""
+        """Return a copy of this wire format that uses another format for its values."""
         return replace(self, numbers=numbers)
 
     def _costs(self, d: int, kept: int) -> dict[str, int]:
@@ -135,13 +138,13 @@ class Chunked(Sparse):
     count: int = 64
 
     def kept(self, d: int) -> int:
-        """Return how many of *d* entries are sent."""
+        """Return the number of entries that are sent for a vector of dimension *d*."""
         whole, rest = divmod(d, self.chunk)
         count = min(self.count, self.chunk)
         return whole * count - (-count * rest // self.chunk)
 
     def overhead(self, d: int, kept: int) -> int:
-        """Return the size in bytes of everything except the kept values."""
+        """Return the size in bytes of the indices."""
         return min(packed_bytes(kept, self.chunk), -(-d // 8))
 
     def encode(self, content: Scattered, d: int) -> bytes:

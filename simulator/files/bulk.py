@@ -1,4 +1,4 @@
-"""Parse large, regular tables with Arrow.
+"""Parse large, well-formed tables with Arrow's CSV reader.
 
 This is only a fast path: it skips any input that `simulator.files.body` would parse differently.
 """
@@ -31,7 +31,7 @@ _BLOCK_BYTES = 2**20
 def parse_in_bulk(
     data: bytes, layout: Layout, numeric: Collection[int] = (), decimal: Decimal = '.'
 ) -> list[Any] | None:
-    """Return the columns of a regular table, or None if it needs the general parser.
+    """Parse a table into columns with Arrow, or return None if it requires the slower parser.
 
     The *numeric* columns are converted to float64, with NaN where a value is missing.
     """
@@ -146,7 +146,7 @@ def _empty_rows(columns: list[Any]) -> Any:
 
 
 def _has_special_rows(columns: list[Any], layout: Layout) -> bool:
-    """Return whether some rows may be comments, repeated headers or a footer."""
+    """Return whether the table may contain comments, repeated headers or a footer."""
     first = columns[0]
     if not len(first):
         return True

@@ -1,4 +1,4 @@
-"""Decompress files, with a limit on how much they may expand."""
+"""Decompress files, with a size limit that guards against decompression bombs."""
 
 from __future__ import annotations
 

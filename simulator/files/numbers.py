@@ -1,4 +1,4 @@
-"""Parse numbers with decimal commas, thousands separators and missing-value markers."""
+"""Parse numeric table cells in different locales, and detect missing values."""
 
 from __future__ import annotations
 

@@ -95,11 +95,14 @@ class Table:
         return self._in_bulk(()) or self._parsed[0]
 
     def cells(self, index: int) -> Any:
-        """Return the strings in column *index*, avoiding a second parse where possible."""
+        """Return a column as an Arrow array of strings.
+
+        The table is parsed again only if this column was converted to numbers.
+        """
         return (self.columns if index in self._numeric else self._first_parse)[index]
 
     def numbers(self, index: int) -> NDArray[np.float64] | None:
-        """Return column *index* as floats, or None if it was not converted during parsing.
+        """Return a column as a float array, or None if it was not parsed as numeric.
 
         Missing values are NaN.
         """
@@ -122,7 +125,7 @@ class Table:
 
     @property
     def name(self) -> str:
-        """The file name without its folder, for warnings."""
+        """The base name of the file, for use in warnings."""
         return Path(self.path).name
 
     @cached_property
@@ -133,11 +136,11 @@ class Table:
 
     @property
     def lines(self) -> list[int]:
-        """The line number in the file at which each row ends."""
+        """The line number of each row (its last line, if it spans several)."""
         return self._parsed[1]
 
     def find(self, *names: str) -> int | None:
-        """Return the index of the first column that matches one of *names*, or None.
+        """Return the index of the column that has one of the given names, or None.
 
         The names are tried in order. An exact match is preferred. Otherwise, case, spaces and
         underscores are ignored.
@@ -265,7 +268,10 @@ def read_table(
 
 
 def _numeric_columns(rows: list[Row], width: int, decimal: Decimal) -> set[int]:
-    """Return the indices of the columns whose sampled cells are numbers without digit grouping."""
+    """Return the indices of the columns that contain only numbers in the sampled rows.
+
+    Missing values are ignored. Numbers with thousands separators do not count.
+    """
     plain = re.compile(rf'[+-]?\d*[{decimal}]?\d+([eE][+-]?\d+)?')
     numeric = set()
     for index in range(width):
@@ -277,7 +283,7 @@ def _numeric_columns(rows: list[Row], width: int, decimal: Decimal) -> set[int]:
 
 
 def _read_checked(path: str, refused: ErrorType) -> bytes:
-    """Check a table file's size, format and width, then read its contents."""
+    """Read a table file after checking its size, format and number of columns."""
     check_size(path, refused, MAX_TABLE_BYTES)
     with opened(path, refused) as file:
         head = file.read(HEAD_BYTES)
@@ -354,7 +360,7 @@ def _layout(
 
 
 def _decimal(path: str, cells: Iterable[str], separator: str, *, prefer_point: bool) -> Decimal:
-    """Return the decimal separator of a table, with a warning if it had to be assumed."""
+    """Detect the decimal separator of a table, and warn if it is ambiguous."""
     decimal, ambiguous = detect_decimal(cells)
     if decimal is not None or not ambiguous:
         return decimal or '.'

@@ -52,7 +52,7 @@ _CHUNK_BYTES = 2**20
 
 @contextmanager
 def opened(path: str, refused: ErrorType) -> Iterator[BinaryIO]:
-    """Open a file for binary reading, re-raising I/O and memory errors as *refused*."""
+    """Open a file in binary mode, converting I/O and memory errors to the given error type."""
     try:
         with Path(path).open('rb') as file:
             yield file
@@ -155,7 +155,7 @@ def check_nesting(path: str, file: BinaryIO, refused: ErrorType) -> None:
 
 
 def read_json(path: str, refused: ErrorType) -> Any:
-    """Parse a JSON file, rejecting duplicate keys with different values."""
+    """Parse a JSON file, raising an error if a key is repeated with a different value."""
     check_size(path, refused, MAX_JSON_BYTES)
     with opened(path, refused) as file:
         check_nesting(path, file, refused)

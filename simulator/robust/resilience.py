@@ -62,7 +62,10 @@ class Resilience(NamedTuple):
 
     @property
     def largest_angle(self) -> float:
-        """The bound on the angle to the true gradient in radians, or NaN if none holds."""
+        """The guaranteed maximum angle between the expected aggregate and the true gradient.
+
+        The angle is in radians. It is NaN if the resilience condition does not hold.
+        """
         return float(np.arcsin(self.bound / self.norm)) if self.holds else float('nan')
 
 
@@ -96,7 +99,7 @@ class Moments:
         self._draws = 0
 
     def add(self, aggregate: Vector, honest: Vectors) -> None:
-        """Add one sample, consisting of an aggregate and the honest vectors of that step."""
+        """Update the running sums with one aggregate and the corresponding honest vectors."""
         with np.errstate(all='ignore'):
             error = aggregate - self._truth
             self._away += error
@@ -139,7 +142,7 @@ def resilience(
     rng: np.random.Generator,
     constant: float | None = None,
 ) -> Resilience:
-    """Estimate the distance and the angle between a rule's expected result and the full gradient.
+    """Estimate how far a rule's expected output deviates from the full gradient under attack.
 
     Parameters
     ----------

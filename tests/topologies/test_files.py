@@ -129,7 +129,7 @@ def test_places_of_the_file_are_kept(written):
             '{"nodes": [{"id": 1}, {"id": 1}], "links": []}',
             r'nodes\[1\]: Duplicate node id 1',
         ),
-        ('n.json', '{"nodes": [{"id": 1}], "links": [{"source": 1}]}', r'links\[0\]: Expected'),
+        ('n.json', '{"nodes": [{"id": 1}], "links": [{"source": 1}]}', r'links\[0\]: .* `target`'),
         (
             'n.json',
             '{"nodes": [{"id": 1}], "links": [{"source": 1, "target": 2}]}',
@@ -164,7 +164,7 @@ def test_bad_files_are_told_what_is_wrong_and_where(written, name, text, said):
     ('options', 'said'),
     [
         ({'workers': 4}, 'has 3 hosts, too few for 4 workers and 0 servers'),
-        ({'servers': 3}, 'has 3 hosts, too few for 1 workers and 3 servers'),
+        ({'servers': 3}, 'has 3 hosts, too few for 1 worker and 3 servers'),
         ({'switches': ['s', 't']}, "Unknown node 't'"),
     ],
 )

@@ -146,7 +146,7 @@ def test_a_shared_link_is_one_for_both_directions_a_split_one_is_two(read):
         ('"40MBps"', '"40MBit"', "p.xml:8: '40MBit' is not a valid bandwidth"),
         ('src="a" dst="b"', 'src="a" dst="x"', "p.xml:10: Unknown host, router or zone 'x'"),
         ('"b"><link_ctn id="one"/>', '"b"><link_ctn id="on"/>', "p.xml:10: Unknown link 'on'"),
-        ('<link_ctn id="one"/></route>', '</route>', 'p.xml:10: The route crosses no link'),
+        ('<link_ctn id="one"/></route>', '</route>', 'p.xml:10: The route contains no links'),
         (
             '<route src="a" dst="c"><link_ctn id="two"/></route>',
             '',

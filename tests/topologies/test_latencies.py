@@ -61,9 +61,9 @@ def test_the_first_hosts_take_part(matrix):
 @pytest.mark.parametrize(
     ('text', 'options', 'said'),
     [
-        (CITIES.replace('162.3', 'x'), {}, r"m.csv:3: column 'tokyo': 'x' is not a latency in ms"),
-        (CITIES.replace('162.3', '-1'), {}, "'-1' is not a latency"),
-        (CITIES.replace('162.3', ''), {}, "'' is not a latency"),
+        (CITIES.replace('162.3', 'x'), {}, "m.csv:3: column 'tokyo': .* latency in ms, found 'x'"),
+        (CITIES.replace('162.3', '-1'), {}, "non-negative latency in ms, found '-1'"),
+        (CITIES.replace('162.3', ''), {}, "Expected a latency, found ''"),
         (CITIES, {'unit': None}, r"m.csv:2: column 'virginia': 88.9 has no unit.* `unit`"),
         (CITIES.replace('\ntokyo', '\nkyoto'), {}, 'must have the same names'),
         (CITIES, {'workers': 4}, 'has 3 hosts, but 4 are required'),

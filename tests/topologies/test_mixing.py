@@ -78,5 +78,5 @@ def test_one_host_agrees_with_itself():
 
 
 def test_matrices_too_large_are_refused():
-    with pytest.raises(TopologyError, match='hosts are supported, found 5000'):
+    with pytest.raises(TopologyError, match='at most 4096 hosts, found 5000'):
         metropolis(nx.path_graph(5000))

@@ -34,12 +34,14 @@ def test_a_random_regular_graph_is_regular_and_connected(seed, hosts, degree):
 @pytest.mark.parametrize(('hosts', 'degree'), [(4, 4), (5, 3), (1, 1)])
 @pytest.mark.parametrize('kind', [random_regular, expander])
 def test_no_regular_graph_where_there_is_none(kind, hosts, degree):
-    with pytest.raises(TopologyError, match=r'`degree` .* must be less than'):
+    with pytest.raises(
+        TopologyError, match=f'must be less than .* degree={degree} and {hosts} hosts'
+    ):
         kind(rng(), workers=hosts, degree=degree)
 
 
 def test_what_is_hardly_ever_connected_is_given_up():
-    with pytest.raises(TopologyError, match='with 100 hosts was found in 100 random'):
+    with pytest.raises(TopologyError, match='connected graph of 100 hosts in 100 attempts'):
         random_regular(rng(), workers=100, degree=1)
 
 
@@ -98,7 +100,7 @@ def test_every_pair_is_equally_likely():
 def test_too_few_links_to_connect_are_given_up_with_the_threshold():
     with pytest.raises(TopologyError, match=r'to well above ln\(n\)/n = 0\.0461\.'):
         erdos_renyi(rng(), workers=100, probability=0.001)
-    with pytest.raises(TopologyError, match='in 100 random samples'):
+    with pytest.raises(TopologyError, match=r'in 100 attempts\. Increase `probability` from 0 '):
         erdos_renyi(rng(), workers=10, probability=0.0)
 
 

@@ -49,8 +49,8 @@ def test_a_label_gives_the_speed_unless_there_is_a_number(read):
     graph, warnings = read(JUNCTION)
     assert (graph.edges[0, 2], graph.edges[2, 3]) == ({'bandwidth': 45e6 / 8}, {'bandwidth': 1000})
     assert "bandwidth of 1 link was read from labels ('45 Mbps DS-3')" in warnings
-    assert 'bandwidth is missing for 1 of 3 links. `cluster.link.bandwidth`' in warnings
-    assert 'Dropped 1 edge from a node to itself' in warnings
+    assert '`bandwidth` is missing for 1 of 3 links. `cluster.link.bandwidth`' in warnings
+    assert 'Dropped 1 self-loop' in warnings
 
 
 def test_junctions_and_external_networks_are_not_workers(read):

@@ -56,7 +56,7 @@ class _Structured(Zone):
             )
 
     def size(self) -> int:
-        """Check the parameters and return the number of hosts that they describe."""
+        """Validate `topo_parameters`, and return the number of hosts in the cluster."""
         raise NotImplementedError
 
     def hops(self, source: int, target: int) -> Iterator[int]:
@@ -72,13 +72,13 @@ class _Structured(Zone):
             hops = tuple(self.hops(self._ranks[source], self._ranks[target]))
             return [Segment(source, hops, target)]
         warn(
-            f"cluster {self.name}: As in SimGrid, traffic between the hosts and the cluster's "
-            'router crosses no link.'
+            f"cluster {self.name}: Traffic between the hosts and the cluster's router does "
+            "not use any link, which matches SimGrid's behavior."
         )
         return [Segment(source, (), target)]
 
     def cross(self, key: tuple[Hashable, ...], *, down: bool, cables: int = 1) -> int:
-        """Return the hop over the link identified by *key*, creating the link on first use."""
+        """Return the route hop that traverses a link, creating the link on first use."""
         if key not in self._numbers:
             self._numbers[key] = self._platform.add_link(
                 self.element, f'{self.name} {key}', cables * self._bandwidth, self._latency,
@@ -87,7 +87,10 @@ class _Structured(Zone):
         return self._platform.hop(self._numbers[key], down=down)
 
     def limiter(self, *node: Hashable) -> Iterator[int]:
-        """Yield the hop over a node's limiter link, which caps its total traffic, if it has one."""
+        """Yield the route hop through a node's limiter link, if the cluster has limiters.
+
+        A limiter link caps the total traffic through the node.
+        """
         if self._limit:
             key = ('limiter', *node)
             if key not in self._numbers:
@@ -103,7 +106,10 @@ class _Torus(_Structured):
 
     def size(self) -> int:
         if len(self.parameters) != 1:
-            raise self.element.error('A torus requires `topo_parameters` such as "3,2,2".')
+            raise self.element.error(
+                'A torus requires `topo_parameters` such as "3,2,2", found '
+                f'{self.element["topo_parameters"]!r:.40}.'
+            )
         return prod(self.parameters[0])
 
     def hops(self, source: int, target: int) -> Iterator[int]:
@@ -133,7 +139,8 @@ class _FatTree(_Structured):
         levels, *lists = self.parameters
         if len(lists) != 3 or any([len(values)] != levels for values in lists):
             raise self.element.error(
-                'A fat tree requires `topo_parameters` such as "2;4,4;1,2;1,2".'
+                'A fat tree requires `topo_parameters` such as "2;4,4;1,2;1,2", found '
+                f'{self.element["topo_parameters"]!r:.40}.'
             )
         return prod(lists[0])
 
@@ -165,7 +172,8 @@ class _Dragonfly(_Structured):
     def size(self) -> int:
         if [len(values) for values in self.parameters] != [2, 2, 2, 1]:
             raise self.element.error(
-                'A dragonfly requires `topo_parameters` such as "3,4;4,3;5,1;2".'
+                'A dragonfly requires `topo_parameters` such as "3,4;4,3;5,1;2", found '
+                f'{self.element["topo_parameters"]!r:.40}.'
             )
         groups, chassis, blades, nodes = (values[0] for values in self.parameters)
         if groups > chassis * blades:
@@ -194,7 +202,7 @@ class _Dragonfly(_Structured):
         yield from self.limiter(target)
 
     def _within_group(self, router: list[int], goal: list[int]) -> Iterator[int]:
-        """Yield the hops from *router* to *goal* within a group, updating *router* in place."""
+        """Yield the hops between two routers in the same dragonfly group, advancing *router*."""
         for axis in (2, 1):
             if router[axis] != goal[axis]:
                 yield from self.limiter(*router)
@@ -286,7 +294,10 @@ def _host_names(platform: Platform, element: Element) -> dict[str, int]:
         if not span:
             raise element.error(f'`radical` must list ranges such as 0-3,7, found {part!r:.40}.')
         if len(platform.hosts) + len(numbers) + len(span) > MAX_NODES:
-            raise element.error(f'The platform exceeds the limit of {MAX_NODES:,} hosts.')
+            raise element.error(
+                f'The platform exceeds the limit of {MAX_NODES:,} hosts. Reduce the ranges in '
+                '`radical`.'
+            )
         numbers += span
     return {f'{element.get("prefix")}{n}{element.get("suffix")}': n for n in numbers}
 

@@ -74,7 +74,10 @@ class Element:
             value = float(Decimal(match[1]) * _UNITS[kind].get(match[2], 1))
             if value < inf and (value > 0 or kind == 'latency'):
                 return value
-        raise self.error(f'{text!r} is not a valid {kind}. Use a value such as {_EXAMPLES[kind]}.')
+        raise self.error(
+            f'{text!r} is not a valid {kind}. Use a number with a SimGrid unit, such as '
+            f'{_EXAMPLES[kind]}.'
+        )
 
     def speed(self) -> float:
         """Return a host's speed in its initial power state."""

@@ -78,7 +78,7 @@ def _routed_hosts(path: str, platform: Platform, used: int | None) -> list[str]:
 
 
 def _all_routes(path: str, platform: Platform, hosts: list[str]) -> list[Hops]:
-    """Compute the route between every ordered pair of hosts.
+    """Compute the routes between all ordered pairs of hosts.
 
     The total size is first estimated from a sample, and rejected if it exceeds `MAX_HOPS`.
     """
@@ -106,7 +106,8 @@ def _route(path: str, platform: Platform, source: str, target: str) -> Hops:
         ) from None
     if not hops:
         raise TopologyError(
-            f'{path}: The route from {source} to {target} crosses no link. Add a link between them.'
+            f'{path}: The route from {source} to {target} contains no links. Add a link '
+            'between them.'
         )
     return _without_repeats(hops)
 
@@ -122,7 +123,7 @@ def _without_repeats(hops: Hops) -> Hops:
 
 
 def _with_private_fatpipes(path: str, platform: Platform, routes: list[Hops]) -> list[Hops]:
-    """Model FATPIPE links, which give each flow their full bandwidth.
+    """Duplicate FATPIPE links, so that each flow gets the link's full bandwidth.
 
     A route that a fat pipe can limit gets its own copy of it. All other routes share one copy that
     is wide enough for all of them.
@@ -143,8 +144,9 @@ def _with_private_fatpipes(path: str, platform: Platform, routes: list[Hops]) ->
         if key not in copies:
             if 2 * len(copies) > MAX_NODES:
                 raise TopologyError(
-                    f'{path}: Too many routes are limited by FATPIPE links. Set `workers` to '
-                    'use fewer hosts.'
+                    f'{path}: Too many routes have a FATPIPE link as their bottleneck, and '
+                    'each of them requires its own copy of the link. Set `workers` to use '
+                    'fewer hosts.'
                 )
             name = f'{link.name} (route {route})' if is_private else link.name
             bandwidth = link.bandwidth * (1 if is_private else len(routes))
@@ -174,7 +176,7 @@ def _node_sequences(hosts: int, lengths: Integers, hops: Integers) -> tuple[Inte
 
 
 def _joints(path: str, names: list[Hashable], peaks: list[float], nodes: Integers) -> list[RawEdge]:
-    """Return the zero-latency edges that connect consecutive links and hosts on the routes.
+    """Create the zero-latency edges that join consecutive links and hosts along the routes.
 
     Their bandwidth is high enough that they are never the bottleneck.
     """
@@ -202,7 +204,7 @@ def _peak(platform: Platform, link: Link) -> float:
 def _profiles(
     name: str, platform: Platform, hosts: list[str], links: list[Link]
 ) -> list[RawProfile]:
-    """Return the supported profiles of the given hosts and links, with their graph nodes set."""
+    """Collect the speed, bandwidth and state profiles of the given hosts and links."""
     owners: list[tuple[str, tuple[str, ...], list[RawProfile]]]
     owners = [(host, (host,), platform.host_profiles.get(host, [])) for host in hosts]
     owners += [
@@ -218,8 +220,9 @@ def _profiles(
                 applied.append(profile._replace(nodes=nodes))
     if applied:
         warn(
-            f'{name}: Applied {plural(len(applied), "profile")} of speed, bandwidth or state '
-            'as faults. Predictions assume the nominal values.'
+            f'{name}: Applied {plural(len(applied), "time-varying profile")} (speed, '
+            'bandwidth or on/off state) as faults in the simulation. Analytical predictions '
+            'use the nominal values.'
         )
     if skipped:
         warn(

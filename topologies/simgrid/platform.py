@@ -1,4 +1,4 @@
-"""Build the zones, hosts, links and profiles that a SimGrid platform file declares."""
+"""Parse a SimGrid platform file into zones, hosts, links and profiles."""
 
 from __future__ import annotations
 
@@ -119,7 +119,8 @@ class _Builder:
                 self._traces[element['id']] = element
             case _:
                 raise element.error(
-                    f'<{element.tag}> is not supported here. Remove it or inline its contents.'
+                    f'<{element.tag}> is not supported inside a <{zone.element.tag}> element. '
+                    'Remove it or inline its contents.'
                 )
 
     def _add_host(self, element: Element, zone: Zone) -> None:
@@ -195,7 +196,7 @@ class _Builder:
             if child.tag == 'link_ctn'
         )
         if not hops and element.tag == 'route':
-            raise element.error('The route crosses no link. Add a <link_ctn> element.')
+            raise element.error('The route contains no links. Add a <link_ctn> element.')
         start = self._gateway(element, source, 'gw_src')
         end = self._gateway(element, target, 'gw_dst')
         if element.tag in _BYPASSES:
@@ -203,7 +204,10 @@ class _Builder:
             return
         for name in (source, target):
             if platform.lineage[name][-2] != zone.name:
-                raise element.error(f'{name!r} is not a direct member of zone {zone.name!r}.')
+                raise element.error(
+                    f'{name!r} is not a direct member of zone {zone.name!r}. Declare the '
+                    'route in the zone that directly contains both of its ends.'
+                )
         if not isinstance(zone, TableZone):
             raise element.error(
                 'Routes can only be declared in a zone with Full, Floyd or Dijkstra routing.'

@@ -104,5 +104,5 @@ def _number(place: str, word: str, quantity: str = '') -> float:
     if quantity == 'state' and value < 0:
         return 0.0  # old profiles write -1 for off
     if not 0 <= value < inf:
-        raise TopologyError(f'{place}: Expected a number of at least 0, found {word!r:.40}.')
+        raise TopologyError(f'{place}: Expected a finite, non-negative number, found {word!r:.40}.')
     return value

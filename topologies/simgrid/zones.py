@@ -144,7 +144,7 @@ class Platform:
     _inner_routes: dict[tuple[str, str], Hops] = field(default_factory=dict)
 
     def add_point(self, element: Element, name: str, zone: Zone | None) -> None:
-        """Register a host, a router or a zone as a member of a zone."""
+        """Add a host, router or nested zone to its parent zone."""
         if name in self.lineage:
             raise element.error(f'Duplicate id {name!r}. Ids must be unique.')
         self.lineage[name] = (*(self.lineage[zone.name] if zone else ()), name)
@@ -165,7 +165,7 @@ class Platform:
         return len(self.links) - 1
 
     def hop(self, link: int, *, down: bool = False) -> int:
-        """Return the integer that encodes crossing *link* in the given direction."""
+        """Encode a link and a direction as a single integer, called a hop."""
         return 2 * link + (down and self.links[link].policy == 'SPLITDUPLEX')
 
     def reverse(self, hops: Hops) -> Hops:

@@ -1,4 +1,4 @@
-"""Bulyan: select vectors with an inner rule, then average the values near their median."""
+"""The Bulyan aggregation rule and its inner selection rules."""
 
 from __future__ import annotations
 
@@ -25,12 +25,11 @@ __all__ = ['bulyan']
 
 Inner = Literal['krum', 'median', 'geometric_median', 'brute']
 Nearest = Callable[[Indices], int]
-"""Function that returns the position of the remaining row closest to the aggregate of those rows.
-"""
+"""Function that finds which of the remaining rows is closest to their aggregate."""
 
 
 def _picks(vectors: Vectors, *, f: int, over: Inner = 'krum') -> Indices:
-    """Select n - 2f vectors by repeatedly taking the one closest to the inner rule's aggregate."""
+    """Select n - 2f vectors by applying the inner rule repeatedly to the remaining vectors."""
     nearest_of = _NEAREST[over](vectors, f)
     remaining = np.arange(len(vectors))
     picked = []
@@ -99,14 +98,15 @@ def _flops(n: int, d: int, *, f: int, over: Inner = 'krum') -> float:
 def bulyan(
     vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)], over: Inner = 'krum'
 ) -> Vector:
-    """Bulyan: select n - 2f vectors, then average the values near their coordinate-wise median.
+    """Bulyan: select n - 2f vectors, then average each coordinate around its median.
 
     The vectors are selected one at a time: each is the closest to the inner rule's aggregate of
     those that remain. Krum always scores with at least one neighbor. Ties go to the vector that is
-    nearer to all others, and then to the first. Each coordinate of the result is the mean of the n
-    - 4f selected values closest to their median. An attack therefore cannot hide one large
-    coordinate in a high-dimensional vector: Krum's leeway of about sqrt(d) shrinks to about
-    1/sqrt(d).
+    nearer to all others, and then to the first.
+
+    In each coordinate, the result is the mean of the n - 4f selected values closest to their
+    median. An attack therefore cannot hide one large coordinate in a high-dimensional vector:
+    Krum's leeway of about sqrt(d) shrinks to about 1/sqrt(d).
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""Centered clipping: bounded steps from the previous aggregate toward each vector."""
+"""The centered clipping aggregation rule."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ['centered_clipping']
 
 
 def _flops(n: int, d: int, *, iterations: int = 1, **_: Any) -> float:
-    """Return the FLOP count of the distances and a weighted sum in each iteration."""
+    """Return the FLOP count of centered clipping, summed over all iterations."""
     return float(5 * n * d * iterations)
 
 

@@ -1,4 +1,4 @@
-"""Comparative gradient elimination (CGE): drop the updates of largest norm."""
+"""Comparative gradient elimination (CGE), which drops the updates with the largest norms."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _smallest_norms(vectors: Vectors, *, f: int) -> Indices:
     on_updates=True,
 )
 def cge(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
-    """Average the n - f updates of smallest norm (comparative gradient elimination, CGE).
+    """Average the n - f updates with the smallest norms (comparative gradient elimination, CGE).
 
     Parameters
     ----------

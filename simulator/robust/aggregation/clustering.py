@@ -101,7 +101,7 @@ def _majority_cluster(distances: Matrix) -> Indices:
     on_updates=True,
 )
 def clipped_clustering(vectors: Vectors, context: Context) -> Outcome:
-    """Clipped clustering: clip the updates, split them into two clusters and average the larger.
+    """Clipped clustering: clip the updates, then average the larger of two clusters.
 
     Updates are clipped to the median of all norms seen so far in the run. The clusters come from
     average linkage on cosine distances. Of two equally large clusters, the one with the smaller

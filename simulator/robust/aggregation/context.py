@@ -1,4 +1,4 @@
-"""The inputs of an aggregation rule other than the vectors."""
+"""Additional inputs for aggregation rules, such as sender ids and persistent state."""
 
 from __future__ import annotations
 
@@ -69,7 +69,10 @@ class Context:
     server_update: Vector | None = None
 
     def draws(self, who: str) -> np.random.Generator:
-        """Return the random generator, raising an error for the rule *who* if there is none."""
+        """Return the random generator, or raise an error if there is none.
+
+        *who* is the rule name for the error message.
+        """
         if self.rng is None:
             raise ScenarioError(
                 f'{who} requires a random number generator. Pass `Context(rng=...)`.'
@@ -81,8 +84,8 @@ class Context:
         value = getattr(self, field)
         if value is None:
             raise ScenarioError(
-                f'{rule} requires `{field}`, which is not available here. Use the rule on a '
-                'server, as in parameter_server or fedavg. From Python, pass '
+                f'{rule} requires `{field}`, which its caller does not provide. Use the rule '
+                'on a server, as in parameter_server or fedavg. From Python, pass '
                 f'`Context({field}=...)`.'
             )
         return value

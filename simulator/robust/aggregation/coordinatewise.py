@@ -47,7 +47,7 @@ def median(vectors: Vectors) -> Vector:
     .. [1] Yin et al., "Byzantine-Robust Distributed Learning: Towards Optimal Statistical
        Rates", ICML 2018.
     .. [2] Yang & Bajwa, "ByRDiE: Byzantine-Resilient Distributed Coordinate Descent for
-       Decentralized Learning", IEEE TSIPN 5(4), 2019 (of neighbours' models).
+       Decentralized Learning", IEEE TSIPN 5(4), 2019 (applied to neighbors' models).
 
     Examples
     --------
@@ -76,7 +76,7 @@ def trimmed_mean(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
     .. [1] Yin et al., "Byzantine-Robust Distributed Learning: Towards Optimal Statistical
        Rates", ICML 2018.
     .. [2] Fang, Yang & Bajwa, "BRIDGE: Byzantine-Resilient Decentralized Gradient Descent", IEEE
-       TSIPN 8, 2022 (BRIDGE-T, of neighbours' models).
+       TSIPN 8, 2022 (BRIDGE-T, applied to neighbors' models).
 
     Examples
     --------

@@ -57,7 +57,7 @@ def least_diameter(distances: Matrix, keep: int) -> list[int]:
 
 
 def _distant_pairs(distances: Matrix, radius: float) -> Graph:
-    """Return the graph of the pairs that are farther apart than *radius*."""
+    """Build a graph that connects two vectors if their distance exceeds *radius*."""
     return [sum(1 << int(j) for j in np.flatnonzero(row > radius)) for row in distances]
 
 
@@ -85,7 +85,10 @@ def _busiest(graph: Graph, alive: int) -> tuple[int, int]:
 
 
 def _coverable(graph: Graph, alive: int, budget: int) -> bool:
-    """Return whether the subgraph on *alive* has a vertex cover of size at most *budget*."""
+    """Return whether a vertex cover with at most *budget* vertices exists.
+
+    Only the vertices in the bit mask *alive* are considered.
+    """
     vertex, degree = _busiest(graph, alive)
     if degree == 0:
         return True
@@ -100,12 +103,14 @@ def _coverable(graph: Graph, alive: int, budget: int) -> bool:
 
 
 class _SubsetSearch:
-    """Branch-and-bound search for the independent set with the lowest total distance.
+    """Branch-and-bound search that breaks ties between subsets of equal diameter.
+
+    It finds the subset with the lowest sum of pairwise distances.
 
     Attributes
     ----------
     kept : int
-        The mask of the cheapest subset.
+        The bit mask of the best subset.
     """
 
     def __init__(self, distances: Matrix, radius: float, budget: int):
@@ -122,9 +127,10 @@ class _SubsetSearch:
         self._search((1 << n) - 1, 0, budget, row_sums, sum(row_sums) // 2)
 
     def _search(self, alive: int, fixed: int, budget: int, sums: list[int], cost: int) -> None:
-        """Search for the lowest-cost subset that removes *budget* more vertices, keeping *fixed*.
+        """Recursively search for the best way to remove *budget* more vertices.
 
-        *sums* holds each vertex's total cost to the remaining vertices.
+        The vertices in the bit mask *fixed* must stay. *sums* holds each vertex's total cost to the
+        remaining vertices.
         """
         # The cost between two removed vertices is split between them; bound it by the nearest ones.
         others = max(budget - 1, 0)

@@ -112,7 +112,10 @@ def _row_medians(distances: Matrix) -> Vector:
 
 
 def _median_norm(vectors: Vectors) -> int:
-    """Return the index of a vector of median norm, estimated from evenly spaced coordinates."""
+    """Return the index of the vector whose norm is approximately the median.
+
+    The norms are estimated from evenly spaced coordinates.
+    """
     sampled = np.ascontiguousarray(vectors[:, :: max(1, vectors.shape[1] // SAMPLE)])
     norms = squared_norms(sampled)
     return int(np.argsort(norms, kind='stable')[len(norms) // 2])

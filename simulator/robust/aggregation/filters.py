@@ -87,7 +87,7 @@ def _kept(
     sample: int = 10_000,
     filtered: float = 1.0,
 ) -> Indices:
-    """Return the indices of the vectors that pass every DnC filtering iteration."""
+    """Run the DnC outlier filter, and return the indices of the remaining vectors."""
     n, d = vectors.shape
     rng = context.draws('dnc')
     kept = np.ones(n, dtype=bool)

@@ -23,7 +23,7 @@ __all__ = ['foolsgold']
     on_updates=True,
 )
 def foolsgold(vectors: Vectors, context: Context) -> Outcome:
-    """FoolsGold: reduce the weight of Sybils, whose summed updates point in the same direction.
+    """FoolsGold: downweight likely Sybils, detected by the similarity of their update histories.
 
     Let c_ij be the cosine similarity of the summed histories of this round's senders i and j, with
     c_ii = 0, and v_i = max_j c_ij. Where v_j > v_i, c_ij is multiplied by v_i / v_j (pardoning).

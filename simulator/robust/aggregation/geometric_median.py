@@ -171,7 +171,7 @@ def _change(offsets: Matrix, mass: Vector, step: Vector) -> float:
 
 
 def _local_terms(points: Matrix, mass: Vector, point: Vector) -> tuple[Matrix, Vector, float]:
-    """Return the terms of the objective's gradient and Hessian at *point*.
+    """Compute the per-point terms of the gradient and Hessian of the sum of distances.
 
     These are the unit vectors to *points*, the weights divided by the distances, and the total
     weight of the points that coincide with *point*.

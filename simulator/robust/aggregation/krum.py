@@ -1,4 +1,4 @@
-"""Krum and Multi-Krum: select the vectors with the closest neighbors."""
+"""The Krum and Multi-Krum aggregation rules."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ def lasa(
     norm_radius: Annotated[float, Gt(0)] = 1.0,
     sign_radius: Annotated[float, Gt(0)] = 1.0,
 ) -> Outcome:
-    """LASA: sparsify each update, then filter outliers and average separately in each layer.
+    """LASA: sparsify the updates, then drop outliers and average layer by layer.
 
     For each parameter tensor, the rule computes every sender's L2 norm and sign balance (the
     fraction of nonzero entries that are positive). It averages the senders for which both median
@@ -81,9 +81,10 @@ def lasa(
 
 
 def _sparsified(vectors: Vectors, dropped: int) -> Vectors:
-    """Set the *dropped* entries of smallest magnitude in each row to zero.
+    """Sparsify each row by zeroing its smallest-magnitude entries.
 
-    Entries that tie with the smallest kept entry are kept.
+    *dropped* is the number of entries to zero per row. Entries that tie with the smallest kept
+    entry are kept.
     """
     sparse = np.empty(vectors.shape, vectors.dtype)
     for vector, row in zip(vectors, sparse, strict=True):

@@ -1,4 +1,4 @@
-"""MoNNA: average the vectors nearest to a trusted one."""
+"""The MoNNA aggregation rule, which averages the nearest neighbors of a trusted vector."""
 
 from __future__ import annotations
 

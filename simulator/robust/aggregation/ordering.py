@@ -1,4 +1,4 @@
-"""Coordinate-wise order statistics, computed by a sorting network over whole rows.
+"""Coordinate-wise order statistics, computed with a vectorized sorting network.
 
 The network compares rows in a fixed order. Each comparison is one vectorized `minimum` and one
 `maximum` of two rows, in blocks that stay in the cache. Comparisons that cannot affect the
@@ -63,9 +63,10 @@ def by_rank(
 
 @lru_cache(maxsize=64)
 def comparisons(n: int, groups: tuple[int, ...]) -> tuple[Comparison, ...]:
-    """Return a partial sorting network that separates n values into rank *groups*.
+    """Return the comparators of a sorting network that sorts n values only partially.
 
-    This is Batcher's odd-even merge sort without the comparisons that only permute one group.
+    *groups* assigns a group to each rank, and the order within a group is arbitrary. The network is
+    Batcher's odd-even merge sort without the comparisons that only permute one group.
 
     References
     ----------

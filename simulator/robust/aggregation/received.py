@@ -72,8 +72,8 @@ def stacked(received: Vectors | Sequence[object]) -> Vectors:
         vectors = _gathered([_as_vector(item) for item in received])
     if not vectors.size:
         raise ScenarioError(
-            f'aggregation: Expected at least one vector, found none among the {len(vectors)} '
-            'received items.'
+            f'aggregation: Expected at least one vector, but none of the {len(vectors)} '
+            'inputs is a valid vector.'
         )
     return vectors
 
@@ -82,8 +82,8 @@ def _gathered(rows: list[Vector | None]) -> Vectors:
     formats = Counter((len(row), row.dtype) for row in rows if row is not None)
     if not formats:
         raise ScenarioError(
-            f'aggregation: Expected at least one vector, found none among the {len(rows)} '
-            'received items.'
+            f'aggregation: Expected at least one vector, but none of the {len(rows)} inputs '
+            'is a valid vector.'
         )
     length, dtype = formats.most_common(1)[0][0]
     vectors = np.zeros((len(rows), length), dtype)

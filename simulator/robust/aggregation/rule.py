@@ -1,4 +1,4 @@
-"""The `rule` decorator, which attaches a tolerance, guarantees and a cost to a function."""
+"""The `Rule` class, and the `rule` decorator that defines aggregation rules."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Needs(NamedTuple):
     least: int
 
     def tolerance(self, n: int) -> int:
-        """Return the largest f that n vectors can tolerate, or -1 if n is too small for any f."""
+        """Return the largest f that satisfies the condition for n vectors, or -1 if none does."""
         return max((n - self.least) // self.per_f, -1)
 
     def __str__(self) -> str:
@@ -123,7 +123,10 @@ class Rule:
     def selects(
         self, vectors: Vectors | Sequence[object], context: Context = ALONE, **options: Any
     ) -> Indices | None:
-        """Return the indices of the accepted vectors, or None if the rule does not select any."""
+        """Apply the rule, and return the indices of the vectors that it accepts.
+
+        The result is None for rules that do not work by selection, such as the median.
+        """
         return self.outcome(vectors, context, **options).selected
 
     def tolerance(self, n: int, **_: Any) -> int:

@@ -94,7 +94,7 @@ def _threshold_fits(n: int, *, threshold: int = 4) -> Iterator[str]:
     on_updates=True,
 )
 def robust_lr(vectors: Vectors, *, threshold: Annotated[int, Ge(1)] = 4) -> Vector:
-    """Robust learning rate: negate the mean in the coordinates where the signs disagree.
+    """Robust learning rate: flip the sign of the mean update where too few workers agree on it.
 
     This is a backdoor defense. It declares no tolerance, because it does not bound the norm of an
     update; wrap it in `clipping` for that.

@@ -1,4 +1,4 @@
-"""Apply and inspect the aggregation rule that a scenario selects."""
+"""Functions that apply a configured aggregation rule and query its properties."""
 
 from __future__ import annotations
 
@@ -86,9 +86,10 @@ def _input(choice: RuleChoice, name: str, context: Context) -> Any:
 def selected(
     choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context = ALONE
 ) -> Indices | None:
-    """Return the indices of the accepted vectors, or None if the rule does not select any.
+    """Apply an aggregation rule, and return the indices of the vectors that it accepts.
 
-    This runs the rule, so it advances the context's random generator and state.
+    The result is None for rules that do not work by selection, such as the median. The call
+    advances the context's random generator and state.
     """
     return outcome(choice, vectors, context).selected
 
@@ -139,14 +140,17 @@ def problems(choice: RuleChoice, n: int) -> Iterator[str]:
 
 
 def promises(choice: RuleChoice) -> Promises:
-    """Return the guarantees that hold for both the rule and any inner rule."""
+    """Return the guarantees of a rule, restricted to those that its inner rules also provide."""
     own = choice.properties.promises
     inner: Any = choice.options.get('rule')
     return own & promises(inner) if isinstance(inner, Choice) else own
 
 
 def told(choice: RuleChoice) -> int | None:
-    """Return the `f` option of a rule or of a rule it wraps, or None if there is none."""
+    """Return the number of Byzantine vectors, `f`, that a rule is configured to tolerate.
+
+    The value comes from the outermost rule that has this option, and is None if no rule has it.
+    """
     f: int | None = option_of(choice, 'f')
     return f
 

@@ -37,7 +37,7 @@ class Wrapper(Rule):
         self._keeps_senders = keeps_senders
 
     def tolerance(self, n: int, **options: Any) -> int:
-        """Return how many of n vectors may be Byzantine for both the wrapper and its inner rule."""
+        """Return how many Byzantine vectors both the wrapper and its inner rule tolerate."""
         rule: Choice = options.pop('rule')
         own = self.needs.tolerance(n) if self.needs else n
         inner = tolerance(rule, self._passes(n, **options))
@@ -70,7 +70,7 @@ def wrapper(
     passes: Callable[..., int] = lambda n, **_: n,
     keeps_senders: bool = True,
 ) -> Callable[[Callable[..., Vector | Outcome]], Wrapper]:
-    """Return a decorator that turns a function with a `rule` option into a `Wrapper`.
+    """Return a decorator that defines a `Wrapper`, which preprocesses vectors for an inner rule.
 
     Parameters
     ----------

@@ -192,9 +192,9 @@ def adaptive_clipping(
     f: Annotated[int, Ge(0)],
     rule: Annotated[Choice, RULES],
 ) -> Outcome:
-    """Clip the largest vectors to the norm of the next largest, then aggregate (ARC).
+    """Adaptive robust clipping (ARC): clip the vectors with the largest norms, then aggregate.
 
-    Adaptive robust clipping clips the floor(2 (f/n) (n - f)) vectors of largest norm.
+    The floor(2 (f/n) (n - f)) largest vectors are clipped to the largest norm among the others.
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""The inputs of attacks, and the `attack` decorator."""
+"""The `attack` decorator, and the data that attacks receive as input."""
 
 from __future__ import annotations
 
@@ -107,7 +107,10 @@ class View:
 
     @property
     def origin(self) -> Vector | float:
-        """The value of a zero update: the global model if nodes send models, and 0 otherwise."""
+        """The vector that a node would send to leave the model unchanged.
+
+        This is the global model if nodes send models, and 0 if they send updates.
+        """
         return self.global_model() if self.sends_models else 0.0
 
     def restricted(self) -> View:
@@ -119,7 +122,7 @@ class View:
         return replace(self, honest=self.own, weights=None, senders=None, memory={})
 
     def with_own(self, own: Vectors) -> View:
-        """Return a copy of the view with other Byzantine vectors, for chaining attacks."""
+        """Return a copy of the view with the Byzantine vectors replaced, for chaining attacks."""
         return replace(self, own=own)
 
     def draws(self) -> np.random.Generator:
@@ -134,18 +137,18 @@ class View:
         """Return the global model, or raise an error if it is not available."""
         if self.model is None:
             raise ScenarioError(
-                'This attack requires the global model, which is not available here. Use a '
-                'server, gossip, or an all-reduce with a robust rule. A custom attack must '
-                'declare `AttackProperties(needs_model=True)`.'
+                'This attack requires the global model, which the algorithm does not provide '
+                'to it. Use a server, gossip, or an all-reduce with a robust rule. A custom '
+                'attack must declare `AttackProperties(needs_model=True)`.'
             )
         return self.model
 
     def outcome(self, sent: Vector) -> Vector:
-        """Return the receiver's aggregate if all Byzantine nodes send *sent*."""
+        """Return the aggregate that results if every Byzantine node sends the given vector."""
         if self.rule is None:
             raise ScenarioError(
-                'This attack queries the aggregation rule, but no rule is in use. Specify a '
-                'rule or use another attack.'
+                "This attack optimizes against the receiver's aggregation rule, but no rule "
+                'is in use. Set `aggregation` or use another attack.'
             )
         return np.asarray(self.rule(self.received(sent)))
 

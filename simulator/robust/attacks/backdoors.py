@@ -74,7 +74,7 @@ def neurotoxin(
     features: Annotated[int, Ge(1)] = 4,
     value: float = 1.0,
 ) -> Vectors:
-    """Neurotoxin: put the backdoor only in coordinates that honest updates rarely move.
+    """Neurotoxin: hide a backdoor in the coordinates where honest updates are small.
 
     The attacker trains on backdoored data, and zeros its update in the coordinates where the
     round's honest mean update is largest. The paper masks the gradient of every local step; this

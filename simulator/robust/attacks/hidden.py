@@ -1,4 +1,4 @@
-"""Attacks that stay within the spread of the honest vectors."""
+"""Attacks that evade detection by staying close to the honest vectors."""
 
 from __future__ import annotations
 
@@ -146,9 +146,10 @@ def ipm(view: View, *, epsilon: Annotated[float, Ge(0)] = 0.1) -> Vector:
 
 @attack(tries_rule=True)
 def ipm_optimized(view: View, *, evaluations: Annotated[int, Ge(1)] = 16) -> Vector:
-    """Optimized IPM: search for the epsilon that pushes the aggregate most against the mean.
+    """Optimized IPM: choose the epsilon that does the most damage to the receiver's aggregate.
 
-    The objective is the displacement of the receiver's aggregate opposite to the honest mean.
+    A line search maximizes the displacement of the aggregate in the direction opposite to the
+    honest mean.
 
     Parameters
     ----------
@@ -176,7 +177,7 @@ def ipm_optimized(view: View, *, evaluations: Annotated[int, Ge(1)] = 16) -> Vec
 
 @attack()
 def min_max(view: View, *, direction: Direction = 'deviation') -> Vector:
-    """Min-Max: perturb the honest mean, bounded by the largest honest pairwise distance.
+    """Min-Max: perturb the honest mean as much as the diameter of the honest vectors allows.
 
     The attack's largest distance to an honest vector equals the largest distance between two honest
     vectors. The shift is computed in closed form.
@@ -215,7 +216,7 @@ def min_max(view: View, *, direction: Direction = 'deviation') -> Vector:
 
 @attack()
 def min_sum(view: View, *, direction: Direction = 'deviation') -> Vector:
-    """Min-Sum: perturb the honest mean, bounded by the largest honest sum of squared distances.
+    """Min-Sum: perturb the honest mean, subject to a bound on the sum of squared distances.
 
     The attack's sum of squared distances to the honest vectors equals the largest such sum of an
     honest vector. The shift is computed in closed form.

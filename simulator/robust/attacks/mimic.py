@@ -99,7 +99,10 @@ class _WarmUp:
             self._sums[sender] = self._sums.get(sender, 0.0) + vector
 
     def extreme(self, senders: Sequence[int]) -> int:
-        """Return the sender whose summed vectors project most onto the principal direction."""
+        """Return the honest sender that is most extreme along the first principal component.
+
+        Each sender is represented by the sum of its vectors.
+        """
         direction = self._direction
         known = [sender for sender in senders if sender in self._sums]
         if direction is None or not known:  # under sampling, all senders may be new

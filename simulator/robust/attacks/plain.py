@@ -233,7 +233,7 @@ def scaled(view: View, *, factor: float = -1.0, offset: float = 0.0) -> Vector:
 
 
 def that_makes_the_mean(view: View, wanted: Vector) -> Vector:
-    """Return the vector that each Byzantine node must send to make the overall mean *wanted*.
+    """Return the vector that the Byzantine nodes must send to force the mean to a target value.
 
     It is n times *wanted* minus the sum of the n - f honest vectors, divided by f. If the receiver
     weights its senders, the weights replace these counts.

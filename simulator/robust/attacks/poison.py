@@ -54,9 +54,9 @@ def trigger_fits(
 def flipped(
     samples: Shard, *, source: int | None = None, target: int | None = None
 ) -> Shard | None:
-    """Return the evaluation samples for a targeted label flip.
+    """Build the test set that measures the success rate of a targeted label-flipping attack.
 
-    These are the samples of the source class, labeled as the target class. The result is None if
+    It contains the samples of the source class, labeled as the target class. The result is None if
     the attack flips all classes.
     """
     if source is None or target is None:
@@ -72,9 +72,9 @@ def flipped(
 def stamped(
     samples: Shard, *, target: int = 0, features: int = 4, value: float = 1.0, **_: Any
 ) -> Shard:
-    """Return the evaluation samples for a backdoor attack.
+    """Build the test set that measures the success rate of a backdoor attack.
 
-    These are the samples of all classes except the target, with the trigger added and labeled as
+    It contains the samples of all classes except the target, with the trigger added and labeled as
     the target class.
     """
     others = samples.targets != target

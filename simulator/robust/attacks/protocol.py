@@ -1,4 +1,4 @@
-"""Attacks on timing and on the protocol: when Byzantine nodes send, how often and to whom.
+"""Protocol-level attacks: rushing, withholding, delaying, flooding and equivocating.
 
 An attack on time is called as ``attack(timing, **options)`` and returns a changed `Timing`, which
 node programs follow once the values are decided. These attacks compose in any order.
@@ -54,7 +54,7 @@ HONEST = Timing()
 
 @attack(knows='own', acts_on='time')
 def rush(timing: Timing) -> Timing:
-    """Reply immediately without computing, to arrive before the honest nodes in a quorum.
+    """Skip the computation and reply immediately, to get into a quorum ahead of honest nodes.
 
     The skipped result is replaced by the mean of the honest vectors known by then, or by zeros.
     Attacks on values then apply to that.
@@ -112,7 +112,7 @@ def withhold(
 
 @attack(knows='own', acts_on='time')
 def delay(timing: Timing, *, by: Annotated[Seconds, Gt(0)] | None = None) -> Timing:
-    """Delay messages, so that others wait or use stale values.
+    """Delay messages, forcing other nodes to wait or to use stale values.
 
     A message's value is decided when it is sent, so the adversary has seen the honest vectors by
     then.
@@ -121,8 +121,8 @@ def delay(timing: Timing, *, by: Annotated[Seconds, Gt(0)] | None = None) -> Tim
     ----------
     timing : Timing
     by : time, optional
-        Length of the delay. By default, until just before the receiver's deadline, which it must
-        then have.
+        Length of the delay. By default, the message is delayed until just before the receiver's
+        deadline, so the receiver must have one.
 
     Returns
     -------

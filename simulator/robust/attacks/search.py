@@ -1,4 +1,4 @@
-"""A line search for the most harmful magnitude of an attack."""
+"""Line search that adaptive attacks use to choose the size of their perturbation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Attacks tailored to a specific aggregation rule or to gossip."""
+"""Attacks that are designed to defeat a specific aggregation rule or gossip averaging."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def fang(
     against: Literal['krum', 'trimmed_mean'] = 'trimmed_mean',
     spread: Annotated[float, Gt(1)] = 2.0,
 ) -> Vectors:
-    """Fang's attack: push each coordinate against the sign of the honest mean.
+    """Fang et al.'s attack: push each coordinate in the direction opposite to the honest mean.
 
     Against Krum, all attackers send -lambda sign(mean), and lambda is halved until Krum selects one
     of them. Against the trimmed mean or the median, each attacker samples every coordinate beyond
@@ -80,7 +80,7 @@ def _against_krum(view: View) -> Vector:
 
 
 def _max_lambda(view: View) -> float:
-    """Return Fang's upper bound on the perturbation size that Krum can still select."""
+    """Return the upper bound from Fang et al. on the size of a perturbation that Krum selects."""
     distances = np.sqrt(squared_distances(view.honest))
     neighbors = max(1, view.n - view.f - 2)
     nearest = np.sort(distances, axis=1)[:, 1 : neighbors + 1].sum(axis=1)
@@ -177,7 +177,8 @@ def dissensus(view: View, *, epsilon: Annotated[float, Gt(0)] = 1.0) -> Vector:
     """
     if view.receiver is None:
         raise ScenarioError(
-            'dissensus requires a receiver that has its own model. Use it with gossip.'
+            "dissensus requires the receiver's local model, which only exists in "
+            'decentralized training. Use it with gossip.'
         )
     weights = np.ones(len(view.honest) + view.f) if view.weights is None else view.weights
     honest = weights[: len(view.honest)]

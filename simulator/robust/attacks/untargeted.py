@@ -53,7 +53,7 @@ def mpaf(
 def agr_tailored(
     view: View, *, direction: Direction = 'deviation', evaluations: Annotated[int, Ge(1)] = 20
 ) -> Vector:
-    """AGR-tailored: shift the honest mean by the amount that moves the rule's result farthest.
+    """AGR-tailored attack: optimize the perturbation of the honest mean against a known rule.
 
     All attackers send mu + gamma p, where mu is the honest mean. A line search against the
     receiver's rule chooses the gamma that maximizes the distance of the aggregate from mu.

@@ -1,4 +1,4 @@
-"""Apply the built-in or plug-in attack that a scenario selects."""
+"""Functions that apply a configured attack to vectors or to training data."""
 
 from __future__ import annotations
 

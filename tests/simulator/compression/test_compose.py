@@ -76,7 +76,7 @@ def test_costs_add_up():
         (
             ['qsgd', 'error_feedback'],
             1,
-            'the norm of the vector. Set `chunk_size` to at most 49, or `levels` to 23',
+            'the norm of the vector. Set `chunk_size` to at most 49, or `levels` to at least 23',
         ),
         (
             ['top_k', {'int8': {'rounding': 'stochastic', 'chunk': 70000}}, 'error_feedback'],
@@ -113,7 +113,7 @@ def test_a_list_can_be_written_and_read_again():
 
 
 def test_low_rank_needs_shapes():
-    with pytest.raises(BosphorusError, match='powersgd: The positional parameter `shapes`'):
+    with pytest.raises(BosphorusError, match=r'powersgd: No value .* parameter `shapes`'):
         composed(read('low_rank'))
 
 

@@ -142,7 +142,7 @@ def test_edge_lists_in_any_dialect_agree(write, text):
     ('text', 'message'),
     [
         ('source,target\na,b\n,b\n', 't.csv:3: The `source` cell is empty'),
-        ('a,b,5\nb,c,7\n', 'has no header, and column .* has no unit'),
+        ('a,b,5\nb,c,7\n', "has no header and '5' has no recognized unit"),
         (',a,b\na,0,1\nb,1,0\n', 'Use the `latency_matrix` topology'),
     ],
 )
@@ -154,7 +154,7 @@ def test_ambiguous_edge_lists_are_rejected(write, text, message):
 def test_similar_node_names_and_gaps_in_an_edge_list_are_reported(write, warnings):
     TOPOLOGIES['file'](path=write('source,target,latency\nOslo,Lima,1 ms\nLima,oslo,null\n'))
     assert "('Oslo', 'oslo')" in warnings[0]
-    assert 'latency is missing for 1 of 2 links. `cluster.link.latency`' in warnings[1]
+    assert '`latency` is missing for 1 of 2 links. `cluster.link.latency`' in warnings[1]
 
 
 def one_way_ms(path, **options):
@@ -195,7 +195,7 @@ def test_empty_cells_are_estimated_on_request(write):
         1,
         2,
     ]
-    with pytest.raises(TopologyError, match="column 'c': No latency from 'a' was measured"):
+    with pytest.raises(TopologyError, match="column 'c': No latency from 'a' to 'c' was measured"):
         one_way_ms(write(',a,b,c\na,0,7,0\nb,7,0,0\nc,0,0,0\n'))
 
 

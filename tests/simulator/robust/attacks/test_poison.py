@@ -27,7 +27,7 @@ def test_flipping_one_class_leaves_the_others(samples, rng):
 
 
 def test_one_class_alone_is_refused():
-    with pytest.raises(ValueError, match='must be set together'):
+    with pytest.raises(ValueError, match='`source` and `target` must be set together'):
         ATTACKS.read({'label_flip': {'source': 3}})
 
 
