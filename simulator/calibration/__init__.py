@@ -1,1 +1,1 @@
-"""Fit a device profile to measured step times, memory and collectives."""
+"""Calibration of device profiles against measured step times, memory usage and collective times."""

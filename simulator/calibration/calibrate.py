@@ -51,7 +51,7 @@ class Calibration:
     Attributes
     ----------
     bandwidths : Bandwidths, optional
-        The nominal bandwidths to which the efficiencies of collectives refer.
+        The nominal bandwidths on which the fitted link efficiencies are based.
     notes : list of str
         Further results and assumptions.
     """
@@ -62,7 +62,10 @@ class Calibration:
     notes: list[str] = field(default_factory=list)
 
     def add(self, quantity: str, fit: Fit, chosen: Sequence[bool] | None = None) -> None:
-        """Adopt the profile from *fit*, and record its errors on the rows selected by *chosen*."""
+        """Adopt the fitted profile, and record its prediction errors for *quantity*.
+
+        *chosen* is a boolean mask of the rows to include. By default, all rows are included.
+        """
         self.profile = fit.profile
         mask = np.array(chosen or [True] * len(fit.before))
         if mask.any():
@@ -80,7 +83,8 @@ def read_file(path: str, overrides: Overrides, system: str | None = None) -> Seq
     systems = sorted({row.system for row in rows if isinstance(row, CollectiveRow)} - {''})
     if system not in systems and (len(systems) > 1 or (systems and system)):
         raise DataError(
-            f'{path}: A profile describes a single cluster. Use --system to select one of '
+            f'{path}: The file has measurements from {plural(len(systems), "system")}, and a '
+            'profile describes a single system. Use --system to select one of '
             f'{preview(systems, 10)}.'
         )
     if system and not systems:
@@ -105,9 +109,9 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
     calls = _usable_calls([row for row in rows if isinstance(row, CollectiveRow)])
     if not runs and not calls:
         raise DataError(
-            'No row has a measurement. Expected a column `step_seconds`, `reserved_gib`, '
-            f'`out_of_memory` or `time_us`, or a log of {", ".join(OPERATIONS)} on at least 2 '
-            'GPUs.'
+            'No row has a measurement. Expected one of the columns `step_seconds`, '
+            '`reserved_gib`, `out_of_memory` or `time_us`, or an nccl-tests log of '
+            f'{", ".join(OPERATIONS)} on at least 2 GPUs.'
         )
     if len(runs) + len(calls) < FEW_ROWS:
         warn(
@@ -207,8 +211,8 @@ def _add_collectives(
     result.add('all-reduce from 256 MiB', fit, [size >= LARGE for size in sizes])
     result.add('all-gather and reduce-scatter', fit, np.isnan(sizes).tolist())
     result.notes.append(
-        f'Efficiencies refer to {bandwidths.intra_node / 1e9:g} GB/s within a node and '
-        f'{bandwidths.network * 8 / 1e9:g} Gb/s between nodes, per GPU.'
+        f'Efficiencies are relative to per-GPU bandwidths of {bandwidths.intra_node / 1e9:g} '
+        f'GB/s within a node and {bandwidths.network * 8 / 1e9:g} Gb/s between nodes.'
     )
 
 
@@ -227,7 +231,10 @@ def _add_memory(result: Calibration, runs: Sequence[TrainingRow]) -> None:
 
 
 def _sustained_flops(rows: Sequence[TrainingRow]) -> float:
-    """Return the upper quartile of model FLOP/s per GPU, as an estimate for a well-tuned run."""
+    """Estimate the FLOP/s that one GPU sustains in a well-tuned run.
+
+    The estimate is the upper quartile of the measured model FLOP/s per GPU.
+    """
     rates = [
         row.model.flops_per_token
         * row.model.seq_length

@@ -1,6 +1,7 @@
-"""A fast estimate of the step time for fitting, built from the simulator's cost functions.
+"""A closed-form estimate of the step time, fast enough for fitting device profiles.
 
-The constants of the profile may be arrays, which gives one estimate per candidate.
+It is built from the simulator's cost functions. The constants of the profile may be arrays, which
+gives one estimate per candidate.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ MEMORY: Bounds = {
 
 
 class Fit(NamedTuple):
-    """A fitted profile, and the ratio of predicted to measured value for each row.
+    """A fitted device profile, with the predicted-to-measured ratio of each measurement.
 
     Attributes
     ----------

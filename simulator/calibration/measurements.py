@@ -40,7 +40,7 @@ class TrainingRow:
     fits: bool | None = None
 
     def profile(self, constants: DeviceProfile) -> DeviceProfile:
-        """Return the profile *constants* with the hardware specs of this run's GPU."""
+        """Return the device profile *constants* with the hardware specs of this run's GPU."""
         if self.device == constants.name:
             return constants
         gpu = GPUS[self.device]

@@ -32,7 +32,7 @@ def is_nccl_log(path: str) -> bool:
 
 
 def read_nccl_log(path: str, overrides: Overrides) -> list[CollectiveRow]:
-    """Read the out-of-place times of all tests in an nccl-tests log.
+    """Read the collective times in an nccl-tests log, using the out-of-place results.
 
     Raises
     ------
@@ -73,8 +73,9 @@ def _layout(place: str, hosts: dict[int, str], overrides: Overrides) -> tuple[in
         counts = set(Counter(hosts.values()).values())
         if len(counts) > 1 or len(hosts) != max(hosts) + 1:
             raise DataError(
-                f'{place}: Expected a complete list of ranks with the same number of ranks on '
-                'each node. Remove the list and pass --gpus and --gpus-per-node.'
+                f"{place}: The log's list of ranks is incomplete, or its nodes have different "
+                'numbers of ranks. Remove the list from the log and pass --gpus and '
+                '--gpus-per-node.'
             )
         gpus, per_node = len(hosts), counts.pop()
         if overrides.gpus not in (None, gpus):

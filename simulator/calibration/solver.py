@@ -29,7 +29,7 @@ STEP = 1e-4
 
 
 def with_constants(profile: DeviceProfile, bounds: Bounds, logarithms: Floats) -> DeviceProfile:
-    """Return a copy of *profile* whose fitted constants are arrays of candidate values.
+    """Return a copy of *profile* in which each fitted constant is an array of candidate values.
 
     *logarithms* has shape (candidates, constants).
     """
@@ -46,7 +46,9 @@ def solve(
     iterations: int = 30,
     initial: Floats | None = None,
 ) -> Floats:
-    """Minimize a soft L1 loss with Levenberg-Marquardt, once per row of *weights*.
+    """Fit the profile constants by minimizing a soft L1 loss with Levenberg-Marquardt.
+
+    Each row of *weights* defines a separate problem.
 
     Parameters
     ----------

@@ -45,7 +45,10 @@ _FLAGS = dict.fromkeys(('1', 'true', 'yes'), True) | dict.fromkeys(('0', 'false'
 
 
 class Overrides(NamedTuple):
-    """Cluster settings from the command line. Bandwidths are in bytes per second per GPU."""
+    """Command-line settings that override the cluster description in a measurement file.
+
+    Bandwidths are in bytes per second per GPU.
+    """
 
     device: str | None = None
     gpus: int | None = None
@@ -57,7 +60,8 @@ class Overrides(NamedTuple):
 def read_rows(path: str, overrides: Overrides) -> Sequence[TrainingRow] | Sequence[CollectiveRow]:
     """Read a table of training runs or collective calls.
 
-    A table with a `bytes` column is read as collective calls.
+    A table with a `bytes` column is read as collective calls. A missing column or an invalid cell
+    raises a `DataError`.
     """
     raw = _COMMENT.sub('', read_text(path, DataError)).encode()
     table = read_table(path, DataError, raw=raw, header=True, expected=(*_TRAINING, *_COLLECTIVE))

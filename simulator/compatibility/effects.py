@@ -57,7 +57,10 @@ def _loses_no_messages(scenario: Settings) -> bool:
 
 
 def _measures_default_peers(scenario: Settings) -> bool:
-    """Return whether the evaluation-only option `measured_peers` has an old or new default."""
+    """Return whether `measured_peers` is set to its current or its former default.
+
+    The option affects only evaluation.
+    """
     return lookup(scenario, 'training.gossip.measured_peers') in (10, 32)
 
 
@@ -78,9 +81,10 @@ NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
 
 
 def effective_settings(scenario: Settings, varied: Collection[str] = ()) -> dict[str, Any]:
-    """Return a resolved scenario without the `NO_EFFECT` keys that cannot affect its result.
+    """Return a resolved scenario without the options that cannot affect its result.
 
-    Keys in *varied* stay, because the user asked to compare their values.
+    Only the keys in `NO_EFFECT` are removed. Keys in *varied* are kept, because the user asked to
+    compare their values.
     """
     settings = dict(scenario)
     for path, has_no_effect in NO_EFFECT.items():

@@ -61,7 +61,11 @@ def current_scenario(
 
 
 def _from_first_release(value: Any, path: str, has_several_cards: bool) -> Any:
-    """Migrate the part of a scenario at *path* from the defaults of release 5acbe13 to 871748b."""
+    """Make a scenario from the first release (5acbe13) comparable with those of 871748b.
+
+    *value* is the part of the scenario at the dotted key *path*. Options whose defaults changed
+    between the two releases are adjusted recursively.
+    """
     if not isinstance(value, Mapping):
         return value
     implicit = _IMPLICIT_DEFAULTS.get(path, {})

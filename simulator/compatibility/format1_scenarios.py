@@ -99,7 +99,9 @@ _VALUES = dict(_expanded(format1_names.VALUES))
 
 
 def standard_option(owner: str, option: str) -> str:
-    """Return the current name of a format-1 option of the section or component *owner*.
+    """Translate the name of an option from format 1 to the current format.
+
+    *owner* is the section or component that has the option.
 
     Examples
     --------
@@ -205,7 +207,7 @@ class _Migration:
         return self.section(path, value)
 
     def _choice(self, category: str, choice: Any) -> Any:
-        """Migrate a component selection.
+        """Migrate a scenario value that selects a component, including the component's options.
 
         *choice* is a name, a mapping from the name to its options, or a list of either.
         """

@@ -1,7 +1,7 @@
-"""An import hook that keeps the names in `moved_names` working.
+"""An import hook that keeps moved and renamed Python names importable under their old names.
 
-The hook only touches modules that the table mentions, and imports a new location only when its
-old name is used.
+The names are listed in `moved_names`. The hook only touches modules that are listed there, and
+imports a new location only when its old name is used.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ _FINDER = _Finder()
 
 
 class _CallableModule(ModuleType):
-    """A module that can be called like the function of the same name inside it."""
+    """A module that forwards calls to the function that has the module's name."""
 
     @property
     def __wrapped__(self) -> Any:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial, update_wrapper, wraps
@@ -30,9 +31,34 @@ from simulator.training.runtime.programs import OneOrMore, Program, Programs
 from simulator.training.runtime.runtime import Runtime
 from simulator.training.usage import Calls, Uses, calls_by_host
 
-__all__ = ['Algorithm', 'algorithm', 'chosen']
+__all__ = ['Algorithm', 'algorithm', 'chosen', 'rule_errors']
 
 UNDECLARED = TrainingProperties()
+
+# The last sentence of a built-in rule's error about the number of vectors.
+_RULE_REMEDY = re.compile(r' (?:Add workers|(Reduce [^.]+?)(?: or add workers)?)\.$')
+
+
+def rule_errors(rule: Choice, n: int, remedy: str, explanation: str = '') -> Iterator[str]:
+    """Yield the errors of an aggregation rule for n vectors, with an algorithm's own remedy.
+
+    Rules suggest adding workers, which does not help if n is, for example, a buffer size. *remedy*
+    replaces that suggestion, and the sentence *explanation* precedes it.
+
+    Examples
+    --------
+    >>> from simulator.registry import RULES
+    >>> print(*rule_errors(RULES.read({'krum': {'f': 1}}), 4, 'Increase `group`.'))
+    krum requires n >= 2f + 3, found n=4 and f=1. Reduce `f` or increase `group`.
+    """
+    clause = as_sentence(remedy[0].lower() + remedy[1:])
+    for problem in map(as_sentence, problems(rule, n)):
+        match = _RULE_REMEDY.search(problem)
+        if match is None and rule.builtin:  # the error is not about n
+            yield problem
+            continue
+        advice = f'{match[1]} or {clause}' if match and match[1] else clause[0].upper() + clause[1:]
+        yield ' '.join(filter(None, (_RULE_REMEDY.sub('', problem), explanation, advice)))
 
 
 class Algorithm:
@@ -203,9 +229,14 @@ class Algorithm:
         if not errors and (rule := self._rule(options)):
             count = declared.aggregated(facts, **options)
             errors = [as_sentence(problem) for problem in problems(rule, count)]
-            if declared.too_few and count < facts.workers:
-                errors = [_with_remedy(error, declared.too_few) for error in errors]
+            if errors and declared.too_few and not self._limited_by_workers(facts, count, options):
+                errors = list(rule_errors(rule, count, declared.too_few))
         yield from errors
+
+    def _limited_by_workers(self, facts: RunInfo, count: int, options: Mapping[str, Any]) -> bool:
+        """Return whether the rule gets one vector per worker, however many workers there are."""
+        larger = replace(facts, workers=facts.workers + 1)
+        return count == facts.workers and self._declared.aggregated(larger, **options) > count
 
     def _rule(self, options: Mapping[str, Any]) -> Choice | None:
         return None if self._mixes else options.get('aggregation')
@@ -229,21 +260,6 @@ class Algorithm:
         if name := self._declared.steps_option:
             return options[name] if isinstance(options[name], int) else None
         return None if self._calls is None else options.get('local_steps', 1)
-
-
-def _with_remedy(error: str, remedy: str) -> str:
-    """Append an algorithm's *remedy* to the error of a rule that gets too few vectors.
-
-    The rule's own advice to add workers is reworded, because the algorithm aggregates the vectors
-    of only some of its workers at a time.
-
-    Examples
-    --------
-    >>> _with_remedy('Reduce `f` or add workers.', 'Here n is the quorum size')
-    'Reduce `f` or aggregate more vectors. Here n is the quorum size.'
-    """
-    error = error.replace('or add workers.', 'or aggregate more vectors.')
-    return f'{error.removesuffix(" Add workers.")} {as_sentence(remedy)}'
 
 
 def _own_options(functions: Iterable[Callable[..., Any]]) -> dict[str, inspect.Parameter]:

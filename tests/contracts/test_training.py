@@ -139,7 +139,7 @@ def test_every_feature_takes_effect_or_is_refused_with_the_reason(plain, algorit
             'has no deadline',
         ),
         ('push', {'timeout': '1 s'}, 'never waits for a specific peer'),
-        ('bsp', {'timeout': '1 s'}, 'Use `sync: {bsp: {timeout: 1 s}}`'),
+        ('bsp', {'timeout': '1 s'}, 'for example `sync: {bsp: {timeout: 1 s}}`'),
         ('streaming_diloco', {'compression': ['low_rank']}, 'requires whole layers'),
         ('decoupled_diloco', {'compression': ['low_rank']}, 'requires whole layers'),
     ],

@@ -1,4 +1,4 @@
-"""Legacy helpers for the traffic of collective schedules and the properties of collectives."""
+"""Legacy helpers that compute the traffic of collectives and look up their properties."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ POSTCONDITIONS = {
 
 @dataclass(frozen=True, eq=False)
 class PairTraffic:
-    """Bytes sent from `source` to `target`, one element per pair of ranks that communicate."""
+    """The number of bytes sent between pairs of ranks.
+
+    The arrays have one element per pair of ranks that communicate.
+    """
 
     source: NDArray[np.int64]
     target: NDArray[np.int64]
@@ -39,7 +42,10 @@ class PairTraffic:
 
 
 def pair_traffic(schedule: Schedule, sizes: ArrayLike) -> PairTraffic:
-    """Count the bytes between each pair of ranks, given the bytes of each chunk."""
+    """Return the number of bytes that a schedule sends between each pair of ranks.
+
+    *sizes* is the size of each chunk in bytes.
+    """
     chunk_bytes = np.broadcast_to(np.asarray(sizes, np.float64), (schedule.chunks,))
     offsets = np.concatenate(([0.0], np.cumsum(chunk_bytes)))
     message_bytes = offsets[schedule.first_chunk + schedule.count] - offsets[schedule.first_chunk]

@@ -56,23 +56,29 @@ def from_torch(build: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def catalogue_property(self: Catalogue, name: str, what: str) -> Any:
-    """Return the property *what* of the component *name*, or None (`Catalogue.beside`)."""
+    """Return a property of a registered component, or None if it is not defined.
+
+    This implements the legacy method `Catalogue.beside`.
+    """
     entry = self.entry(name)
     return getattr(entry.properties, what, getattr(entry.function, what, None))
 
 
 def choice_property(self: Choice, what: str) -> Any:
-    """Return the property *what* of the chosen component, or None (`Choice.beside`)."""
+    """Return a property of the selected component, or None if it is not defined.
+
+    This implements the legacy method `Choice.beside`.
+    """
     return catalogue_property(self.catalogue, self.name, what)
 
 
 def acts_on(choice: Choice) -> str:
-    """Return what the chosen attack acts on: `values`, `data` or `time`."""
+    """Return the target of an attack: `values`, `data` or `time`."""
     return str(choice.properties.acts_on)
 
 
 def knows(choice: Choice) -> str:
-    """Return which vectors the chosen attack needs to see: `own` or `all`."""
+    """Return whether an attack uses only the attacker's vectors (`own`) or every vector (`all`)."""
     return str(choice.properties.knows)
 
 

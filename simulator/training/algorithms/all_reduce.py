@@ -55,7 +55,10 @@ def compute(node: Node, *, late: Late) -> Steps:
 
 
 def take_part(node: Node) -> Steps:
-    """Join each all-reduce that the coordinator starts, contributing the selected gradients."""
+    """Participate in each all-reduce that the coordinator starts.
+
+    The worker contributes only those of its gradients that the coordinator has selected.
+    """
     while node.running:
         call = yield node.receive('go')
         node.memory['called'] = node.round
@@ -100,7 +103,7 @@ def valid(*, wait_for: int | None, late: Late, buckets: int | str, **options: An
         f'`{low_rank}` requires the whole gradient': bool(low_rank),
         '`wait_for` selects workers by when their gradient is complete': wait_for is not None,
         (
-            'buckets require a single backward pass per round (`local_steps: 1` and no '
+            'this requires a single backward pass per round (`local_steps: 1` and no '
             '`local_growth`)'
         ): not one_step,
     }
@@ -199,7 +202,7 @@ def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'dro
 
 
 def side_of(workers: int, side: int | None, axes: int) -> int:
-    """Return the grid's side length, by default the smallest that fits all workers."""
+    """Return the side length of the Moshpit grid, by default the smallest that fits all workers."""
     return side or next(m for m in range(1, workers + 1) if m**axes >= workers)
 
 
@@ -221,7 +224,10 @@ def check_grid(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> Iter
 
 
 def row(members: Sequence[int], member: int, side: int, axis: int) -> Sequence[int]:
-    """Return the members whose grid position differs from that of *member* only along *axis*."""
+    """Return the workers in the same row of the Moshpit grid as *member*.
+
+    Their grid positions differ only along *axis*.
+    """
     stride = side**axis
     index = members.index(member)
     first = index - index // stride % side * stride
@@ -234,7 +240,7 @@ def row(members: Sequence[int], member: int, side: int, axis: int) -> Sequence[i
     vector_names={'worker': ()},
     check=check_grid,
     aggregated=shortest_row,
-    too_few='Here n is the size of the shortest grid row, so reduce `axes` or increase `side`.',
+    too_few='Enlarge the shortest grid row (see `side` and `axes`).',
 )
 def moshpit(
     node: Node, *, inner_steps: InnerSteps = 50, side: Count | None = None, axes: Count = 2

@@ -24,7 +24,7 @@ FINITE = partial(np.nan_to_num, posinf=0.0, neginf=0.0)  # non-finite values bec
 
 
 def mean_clipped_difference(radius: float, center: Floats, vectors: Floats) -> Floats:
-    """Return the mean of the differences between *vectors* and *center*, clipped to *radius*.
+    """Clip the difference between each vector and *center*, and return the mean of the results.
 
     *vectors* has shape (n, d). Each difference is clipped to an L2 norm of at most *radius*.
     """
@@ -59,7 +59,7 @@ def clipped(radius: float, *parts: Floats) -> Floats:
 def fails_verification(
     radius: float, center: Floats, parts: list[Floats], rng: np.random.Generator
 ) -> bool:
-    """Return whether *center* fails the verification of centered clipping.
+    """Return whether *center* is not the correct centered clipping aggregate of *parts*.
 
     For a correct *center*, the clipped differences sum to zero along a random direction.
     """

@@ -104,8 +104,7 @@ def valid_fragments(*, inner_steps: int, fragments: int, **options: Any) -> None
     if inner_steps % fragments:
         raise ValueError(
             '`inner_steps` must be a multiple of `fragments`, found '
-            f'inner_steps={inner_steps} and fragments={fragments}. Fragments are sent at '
-            'equal intervals.'
+            f'inner_steps={inner_steps} and fragments={fragments}.'
         )
     if fragments > 1 and (name := uses_low_rank(options)):
         raise ValueError(
@@ -114,7 +113,11 @@ def valid_fragments(*, inner_steps: int, fragments: int, **options: Any) -> None
 
 
 def valid_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
-    """Raise a `ValueError` if fragment transfers would overlap or `exchange` is incompatible."""
+    """Validate the options of Streaming DiLoCo.
+
+    Raise a `ValueError` if fragment transfers would overlap, or if `exchange` conflicts with the
+    compression or aggregation options.
+    """
     valid_fragments(**options)
     if not options['compression'] or options['aggregation'].name != 'mean':
         options |= {'exchange': 'gather'}  # the default exchange applies to compressed means only
@@ -123,8 +126,8 @@ def valid_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
     if fragment_sync_delay >= interval:
         raise ValueError(
             '`fragment_sync_delay` must be less than `inner_steps` / `fragments` = '
-            f'{interval}, found {fragment_sync_delay}. Each fragment must return before the '
-            'next fragment is sent.'
+            f'{interval}, found {fragment_sync_delay}. Each fragment must finish '
+            'synchronizing before the next one is sent.'
         )
 
 
@@ -246,7 +249,7 @@ def noloco(
 
 
 MAX_LEAD = 1000
-"""Maximum number of fragment intervals that a learner trains while all fragments are in transit."""
+"""Maximum number of fragment intervals that a learner trains with all its fragments in transit."""
 
 
 def learner(
@@ -340,7 +343,7 @@ def check(facts: RunInfo, **options: Any) -> Iterator[str]:
     valid=valid_fragments,
     check=check,
     aggregated=lambda _, *, quorum, **__: quorum,
-    too_few='An update may use as few as `quorum` learners, so increase `quorum`.',
+    too_few='Increase `quorum`, the minimum number of learners per update.',
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
 )
 def decoupled_diloco(

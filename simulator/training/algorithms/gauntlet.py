@@ -31,7 +31,7 @@ NOISE = 25 / 6  # standard deviation of one performance (beta)
 
 
 def ranked(skills: Floats) -> Floats:
-    """Return the updated skill ratings after a ranked match.
+    """Update the peers' OpenSkill ratings from one ranking of their contributions.
 
     *skills* has shape (n, 2) and holds the mean and standard deviation of each peer's skill,
     ordered from first to last place.
@@ -64,7 +64,7 @@ def conservative_skills(ratings: Floats) -> Floats:
 
 
 def contributor(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
-    """Run a peer that trains on each received model and replies with its update."""
+    """Run a peer that trains each model it receives and replies with the update."""
     if node.life:
         node.send(node.servers, 'join')  # recovered from a crash
     while node.running:

@@ -11,10 +11,11 @@ from simulator.catalogue import Choice
 from simulator.compression import CompressionError, Compressor, composed
 from simulator.compression.compressor import contraction
 from simulator.errors import BosphorusError
+from simulator.notices import plural
 from simulator.registry import PROTOCOLS, TrainingProperties
-from simulator.robust.aggregation import problems, promised, tolerance
+from simulator.robust.aggregation import promised, tolerance
 from simulator.training.adversary import Role
-from simulator.training.algorithm import chosen
+from simulator.training.algorithm import chosen, rule_errors
 from simulator.training.attack_roles import attack_roles
 from simulator.training.facts import ELEMENT, RunInfo
 from simulator.training.gossip.mixing import gossip_problems
@@ -63,7 +64,7 @@ def check(facts: RunInfo, **options: Any) -> Iterator[str]:
 
 
 def _check_protocol(facts: RunInfo, *, protocol: Choice, **options: Any) -> Iterator[str]:
-    """Yield an error for each option that the protocol does not support or that is missing."""
+    """Yield an error for each unsupported or missing option of the gossip protocol."""
     name, compression = protocol.name, options['compression']
     for option, why in protocol.properties.without.items():
         if is_set(option, options[option]):
@@ -82,8 +83,8 @@ def _check_protocol(facts: RunInfo, *, protocol: Choice, **options: Any) -> Iter
         if contraction(compressor, facts.parameters or 1)[1] is None:
             names = ', '.join(stage.name for stage in compression)
             yield (
-                f'{name} cannot derive a default step size, because {names} guarantees no '
-                'contraction factor. Set `consensus_step`.'
+                f'{name} cannot derive a default step size, because the compression ({names}) '
+                'has no known contraction factor. Set `consensus_step`.'
             )
 
 
@@ -97,9 +98,9 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
         f = aggregation.options['f']
         if n - 1 <= 2 * f:
             yield (
-                f'cs_plus requires more than 2f neighbors per peer, found f={f} and a peer '
-                f'that may receive only {n - 1} models. That peer would never mix. Use a '
-                'denser overlay or reduce `f`.'
+                f'cs_plus requires more than 2f neighbors per peer, but f={f} and a peer may '
+                f'receive only {plural(n - 1, "model")}, so it would never mix. Reduce `f` or '
+                'use a denser `overlay`.'
             )
     if rule is None or n is None:
         return
@@ -109,20 +110,26 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
                 f'{candidate.name} is randomized, but gossip peers do not share a random '
                 'generator. Use a deterministic rule.'
             )
-    errors = [problem.replace('monna', aggregation.name) for problem in problems(rule, n)]
+    cause, remedy = _cause_and_remedy(near, protocol, n)
+    explanation = f"Here n includes the peer's own model, and {cause}."
+    for error in rule_errors(rule, n, remedy, explanation):
+        yield error.replace('monna', aggregation.name)
     if rule.name == 'median' and n < 3:
-        errors.append(f'median requires n >= 3 to differ from the mean, found n={n}.')
-    for error in errors:
-        yield f"{error} Here n includes the peer's own model, and {_why_few(near, protocol, n)}."
+        yield f'median equals the mean unless n >= 3, found n={n}. {explanation} {remedy}'
 
 
-def _why_few(near: Neighborhood, protocol: Choice, n: int) -> str:
-    """Return a clause that explains whether the graph or the protocol limits a peer to n models."""
-    if n <= protocol.properties.partners(len(near.degrees), **protocol.options):
-        return f'a peer may receive models from only {n - 1} neighbor{"s" * (n != 2)}'
+def _cause_and_remedy(near: Neighborhood, protocol: Choice, n: int) -> tuple[str, str]:
+    """Explain why a peer mixes only *n* models, and how to increase that number."""
+    peers = len(near.degrees)
+    if n <= protocol.properties.partners(peers, **protocol.options):
+        remedy = 'Add workers.' if n == peers else 'Use a denser `overlay`.'
+        return f'a peer may receive models from only {plural(n - 1, "neighbor")}', remedy
+    cause = f'{protocol.name} may deliver only {plural(n - 1, "model")} to a peer'
+    if protocol.builtin == 'epidemic':
+        return cause, 'Increase `receivers`.'
     if n == 2:
-        return f'{protocol.name} merges one model at a time'
-    return f'{protocol.name} may deliver only {n - 1} models to a peer'
+        cause = f'{protocol.name} merges one model at a time'
+    return cause, 'Use another protocol.'
 
 
 def _fewest_models(near: Neighborhood, protocol: Choice) -> int | None:
@@ -221,7 +228,7 @@ def promises(
 
 
 def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
-    """Return the attack capabilities of Byzantine peers under the given protocol.
+    """Describe what Byzantine peers can attack under the given gossip protocol.
 
     Only protocols that call `collect` have a deadline.
     """

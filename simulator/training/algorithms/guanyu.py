@@ -20,9 +20,9 @@ MEDIAN = RULES.choice('median')
 
 
 class PerRole(Options):
-    """A pair of counts, for servers and for workers.
+    """An option with one value for servers and another for workers.
 
-    An omitted count is derived from the topology.
+    An omitted value is derived from the topology.
     """
 
     servers: Annotated[int, Ge(0)] | None = None
@@ -34,7 +34,7 @@ class PerRole(Options):
 def numbers_of(
     nodes: int, role: str, byzantine: PerRole | None = None, quorum: PerRole | None = None, **_: Any
 ) -> tuple[int, int]:
-    """Return the number of tolerated Byzantine nodes f and the quorum size q for a role.
+    """Return the Byzantine tolerance f and the quorum size q of the servers or the workers.
 
     Both default to their maximum.
     """
@@ -66,8 +66,8 @@ def check(facts: RunInfo, *, aggregation: Choice, **options: Any) -> Iterator[st
     )
     if tolerated is not None and tolerated < f:
         yield (
-            f'{name} tolerates {tolerated} Byzantine gradients in a quorum of q={q}, but f={f} is '
-            f'required. Use another rule or set `byzantine: {{workers: {tolerated}}}`.'
+            f'{name} tolerates {tolerated} Byzantine gradients in a quorum of q={q}, but must '
+            f'tolerate f={f}. Use another rule or set `byzantine: {{workers: {tolerated}}}`.'
         )
     if declared is not None and declared < f:
         yield (
@@ -125,12 +125,15 @@ def welcome(node: Node) -> Steps:
     vector_names={'worker': ('gradient',), 'server': ('exchange',)},
     center=MEDIAN,
     defaults={'aggregation': MEDIAN},
-    without={'timeout': 'guanyu waits only for quorums, so late nodes do not delay it.'},
+    without={'timeout': 'guanyu has no timeout, because each node waits only for a quorum.'},
     notes_quorums=True,
     check=check,
     predict=predict,
     aggregated=lambda facts, **options: numbers_of(facts.workers, 'workers', **options)[1],
-    too_few='Here n is the quorum size for workers.',
+    too_few=(
+        'Enlarge the worker quorum (`quorum.workers`, at most the number of workers minus '
+        '`byzantine.workers`).'
+    ),
 )
 def guanyu(
     node: Node,

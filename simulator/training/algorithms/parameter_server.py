@@ -39,7 +39,7 @@ class Standing(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ClockRule:
-    """A synchronization mode for a given number of workers.
+    """The parameters of a synchronization mode: when workers wait and which gradients are used.
 
     Attributes
     ----------
@@ -244,10 +244,16 @@ def worker(node: Node) -> Steps:
     sharded=True,
     check=check,
     predict=predict,
-    without={'timeout': 'Only `bsp` waits for all workers. Use `sync: {bsp: {timeout: 1 s}}`.'},
+    without={
+        'timeout': (
+            'Only `sync: bsp` supports a timeout. Set it there, for example `sync: {bsp: '
+            '{timeout: 1 s}}`.'
+        )
+    },
     aggregated=lambda facts, *, sync, buffer, **_: buffer or sync(facts.workers).collects,
     too_few=(
-        'Use more gradients per update, for example by setting `buffer` if `sync` is asynchronous.'
+        'Aggregate more gradients per update (set `buffer` for `asp` and `ssp`, or '
+        '`wait_for` for `backup`).'
     ),
 )
 def parameter_server(
@@ -312,7 +318,10 @@ def parameter_server(
 
 
 def min_vectors(rule: Choice, most: int) -> int:
-    """Return the minimum number of vectors that *rule* accepts, capped at *most*."""
+    """Return the minimum number of vectors that an aggregation rule requires.
+
+    The result is at most *most*.
+    """
     return next((n for n in range(1, most) if not any(problems(rule, n))), most)
 
 
@@ -360,7 +369,7 @@ class WorkerTracker:
         return released
 
     def _ask_all(self) -> None:
-        """Mark all blocked workers to be checked again by `released`."""
+        """Make `released` check again whether the blocked workers may proceed."""
         self._idle |= self._held
         self._held.clear()
 
@@ -403,7 +412,7 @@ class WorkerTracker:
             self._ask_all()
 
     def taken(self, least: int | None = None) -> list[Message]:
-        """Take the gradients for the next update, sorted by worker.
+        """Return the gradients to aggregate in the next update, sorted by worker.
 
         The result is empty if too few gradients have arrived.
         """

@@ -1,4 +1,4 @@
-"""SCAFFOLD and FedNova, which correct FedAvg for heterogeneous data and amounts of local work."""
+"""SCAFFOLD and FedNova: FedAvg variants for non-IID data and unequal numbers of local steps."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ UPLOAD_MARGIN = 2.0  # a client reserves this many download times for its upload
 
 @dataclass(frozen=True, kw_only=True)
 class PrivateOptions(RoundOptions):
-    """The options of algorithms that use the FedAvg server.
+    """The options shared by FedAvg, FedProx and Ditto, including differential privacy.
 
     Parameters
     ----------
@@ -49,7 +49,7 @@ class PrivateOptions(RoundOptions):
         return defaults
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Reject weighting by samples under differential privacy.
+        """Reject `weighting: samples` if differential privacy is enabled.
 
         It would let a single client change the mean by more than the clipping bound.
         """
@@ -121,7 +121,7 @@ def _timestamp(node: Node) -> Callable[[int], dict[str, Any]]:
 
 
 def client(node: Node, options: ClientOptions) -> Steps:
-    """Run a client that trains on each received model and replies with its update."""
+    """Run a client that trains each model it receives and replies with the update."""
     while node.running:
         task = yield node.receive('task')
         epochs = options.draw_epochs(node)
@@ -147,7 +147,7 @@ def fedavg_client(node: Node, options: FedAvgOptions) -> Steps:
 
 @federated(FedAvgOptions, client=fedavg_client)
 def fedavg(node: Node, options: FedAvgOptions) -> Steps:
-    """Federated averaging: sampled clients train locally, and the server averages their changes.
+    """Federated averaging: sampled clients train locally, and the server averages their updates.
 
     Each client starts from the global model with a fresh optimizer state. A `server_optimizer`
     takes the negated average as its gradient, which gives FedAvgM, FedAdam, FedYogi and FedAdagrad.
@@ -238,7 +238,7 @@ def _train_until_deadline(
 
 @federated(FedProxOptions, client=fedprox_client)
 def fedprox(node: Node, options: FedProxOptions) -> Steps:
-    """FedProx: FedAvg with a proximal term that keeps local models close to the global one.
+    """FedProx: FedAvg with a proximal term that keeps local models close to the global model.
 
     References
     ----------
@@ -284,7 +284,7 @@ def ditto_client(node: Node, options: DittoOptions) -> Steps:
 
 @federated(DittoOptions, client=ditto_client, scored='personal')
 def ditto(node: Node, options: DittoOptions) -> Steps:
-    """Ditto: FedAvg, plus a personal model per client that is regularized toward the global one.
+    """Ditto: FedAvg with a personal model per client, regularized toward the global model.
 
     The personal models are evaluated; set `learning.client_test_fraction` to test each on its own
     client's data. A client that has never been selected is evaluated with the global model.

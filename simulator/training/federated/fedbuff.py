@@ -60,7 +60,7 @@ class FedBuffOptions(ClientOptions):
 
 @federated(FedBuffOptions, client=client, too_few='Increase `buffer_size`.')
 def fedbuff(node: Node, options: FedBuffOptions) -> Steps:
-    """FedBuff: clients train asynchronously, and the server steps whenever its buffer is full.
+    """FedBuff: clients train asynchronously, and the server aggregates their updates in batches.
 
     When a client reports or drops out, the server sends the current model to a newly sampled
     client. The server averages the buffered updates with equal weights, after scaling each down

@@ -12,6 +12,7 @@ from annotated_types import Ge, Le
 from simulator.catalogue import Choice
 from simulator.registry import RULES
 from simulator.robust.aggregation import problems
+from simulator.training.algorithm import rule_errors
 from simulator.training.facts import RunInfo
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.fedavg import client
@@ -47,7 +48,7 @@ class HierarchicalOptions(RoundOptions):
         return facts.workers // (facts.servers - 1)
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Yield an error if there are too few clients, or too few edge servers to aggregate."""
+        """Yield an error if there are too few clients or edge servers for the given options."""
         edges = facts.servers - 1
         if edges > facts.workers:
             yield (
@@ -56,8 +57,9 @@ class HierarchicalOptions(RoundOptions):
             )
             return
         yield from super().problems(facts)
-        for problem in problems(self.cloud_aggregation, edges):
-            yield f'cloud_aggregation: {problem} Here n is the number of edge servers.'
+        explanation = 'Here n is the number of edge servers.'
+        for error in rule_errors(self.cloud_aggregation, edges, 'Add servers.', explanation):
+            yield f'cloud_aggregation: {error}'
 
 
 def edge(node: Node, options: HierarchicalOptions) -> Steps:
@@ -76,14 +78,20 @@ def edge(node: Node, options: HierarchicalOptions) -> Steps:
         node.reply(task, 'update', change=change)
 
 
-@federated(HierarchicalOptions, client=client, edge=edge)
+@federated(
+    HierarchicalOptions,
+    client=client,
+    edge=edge,
+    too_few='Use more clients per edge server (increase `clients_per_round` or add clients).',
+)
 def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
     """Hierarchical FedAvg: edge servers run FedAvg, and the cloud averages their models.
 
     The first server is the cloud, and the others are edge servers. Clients are divided among the
     edge servers in consecutive blocks. Rounds are counted at the cloud, which waits for every edge
-    server that is online and weights it by its clients. `compression_down` applies to everything
-    that servers send, including messages from edge to cloud.
+    server that is online. An edge server's weight is its total sample count, or its number of
+    clients with `weighting: uniform`. `compression_down` applies to everything that servers send,
+    including messages from edge to cloud.
 
     References
     ----------

@@ -50,7 +50,7 @@ def layers_named(names: Sequence[str], layers: Sequence[str], norms: Sequence[st
 
 
 class SharedLayers:
-    """Converts between a whole model and the part that clients share with the server.
+    """The layers that clients share with the server, as opposed to those that stay local.
 
     Running statistics stay on the client if any normalization layer is local.
 
@@ -73,12 +73,15 @@ class SharedLayers:
             start = local_stop
 
     def task(self, model: Vector) -> dict[str, Vector]:
-        """Return the payload for a client: one vector per contiguous block of shared layers."""
+        """Extract the shared layers of *model* as the content of a message to a client.
+
+        There is one vector per contiguous block of shared layers.
+        """
         model = self._to_send(model)
         return {_name(index): model[part] for index, part in enumerate(self._parts)}
 
     def merge(self, own: Vector, task: Message) -> Vector:
-        """Return the client's model with its shared layers replaced by those in *task*."""
+        """Return the client's model with its shared layers replaced by those from the server."""
         model = own
         for index, part in enumerate(self._parts):
             model = model.put(part, getattr(task, _name(index)))
@@ -90,7 +93,7 @@ class SharedLayers:
         return joined([vector[part] for part in self._parts])
 
     def expand(self, change: Vector, model: Vector) -> Vector:
-        """Expand an update of the shared layers to an update of the whole *model*."""
+        """Pad an update of the shared layers with zeros to the size of the whole *model*."""
         whole = model * 0.0
         offset = 0
         for part in self._parts:

@@ -89,7 +89,7 @@ class ClientOptions:
     sampling: Annotated[Choice, SAMPLERS] = None  # type: ignore[assignment]  # see `defaults`
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the defaults that depend on other options.
+        """Return default values for the options whose defaults depend on other options.
 
         *shared* holds the options that are common to all algorithms.
         """
@@ -120,7 +120,7 @@ class ClientOptions:
         return facts.workers
 
     def draw_epochs(self, node: Node) -> float | None:
-        """Return the number of epochs for a client's next task, or None if `local_steps` is set."""
+        """Return how many epochs a client trains next, or None if `local_steps` is set."""
         if not isinstance(self.local_epochs, Choice):
             return self.local_epochs
         epochs = float(drawn(self.local_epochs, node.rng('number of epochs'), 1)[0])
@@ -193,7 +193,7 @@ class RoundOptions(ClientOptions):
         return facts.workers
 
     def cohort_size(self, clients: int) -> int:
-        """Return the number of updates per round for a given number of clients."""
+        """Return the target number of updates per round, given the total number of clients."""
         return count_of(self.clients_per_round, clients)
 
     def selection_size(self, clients: int) -> int:

@@ -19,9 +19,9 @@ OUTCOMES: tuple[Outcome, ...] = ('used', 'late', 'lost')
 
 
 class ClientPool:
-    """The clients of a server, with their availability and open tasks.
+    """Tracks which of a server's clients are available and which are training.
 
-    A client has at most one task at a time.
+    A task is one request to train. A client has at most one task at a time.
 
     Parameters
     ----------
@@ -59,12 +59,18 @@ class ClientPool:
         return int(self.sizes[self._numbers[client]])
 
     def wait_for_start(self) -> Steps:
-        """Wait until faults at time 0 take effect, so that offline clients are not selected."""
+        """Let faults at time 0 take effect before the first clients are selected.
+
+        Otherwise, clients that start offline could be selected.
+        """
         if self._node.now == 0:
             yield self._node.sleep(0)
 
     def select(self, count: int) -> list[int] | None:
-        """Sample about *count* clients and return their IDs, or None if no client is available."""
+        """Sample available clients and return their IDs, or None if no client is available.
+
+        The sampler aims for *count* clients, but may select more or fewer.
+        """
         node = self._node
         is_available = self._is_idle.copy()
         is_available[[self._numbers[client] for client in self._offline()]] = False
@@ -86,7 +92,7 @@ class ClientPool:
         node.assign(clients, 'task', **content)
 
     def next_result(self, timeout: float | None = None, *, or_return: bool = False) -> Steps:
-        """Wait until a task ends, and return its 'update' or 'lost' message.
+        """Wait until a client replies or drops out, and return the 'update' or 'lost' message.
 
         The result is None if *timeout* seconds pass or the message is a duplicate. With
         *or_return*, it is also None when an offline client comes back online.
@@ -115,7 +121,7 @@ class ClientPool:
         return [client for client in self._node.offline if client in self._numbers]
 
     def _close(self, message: Message) -> bool:
-        """Close the task that *message* completes, and return whether that task was open."""
+        """Mark the sender of *message* as idle, and return False if it had no such task pending."""
         round_, start = self.busy.get(message.source, (None, 0.0))
         if message.round != round_:  # a flooding client repeats its replies
             return False

@@ -1,4 +1,4 @@
-"""DP-FedAvg: clip the updates, add Gaussian noise, and account for the privacy loss."""
+"""DP-FedAvg: update clipping, Gaussian noise and privacy accounting."""
 
 from __future__ import annotations
 
@@ -31,7 +31,12 @@ class Privacy(AliasedModel):
     noise_multiplier: Annotated[
         float,
         Ge(0),
-        Field(description='Standard deviation of the noise on the sum, divided by `clip`.'),
+        Field(
+            description=(
+                'Standard deviation of the noise added to the sum of the updates, as a multiple '
+                'of `clip`.'
+            )
+        ),
     ]
     delta: Annotated[
         float, Gt(0), Lt(1), Field(description='The delta at which epsilon is reported.')

@@ -17,9 +17,9 @@ __all__ = ['Clients', 'by_size', 'poisson', 'sample', 'uniform']
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """The information that a client sampler receives about the server's N clients.
+    """The information about a server's clients that is passed to a client sampler.
 
-    Clients are indexed from 0. The arrays are read-only.
+    There are N clients, indexed from 0. The arrays are read-only.
 
     Attributes
     ----------
@@ -66,9 +66,10 @@ def by_size(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
 
 
 def poisson(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
-    """Select each available client independently, with probability clients_per_round / N.
+    """Poisson sampling: select each available client independently with the same probability.
 
-    The number of clients varies from round to round, and may be 0.
+    The probability is `clients_per_round` divided by the number of clients. The number of selected
+    clients varies from round to round, and may be 0.
 
     References
     ----------

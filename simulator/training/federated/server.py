@@ -75,11 +75,11 @@ class Server:
         return [self.pool.size_of(update.source) for update in updates]
 
     def average(self, updates: Sequence[Message], name: str = 'change') -> Steps:
-        """Aggregate the vector called *name* across the given updates."""
+        """Aggregate the field *name* of the clients' updates with the aggregation rule."""
         return (yield self._node.aggregate(updates, name, weights=self.weights(updates)))
 
     def _wait_for(self, selected: Sequence[int]) -> Steps:
-        """Collect updates until enough have arrived or the deadline has passed."""
+        """Collect client updates until the round has enough of them or its deadline has passed."""
         node = self._node
         options = self._options
         pending = dict.fromkeys(selected)

@@ -66,7 +66,7 @@ DISTANCE_FLOPS = lambda n, d, **_: 5.0 * n * d
 def mixed(
     choice: Choice, own: Floats, received: Sequence[Floats], weights: Weights, context: Context
 ) -> Outcome:
-    """Combine a peer's model with the received models, using the given gossip aggregation.
+    """Combine a peer's model with its neighbors' models, using the gossip rule *choice*.
 
     In the selection of the outcome, index 0 is *own* and index k is ``received[k - 1]``.
     """
@@ -80,7 +80,7 @@ def mixed(
 
 @cache
 def needs_context(choice: Choice) -> bool:
-    """Return whether a gossip aggregation, or the rule that it wraps, requires a `Context`."""
+    """Return whether a gossip rule, or the aggregation rule that it wraps, requires a `Context`."""
     if choice.builtin == 'by_rule':
         return bool(inputs_of(choice.options['rule']))
     return choice.context[3:] == ('context',)
@@ -97,7 +97,9 @@ def gossip_problems(rule: Choice) -> Iterator[str]:
             f'{remedy}'
         )
     elif on_updates(rule):
-        yield f'{rule.name} is defined on updates, but peers exchange models. {remedy}'
+        yield (
+            f'{rule.name} is defined on updates, but gossip peers exchange whole models. {remedy}'
+        )
 
 
 @MixProperties(flops=lambda n, d, **_: 2.0 * n * d)
@@ -195,7 +197,7 @@ def cs_plus(
     f: Annotated[int, Ge(0)],
     step: Annotated[float, Gt(0), Le(1)] = 1.0,
 ) -> Floats:
-    """CS+: clipped gossip with a radius that adapts to the farthest neighbors.
+    """CS+: clipped gossip with an adaptive radius that clips only the farthest neighbors.
 
     The update is x_i += step sum_j w_ij clip(x_j - x_i). Let b be the total weight of the f
     heaviest neighbors. The radius is the largest distance to a neighbor beyond which a weight of at
@@ -340,7 +342,10 @@ def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Ch
 
 @cache
 def _fitted(rule: Choice, n: int) -> Choice | None:
-    """Return the rule with `f` reduced as needed for n models, or None if no `f` is valid."""
+    """Adapt an aggregation rule to *n* models by reducing its `f` if necessary.
+
+    The result is None if the rule cannot aggregate that few models.
+    """
     for problem in gossip_problems(rule):
         raise ScenarioError(problem)
     f, max_f = rule.options.get('f'), tolerance(rule, n)
@@ -350,7 +355,10 @@ def _fitted(rule: Choice, n: int) -> Choice | None:
 
 
 def of_rule(name: str, summary: str, **properties: Any) -> Callable[..., Floats]:
-    """Wrap an aggregation rule as a gossip aggregation with the same docs and required options."""
+    """Create a gossip rule from the aggregation rule *name*.
+
+    The gossip rule inherits the documentation and the required options of the aggregation rule.
+    """
     rule = RULES.entry(name)
     choice = cache(partial(RULES.choice, name))
 

@@ -37,9 +37,10 @@ MAX_PEERS_FOR_GAP = 1000  # peers; the dense eigendecomposition takes cubic time
 
 @dataclass(frozen=True)
 class Neighborhood:
-    """The communication graph of peers 0..n-1, valid until the overlay is next resampled.
+    """The graph that determines which gossip peers are neighbors.
 
-    If *complete* is true, all peers are neighbors, and the edges are not stored.
+    Peers are numbered from 0. The graph is valid until the overlay is next resampled. If *complete*
+    is true, all peers are neighbors, and the edges are not stored.
 
     Examples
     --------
@@ -117,9 +118,10 @@ def first_round(facts: RunInfo, overlay: Choice | None) -> Neighborhood:
 
 
 def neighborhood(facts: RunInfo, overlay: Choice | None, seeds: Seeds, period: int) -> Neighborhood:
-    """Build the neighbor graph for the given overlay period.
+    """Build the neighbor graph of the gossip peers.
 
-    Without an overlay, the graph is derived from the physical topology.
+    *period* is the number of times that the overlay has been resampled. Without an overlay, the
+    graph is derived from the physical topology.
     """
     graph, hosts = facts.graph, facts.hosts
     if overlay is not None and overlay.name != 'complete':
@@ -138,7 +140,7 @@ def _behind_one_switch(graph: nx.Graph[int], hosts: Sequence[int]) -> bool:
 
 
 def __getattr__(name: str) -> Callable[..., Graph]:
-    """Return the topology *name* as an overlay, which is a logical graph over the peers."""
+    """Expose the topology generator *name* as a gossip overlay."""
     if name not in TOPOLOGIES:
         raise AttributeError(f'module {__name__!r} has no attribute {name!r}')
     entry = TOPOLOGIES.entry(name)

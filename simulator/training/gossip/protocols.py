@@ -87,7 +87,7 @@ def choco(
     weights: Weighting = 'metropolis',
     timeout: Duration = None,
 ) -> Steps:
-    """CHOCO-SGD: gossip compressed differences to a public copy of each model.
+    """CHOCO-SGD: decentralized SGD in which peers exchange compressed model differences.
 
     In each round, a peer takes its local steps and sends the compressed difference between its
     model and its public copy x-hat. It then moves toward its neighbors' copies: x_i <- x_i + gamma
@@ -154,7 +154,7 @@ def receivers_of(peers: int, *, receivers: int | None = None, **_: Any) -> int:
 def epidemic(
     node: Node, *, receivers: Annotated[int, Ge(1)] | None = None, timeout: Duration = None
 ) -> Steps:
-    """Epidemic Learning: take a step, send the model to s random neighbors, and average.
+    """Epidemic Learning: each peer trains, sends its model to random neighbors, and averages.
 
     In each round, a peer takes its local steps, sends the result to s random neighbors, and
     averages its model with all received ones, using equal weights. The receivers follow from a
@@ -317,7 +317,7 @@ def pairwise() -> Programs:
 
 
 def walk(node: Node, *, period: float | None, how: str) -> Steps:
-    """Periodically send the peer's model to a random neighbor, or request the neighbor's model."""
+    """Periodically contact a random neighbor to push, pull or exchange models."""
     wait = period or node.round_time
     yield node.sleep(node.draw() * wait)
     while node.running:
@@ -334,7 +334,10 @@ def model_payload(node: Node) -> dict[str, Any]:
 
 
 def respond(node: Node) -> Steps:
-    """Reply to pull and push-pull requests with the peer's current model."""
+    """Reply to pull and push-pull requests with the peer's current model.
+
+    This runs concurrently with training.
+    """
     while node.running:
         asked = yield node.receive('request', 'exchange')
         node.reply(asked, **model_payload(node))
@@ -343,7 +346,7 @@ def respond(node: Node) -> Steps:
 
 
 def merge_and_train(node: Node, *, merge: Merge) -> Steps:
-    """Merge the received models into the peer's model, and train the result."""
+    """Merge each received model into the peer's model, then train the merged model."""
     memory = node.memory
     while node.running:
         messages = [(yield node.receive('model')), *node.arrived('model')]
@@ -366,7 +369,11 @@ def merge_and_train(node: Node, *, merge: Merge) -> Steps:
 
 
 def random_walk_protocol(how: str, summary: str, **properties: Any) -> Callable[..., Programs]:
-    """Create a random-walk protocol in which peers initiate messages of the kind *how*."""
+    """Create a gossip learning protocol in which models perform random walks.
+
+    *how* is the kind of message that peers send: 'model' (push), 'request' (pull) or 'exchange'
+    (push-pull).
+    """
 
     def protocol(*, period: Duration = None, merge: Merge = 'age') -> Programs:
         """Each peer merges the models that it receives into its own model.

@@ -34,7 +34,7 @@ def check(
 
 
 def memory(facts: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
-    """Yield the memory requirement of the device with the most memory.
+    """Yield the memory requirement of the device with the largest capacity.
 
     With the `single` placement, this device holds the whole model. For other placements, the result
     is a lower bound.
@@ -64,7 +64,7 @@ def model_parallel(
     scheduler: Annotated[Choice, SCHEDULERS] = SCHEDULERS.choice('longest_remaining'),
     detail: Detail = 'layer',
 ) -> dict[str, Any]:
-    """Train one model whose operations are placed on different devices.
+    """Model parallelism: train one model by placing its operations on different devices.
 
     Each step executes the graph of the model's forward, backward and update operations, like the
     `placement` algorithm. The mini-batch is not split, so training is bit-identical to a single

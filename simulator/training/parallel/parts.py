@@ -58,7 +58,7 @@ def grid_of(
 def check_grid(
     facts: RunInfo, devices: list[int], width: int, name: str, kind: str
 ) -> Iterator[str]:
-    """Yield an error if the workers cannot form replicas of a model split into *width* parts.
+    """Yield an error if the workers cannot be divided into model replicas of *width* devices.
 
     *name* is the option that sets the width. *kind* is the plural noun for a replica's devices.
     """
@@ -107,7 +107,7 @@ class Plan:
 
     @classmethod
     def algorithm(cls) -> Callable[..., dict[str, Any]]:
-        """Return a training algorithm with this plan's options and docstring."""
+        """Create a training algorithm from this class, with the class's options and docstring."""
         make_plan: Callable[..., Any] = cls
 
         def run(experiment: Experiment, **options: Any) -> dict[str, Any]:
@@ -152,7 +152,10 @@ class Plan:
 
     @cached_property
     def replicas(self) -> dict[int, tuple[Collective, Floats]]:
-        """The gradient all-reduce of each replicated model part, with its chunk sizes in bytes."""
+        """The gradient all-reduce of each replicated model part.
+
+        Each value is a pair of the collective and its chunk sizes in bytes.
+        """
         element, all_reduces = self.facts.layered_profile.element, {}
         for part, parameters in enumerate(self.parameters):
             if len(self.grid) > 1 and parameters:

@@ -67,9 +67,10 @@ def stages_of(profile: Profile, stages: int, sizes: Sequence[int] = ()) -> list[
 
 
 def _cuts(layers: Sequence[LayerProfile], stages: int) -> list[int]:
-    """Return the index of each stage's first layer, minimizing the time of the slowest stage.
+    """Balance the layers across stages, and return the index of each stage's first layer.
 
-    Ties go to the latest cuts, which keeps activation functions with their layer.
+    The partition minimizes the time of the slowest stage. Ties go to the latest cuts, which keeps
+    activation functions with their layer.
     """
     count = len(layers)
     sums = np.cumsum([0.0, *(layer.flops for layer in layers)])
@@ -149,7 +150,7 @@ class Pipelines(parts.SplitTraining):
         self.experiment.scoreboard.metric('bubble_share', share, step=step)
 
     def figures(self) -> dict[str, Any]:
-        """Return the run's summary metrics."""
+        """Return the pipeline layout, peak memory and bubble fraction for the run summary."""
         plan = self.plan
         figures = {
             'stages': len(plan.stages),
@@ -253,10 +254,11 @@ class Pipeline(parts.Plan):
         self.kept = kept.tolist()
 
     def tasks(self) -> TaskGraph:
-        """Return the task graph of one step: all forward and backward passes, then the transfers.
+        """Build the task graph of one training step.
 
-        A stage runs its passes strictly in order, which bounds the activations that it keeps. The
-        `watch` flag is set on the last pass of each stage. Tags are indices into `TAGS`.
+        The forward and backward passes come first, followed by the transfers. A stage runs its
+        passes strictly in order, which bounds the activations that it keeps. The `watch` flag is
+        set on the last pass of each stage. Tags are indices into `TAGS`.
         """
         assert self.facts.devices is not None  # noqa: S101  # callers always have a cluster
         replica, stage, turn = np.indices(self.shape).reshape(3, -1)

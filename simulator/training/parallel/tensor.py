@@ -47,7 +47,10 @@ class Phase(NamedTuple):
 
 
 class Split(NamedTuple):
-    """The computation, communication and memory of a model that is sharded over p devices."""
+    """The computation, communication and memory use of a tensor-parallel model.
+
+    Below, p is the number of devices in the tensor-parallel group.
+    """
 
     phases: tuple[Phase, ...]  # one step, forward and backward
     held: Integers  # parameters of each device (p,)
@@ -110,7 +113,7 @@ def _segments(operators: Sequence[Operator], way: Way) -> Iterator[_Segment]:
 
 
 def _first_segment(operators: Sequence[Operator], way: Way, trained: bool) -> _Segment:
-    """Return the longest leading group of operators that runs without communication."""
+    """Return the longest prefix of *operators* that runs without communication."""
     first, end = operators[0], 1
     if first.kind == 'indivisible':
         raise PlacementError(
@@ -136,7 +139,7 @@ def _first_segment(operators: Sequence[Operator], way: Way, trained: bool) -> _S
 
 
 def _shard(segment: _Segment, devices: int) -> Split:
-    """Shard a segment evenly across the devices.
+    """Shard a communication-free sequence of operators evenly across the devices.
 
     A segment without a dimension to shard is replicated on all devices.
     """
@@ -180,7 +183,7 @@ class _TensorParallelTraining(parts.SplitTraining):
         }
 
     def program(self, number: int, step: int) -> Program:
-        """Run one device's phases of a step, then all-reduce its gradient across replicas."""
+        """Run one device's forward and backward passes, then all-reduce its gradient."""
         cluster, plan, node = self.experiment.cluster, self.plan, self.nodes[number]
         replica, rank = divmod(number, plan.grid.shape[1])
         for phase in plan.phases:
@@ -198,7 +201,7 @@ class _TensorParallelTraining(parts.SplitTraining):
         self.experiment.scoreboard.metric('communication_share', self.shares[-1], step=step)
 
     def figures(self) -> dict[str, Any]:
-        """Return the run's summary metrics."""
+        """Return the configuration, memory and communication metrics for the run summary."""
         plan, seconds = self.plan, self.makespans
         kinds = [call.kind for call in plan.calls.elements()]
         figures = {

@@ -45,7 +45,7 @@ class GraphBuilder:
         return numbers
 
     def link(self, before: ArrayLike, after: ArrayLike) -> None:
-        """Make the tasks *after* wait for the tasks *before*."""
+        """Make each task in *after* depend on the corresponding task in *before*."""
         self._edges.append([column.ravel() for column in np.broadcast_arrays(before, after)])
 
     def graph(self) -> TaskGraph:

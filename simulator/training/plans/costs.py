@@ -26,7 +26,7 @@ __all__ = [
 
 
 class Call(NamedTuple):
-    """A collective call that is repeated *repeats* times.
+    """A collective call, with the number of times that it is repeated.
 
     *size* is the size in bytes of the whole vector in one call.
     """
@@ -78,7 +78,7 @@ def stage_parameters(model: Architecture, plan: ParallelPlan, stage: int) -> flo
 
 
 def activation_bytes(model: Architecture, plan: ParallelPlan) -> float:
-    """Return the bytes that one GPU sends to the next stage per micro-batch."""
+    """Return the activation bytes that one GPU sends to the next pipeline stage per micro-batch."""
     return model.element_bytes * _tokens(model, plan) * model.hidden_size / plan.tensor
 
 

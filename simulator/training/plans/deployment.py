@@ -1,4 +1,4 @@
-"""The mapping of a parallel plan onto a cluster, which groups GPUs into workers.
+"""Grouping of a cluster's GPUs into workers according to a parallel plan.
 
 Training algorithms see each worker as a single device, the worker's first GPU. That device gets the
 compute speed of the whole group, and its links get the combined bandwidth of the links that the
@@ -71,7 +71,7 @@ class Deployment:
 
     @cached_property
     def slowdown(self) -> Floats:
-        """The factor by which each host computes more slowly than the device profile."""
+        """Each host's slowdown factor relative to the speed in the device profile."""
         return self.profile.sustained_flops / self.devices.speed
 
     def layout(self, worker: int) -> Layout:
@@ -127,11 +127,12 @@ class Deployment:
         return GpuNetwork(network, self.profile, self.settings, streams=self.plan.pipeline)
 
     def _striped_bandwidth(self) -> Floats:
-        """Return effective link bandwidths that model a sharded transfer as a single message.
+        """Return the effective link bandwidths for transfers striped across a worker's GPUs.
 
-        Each GPU sends its shard to the corresponding GPU of the other worker. Each hop on the route
-        between the workers' first GPUs gets the rate of the slowest shard at that hop, multiplied
-        by the number of shards.
+        With these bandwidths, a single message takes as long as all its shards would. Each GPU
+        sends its shard to the corresponding GPU of the other worker. Each hop on the route between
+        the workers' first GPUs gets the rate of the slowest shard at that hop, multiplied by the
+        number of shards.
         """
         from simulator.cluster.routes import RouteTable
         from simulator.training.plans.patterns import padded_routes

@@ -31,7 +31,7 @@ __all__ = ['StageTasks', 'StepGraph', 'stage_costs']
 
 
 class StageTasks(NamedTuple):
-    """The task indices of one pipeline stage, per simulated replica and pass.
+    """The positions of one pipeline stage's tasks in the task graph of a step.
 
     Attributes
     ----------
@@ -165,10 +165,11 @@ class StepGraph:
         ended: Integers,
         exposed: float,
     ) -> Integers:
-        """Add the data-parallel collectives ``calls[index]``, and return their completion tasks.
+        """Add a stage's data-parallel collectives to the graph, and return the tasks that end them.
 
-        The fraction *exposed* of each collective runs after the *ended* tasks of all replicas. The
-        rest overlaps with computation, and starts after the *started* tasks.
+        The collectives are ``calls[index]``. The fraction *exposed* of each collective runs after
+        the *ended* tasks of all replicas. The rest overlaps with computation, and starts after the
+        *started* tasks.
         """
         builder, rings = self._builder, self._layout.data[stage]
         stream = self._layout.gpus.first_stream + stage
@@ -206,7 +207,7 @@ class StepGraph:
             self.bytes['pipeline'] += count * size * len(flows.source)
 
     def _replica_flows(self, flows: Flows) -> tuple[Integers, Integers]:
-        """Return the indices of the flows to simulate, and the replica of each flow."""
+        """Select the network flows to simulate, and return their indices and replica indices."""
         chosen = np.flatnonzero(np.isin(flows.group, self._replicas))
         if self._symmetry:
             key = flows.group[chosen] * len(flows.kind) + flows.kind[chosen]
@@ -221,7 +222,10 @@ class StepGraph:
         calls: Sequence[Sequence[Call]],
         index: Integers,
     ) -> tuple[Floats, Floats]:
-        """Return the sizes in bytes of the *chosen* flows, and the extra latency of each call."""
+        """Return the sizes and the additional latency of the collectives ``calls[index]``.
+
+        The sizes are in bytes, with one row per flow in *chosen*.
+        """
         flows = rings.flows
         volumes = np.array([rings.volume(sequence, self._plan.algorithm) for sequence in calls])
         inside, across, latency = volumes[index].T

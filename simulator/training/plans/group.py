@@ -69,7 +69,7 @@ class GpuGroup:
         return self._deployment.simulate(self._worker)
 
     def charge(self, steps: int) -> float:
-        """Record the next training steps and return their duration, including stragglers."""
+        """Count *steps* more training steps, and return their duration including stragglers."""
         self._note_cycle(steps)
         self.steps += steps
         if self._deployment.steady:
@@ -107,7 +107,7 @@ class GpuGroup:
         return self._steady_step.seconds
 
     def _note_cycle(self, steps: int) -> None:
-        """Record the duration of the previous compute-communicate cycle, and start a new one."""
+        """Record the time since the previous steps began, for the goodput estimate."""
         now = self._cluster.clock.now
         if self._cycle_steps and not self._cluster.down:
             self.undisturbed_seconds += now - self._cycle_start
@@ -162,13 +162,16 @@ class GpuGroup:
             self._pace_soon()
 
     def _pace_soon(self) -> None:
-        """Schedule a single update of the leader's rate for all changes at this instant."""
+        """Schedule an update of the group's compute speed.
+
+        All changes at the same simulated time are handled by a single update.
+        """
         if not self._is_stale:
             self._is_stale = True
             self._cluster.clock.timeout(0).callbacks.append(self._pace)
 
     def _pace(self, _: object) -> None:
-        """Update the leader's compute rate to reflect the state of the group's GPUs and links."""
+        """Update the group's compute speed to reflect the current state of its GPUs and links."""
         self._is_stale = False
         fabric = self._cluster.fabric
         is_stopped = not self._rates.all() or fabric.links['down'][self._links].any()

@@ -20,7 +20,7 @@ class GroupCosts(ComputeCosts):
         self._groups = {group.leader: group for group in experiment.groups}
 
     def run_steps(self, node: NodeState, work: Work, steps: int, samples: int | None) -> None:
-        """Start *steps* training steps of one global batch each."""
+        """Start *steps* training steps on a worker, each processing one global batch."""
         group = self._groups.get(node.device)
         if group is None:  # a server is a single device
             super().run_steps(node, work, steps, samples)
@@ -32,7 +32,7 @@ class GroupCosts(ComputeCosts):
         self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
 
     def run_step_in_stages(self, node: NodeState, fractions: Sequence[float]) -> Iterator[Work]:
-        """Yield the computation of one step in several parts, for overlap with communication.
+        """Split one training step into parts, so that communication can overlap with computation.
 
         Gradients become final only in the backward pass of the last micro-batch, so *fractions*
         divide that pass.

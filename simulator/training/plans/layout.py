@@ -1,4 +1,7 @@
-"""The communication groups of a parallel plan on a network, and their symmetries."""
+"""The mapping of a parallel plan's communication groups onto a network.
+
+Equivalent replicas and flows are detected, so that only one of each has to be simulated.
+"""
 
 from __future__ import annotations
 
@@ -52,11 +55,11 @@ class Layout:
 
     @property
     def is_uniform(self) -> bool:
-        """Whether all replicas have equivalent links and link contention."""
+        """Whether all data-parallel replicas have equivalent links and link contention."""
         return not self._replica_kind.any()
 
     def distinct_replicas(self, slowdown: Floats) -> Integers:
-        """Return the index of one representative of each class of equivalent replicas.
+        """Return the indices of the replicas to simulate, omitting equivalent replicas.
 
         *slowdown* has shape (data, pipeline). Replicas that differ do not stay in lockstep, so if
         they also share links, all replicas are returned.
@@ -67,7 +70,7 @@ class Layout:
 
     @cached_property
     def _share_links(self) -> bool:
-        """Whether the tensor or pipeline traffic of two replicas shares a link."""
+        """Whether any two replicas use the same link for tensor-parallel or pipeline traffic."""
         replicas = len(self.grid)
         uses = [
             (flows.links * replicas + flows.group[:, None])[flows.links >= 0]
@@ -77,7 +80,7 @@ class Layout:
         return bool((links[1:] == links[:-1]).any())
 
     def links(self) -> Integers:
-        """Return the links that a step uses."""
+        """Return the indices of all network links that a training step uses."""
         flows = [*self._replica_flows(), *(rings.flows for rings in self.data)]
         links = np.unique(np.concatenate([[-1], *(flow_set.links.ravel() for flow_set in flows)]))
         return links[1:]
@@ -88,14 +91,14 @@ class Layout:
 
 
 def distinct_flows(flows: Flows, among: Integers) -> Integers:
-    """Return the index of one representative of each class of equivalent flows in *among*."""
+    """Deduplicate the flow indices in *among*, keeping one of each set of equivalent flows."""
     return among[np.sort(np.unique(flows.kind[among], return_index=True)[1])]
 
 
 def remaining_bandwidth(
     bandwidth: NDArray[np.float64], simulated: Iterable[tuple[Flows, Integers, float]]
 ) -> NDArray[np.float64]:
-    """Return the bandwidth available to simulated flows after subtracting the omitted flows.
+    """Return the link bandwidths minus the share used by flows that are not simulated.
 
     *simulated* gives, for each set of flows, the indices of those that are simulated and the bytes
     that the set sends per step. Omitted flows run in lockstep with the equivalent simulated flows.

@@ -27,7 +27,7 @@ __all__ = ['Flows', 'GpuNetwork', 'Rings', 'Volume', 'padded_routes']
 
 
 class GpuNetwork:
-    """A network with the effective bandwidth that a software stack achieves.
+    """A GPU network whose link bandwidths are scaled by the device profile's efficiencies.
 
     Attributes
     ----------
@@ -150,7 +150,7 @@ class Rings:
         )
 
     def volume(self, calls: Iterable[Call], algorithm: Algorithm = 'auto') -> Volume:
-        """Return the total traffic volume of the collective *calls*.
+        """Sum the intra-node bytes, inter-node bytes and latencies of the collective *calls*.
 
         With ``algorithm='auto'``, each call uses the fastest algorithm.
         """
@@ -162,5 +162,5 @@ class Rings:
         return Volume(*total.tolist())
 
     def seconds(self, volume: Volume) -> float:
-        """Return the transfer time of a traffic volume on an idle network."""
+        """Return the time that the collective traffic *volume* takes on an idle network."""
         return float(self._links.seconds(volume))

@@ -1,4 +1,4 @@
-"""A parallel plan: the degrees of parallelism, the rank layout and the batch."""
+"""Parallel plans: the tensor, pipeline and data parallelism configuration of a training run."""
 
 from __future__ import annotations
 
@@ -48,17 +48,17 @@ class ParallelPlan:
 
     @property
     def gpus(self) -> int:
-        """Number of GPUs of one worker."""
+        """The number of GPUs per worker."""
         return self.tensor * self.pipeline * self.data
 
     @property
     def chunks(self) -> int:
-        """Number of model chunks: stages times virtual stages."""
+        """The number of model chunks, which is `pipeline` times `virtual_stages`."""
         return self.pipeline * self.virtual_stages
 
     @property
     def micro_batches(self) -> int:
-        """Number of micro-batches per pipeline and step."""
+        """The number of micro-batches that each pipeline processes per step."""
         return self.global_batch_size // (self.data * self.micro_batch_size)
 
     def ranks(self) -> Integers:
@@ -85,6 +85,6 @@ class ParallelPlan:
         return (base,) * (self.chunks - 1 - leftover) + (base + 1,) * leftover + (base,)
 
     def padded_vocabulary(self, vocab_size: int) -> int:
-        """Return the vocabulary size padded to a multiple of 128 per tensor rank."""
+        """Round the vocabulary size up to a multiple of 128 times the tensor-parallel degree."""
         multiple = 128 * self.tensor
         return -(-vocab_size // multiple) * multiple

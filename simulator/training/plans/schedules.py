@@ -14,7 +14,9 @@ __all__ = ['Passes', 'pipeline_passes', 'stage_order']
 
 
 class Passes(NamedTuple):
-    """The passes of one pipeline, numbered by stage and then in execution order.
+    """The forward and backward passes of one pipeline during a step.
+
+    They are ordered by stage, and within a stage by execution order.
 
     Attributes
     ----------

@@ -128,9 +128,10 @@ def lower_bound(
 
 
 def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int) -> SearchResult:
-    """Return the *top* fastest plans for the first *gpus* GPUs of a deployment.
+    """Find the fastest parallel plans that fit in memory.
 
-    The settings in *given* are fixed. ``deployment.plan`` is ignored.
+    The search uses the first *gpus* GPUs of the deployment, and returns up to *top* plans. The
+    settings in *given* are fixed. ``deployment.plan`` is ignored.
     """
     model, profile = deployment.model, deployment.profile
     capacity = float(deployment.devices.memory[:gpus].min())
@@ -171,7 +172,7 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
 
 
 def _is_redundant(plan: ParallelPlan, given: Mapping[str, Any]) -> bool:
-    """Return whether a plan combines FlashAttention with selective recomputation needlessly.
+    """Return whether the search can skip a plan because its recomputation has no benefit.
 
     Selective recomputation has no benefit with FlashAttention, so the search skips it unless the
     user has set `recompute`.

@@ -36,7 +36,7 @@ class GroupSteps(Executions):
         self.stride = 1
 
     def begin(self, step: int) -> Event:
-        """Start the next `stride` steps."""
+        """Start the next `stride` training steps, and return their completion event."""
         seconds, cluster = self.worker.charge(self.stride), self.experiment.cluster
         done: Event = cluster.work(self.worker.leader, seconds, 'gradient', 'compute', step)
         return done

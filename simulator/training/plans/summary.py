@@ -63,7 +63,10 @@ def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
 
 
 def _goodput(experiment: Experiment, worker_step_seconds: float) -> float:
-    """Return goodput: the failure-free time of the retained steps as a fraction of the run time."""
+    """Return the goodput, which is the fraction of the run time spent on useful training steps.
+
+    Each step that was not lost counts with the time that it takes without failures.
+    """
     board, groups = experiment.scoreboard, experiment.groups
     seconds = worker_step_seconds
     if steps := sum(group.undisturbed_steps for group in groups):

@@ -56,7 +56,7 @@ def plan_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, 
 
 
 def _splits_kv(model: Architecture, degree: int) -> bool:
-    """Return whether key-value heads can be partitioned or replicated over a tensor group."""
+    """Return whether the key-value heads can be evenly split or replicated across *degree* GPUs."""
     return model.num_kv_heads % degree == 0 or degree % model.num_kv_heads == 0
 
 
@@ -97,9 +97,9 @@ def _schedule_errors(plan: ParallelPlan) -> Iterator[tuple[str, str]]:
     elif plan.micro_batches % plan.pipeline:
         unit = plan.data * plan.micro_batch_size * plan.pipeline
         message = (
-            f'Interleaving requires a multiple of {plan.pipeline} micro-batches (one per '
-            f'stage), found {plan.micro_batches}. Set `global_batch_size` to a multiple of '
-            f'{unit}, or set `virtual_stages: 1`.'
+            'Interleaving requires the number of micro-batches to be a multiple of '
+            f'`pipeline` ({plan.pipeline}), found {plan.micro_batches}. Set '
+            f'`global_batch_size` to a multiple of {unit}, or set `virtual_stages: 1`.'
         )
         yield 'virtual_stages', message
 
@@ -107,7 +107,10 @@ def _schedule_errors(plan: ParallelPlan) -> Iterator[tuple[str, str]]:
 def memory_remedy(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, capacity: float
 ) -> str:
-    """Suggest changes to single settings that make a plan fit in *capacity* bytes per GPU."""
+    """Return advice on how to make a plan fit in *capacity* bytes per GPU.
+
+    The advice lists each change of a single setting that is sufficient.
+    """
     options: dict[str, tuple[Any, ...]] = {
         'micro_batch_size': (1,),
         'schedule': ('1f1b',),
@@ -127,4 +130,7 @@ def memory_remedy(
     remedy = 'Increase `tensor` or `pipeline`'
     if changes:
         remedy = f'The model fits with {" or ".join(changes)}'
-    return f'{remedy}. Use `bosphorus plan` to search over the settings that you omit.'
+    return (
+        f'{remedy}. Run `bosphorus plan` to search for the best values of the settings that '
+        'you leave unset.'
+    )

@@ -27,7 +27,7 @@ __all__ = ['collective']
 
 
 def predict(facts: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) -> dict[str, float]:
-    """Predict the total traffic and the duration of one call."""
+    """Predict the duration of one collective call, and the total bytes of all calls."""
     size = options['bytes']
     if algorithm.builtin == 'auto':
         seconds, total = _predict_auto(facts, size)
@@ -41,7 +41,7 @@ def predict(facts: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) -
 
 
 def _predict_auto(facts: RunInfo, size: float) -> tuple[float, float]:
-    """Return the seconds and the bytes of one call of the `auto` all-reduce."""
+    """Predict the duration and the traffic of one `auto` all-reduce, in seconds and bytes."""
     if facts.workers < 2 or facts.graph is None or facts.devices is None:
         return nan, nan
     sharing, profile = facts.link_settings.sharing, facts.devices.profile
@@ -118,7 +118,7 @@ class _CollectiveBenchmark(Executions):
         self.ranks = self.group(self.nodes, schedule, group.algorithm.name)
 
     def program(self, number: int, step: int) -> Program:
-        """Run one rank: the optional computation, then the collective."""
+        """Run one rank's computation, if any, followed by its part of the collective."""
         cluster = self.experiment.cluster
         if self.work:
             yield cluster.compute(self.nodes[number], self.work, operation='work', step=step)

@@ -125,7 +125,11 @@ def random_search(
 
 
 class _Trials:
-    """Evaluates candidate placements of T operation groups on K devices, and keeps the best."""
+    """Evaluates candidate placements and keeps the fastest.
+
+    In array shapes, T is the number of operation groups, K the number of devices, and B the number
+    of placements in a batch.
+    """
 
     def __init__(self, problem: Problem, groups: int):
         self.problem, self.group = problem, grouped(problem, groups)
@@ -137,7 +141,10 @@ class _Trials:
         self.best: Placement | None = None
 
     def noise(self, rng: np.random.Generator, executions: int, samples: int) -> Iterator[Floats]:
-        """Yield Gumbel noise of shape (B, T, K) for each batch of B placements to sample."""
+        """Yield the Gumbel noise for sampling each batch of placements.
+
+        Each array has shape (B, T, K).
+        """
         for begun in range(0, executions, samples):
             count = min(samples, executions - begun)
             yield -np.log(rng.exponential(size=(count, *self.scores.shape)))
@@ -208,7 +215,10 @@ class Policy:
                 return devices
 
     def samples(self, devices: Integers, advantages: Floats) -> tuple[Floats, Floats]:
-        """Return a training batch of inputs and one-hot targets scaled by the advantages."""
+        """Build the REINFORCE training batch for the sampled placements.
+
+        It consists of the network inputs, and of one-hot targets scaled by the advantages.
+        """
         return self.inputs(devices), (self._one_hot[devices] * advantages[:, None, None])[None]
 
     def inputs(self, devices: Integers) -> Floats:
@@ -237,12 +247,12 @@ def _likelihood(weight: float) -> Loss:
 
 
 def grouped(problem: Problem, most: int) -> Integers:
-    """Merge the colocation groups of a graph into a limited number of larger groups.
+    """Cluster the operations of a graph into groups, to reduce the size of the placement search.
 
-    The result has at most *most* groups, unless they require different device kinds. Groups that
-    exchange the most bytes are merged first, as long as no group exceeds twice the average work.
-    While there are too many groups, this work limit is raised gradually, so that no group becomes
-    heavy enough to dominate the runtime.
+    The result maps each colocation group to one of at most *most* groups, unless different device
+    kinds require more. Groups that exchange the most bytes are merged first, as long as no group
+    exceeds twice the average work. While there are too many groups, this work limit is raised
+    gradually, so that no group becomes heavy enough to dominate the runtime.
     """
     unit, graph = problem.unit, problem.graph
     before, after = unit[graph.before], unit[graph.after]
@@ -270,7 +280,7 @@ def grouped(problem: Problem, most: int) -> Integers:
 
 
 def features(problem: Problem, group: Integers) -> Floats:
-    """Return the standardized features of the operation groups, as an array of shape (T, F).
+    """Compute the policy's input features, with one row per operation group.
 
     The features of a group are the logarithms of its FLOP count, of its parameter, output, incoming
     and outgoing bytes and of its operation count per type, and the positions of its heaviest
@@ -293,9 +303,9 @@ def features(problem: Problem, group: Integers) -> Floats:
 
 
 def _heaviest(between: Floats) -> Floats:
-    """Return the relative positions of the neighbors with which each group exchanges most bytes.
+    """Identify the neighbors with which each operation group exchanges the most bytes.
 
-    A missing neighbor has the position -1.
+    Each neighbor is given as its index divided by the number of groups, or -1 if it is missing.
     """
     order = np.argsort(-between, axis=1, kind='stable')[:, :NEIGHBORS]
     exists = np.take_along_axis(between, order, axis=1) > 0

@@ -57,7 +57,7 @@ def _operations(graph: Choice, seed: int) -> Any:
 
 
 class _NeedsExecutionsError(Exception):
-    """Raised to stop a placement method that searches by simulating executions."""
+    """Raised during validation to stop a placement method when it starts simulating candidates."""
 
 
 def placement_errors(operations: OperationGraph, method: Choice, facts: RunInfo) -> Iterator[str]:
@@ -166,7 +166,7 @@ class PlacedGraph(Executions):
         self.last: Execution | None = None
 
     def begin(self, step: int) -> Event:
-        """Start an execution now, with newly sampled operation durations."""
+        """Start executing the graph, with newly sampled operation durations."""
         return self.launch(self._laid.tasks, self.problem.graph.order, step)
 
     def note(self, step: int, began: float) -> None:

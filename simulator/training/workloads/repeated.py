@@ -49,13 +49,16 @@ class Executions:
         cluster.diagnoses.append(self._diagnosis)
 
     def begin(self, step: int) -> Event:
-        """Start an execution now, and return the event of its completion."""
+        """Start one execution of the workload, and return its completion event."""
         clock = self.experiment.clock
         self._programs = [self.program(number, step) for number in range(len(self.nodes))]
         return clock.all_of([clock.process(program) for program in self._programs])
 
     def program(self, number: int, step: int) -> Program:
-        """Run the part of an execution that belongs to the device ``nodes[number]``."""
+        """Run one device's part of an execution.
+
+        *number* is the device's index in `nodes`.
+        """
         raise NotImplementedError
 
     def note(self, step: int, began: float) -> None:
@@ -94,7 +97,7 @@ class Executions:
         self.experiment.scoreboard.metric(self.metric, self.makespans[-1], step=step)
 
     def launch(self, tasks: TaskGraph, order: NDArray[Any], step: int) -> Event:
-        """Start a task graph now, and return the event of its completion.
+        """Start a task graph, and return its completion event.
 
         The duration of each computation is sampled now, in the given *order*.
         """
@@ -108,24 +111,27 @@ class Executions:
         return over
 
     def group(self, devices: list[int], schedule: Schedule | Streamed, name: str) -> Group:
-        """Create a group of devices that run a collective together through `call`."""
+        """Create a communication group for running a collective with `call`."""
         self._groups.append(Group(self.experiment.cluster, devices, schedule, name=name))
         return self._groups[-1]
 
     def call(self, group: Group, rank: int, sizes: NDArray[Any], step: int) -> Program:
-        """Run one rank of a collective with chunks of *sizes* bytes, and record its duration."""
+        """Run one rank's part of a collective, and record its duration.
+
+        *sizes* is the size of each chunk in bytes.
+        """
         since = self.experiment.clock.now
         yield group.enter(rank, sizes)[1]
         self.talked += self.experiment.clock.now - since
         self.experiment.waited(group.devices[rank], group.name, step, since)
 
     def _changed(self, device: int) -> None:
-        """Abort the current attempt if one of its devices has crashed or recovered."""
+        """Abort the current execution attempt when one of its devices crashes or recovers."""
         if device in self.nodes:
             _end_attempt(self._over, False)
 
     def _abandon(self) -> None:
-        """Cancel everything that belongs to the current attempt."""
+        """Cancel all computations and transfers of the current execution attempt."""
         clock, fabric = self.experiment.clock, self.experiment.cluster.fabric
         for program in self._programs:
             program.close()
@@ -149,6 +155,6 @@ class Executions:
 
 
 def _end_attempt(over: Event, done: bool, _: Event | None = None) -> None:
-    """Trigger the event that ends an attempt, unless it has already been triggered."""
+    """Signal that an execution attempt has succeeded or failed, unless it has already ended."""
     if not over.triggered:
         over.succeed(done)

@@ -57,12 +57,12 @@ def check(
     if properties.acts_on != 'values':
         yield (
             f'{attack.name} acts on {properties.acts_on}, but this workload supports only '
-            'attacks on values. Use another attack.'
+            'attacks that modify gradient values. Use another attack.'
         )
     if properties.needs_receiver or properties.per_receiver:
         yield (
-            f'{attack.name} requires several receivers, but this workload has only one. Use '
-            'another attack.'
+            f'{attack.name} requires several receivers, but this workload has a single '
+            'aggregator. Use another attack.'
         )
 
 

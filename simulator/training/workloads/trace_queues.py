@@ -22,7 +22,10 @@ _INSTANT = 1e-15
 
 @dataclass
 class _RunningOperation:
-    """A running operation, with the seconds of work that remained at time `since`."""
+    """An operation in progress on a device queue.
+
+    `work` is the number of seconds of work that remained at time `since`.
+    """
 
     work: float
     since: float
@@ -115,9 +118,10 @@ class Mailbox:
         self._waiting = defaultdict[Transfer, dict[int, Callback]](dict)
 
     def wait(self, rank: int, transfer: Transfer, done: Callback) -> bool:
-        """Register *done* to be called when a message arrives, and return True.
+        """Register a callback for the arrival of a message.
 
-        If the message has already arrived, return False without calling *done*.
+        Return True if *done* was registered. If the message has already arrived, return False
+        without calling *done*.
         """
         if transfer in self._arrived:
             return False
@@ -125,13 +129,13 @@ class Mailbox:
         return True
 
     def put(self, envelope: Envelope) -> None:
-        """Accept a message from the transport."""
+        """Deliver a message, and run the callbacks of the operations that wait for it."""
         self._arrived.add(envelope.payload)
         for done in self._waiting.pop(envelope.payload, {}).values():
             done()
 
     def diagnosis(self) -> Iterator[str]:
-        """Describe the receives that are still waiting."""
+        """Describe each pending receive operation for a deadlock report."""
         for (source, target, tag, number), ranks in self._waiting.items():
             if target in ranks:
                 yield f'rank {target} waits for message {number + 1} (tag {tag}) from rank {source}'

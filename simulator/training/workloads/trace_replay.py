@@ -34,9 +34,9 @@ Floats = NDArray[np.float64]
 def call_of(
     call: Call, facts: RunInfo, all_reduce: Choice, devices: list[int] | None = None
 ) -> tuple[Schedule, Floats]:
-    """Return the schedule of a traced collective call, and its chunk sizes in bytes.
+    """Build the communication schedule for a collective call in a trace.
 
-    *devices* defaults to all workers.
+    Return the schedule and its chunk sizes in bytes. *devices* defaults to all workers.
     """
     kind, size = call
     devices = facts.hosts if devices is None else devices
@@ -58,7 +58,10 @@ def call_of(
 def predict(
     facts: RunInfo, *, path: str | list[str], all_reduce: Choice, repeat: int = 1
 ) -> dict[str, float]:
-    """Predict the total bytes sent and the compute time of the busiest queue on any worker."""
+    """Predict the total traffic and the compute time of a trace replay.
+
+    The compute time is that of the busiest host thread or GPU stream on any worker.
+    """
     assert facts.devices is not None  # noqa: S101 - predictions need a cluster
     plans = read_ranks(path, facts.workers)
     calls = Counter[GroupCall]()
@@ -159,7 +162,10 @@ class _Replay(Executions):
         cluster.diagnoses.append(lambda: self._mailbox.diagnosis())  # noqa: PLW0108 - it is replaced
 
     def begin(self, step: int) -> Event:
-        """Start replaying on all ranks, with a new mailbox that excludes aborted attempts."""
+        """Start replaying the trace on all ranks.
+
+        Each attempt has its own mailbox, so messages from aborted attempts are ignored.
+        """
         self._mailbox = Mailbox()
         return super().begin(step)
 

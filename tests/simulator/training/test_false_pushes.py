@@ -192,7 +192,7 @@ CHECK = KINDS.read('parameter_server').properties.check
     ('options', 'said'),
     [
         ({'aggregation': {'krum': {'f': 4}}}, 'krum requires n >= 2f + 3, found n=10 and f=4'),
-        ({'clock': 'asp', 'aggregation': {'krum': {'f': 1}}}, 'setting `buffer`'),
+        ({'clock': 'asp', 'aggregation': {'krum': {'f': 1}}}, '`f` or aggregate more gradients'),
         ({'clock': 'asp', 'aggregation': {'krum': {'f': 4}}, 'buffer': 10}, 'n=10 and f=4'),
         ({'clock': 'asp', 'buffer': 11}, 'must be at most the number of workers (10), found 11'),
         ({'buffer': 5}, '`buffer` requires an asynchronous `sync` mode, but bsp'),

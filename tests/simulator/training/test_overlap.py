@@ -33,5 +33,5 @@ def test_overlap_is_bounded_by_the_longer_of_the_two(make_experiment, train):
 
 
 def test_buckets_and_local_steps_do_not_go_together(make_experiment, train):
-    with pytest.raises(ValueError, match='require a single backward pass'):
+    with pytest.raises(ValueError, match='requires a single backward pass'):
         train(make_experiment(), 'all_reduce', buckets=2, local_steps=2)

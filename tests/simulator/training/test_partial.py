@@ -323,7 +323,7 @@ def test_where_all_gather_a_byzantine_node_that_is_late_has_no_say(reduce_):
         ({'wait_for': 9}, '`wait_for` must be at most the number of workers (8), found 9'),
         (
             {'wait_for': 4, 'algorithm': 'all_to_all', 'aggregation': {'krum': {'f': 1}}},
-            'found n=4 and f=1. Reduce `f` or aggregate more vectors. Increase `wait_for`.',
+            'found n=4 and f=1. Reduce `f` or increase `wait_for`.',
         ),
         ({'wait_for': 5, 'algorithm': 'all_to_all', 'aggregation': {'krum': {'f': 1}}}, None),
         ({'wait_for': 8}, None),

@@ -80,7 +80,8 @@ def own(node):
 def test_a_rule_that_needs_more_workers_is_refused_with_an_algorithm_of_ones_own(workers, count):
     options = {'aggregation': RULES.read({'krum': {'f': 2}})}
     found = list(algorithm(own).properties.check(RunInfo(workers=workers), **options))
-    assert ['found n=4 and f=2' in problem for problem in found] == [True] * count
+    remedy = 'Reduce `f` or add workers.'
+    assert found == [f'krum requires n >= 2f + 3, found n=4 and f=2. {remedy}'] * count
 
 
 @pytest.mark.parametrize('exchange', ['gather', 'merge', 'scatter'])

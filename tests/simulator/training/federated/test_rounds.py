@@ -75,7 +75,7 @@ def test_a_custom_sampler_sees_the_history(simulate, sampler):
     [
         ([1, 1], 'client 1 was selected twice'),
         ([99], 'client 99 is not available'),
-        (3, 'returned '),
+        (3, 'the sampler returned '),
     ],
 )
 def test_a_wrong_selection_is_explained(simulate, sampler, selection, problem):
@@ -225,7 +225,18 @@ def test_contradictory_options_are_rejected(training, problem):
         (
             {'fedavg': {'clients_per_round': 3, 'aggregation': {'krum': {'f': 1}}}},
             {},
-            'Increase `c',
+            'found n=3 and f=1. Reduce `f` or increase `clients_per_round`.',
+        ),
+        ({'fedavg': {'aggregation': {'krum': {'f': 3}}}}, {}, 'Reduce `f` or add workers.'),
+        (
+            {'fedbuff': {'buffer_size': 8, 'aggregation': {'krum': {'f': 3}}}},
+            {},
+            'found n=8 and f=3. Reduce `f` or increase `buffer_size`.',
+        ),
+        (
+            {'hierarchical_fedavg': {'cloud_aggregation': {'krum': {'f': 1}}}},
+            {'servers': 3},
+            'f=1. Here n is the number of edge servers. Reduce `f` or add servers.',
         ),
         ({'fedavg': {'local_layers': ['haed']}}, {}, 'head'),
         ({'fedavg': {'local_layers': ['head']}}, {}, 'nothing would be shared'),

@@ -192,9 +192,9 @@ def test_too_few_neighbors_are_told_of(tools, protocol, aggregation, words):
 @pytest.mark.parametrize(
     ('overlay', 'words'),
     [
-        (None, 'epidemic may deliver only 2 models to a peer'),
-        ('random_out', 'a peer may receive models from only 1 neighbor'),
-        ('directed_ring', 'a peer may receive models from only 1 neighbor'),
+        (None, 'epidemic may deliver only 2 models to a peer. Reduce `f` or increase `receivers`'),
+        ('random_out', 'from only 1 neighbor. Reduce `f` or use a denser `overlay`'),
+        ('directed_ring', 'from only 1 neighbor. Reduce `f` or use a denser `overlay`'),
     ],
 )
 def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, overlay, words):
@@ -203,7 +203,7 @@ def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, ov
     rule, protocol = {'trimmed_mean': {'f': 2}}, {'epidemic': {'receivers': 2}}
     [found] = problems(facts, protocol, rule, overlay)
     assert found.startswith('trimmed_mean requires n >= 2f + 1')
-    assert found.endswith(f'own model, and {words}.')
+    assert found.endswith(f'{words}.')
 
 
 def test_clipping_takes_a_radius_or_f():

@@ -135,7 +135,8 @@ def test_memory_is_checked_beforehand(tmp_path):
 def test_micro_batches_are_not_clipped_one_by_one(key):
     learning = {'regularization': {key: 2.0}}
     [message] = messages(scenario(stages=2, micro_batches=4, learning=learning))
-    assert message.startswith('(=2) would clip each of the 4 micro-batches')
+    name = 'max_grad_norm' if key == 'clip_norm' else key
+    assert message.startswith(f'`{name}: 2` would clip each of the 4 micro-batches')
     assert messages(scenario(stages=2, micro_batches=1, learning=learning)) == []
 
 
