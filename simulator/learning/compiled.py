@@ -111,10 +111,11 @@ def _normalize_back(upstream, standard, shrink, scale, below, by_scale, by_shift
 
 @njit(cache=True, **_OPTIONS)
 def subtract_max(scores, factor, causal):
-    """Subtract each query's maximum from the attention scores and scale them, in place.
+    """Shift and scale attention scores in place to prepare a numerically stable softmax.
 
-    *scores* has shape (N, keys, queries). If *causal*, query q attends to keys 0..q, and the other
-    scores are set to -inf.
+    Each query's maximum is subtracted, and the result is multiplied by *factor*. *scores* has shape
+    (N, keys, queries). If *causal*, query q attends to keys 0..q, and the other scores are set to
+    -inf.
     """
     largest = np.empty(scores.shape[2], scores.dtype)
     for n in range(len(scores)):
@@ -140,7 +141,10 @@ def _subtract_max(scores, factor, causal, largest):
 
 @njit(cache=True, **_OPTIONS)
 def subtract_row_max(outputs):
-    """Subtract the maximum of each row from an array of shape (W, n, u)."""
+    """Subtract each sample's largest logit from its logits, for a stable softmax.
+
+    *outputs* has shape (workers, samples, classes).
+    """
     below = np.empty_like(outputs)
     for w in range(len(outputs)):
         _subtract_row_max(outputs[w], below[w])
@@ -234,7 +238,7 @@ def by_token(upstream, tokens, vectors):
 
 @njit(cache=True, **_OPTIONS)
 def adam_step(gradients, means, squares, parameters, weights, rates, betas, epsilon, decay):
-    """Apply one Adam step for each of W workers.
+    """Apply one Adam step for each worker.
 
     Parameters
     ----------

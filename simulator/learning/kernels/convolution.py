@@ -148,7 +148,7 @@ class DirectConvolution:
         return padded[:, :, *self._inside].reshape(*stack, *self._inputs)
 
     def _as_weights(self, filters: Buffer) -> Buffer:
-        """Return a view of the SIMD-padded filters in the layout of the layer's weights.
+        """Return a view of the filters without SIMD padding, ordered like the layer's weights.
 
         The view has shape (W, kernel rows, run, channels).
         """

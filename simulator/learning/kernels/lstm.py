@@ -135,12 +135,15 @@ class CompiledLstm:
 
 
 def _rows(array: Floats) -> Floats:
-    """Reshape (W, T, B, units) to (W, T * B, units)."""
+    """Merge the time and batch axes of an array.
+
+    The shape changes from (W, T, B, units) to (W, T * B, units).
+    """
     return array.reshape(len(array), -1, array.shape[-1])
 
 
 def _tables(batch: int, stride: int, depth: int) -> tuple[Offsets, Offsets]:
-    """Return the row and column offset tables that `multiply` uses to read a row-major matrix.
+    """Return the row and column offsets with which `multiply` reads a row-major matrix.
 
     The `SPARE_ROWS` extra rows repeat the last row.
     """

@@ -1,4 +1,4 @@
-"""A compiled kernel for the gradient or the full SGD step of a ReLU MLP classifier.
+"""A compiled kernel that computes the gradient of a ReLU MLP, or applies an SGD step to it.
 
 For an MLP of some 100,000 parameters, NumPy spends as long between the matrix products as in them.
 Activations are stored as (units, batch), so the weights are always the left operand of a product
@@ -198,7 +198,7 @@ def _product(
 
 @inner
 def _pack(matrix: Matrix, depth: int, width: int, panels: Pointer) -> None:
-    """Copy a strided matrix into the layout of `products.pack`."""
+    """Pack a strided matrix into zero-padded column panels, as `products.pack` does."""
     start, down, across = matrix
     for first in range(0, width, PANEL):
         filled = min(PANEL, width - first)

@@ -1,4 +1,4 @@
-"""Register-blocked matrix products whose left operand is addressed through offset tables.
+"""Register-blocked matrix multiplication with indirect addressing of the left operand.
 
 Element (i, k) of the left operand is ``source[rows[i] + columns[k]]``. A convolution can
 therefore read its patches in place, without the copy that im2col makes for BLAS. The right operand
@@ -118,11 +118,11 @@ def multiply(
     out: Pointer,
     width: int,
 ) -> None:
-    """Set ``out[i, j] = bias[j] + sum_k source[rows[i] + columns[k]] * matrix[k, j]``.
+    """Multiply an indirectly addressed matrix by a packed matrix, and add a bias.
 
-    The terms are added in the order of k. *panels* is the matrix from `pack`, and *width* is the
-    length of a row of *out*, a multiple of `LANES`. *rows* and *out* need `SPARE_ROWS` more rows
-    than *height*.
+    This sets ``out[i, j] = bias[j] + sum_k source[rows[i] + columns[k]] * matrix[k, j]``. The terms
+    are added in the order of k. *panels* is the matrix from `pack`, and *width* is the length of a
+    row of *out*, a multiple of `LANES`. *rows* and *out* need `SPARE_ROWS` more rows than *height*.
     """
     for column in range(0, width, PANEL):
         panel, narrow = at(panels, column * depth), width - column == LANES
@@ -147,7 +147,7 @@ def multiply(
 
 @instruction
 def add_weighted(_: Any, target: Any, source: Any, terms: Any) -> Any:
-    """Add a weighted sum of shifted source vectors to each of `GROUP` target vectors.
+    """Accumulate weighted sums of source SIMD vectors into a group of target vectors.
 
     *target* and *source* are each a pointer and a table of `GROUP` offsets. *terms* is
     ``(shifts, weights, count)``. Vector v of the target gains

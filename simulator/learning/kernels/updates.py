@@ -1,4 +1,4 @@
-"""A compiled SGD update (axpy) that makes one pass over memory, where NumPy makes two."""
+"""A compiled SGD update (axpy) that needs one pass over memory instead of NumPy's two."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ __all__ = ['add_scaled']
 
 
 def add_scaled(base: Floats, factor: float, term: Floats) -> Floats:
-    """Return ``base + factor * term`` with NumPy's rounding, for float32 arrays of one shape.
+    """Return ``base + factor * term`` for float32 arrays of the same shape.
+
+    The result is bitwise identical to NumPy's.
 
     Examples
     --------
