@@ -82,12 +82,14 @@ class RouteTable:
         return number
 
     def expect(self, source: NDArray[np.int64], target: NDArray[np.int64]) -> None:
-        """Precompute many routes in one batch, which is much faster than one call to `of` each.
+        """Precompute the routes between the given pairs of devices.
+
+        One batch is much faster than a separate call to `of` for each pair.
 
         Parameters
         ----------
         source, target : int arrays, shape (pairs,)
-            Devices.
+            The source and target device of each route.
         """
         old = self.count
         numbers = self.between(np.arange(self.network.nodes), source, target)
@@ -225,7 +227,7 @@ class RouteTable:
         used: int,
         routes: NDArray[Any],
     ) -> tuple[int, int]:
-        """Run the compiled route search on this network.
+        """Compute the shortest routes for a batch of device pairs with the compiled search.
 
         Returns the number of pairs that were routed and the used length of *path*.
         """
@@ -237,7 +239,10 @@ class RouteTable:
         return done, used
 
     def _take(self, fixed: FixedRoutes, numbers: NDArray[np.int64]) -> NDArray[np.int64]:
-        """Copy the routes that the topology specifies, and return the IDs of the other routes."""
+        """Fill in the routes that the topology specifies explicitly.
+
+        Returns the IDs of the routes that still require a search.
+        """
         keys = self._pairs[numbers]
         place = np.searchsorted(fixed.pairs, keys).clip(max=len(fixed.pairs) - 1)
         is_fixed = fixed.pairs[place] == keys

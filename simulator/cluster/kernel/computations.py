@@ -45,7 +45,10 @@ def meld(w, a, b):
 
 @inner
 def offer(w, d):
-    """Mark device *d* to start its next computation at the end of this instant, if it is idle."""
+    """Flag device *d* as ready to start a queued computation, if it is idle.
+
+    The computation is chosen after all events at the current time have been processed.
+    """
     device = devices_of(w)[d]
     if device.running == NONE and device.waiting != NONE and device.chooses == 0:
         device.chooses = 1

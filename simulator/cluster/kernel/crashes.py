@@ -102,9 +102,10 @@ def concerns(w, kind, place, device, messages):
 
 @inner
 def withdraw(w, place, device, messages):
-    """Cancel a ready task if a crash of *device* affects it, and return whether it does.
+    """Cancel a task that is about to start if it is affected by a crash of *device*.
 
-    The task is at position *place* of the ring buffer or, if *place* is negative, in slot ~place.
+    Returns whether the task is affected. The task is at position *place* of the ring buffer or, if
+    *place* is negative, in slot ~place.
     """
     if place < 0:
         cargo = cargo_of(w)[~place]
@@ -121,7 +122,10 @@ def withdraw(w, place, device, messages):
 
 @entry
 def wipe(world, now, device, messages):
-    """Cancel all computations on *device*, and also its transfers if *messages* is true."""
+    """Cancel all computations on *device*.
+
+    If *messages* is true, the transfers to and from the device are canceled too.
+    """
     w = world_at(world)
     slots, cargo = slots_of(w), cargo_of(w)
     ready = ready_of(w)

@@ -1,4 +1,4 @@
-"""Entry points for Python: advance time, submit tasks, open gates and change rates.
+"""The kernel functions that Python calls to submit tasks, advance time and inject faults.
 
 An entry point that fails changes nothing and returns a negative code: `FULL` if the store must
 grow, `EARLY` if earlier events are still pending, or `WRONG` for an invalid gate or size.
@@ -154,7 +154,7 @@ def run_instant(w):
 
 @inner
 def traces_are_full(w):
-    """Return whether the trace buffers could overflow while processing the next instant."""
+    """Return whether the next batch of simultaneous events could overflow the trace buffers."""
     if w.trace_messages and len(messages_of(w)) - w.message_rows < w.active:
         return True
     return w.trace_spans != 0 and len(spans_of(w)) - w.span_rows < w.active
@@ -162,10 +162,10 @@ def traces_are_full(w):
 
 @inner
 def take_woken(w):
-    """Sort the pending notifications for Python, and reset their count.
+    """Hand the pending completion notifications over to Python.
 
-    If there is exactly one and it reports a success, returns its task or gate. Otherwise returns
-    the negated number of notifications.
+    They are sorted and their count is reset. If there is exactly one and it reports a success,
+    returns its task or gate. Otherwise returns the negated number of notifications.
     """
     woken = woken_of(w)
     count = w.woken
@@ -177,7 +177,7 @@ def take_woken(w):
 
 @entry
 def advance(world, until):
-    """Advance the simulation to time *until*, stopping early when Python must be notified.
+    """Advance the simulation to time *until*, or until an event that Python waits for.
 
     Events at exactly *until* are included. If exactly one watched task finished or gate opened,
     returns its number. Otherwise returns minus the number of wakeups (see `woken`), IDLE (no
@@ -247,7 +247,10 @@ def submit(world, now, kind, place, size, tag, step, priority, flags):
 
 @entry
 def open_gate(world, now, gate):
-    """Decrement the dependency counter of *gate*, and release its tasks if it reaches zero."""
+    """Mark one dependency of *gate* as complete.
+
+    If it was the last one, the tasks that wait on the gate are released.
+    """
     w = world_at(world)
     gates = gates_of(w)
     if is_early(w, now):
@@ -356,7 +359,10 @@ def drop(w, link):
 
 @inner
 def is_on(w, s, h, link):
-    """Return whether transfer *s* currently occupies *link*, which is hop *h* of its route."""
+    """Return whether the transfer in slot *s* is currently using *link*.
+
+    *h* is the position of the link in the transfer's route.
+    """
     if w.sharing != FIFO:
         return True
     if h > queued_of(w)[s].hop:

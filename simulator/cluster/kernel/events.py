@@ -166,9 +166,9 @@ def gather(w, b, work, count):
 
 @inner
 def collect(w):
-    """Move all events at the current time from the queue to `work`, and return their number.
+    """Pop all events at the current time from the event queue, and return their number.
 
-    The events are sorted by task ID.
+    The events are stored in the array `work`, sorted by task ID.
     """
     buckets = buckets_of(w)
     heap = heap_of(w)
@@ -199,5 +199,5 @@ def look_ahead(w):
 
 @inner
 def is_early(w, now):
-    """Return whether the time *now* lies before the current time or after the next event."""
+    """Return whether the timestamp *now* is in the past or would skip a pending event."""
     return now < w.now or w.next < now

@@ -36,7 +36,10 @@ DENSE_FLOWS = 64  # with fewer flows, always search for components
 
 @inner
 def touch(w, link):
-    """Mark *link* as changed, so that its flow rates are recomputed at the end of this instant."""
+    """Mark *link* as changed, so that the rates of its flows are recomputed.
+
+    The recomputation happens after all events at the current time have been processed.
+    """
     links = links_of(w)
     if links[link].marked == 0:
         links[link].marked = 1
@@ -173,9 +176,10 @@ def component(w, link):
 
 @inner
 def start_filling(w, count):
-    """Initialize progressive filling for the first *count* links in `bottlenecks`.
+    """Initialize the max-min fair rate computation for a set of links.
 
-    This resets their residual capacity and builds a heap ordered by fair share.
+    The links are the first *count* entries of `bottlenecks`. This resets their residual capacity
+    and builds a heap ordered by fair share.
     """
     links = links_of(w)
     heap = bottlenecks_of(w)
@@ -273,9 +277,9 @@ def fill(w, count, connected):
 
 @inner
 def all_touched(w):
-    """Return the number of busy links if all of them have changed, and 0 otherwise.
+    """Check whether every link that carries flows has changed.
 
-    A link is busy if it has flows. The links are stored in `bottlenecks`.
+    If so, stores these links in `bottlenecks` and returns their number. Otherwise returns 0.
     """
     links = links_of(w)
     listed = bottlenecks_of(w)
@@ -292,7 +296,10 @@ def all_touched(w):
 
 @inner
 def all_busy(w):
-    """Store all links that have flows in `bottlenecks`, and return their number."""
+    """Collect all links that carry flows, and return their number.
+
+    The links are stored in `bottlenecks`.
+    """
     links = links_of(w)
     listed = bottlenecks_of(w)
     count = ZERO

@@ -51,7 +51,10 @@ def new_gate(w):
 
 @inner
 def place(w, first):
-    """Reserve space in `opens` for the dependents of each new gate, starting at gate *first*."""
+    """Allocate the list of dependents for each newly created gate.
+
+    The new gates are those from *first* on, and the lists are stored in the ring buffer `opens`.
+    """
     gates = gates_of(w)
     mask = len(gates) - 1
     for gate in range(first, w.gates):
@@ -62,7 +65,7 @@ def place(w, first):
 
 @inner
 def hold(w, gate, what):
-    """Register a task or another gate to be released when *gate* opens.
+    """Make a task or another gate depend on *gate*.
 
     *what* is the task, or the other gate encoded as ~gate.
     """
@@ -174,7 +177,7 @@ def lay_schedule(
 
 @entry
 def chain(world, now, exits, entries):
-    """Link two consecutive batches of a schedule, so that each rank runs them in order.
+    """Make each rank run one batch of schedule steps after another batch.
 
     Each rank's exit gate of the first batch opens its entry gate of the second. If the exit gate is
     already open, the rank enters immediately.

@@ -54,9 +54,9 @@ def remove_member(w, link, s, h):
 
 @inner
 def enlarge(w, link, s, h):
-    """Move the full flow list of *link* to a larger block of memory.
+    """Double the capacity of the flow list of *link* by moving it to a new block of memory.
 
-    This is called while hop *h* of flow *s* is being added.
+    This is called when the list is full, while hop *h* of flow *s* is being added.
     """
     members = members_of(w)
     room = 2 * link.flows

@@ -166,9 +166,9 @@ def meet(forward, backward, searches, target, first, arcs):
 
 @inner
 def routes_over(arc, distance, length, forward, backward):
-    """Count the shortest routes that arrive at a node from its neighbor ``arc.node``.
+    """Count the shortest routes to a node that pass through one particular neighbor.
 
-    *distance* is the node's distance from the source.
+    The neighbor is ``arc.node``, and *distance* is the node's distance from the source.
     """
     before = distance - arc.length_back
     ahead, behind = forward[arc.node], backward[arc.node]

@@ -49,7 +49,10 @@ def take_slot(w, task):
 
 @inner
 def load(w, place):
-    """Move a task from position *place* of the ring buffer to a new slot, and return the slot."""
+    """Move a task that is about to start into a free slot, and return the slot's index.
+
+    *place* is the position of the task in the ring buffer of waiting tasks.
+    """
     task = tasks_of(w)[place]
     s = take_slot(w, task.number)
     cargo = cargo_of(w)[s]
@@ -108,7 +111,7 @@ def take_ready(w):
 
 @inner
 def wake(w, key, why):
-    """Queue a notification for Python about the outcome of a watched task or gate."""
+    """Queue a notification that a task or gate that Python waits for has finished or failed."""
     woken = woken_of(w)
     woken[w.woken].key = key
     woken[w.woken].what = why
@@ -154,7 +157,7 @@ def signal(w, gate):
 
 @inner
 def retire(w):
-    """Free the ring buffer entries of the oldest started tasks and opened gates."""
+    """Reclaim the ring buffer space of tasks that have started and gates that have opened."""
     tasks = tasks_of(w)
     gates = gates_of(w)
     while w.oldest_laid < w.laid and tasks[w.oldest_laid & (len(tasks) - 1)].kind == DONE:

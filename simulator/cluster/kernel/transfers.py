@@ -48,7 +48,7 @@ def is_cut(w, slot):
 
 @inner
 def must_wait(w, slot):
-    """Return whether the transfer's route is down, but only because of temporary failures."""
+    """Return whether the transfer's route is down but will be restored."""
     links = links_of(w)
     path = path_of(w)
     worst = ZERO
