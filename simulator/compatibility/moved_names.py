@@ -467,6 +467,7 @@ RENAMED_ARGUMENTS: dict[str, dict[str, str]] = {
     'simulator.api:load': {'path': 'folder'},
     'simulator.sweep.launch:run_jobs': {'told': 'progress'},
     'simulator.catalogue.catalogue:Choice': {'options': 'given'},
+    'simulator.cluster.fabric:Fabric.woken': {'told': 'code'},
     'simulator.collectives.applied:apply': {'liars': 'byzantine'},
     'simulator.learning.data.shipped:digits': {'_rng': 'rng'},
     'simulator.robust.aggregation.rule:Needs': {'per_liar': 'per_f'},

@@ -41,6 +41,7 @@ def gunzip(path: str, raw: bytes, refused: ErrorType) -> bytes:
         refuse_above(size, 'the decompressed file')
         return gzip.decompress(raw)
     except MemoryError as error:
-        raise refused(f'{path}: The decompressed file does not fit in memory ({error}).') from None
+        message = f'{path}: The decompressed file does not fit in memory. {error}'
+        raise refused(message.rstrip()) from None
     except (OSError, EOFError, zlib.error) as error:
         raise refused(f'{path}: The gzip file is corrupt ({error}).') from None

@@ -59,9 +59,8 @@ def opened(path: str, refused: ErrorType) -> Iterator[BinaryIO]:
     except OSError as error:
         raise refused(f'{path}: {error.strerror or error}') from None
     except MemoryError as error:
-        raise refused(
-            f'{path}: The file does not fit in memory ({error}). Use a smaller file.'
-        ) from None
+        message = f'{path}: The file does not fit in memory. Use a smaller file. {error}'
+        raise refused(message.rstrip()) from None
 
 
 def check_size(path: str, refused: ErrorType, limit: int) -> None:

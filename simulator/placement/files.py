@@ -177,7 +177,7 @@ def _report_gaps(path: str, nodes: Sequence[_Row]) -> None:
                 f'{file}: `{quantity}` is missing for {plural(len(names), "operation")} '
                 f'({preview(names)}). Using 0 instead.'
             )
-    report_similar(f'{file}: operation names', (str(row.values.get('id')) for row in nodes))
+    report_similar(f'{file}: Some operation names', (str(row.values.get('id')) for row in nodes))
 
 
 def _graph(path: str, nodes: list[_Row], edges: list[_Row]) -> OperationGraph:

@@ -47,8 +47,8 @@ class TrainingProperties(Properties):
         ``(facts, **options) -> int``: the number of vectors that the rule gets at once. The
         default is one per worker.
     too_few : str
-        The remedy to suggest if the rule requires more vectors than `aggregated` returns, and that
-        number is below the worker count.
+        The remedy to suggest if the rule requires more vectors than `aggregated` returns, as an
+        imperative sentence. It replaces "add workers" unless the worker count is the limit.
     roles : callable
         ``(**options) -> mapping``: the roles that can be Byzantine. The default is none.
     shards : callable

@@ -37,7 +37,7 @@ def test_a_file_larger_than_memory_is_refused_unread(tmp_path):
     file.touch()
     os.truncate(file, 2**42)  # without a byte on disk
     with pytest.raises(
-        DataError, match=r'large\.csv: The file does not fit in memory .* 4\.398 TB'
+        DataError, match=r'large\.csv: The file does not fit in memory\. .* 4\.398 TB'
     ):
         read_bytes(str(file), DataError)
 
