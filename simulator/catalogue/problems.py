@@ -123,8 +123,11 @@ def _unknown(key: str | int, parent: Shape) -> str:
 
 
 def _sentence(text: str) -> str:
+    """Turn a clause into a sentence. A complete sentence, which may start with a name, is kept."""
+    if text.endswith('.'):
+        return text
     first, space, rest = text.partition(' ')
-    return f'{first.capitalize() if first.isalpha() else first}{space}{rest.removesuffix(".")}.'
+    return f'{first.capitalize() if first.isalpha() else first}{space}{rest}.'
 
 
 def _suggestion(word: str, allowed: str) -> str:

@@ -156,7 +156,7 @@ def test_rules_are_compared_by_the_success_of_a_backdoor(report_of):
 
 
 def test_the_success_rate_needs_a_backdoor():
-    with pytest.raises(ScenarioError, match='attack_success_rate needs a targeted attack'):
+    with pytest.raises(ScenarioError, match='`attack_success_rate` requires a targeted attack'):
         load_text(BACKDOOR, sets=['adversary.workers.attack=sign_flip'], seed=1)
 
 

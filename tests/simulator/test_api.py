@@ -196,7 +196,7 @@ def test_runs_that_fail_are_named(tmp_path):
     del crash['vary']
     found = run(crash, out=tmp_path, progress=False)
     assert len(found.failed) == 1 and len(found.totals()) == 1
-    assert 'device 2 crashed' in next(iter(found.failed.values()))
+    assert 'Device 2 crashed' in next(iter(found.failed.values()))
     with pytest.raises(RunFolderError, match='All runs failed'):
         run(crash, out=tmp_path, sets=['variants.lives=null'], progress=False)
 

@@ -126,8 +126,8 @@ def column(
     values, groups, sizes = np.unique(columns[name], return_inverse=True, return_counts=True)
     if len(values) < workers:
         raise DataError(
-            f'column: Column {name!r} has only {len(values)} distinct values for {workers} '
-            f'workers. Use at most {len(values)} workers, or another column.'
+            f'column: Column {name!r} must have at least one distinct value per worker '
+            f'({workers}), found {len(values)}. Use fewer workers or another column.'
         )
     loads = [(0, worker) for worker in range(workers)]  # a heap
     group_owners = np.empty(len(values), np.intp)

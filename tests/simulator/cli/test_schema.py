@@ -34,4 +34,4 @@ def test_plugins_are_completed_too(tmp_path):
     printed = CliRunner().invoke(main, ['schema', '--plugin', str(plugin)]).stdout
     rules = json.loads(printed)['$defs']['aggregation_rule']
     assert rules['anyOf'][-1]['properties']['mine']['description'] == 'My own rule.'
-    assert 'mine' not in CliRunner().invoke(main, ['schema']).stdout
+    assert '"mine"' not in CliRunner().invoke(main, ['schema']).stdout

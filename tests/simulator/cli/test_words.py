@@ -98,7 +98,7 @@ def test_a_model_of_ones_own_can_be_asked_too(tmp_path, monkeypatch):
     refused = bosphorus('complete', 'runs', 'The value of')
     assert refused.exit_code == 2
     assert "Unknown model 'small_gru'. Valid names" in refused.stderr
-    assert 'add --plugin FILE.py' in refused.stderr
+    assert 'pass --plugin FILE.py' in refused.stderr
     assert bosphorus('complete', 'runs', 'The value of', '--plugin', 'own.py').exit_code == 0
 
 

@@ -151,7 +151,7 @@ def test_rules_that_do_not_fit_are_rejected_before_the_run(training, servers, ex
 def test_balance_needs_a_number_of_rounds():
     case = scenario({'gossip': {'aggregation': 'balance', 'overlay': 'ring'}}, servers=0)
     case = case.model_copy(update={'stop': type(case.stop)(epochs=1)})
-    assert 'Set stop.rounds' in str(messages(case))
+    assert 'Set `stop.rounds`' in str(messages(case))
 
 
 def test_missing_root_data_names_the_key():
