@@ -62,5 +62,7 @@ def test_the_stream_decides(name):
 
 @pytest.mark.parametrize('name', PARTITIONS)
 def test_too_few_samples_are_refused(name):
-    with pytest.raises(DataError, match=r'^(partition: 3 training|column: .* per worker .*, found 1)'):
+    with pytest.raises(
+        DataError, match=r'^(partition: 3 training|column: .* per worker.* found 1)'
+    ):
         deal(name, 0, np.arange(3), 4)

@@ -49,14 +49,18 @@ class PrivateOptions(RoundOptions):
         return defaults
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Reject `weighting: samples` if differential privacy is enabled.
-
-        It would let a single client change the mean by more than the clipping bound.
-        """
+        """Reject options that let one client change the sum by more than the clipping bound."""
         super().validate(shared)
-        if self.privacy is not None and self.weighting == 'samples':
+        if self.privacy is None:
+            return
+        if self.weighting == 'samples':
             raise ValueError(
                 '`privacy` requires equal client weights. Remove `weighting: samples`.'
+            )
+        if shared['sparse_average'] == 'senders':
+            raise ValueError(
+                '`privacy` requires equal client weights, but `sparse_average: senders` gives more '
+                'weight to entries that few clients send. Set `sparse_average: all`.'
             )
 
 

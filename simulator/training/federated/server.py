@@ -15,7 +15,7 @@ from simulator.training.runtime import Message, Node, Steps
 __all__ = ['Server']
 
 EMPTY_ROUNDS = (
-    'Some rounds received too few updates to aggregate and left the model unchanged (see '
+    'Some rounds received too few updates to aggregate, so no client update was applied (see '
     '`failed_rounds`). Increase `deadline` or `clients_per_round`.'
 )
 

@@ -1,6 +1,7 @@
 """The epsilon of DP-FedAvg, and when none is reported."""
 
 import math
+from itertools import pairwise
 
 import pytest
 
@@ -71,6 +72,42 @@ def test_the_server_clips_what_an_attacker_sends(simulate):
     assert 0 < math.dist(*models) <= 0.01
 
 
-def test_privacy_rejects_weights():
+@pytest.mark.parametrize(
+    'compression',
+    [
+        [{'top_k': {'count': 1}}],
+        [{'random_k': {'count': 1}}],
+        [{'top_k': {'count': 1}}, 'error_feedback'],
+        ['terngrad'],
+        ['sign'],
+        ['powersgd'],
+    ],
+    ids=str,
+)
+def test_no_compressor_lifts_a_round_above_the_sensitivity_bound(simulate, compression):
+    clip = 1e-3
+    options = {'privacy': {'clip': clip, 'noise_multiplier': 0}, 'compression': compression}
+    models = simulate({'fedavg': options}, rounds=3).models
+    for before, after in pairwise(models):
+        assert 0 < math.dist(before, after) <= 1.001 * clip
+
+
+def test_a_round_without_updates_still_adds_noise(simulate):
+    result = simulate({'fedavg': PRIVATE | {'deadline': '1 us'}}, rounds=2)
+    assert result.summary['used_updates'] == 0
+    assert math.dist(*result.models) > 0
+    assert 'no client update was applied' in result.warnings
+
+
+@pytest.mark.parametrize('algorithm', ['fedavg', 'fedprox', 'ditto'])
+@pytest.mark.parametrize(
+    'options',
+    [
+        {'weighting': 'samples'},
+        {'sparse_average': 'senders', 'compression': [{'top_k': {'count': 1}}]},
+    ],
+    ids=['weighting', 'sparse_average'],
+)
+def test_privacy_rejects_unequal_weights(algorithm, options):
     with pytest.raises(ValueError, match='equal client weights'):
-        scenario({'fedavg': PRIVATE | {'weighting': 'samples'}})
+        scenario({algorithm: PRIVATE | options})
