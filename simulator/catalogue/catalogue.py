@@ -267,9 +267,15 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         name = BUILTIN + choice.name if self._is_wrapped(choice.key) else choice.key
         return {name: options} if options else name
 
+    def hint(self, name: str) -> str | None:
+        """Return the hint for the unknown *name*, ignoring case, hyphens and underscores."""
+        letters = str.maketrans('', '', '-_')
+        hints = {key.translate(letters): hint for key, hint in self.hints.items()}
+        return hints.get(name.lower().translate(letters))
+
     def closest(self, name: str) -> str | None:
         """Return the component or option name that is closest to the unknown *name*, or None."""
-        if name.lower() in self.hints:
+        if self.hint(name):
             return None
         spellings: dict[str, str] = {}
         for known in self.names:
@@ -280,7 +286,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
 
     def unknown(self, name: str) -> str:
         """Return the error message for a *name* that matches no component."""
-        hint = self.hints.get(name.lower())
+        hint = self.hint(name)
         advice = f' {hint}' if hint else question(self.closest(name))
         message = f'Unknown {self.kind} {name!r}.{advice}{valid("names", self.names)}'
         if self.closed or advice:

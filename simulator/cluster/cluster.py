@@ -123,6 +123,8 @@ class Cluster:
         The number of active faults on each link.
     diagnoses : list of callable
         Called on a deadlock; each yields descriptions of blocked processes.
+    causes : list of callable
+        Called on a deadlock; each yields complete sentences that state a cause and its remedy.
     born : list of float
         The time of each device's last restart after a crash, or 0.
     checkpointing : Checkpointing, optional
@@ -181,6 +183,7 @@ class Cluster:
         self.mortal: set[int] = set()
         self.outages = [0] * len(network.source)
         self.diagnoses: list[Callable[[], Iterator[str]]] = []
+        self.causes: list[Callable[[], Iterator[str]]] = []
         self.born = [0.0] * network.hosts
         self.on_crash: list[Callable[[int], None]] = []
         self.on_return: list[Callable[[int], None]] = []
@@ -278,15 +281,19 @@ class Cluster:
         return self._crashes[device] > 0
 
     def diagnosis(self) -> str:
-        """Return a deadlock report that lists blocked processes and failed devices and links."""
+        """Return a deadlock report with its known causes, blocked processes and active faults."""
         waits = [text for ask in self.diagnoses for text in ask()]
         more = [f'and {len(waits) - MAX_WAITS_SHOWN} more'] if len(waits) > MAX_WAITS_SHOWN else []
         down = [f'device {device} has been down since {t:.6g} s' for device, t in self.down.items()]
+        if len(down) > MAX_WAITS_SHOWN:
+            down[1:] = [f'{len(down) - 1:,} other devices are down']
         down += [f'link {link} is down' for link in self._failed_links()[:MAX_WAITS_SHOWN]]
         details = (
             '; '.join([*_most_informative(waits), *more, *down])
             or 'no node is waiting for a message'
         )
+        if causes := [text for ask in self.causes for text in ask()]:
+            details = f'{" ".join(causes)} Details: {details}'
         return f'The simulation stalled at {self.clock.now:.6g} s: {details}.'
 
     def _failed_links(self) -> list[str]:

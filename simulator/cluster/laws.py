@@ -10,6 +10,7 @@ Distributions are generic: their parameters take the unit of the property.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Annotated, Any, TypeAlias, TypeVar
 
@@ -18,7 +19,8 @@ from annotated_types import Ge, Lt, MaxLen, MinLen
 from numpy.typing import NDArray
 
 from simulator.aliases import Alias, accepts_aliases
-from simulator.catalogue import Catalogue, Choice, Plain, Properties
+from simulator.catalogue import Catalogue, Choice, Plain, Properties, Shape, violations
+from simulator.catalogue.hints import valid
 from simulator.registry import LAWS
 from simulator.units import Bytes, BytesPerSecond, FlopCount, FlopsPerSecond, Seconds
 
@@ -41,6 +43,8 @@ __all__ = [
 Value = TypeVar('Value', bound=float)
 Kind: TypeAlias = Annotated[str, MinLen(1), MaxLen(40)]
 Floats = NDArray[np.float64]
+
+_WRONG_TYPE = re.compile(r'(Expected a (?:number|string|[\w ]+ such as .+?)), found (.*)')
 
 
 def _valid_uniform(*, low: float, high: float) -> None:
@@ -236,10 +240,27 @@ class ValueOrLaw(Plain):
 
     def read(self, data: object) -> float | str | Choice:
         """Parse *data* into a value or a distribution."""
+        from pydantic import ValidationError
+
         if isinstance(data, Mapping | Choice):
             return self.catalogue.read(data)
-        value: float | str = self._value.validate_python(data, strict=True)
+        try:
+            value: float | str = self._value.validate_python(data, strict=True)
+        except ValidationError as error:
+            if match := _WRONG_TYPE.fullmatch(violations(error, Shape(self.value))[0].message):
+                message = f'{match[1]} or a distribution, found {match[2]}{self._advice(data)}'
+                raise ValueError(message) from None
+            raise
         return value
+
+    def _advice(self, data: object) -> str:
+        """Return sentences that explain how to specify a distribution instead of *data*."""
+        names = valid('distributions', self.catalogue.names)
+        if not isinstance(data, list) or not data or 'choice' not in self.catalogue:
+            return names
+        values = ', '.join(map(str, data))
+        values = values if len(values) <= 60 else '...'
+        return f' To sample from these values, use `{{choice: {{values: [{values}]}}}}`.{names}'
 
     def write(self, value: float | str | Choice) -> Any:
         """Serialize *value* to plain data that `read` accepts."""

@@ -70,6 +70,7 @@ STRAGGLERS = Catalogue(
     },
     Properties,
     returns='simulator.registry.due:a_straggler',
+    hints={'random': 'Use `lognormal`, `exponential` or `pareto` for random slowdowns.'},
 )
 """``(seeds, devices, **options) -> Straggler``."""
 

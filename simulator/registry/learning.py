@@ -99,6 +99,7 @@ PARTITIONS = Catalogue(
     },
     Properties,
     returns='simulator.registry.due:parts',
+    hints=dict.fromkeys(('random', 'uniform'), 'Use `iid` to assign samples uniformly at random.'),
 )
 """``(rng, labels, workers, **options) -> Shards``."""
 

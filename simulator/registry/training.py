@@ -81,6 +81,9 @@ class TrainingProperties(Properties):
         Whether it accepts shared options that it may never use. `@algorithm` sets this.
     federated : bool
         Whether the run records per-client results: accuracy, labels, traffic and wasted work.
+    if_withheld : callable
+        ``(**own options) -> str``: the remedy to suggest if a federated run stalls because clients
+        withhold their updates.
     """
 
     check: Callable[..., Iterable[str]] = nothing
@@ -103,7 +106,22 @@ class TrainingProperties(Properties):
     steps_per_round: Callable[..., int | None] = lambda **_: 1
     accepts_all_options: bool = False
     federated: bool = False
+    if_withheld: Callable[..., str] = lambda **_: ''
 
+
+_FEDAVG_VARIANTS = {
+    'fedavgm': 'server_optimizer: {sgd: {lr: 1.0, momentum: 0.9}}',
+    'fedadam': (
+        'server_optimizer: {adam: {lr: 0.01, betas: [0.9, 0.99], eps: 0.001, '
+        'bias_correction: false}}'
+    ),
+    'fedyogi': 'server_optimizer: {yogi: {lr: 0.01}}',
+    'fedadagrad': 'server_optimizer: {adagrad: {lr: 0.1, eps: 0.001}}',
+    'fedper': 'local_layers: [head]',
+    'fedbn': 'local_layers: [normalization]',
+    'dp_fedavg': 'clients_per_round: 10%, privacy: {clip: 1.0, noise_multiplier: 1.1}',
+}
+"""Published algorithms that are written as `fedavg` with these options."""
 
 KINDS = Catalogue(
     'training algorithm',
@@ -142,6 +160,10 @@ KINDS = Catalogue(
     },
     TrainingProperties,
     returns='simulator.registry.due:figures',
+    hints={
+        name: f'It is a variant of fedavg. Use `training: {{fedavg: {{{options}}}}}`.'
+        for name, options in _FEDAVG_VARIANTS.items()
+    },
 )
 """``(experiment, **options) -> summary metrics``."""
 
@@ -166,6 +188,7 @@ SAMPLERS = Catalogue(
         'poisson': 'simulator.training.federated.sampling:poisson',
     },
     Properties,
+    hints={'random': 'Use `uniform` to sample clients uniformly at random.'},
 )
 """``(clients, count, rng, **options) -> client numbers``: the clients of a federated round."""
 

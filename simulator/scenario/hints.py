@@ -224,7 +224,7 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
     name = str(violation.place[-1] if violation.at_key else node.value)
     catalogue = _shape_at(violation.place[:-1] if violation.at_key else violation.place).catalogue
     sections = {key_of(category): None for category, other in CATALOGUES.items() if name in other}
-    if catalogue is None or not sections or name.lower() in catalogue.hints:
+    if catalogue is None or not sections or catalogue.hint(name):
         return violation
     if not violation.message.startswith(f'Unknown {catalogue.kind} '):  # a component's own error
         return violation

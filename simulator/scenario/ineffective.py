@@ -40,7 +40,7 @@ def warn_of_ineffective_settings(scenario: Scenario, facts: RunInfo) -> None:
         return
     findings = (
         *_links(scenario, facts.graph),
-        *_devices(scenario, facts, facts.graph),
+        *_devices(scenario),
         *_learning(scenario, facts),
         *_adversary(scenario),
         *_parallelism(scenario, facts),
@@ -48,6 +48,8 @@ def warn_of_ineffective_settings(scenario: Scenario, facts: RunInfo) -> None:
     )
     for key, reason in findings:
         warn(f'`{key}` has no effect because {reason}.')
+    for message in _shadowed_by_topology(scenario, facts.graph):
+        warn(message)
 
 
 def _is_set(section: BaseModel, key: str) -> bool:
@@ -58,12 +60,15 @@ def _is_set(section: BaseModel, key: str) -> bool:
 def _links(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Finding]:
     cluster, topology = scenario.cluster, scenario.cluster.topology.name
     for key in ('bandwidth', 'latency'):
-        if _is_set(cluster.link, key) and all(key in data for *_, data in graph.edges.data()):
+        if _is_set(cluster.link, key) and all(
+            key in data and key in data.get('back', data) for *_, data in graph.edges.data()
+        ):
             reason = f'the topology {topology} sets the {key} of every link'
             yield f'cluster.link.{key}', f'{reason}. Use `cluster.overrides.links` to change it'
     overrides = cluster.overrides.links.values()
     is_lossy = cluster.link.loss or any(link.loss for link in overrides)
-    if not is_lossy and not cluster.faults:
+    has_outages = cluster.faults or graph.graph.get('profiles')  # the latter from a topology file
+    if not is_lossy and not has_outages:
         for key in type(cluster.retransmit).model_fields:
             if _is_set(cluster.retransmit, key):
                 reason = 'no messages are lost without `cluster.link.loss` or `cluster.faults`'
@@ -83,12 +88,25 @@ def _device_keys(scenario: Scenario, key: str) -> Iterator[str]:
             yield f'cluster.overrides.devices.{name}.{key}'
 
 
-def _devices(scenario: Scenario, facts: RunInfo, graph: nx.Graph[int]) -> Iterator[Finding]:
-    cluster, training = scenario.cluster, scenario.training
+def _shadowed_by_topology(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[str]:
+    """Yield a warning for each device setting that the topology replaces on every worker."""
+    cluster = scenario.cluster
     for key in ('speed', 'memory'):
-        if _is_set(cluster.device, key) and all(key in graph.nodes[host] for host in facts.hosts):
-            reason = f'the topology {cluster.topology.name} sets the {key} of every worker'
-            yield f'cluster.device.{key}', f'{reason}. Use `cluster.overrides.devices` to change it'
+        # With `parallelism`, the memory also sets the capacity that plans are checked against.
+        if not _is_set(cluster.device, key) or (key == 'memory' and scenario.parallelism):
+            continue
+        roles = {data.get('role') for _, data in graph.nodes(data=True) if key not in data}
+        if roles.isdisjoint({'worker', 'gpu'}):
+            effect = 'applies only to the servers' if 'server' in roles else 'has no effect'
+            yield (
+                f'`cluster.device.{key}` {effect} because the topology {cluster.topology.name} '
+                f'sets the {key} of every worker. Use `cluster.overrides.devices` to set the '
+                f'{key} of specific devices.'
+            )
+
+
+def _devices(scenario: Scenario) -> Iterator[Finding]:
+    cluster, training = scenario.cluster, scenario.training
     reasons = {}
     if training.builtin != 'placement':
         reasons['kind'] = (

@@ -133,7 +133,7 @@ class Algorithm:
         shared = {name: value for name, value in options.items() if name not in self.own}
         programs = self._build(len(experiment.workers), **own)
         costs = GroupCosts if experiment.groups else ComputeCosts
-        runtime = Runtime(experiment, programs, self._settings(shared, programs), costs)
+        runtime = Runtime(experiment, programs, self._settings(shared, own, programs), costs)
         clients = None
         if self._declared.federated:
             clients = ClientResults(experiment, runtime.roster, runtime.personal, runtime.summary)
@@ -168,7 +168,9 @@ class Algorithm:
             resolved |= resolve_exchange(**self._normalized(options | resolved))
         return resolved
 
-    def _settings(self, shared: Mapping[str, Any], programs: Programs) -> Settings:
+    def _settings(
+        self, shared: Mapping[str, Any], own: Mapping[str, Any], programs: Programs
+    ) -> Settings:
         settings = {name: value for name, value in shared.items() if value is not None}
         aggregation = settings.pop('aggregation', None)
         settings['aggregation'] = rule = rule_of(aggregation)
@@ -182,6 +184,8 @@ class Algorithm:
             center=declared.center,
             sharded=declared.sharded,
             notes_quorums=declared.notes_quorums,
+            federated=declared.federated,
+            if_withheld=declared.if_withheld(**own),
         )
 
     def _renamed(self, options: Mapping[str, Any]) -> dict[str, Any]:

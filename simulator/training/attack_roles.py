@@ -49,6 +49,8 @@ def _role(
     is_member = not COLLECTIVES.isdisjoint(sender_calls)
     nested = [option.options for option in options.values() if isinstance(option, Choice)]
     has_timeout = any(section.get('timeout') for section in (options, *nested))
+    if properties.federated and host == 'worker' and options.get('deadline'):
+        has_timeout = True
     vector_names = properties.vector_names.get(host)
     return Role(
         host,

@@ -109,8 +109,10 @@ class Settings:
         Whether `aggregation` is replaced by the mean if the programs call `Node.mix`.
     weights : {'metropolis', 'max_degree'}
         The weights of the mixing matrix.
-    sharded, center, notes_quorums
+    sharded, center, notes_quorums, federated
         See `TrainingProperties`.
+    if_withheld : str
+        The remedy to suggest if a federated run stalls because clients withhold their updates.
     """
 
     aggregation: Annotated[Choice, RULES] = MEAN
@@ -139,6 +141,8 @@ class Settings:
     sharded: bool = False
     center: Annotated[Callable[[Sequence[Floats]], Floats] | None, Alias(was='centre')] = None
     notes_quorums: bool = False
+    federated: bool = False
+    if_withheld: str = ''
 
     @property
     def one_step(self) -> bool:

@@ -72,6 +72,7 @@ def federated(
             'aggregated': lambda facts, **options: own(options).aggregated(facts),
             'too_few': 'Increase `clients_per_round`.',
             'federated': True,
+            'if_withheld': lambda **options: own(options).if_withheld(),
         }
         return algorithm(**declared | properties)(_with_keywords(server, options_type))
 

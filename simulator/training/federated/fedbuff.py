@@ -57,6 +57,13 @@ class FedBuffOptions(ClientOptions):
         """Return the number of updates per aggregation, which is the buffer size."""
         return self.buffer_size
 
+    def if_withheld(self) -> str:
+        """Return the remedy for a run in which silent clients occupy all training slots."""
+        return (
+            'A client counts toward `concurrency` until it replies. Set `concurrency` to more '
+            'than the number of Byzantine clients.'
+        )
+
 
 @federated(FedBuffOptions, client=client, too_few='Increase `buffer_size`.')
 def fedbuff(node: Node, options: FedBuffOptions) -> Steps:

@@ -12,6 +12,7 @@ from annotated_types import Ge, Gt, Le
 from simulator.aliases import Alias
 from simulator.catalogue import Choice, Plain
 from simulator.cluster.laws import Value, ValueOrLaw, drawn
+from simulator.notices import warn
 from simulator.registry import LAWS, SAMPLERS
 from simulator.training.facts import RunInfo
 from simulator.training.runtime import Node
@@ -119,6 +120,10 @@ class ClientOptions:
         """Return the number of updates per aggregation."""
         return facts.workers
 
+    def if_withheld(self) -> str:
+        """Return the remedy for a run that stalls because clients withhold their updates."""
+        return ''
+
     def draw_epochs(self, node: Node) -> float | None:
         """Return how many epochs a client trains next, or None if `local_steps` is set."""
         if not isinstance(self.local_epochs, Choice):
@@ -170,7 +175,10 @@ class RoundOptions(ClientOptions):
             )
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
-        """Yield an error if a round would select more clients than exist."""
+        """Yield an error if a round requires more clients than exist.
+
+        If only the over-selection exceeds the number of clients, issue a warning instead.
+        """
         yield from super().problems(facts)
         clients = self.clients_per_server(facts)
         if (count := self.cohort_size(clients)) > clients:
@@ -183,6 +191,23 @@ class RoundOptions(ClientOptions):
                 '`over_selection` has no effect, because every client is already selected. '
                 'Set `clients_per_round` below the number of clients.'
             )
+        elif (selected := self.selection_size(clients)) > clients:
+            warn(
+                f'`over_selection: {self.over_selection:g}` multiplies `clients_per_round` '
+                f'({count:,}) and requests {selected:,} clients, but a server has only '
+                f'{clients:,}, so it selects all of them. Use a factor of at most '
+                f'{100 * clients // count / 100:g}.'
+            )
+
+    def if_withheld(self) -> str:
+        """Return the remedy for a round that waits forever for withheld updates."""
+        if self.deadline is not None:
+            return ''
+        change = 'increase' if self.over_selection > 1 else 'set'
+        return (
+            'The server waits for their updates without a time limit. Set `deadline`, or '
+            f'{change} `over_selection` to select more clients than a round requires.'
+        )
 
     def aggregated(self, facts: RunInfo) -> int:
         """Return the number of clients per round."""

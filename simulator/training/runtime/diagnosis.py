@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from math import inf
 
 from simulator.compression import default_exchange
@@ -14,8 +14,16 @@ from simulator.training.runtime.state import Roster
 from simulator.training.runtime.summary import Summary
 from simulator.training.usage import Usage
 
-__all__ = ['NO_EFFECT', 'NO_ROUNDS', 'behavior_warnings', 'ineffective_options', 'stall_report']
+__all__ = [
+    'NO_EFFECT',
+    'NO_ROUNDS',
+    'behavior_warnings',
+    'ineffective_options',
+    'stall_causes',
+    'stall_report',
+]
 
+MAX_DEVICES_SHOWN = 10
 NO_EFFECT = 'had no effect'
 NO_ROUNDS = (
     'No round was completed, so no trained model was evaluated. Use `for _ in '
@@ -121,10 +129,50 @@ def behavior_warnings(
         )
 
 
-def stall_report(
-    roster: Roster, rounds: Rounds, inboxes: Mapping[int, Inbox], lifecycle: Lifecycle
+def stall_causes(
+    settings: Settings, roster: Roster, down: Collection[int], silent: Collection[int]
 ) -> Iterator[str]:
-    """Describe what each node of a stalled run is waiting for, with the source location."""
+    """Yield sentences that explain a stall caused by absent workers or withheld messages.
+
+    *down* holds the devices that are down, and *silent* those that have withheld a message.
+    """
+    workers = {roster.nodes[worker].device for worker in roster.workers}
+    noun = 'client' if settings.federated else 'worker'
+    if workers.issubset(down):
+        yield (
+            f'No {noun} is left, because all of them are offline. Change `cluster.faults` so '
+            f'that some {noun}s stay or return, or stop the run earlier.'
+        )
+        return
+    if not silent:
+        return
+    listed = ', '.join(map(str, sorted(silent)[:MAX_DEVICES_SHOWN]))
+    if len(silent) > MAX_DEVICES_SHOWN:
+        listed += f' and {len(silent) - MAX_DEVICES_SHOWN:,} more'
+    withholding = f'Byzantine devices ({listed}) withhold messages'
+    if not settings.federated or not workers.issuperset(silent):
+        yield f'{withholding}, and their receivers have no timeout.'
+    elif workers.issubset({*down, *silent}):
+        yield (
+            f'{withholding}, and no other client is left. A client cannot be selected again '
+            'until it replies. Reduce the number of Byzantine clients.'
+        )
+    else:
+        yield f'{withholding}. {settings.if_withheld}'.rstrip()
+
+
+def stall_report(
+    roster: Roster,
+    rounds: Rounds,
+    inboxes: Mapping[int, Inbox],
+    lifecycle: Lifecycle,
+    *,
+    federated: bool = False,
+) -> Iterator[str]:
+    """Describe what each node of a stalled run is waiting for, with the source location.
+
+    In a *federated* run, idle clients of built-in algorithms are omitted.
+    """
     nodes = roster.nodes
     for id_ in sorted(rounds.joining()):
         yield f'device {nodes[id_].device} crashed and has not received a model since'
@@ -134,6 +182,8 @@ def stall_report(
         places = ', '.join(process.place for process in processes if process.is_user_defined)
         location = places and f' ({places})'
         waits = [*inbox.waiting, *inbox.asked]
+        if federated and node.host == 'worker' and not places:
+            waits = [wait for wait in waits if 'task' not in wait.kinds]
         unexpected = ' and '.join(inbox.unexpected())
         received = unexpected and f', and has received unexpected messages ({unexpected})'
         # Background programs often wait forever, so prefer the waits of the main program.

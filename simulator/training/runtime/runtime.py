@@ -24,6 +24,7 @@ from simulator.training.runtime.diagnosis import (
     NO_ROUNDS,
     behavior_warnings,
     ineffective_options,
+    stall_causes,
     stall_report,
 )
 from simulator.training.runtime.evaluation import Evaluator
@@ -229,6 +230,7 @@ class Runtime:
         cluster.on_crash.append(membership.crashed)
         cluster.on_return.append(membership.returned)
         cluster.diagnoses.append(self._diagnosis)
+        cluster.causes.append(self._stall_causes)
         clients = [roster.nodes[worker] for worker in self.workers]
         idle = IdleClients(clients, lifecycle.generators_of, experiment.parameters)
         if idle.is_needed and not clients[0].is_keeper:
@@ -362,4 +364,14 @@ class Runtime:
     def _diagnosis(self) -> Iterator[str]:
         for warning in self._behavior_warnings():  # the cluster joins clauses, not sentences
             yield warning[0].lower() + warning[1:].removesuffix('.')
-        yield from stall_report(self.roster, self.rounds, self.wire.inboxes, self.lifecycle)
+        yield from stall_report(
+            self.roster,
+            self.rounds,
+            self.wire.inboxes,
+            self.lifecycle,
+            federated=self.settings.federated,
+        )
+
+    def _stall_causes(self) -> Iterator[str]:
+        silent = self.timing_attacks.silent_devices if self.timing_attacks else ()
+        return stall_causes(self.settings, self.roster, self.experiment.cluster.down, silent)

@@ -23,6 +23,11 @@ class Wire:
         self.inboxes = inboxes
         self.on_send: Callable[[NodeState, NodeState, float], None] | None = None
 
+    def record(self, node: NodeState, target: NodeState, size: float) -> None:
+        """Notify `on_send` of traffic that is not sent with `carry`, such as a state transfer."""
+        if self.on_send is not None:
+            self.on_send(node, target, size)
+
     def carry(self, node: NodeState, target: NodeState, message: Message, size: float) -> Envelope:
         """Send a message of *size* bytes, and return its arrival event."""
         if self.on_send is not None:

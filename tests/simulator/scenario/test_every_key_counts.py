@@ -231,6 +231,8 @@ def test_a_changed_key_changes_the_result_or_is_reported(base, key, trained):
         assert base != 'parameter_server' or key.endswith(('.memory', '.vectors'))
     elif before is not None:
         assert after[0] - before[0] or after[1] != before[1]
+        if any(warning.startswith(f'`{key}` has no effect') for warning in after[0]):
+            assert after[1] == before[1]
 
 
 @pytest.mark.parametrize(
@@ -250,3 +252,18 @@ def test_a_resolved_scenario_raises_no_warning(base):
     (again,) = load_text(json.dumps(spec.scenario.resolved()))
     assert not spec.warnings
     assert not again.warnings
+
+
+@pytest.mark.parametrize(
+    ('servers', 'training', 'effect'),
+    [(1, 'fedavg', 'applies only to the servers'), (0, 'all_reduce', 'has no effect')],
+)
+def test_the_warning_about_a_speed_that_the_topology_sets_is_true(servers, training, effect):
+    sets = (
+        f'cluster.topology={{phones: {{clients: 4, servers: {servers}}}}}',
+        f'training={training}',
+    )
+    _, before = outcome('parameter_server', sets)
+    (warning,), after = outcome('parameter_server', (*sets, 'cluster.device.speed=1 Mflop/s'))
+    assert warning.startswith(f'`cluster.device.speed` {effect} because')
+    assert (after != before) == bool(servers)

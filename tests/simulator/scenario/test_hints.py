@@ -108,3 +108,49 @@ def test_a_bare_metric_name_suggests_the_final_test_value(name):
 @pytest.mark.parametrize('name', ['tiny_shakespeare', 'wikitext'])
 def test_other_corpora_point_to_the_named_dataset(name):
     assert '`shakespeare`' in errors(f'learning.data={name}')['learning.data']
+
+
+@pytest.mark.parametrize(
+    'name', ['fedavgm', 'FedAdam', 'fed_yogi', 'fedadagrad', 'fedper', 'fedbn', 'DP-FedAvg']
+)
+def test_a_variant_of_fedavg_gets_a_valid_replacement(name):
+    replacement = errors(f'training={name}')['training'].split('`')[1]
+    assert replacement.startswith('training: {fedavg: {')
+    assert load_text(BASE.replace('training: all_reduce', replacement), checks=lambda _: ())
+
+
+@pytest.mark.parametrize(
+    ('setting', 'name'),
+    [
+        ('training={fedavg: {sampling: random}}', 'uniform'),
+        ('learning.partition=random', 'iid'),
+        ('cluster.stragglers=random', 'lognormal'),
+    ],
+)
+def test_random_leads_to_a_component_of_the_same_category(setting, name):
+    [message] = errors(setting).values()
+    assert f'Use `{name}`' in message
+    assert 'adversary' not in message
+
+
+@pytest.mark.parametrize(
+    ('key', 'values'),
+    [
+        ('training.fedavg.local_epochs', '[1, 5]'),
+        ('cluster.link.latency', '[1 ms, 5 ms]'),
+        ('cluster.link.loss', '[0.1, 0.2]'),
+        ('cluster.device.kind', '[cpu, gpu]'),
+    ],
+)
+def test_a_list_in_place_of_a_distribution_gets_a_valid_replacement(key, values):
+    message = errors('training=fedavg', f'{key}={values}')[key]
+    assert ' or a distribution, found ' in message
+    replacement = message.split('`')[1]
+    assert replacement == f'{{choice: {{values: {values}}}}}'
+    assert load_text(BASE, sets=['training=fedavg', f'{key}={replacement}'], checks=lambda _: ())
+
+
+def test_only_a_value_of_the_wrong_type_mentions_distributions():
+    key = 'cluster.link.loss'
+    assert 'Valid distributions: choice, ' in errors(f'{key}=high')[key]
+    assert 'distribution' not in errors(f'{key}=2')[key]

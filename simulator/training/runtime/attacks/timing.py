@@ -21,14 +21,20 @@ MARGIN = 1e-6  # seconds before the deadline at which a delayed message arrives
 
 
 class TimingAttacks:
-    """Applies delay, withholding and flooding attacks to the messages of Byzantine nodes."""
+    """Applies delay, withholding and flooding attacks to the messages of Byzantine nodes.
+
+    Attributes
+    ----------
+    silent_devices : set of int
+        The devices that have withheld a message.
+    """
 
     def __init__(self, experiment: Experiment, nodes: Mapping[int, NodeState], wire: Wire):
         self._experiment = experiment
         self._nodes = nodes
         self._wire = wire
         self._silence_rng = experiment.cluster.seeds.stream('silence')
-        self._silent_devices: set[int] = set()
+        self.silent_devices: set[int] = set()
         self._held: dict[int, list[tuple[NodeState, Callable[[], None]]]] = {}  # by receiver
 
     def send(self, node: NodeState, target: NodeState, message: Message, size: float) -> Any:
@@ -39,7 +45,7 @@ class TimingAttacks:
         event: Any = Work('send')
         timing = node.timing()
         if timing.silence and self._silence_rng.random() < timing.silence:
-            self._silent_devices.add(node.device)
+            self.silent_devices.add(node.device)
             return event
         clock = self._experiment.clock
         inbox = self._wire.inboxes[target.id]
@@ -89,13 +95,7 @@ class TimingAttacks:
         return (yield from steps)
 
     def diagnosis(self) -> Iterator[str]:
-        """Describe the timing attacks that may have stalled the run."""
-        if self._silent_devices:
-            devices = ', '.join(map(str, sorted(self._silent_devices)))
-            yield (
-                f'Byzantine devices ({devices}) withhold messages, and their receivers have '
-                'no timeout'
-            )
+        """Describe the delay attacks that may have stalled the run."""
         if delaying := {node.device for held in self._held.values() for node, _ in held}:
             yield (
                 f'Byzantine devices ({", ".join(map(str, sorted(delaying)))}) delay messages '
@@ -107,8 +107,10 @@ class TimingAttacks:
         """Send the junk messages of a flooding attack, which no program reads."""
         timing = node.timing()
         send = self._experiment.transport.send
+        size = timing.bytes or size
         for _ in range(timing.copies if node.device != target.device else 0):
-            send(node.device, target.device, timing.bytes or size, kind='flood', step=round_)
+            self._wire.record(node, target, size)
+            send(node.device, target.device, size, kind='flood', step=round_)
 
     def _release_if_awaited(self, target: NodeState) -> None:
         """Release the delayed messages for *target* once that node is waiting for no others."""

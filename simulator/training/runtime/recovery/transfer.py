@@ -60,6 +60,7 @@ class StateTransfer:
 
         size = self._experiment.state_bytes((snapshot or Snapshot.of(source)).elements)
         pending[node.id] = round_, ended
+        self._wire.record(source, node, size)
         sent = self._experiment.transport.send(
             source.device, node.device, size, ended, kind='model', step=source.round
         )

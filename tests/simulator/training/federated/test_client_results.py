@@ -96,3 +96,12 @@ def test_running_statistics_stay_local_with_their_layers(simulate, monkeypatch, 
     if are_local:
         shared = len(federation.initial) - 2 * 4
         np.testing.assert_allclose(table(result.folder, 'messages')['bytes'], 4 * shared)
+
+
+@pytest.mark.parametrize(('role', 'flooded'), [('workers', 'bytes_up'), ('servers', 'bytes_down')])
+def test_traffic_includes_flooding(simulate, role, flooded):
+    adversary = {role: {'count': 1, 'attack': 'flood'}}
+    summary = simulate('fedavg', rounds=2, adversary=adversary).summary
+    traffic = summary['bytes_up'] + summary['bytes_down']
+    assert summary[flooded] > traffic / 2
+    assert traffic == summary['bytes']

@@ -5,10 +5,12 @@ import pytest
 from pydantic import ValidationError
 
 from simulator.contracts.runs import SMALL
-from simulator.errors import PluginError, ScenarioError
+from simulator.errors import PluginError, ScenarioError, StalledError
+from simulator.notices import collect_warnings
 from simulator.registry import KINDS, SAMPLERS
 from simulator.scenario import load_text
 from simulator.scenario.spec import to_yaml
+from simulator.tracebacks import own_traceback
 from simulator.training.federated.sampling import Clients, by_size, poisson, uniform
 from tests.simulator.training.conftest import messages, table
 from tests.simulator.training.federated.conftest import scenario
@@ -273,3 +275,61 @@ def test_clients_that_start_offline_are_not_selected(simulate, name):
     result = simulate(name, cluster={'faults': [crash([0, 1, 2], '0 s', '100 s')]})
     assert result.summary['lost_updates'] == 0
     assert set(result.cohorts[0]) <= {3, 4, 5, 6, 7}
+
+
+@pytest.mark.parametrize(
+    ('training', 'count', 'remedy'),
+    [
+        ('fedavg', 2, 'Set `deadline`, or set `over_selection`'),
+        (
+            {'scaffold': {'clients_per_round': 6, 'over_selection': 1.1}},
+            4,
+            'Set `deadline`, or increase `over_selection`',
+        ),
+        ({'fedbuff': {'concurrency': 2}}, 4, 'Set `concurrency` to more than'),
+    ],
+)
+def test_a_stall_from_withheld_updates_names_the_remedy(simulate, training, count, remedy):
+    with pytest.raises(StalledError, match=remedy) as error:
+        simulate(training, adversary={'workers': {'count': count, 'attack': 'withhold'}})
+    assert 'waiting for task' not in str(error.value)
+    assert 'device 8 has been waiting for update' in str(error.value)
+    assert 'numpy' not in own_traceback(error.value)
+
+
+def test_a_stall_despite_a_deadline_does_not_ask_for_one(simulate):
+    with pytest.raises(StalledError, match='no other client is left') as error:
+        simulate(
+            {'fedavg': {'deadline': '1 s'}},
+            adversary={'workers': {'nodes': [0, 1], 'attack': 'withhold'}},
+            cluster={'faults': [{'churn': {'devices': '2..7', 'at': '1 ms'}}]},
+        )
+    assert 'deadline' not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ('training', 'noun'),
+    [('fedavg', 'client'), ('fedbuff', 'client'), ('parameter_server', 'worker')],
+)
+def test_a_stall_reports_that_no_client_is_left(simulate, training, noun):
+    cluster = {'faults': [{'churn': {'devices': '0..11', 'at': '1 ms'}}]}
+    with pytest.raises(StalledError, match=f'No {noun} is left.* 11 other devices are down'):
+        simulate(training, clients=12, cluster=cluster)
+
+
+def test_delayed_updates_arrive_just_before_the_deadline(simulate):
+    training = {'fedavg': {'deadline': '1 s'}}
+    adversary = {'workers': {'count': 1, 'attack': 'delay'}}  # two would compete for a link
+    assert not messages(scenario(training, adversary=adversary))
+    summary = simulate(training, adversary=adversary, rounds=2).summary
+    assert summary['used_updates'] == 16
+    assert summary['seconds'] == pytest.approx(2, abs=0.02)
+
+
+@pytest.mark.parametrize(('factor', 'is_capped'), [(2, False), (2.1, True), (13, True)])
+def test_capped_over_selection_warns(factor, is_capped):
+    with collect_warnings() as warnings:
+        assert not messages(
+            scenario({'fedavg': {'clients_per_round': 4, 'over_selection': factor}})
+        )
+    assert any('Use a factor of at most 2.' in warning for warning in warnings) == is_capped
