@@ -103,7 +103,7 @@ def test_a_value_is_the_same_everywhere():
         (TimeOrLaw, {'choice': {'values': []}}, 'at least 1 item'),
         (TimeOrLaw, {'gauss': {'mean': '1 s'}}, "Unknown time distribution 'gauss'"),
         (ChanceOrLaw, 1.0, 'less than 1'),
-        (ChanceOrLaw, '0.1', 'valid number'),
+        (ChanceOrLaw, '0.1', 'Expected a number or a distribution'),
     ],
 )
 def test_refuses(kind, data, message):

@@ -323,7 +323,7 @@ def test_delayed_updates_arrive_just_before_the_deadline(simulate):
     assert not messages(scenario(training, adversary=adversary))
     summary = simulate(training, adversary=adversary, rounds=2).summary
     assert summary['used_updates'] == 16
-    assert summary['seconds'] == pytest.approx(2, abs=0.02)
+    assert summary['simulated_seconds'] == pytest.approx(2, abs=0.02)
 
 
 @pytest.mark.parametrize(('factor', 'is_capped'), [(2, False), (2.1, True), (13, True)])
