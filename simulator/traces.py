@@ -222,7 +222,7 @@ TABLES: Final[dict[str, Table]] = {
             'A node of the topology.',
             ('node', 'int32', 'node', 'node ID; hosts are numbered before switches'),
             ('kind', 'text', '', 'host or switch'),
-            ('role', 'text', '', "worker, server, ...; '' = an idle host or a switch"),
+            ('role', 'text', '', "worker, server, ...; '' = an unused host or a switch"),
             ('x', 'float64', '1', 'x coordinate for drawing'),
             ('y', 'float64', '1', 'y coordinate for drawing'),
         ),

@@ -85,8 +85,9 @@ def gantt(ax: Axes, run: Run, *, until: float, transfers: bool = True) -> Axes:
 def lanes(run: Run) -> list[int]:
     """Return the ids of the devices to show in a Gantt chart, from top to bottom."""
     nodes = hosts(run)
-    # skip hosts that have a cluster role but take no part in this run
-    nodes = nodes[nodes.index.isin(activity_seconds(run).index)]
+    # Skip hosts whose lane would be empty, such as clients that were never selected.
+    seconds = activity_seconds(run).drop(columns=['role', 'other'])
+    nodes = nodes[nodes.index.isin(seconds.index[seconds.any(axis=1)])]
     servers = list(nodes.index[nodes['role'] == 'server'])[: LANES // 2]
     others = [node for node in nodes.index if node not in set(servers)]
     room = LANES - len(servers)

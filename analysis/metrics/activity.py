@@ -51,6 +51,9 @@ def whole(run: Run) -> bool:
 def activity_seconds(run: Run) -> pd.DataFrame:
     """Return the seconds each device spent on each activity.
 
+    Every host with a role is included, even if it recorded no activity. A host that the algorithm
+    does not use is omitted, even if it crashed.
+
     Returns
     -------
     DataFrame
@@ -62,6 +65,12 @@ def activity_seconds(run: Run) -> pd.DataFrame:
     columns = ['device', 'activity', 'start_ns', 'end_ns']
     parts = [_seconds(batch) for batch in run.batches('spans', columns)]
     table = pd.concat(parts).groupby(level=0).sum().reindex(columns=list(_WORK), fill_value=0.0)
+    roles = hosts(run)['role']
+    unused = roles.index[roles == ''].difference(
+        table.index[table.drop(columns='down').any(axis=1)]
+    )
+    devices = table.index.union(roles.index).difference(unused)
+    table = table.reindex(devices, fill_value=0.0)
     work, wait = (
         union(_span_intervals(batch) for batch in run.batches('spans', columns, where=where))
         for where in (pc.field('activity').isin(_WORK), ~pc.field('activity').isin(_WORK))
@@ -69,7 +78,7 @@ def activity_seconds(run: Run) -> pd.DataFrame:
     table = table.join(_idle(work, wait, _in_flight(run), table.index))
     table['other'] = (simulated_seconds(run) - table.sum(axis=1)).clip(lower=0.0)
     table = table[list(ACTIVITIES)]
-    table.insert(0, 'role', hosts(run)['role'].reindex(table.index).fillna('').astype(str))
+    table.insert(0, 'role', roles.reindex(table.index).fillna('').astype(str))
     return table.rename_axis('device')
 
 

@@ -47,7 +47,7 @@ def critical_path(run: Run, start: float, end: float) -> pd.DataFrame:
     The path is traced backward from the last event. Each step goes to the latest earlier
     computation on the same device, or message to it. A message counts from its first attempt and
     leads to its sender, or to its receiver if the receiver was ready last. Time that no recorded
-    event explains is `wait`.
+    event explains is `wait`. An outage is on the path only if later work followed from it.
 
     Parameters
     ----------
@@ -133,6 +133,10 @@ def _ended(run: Run, first: int, last: int) -> dict[int, _Ended]:
     again = messages['message'].isin(begun.index)
     messages.loc[again, 'sent_ns'] = begun['sent_ns'].loc[messages['message'][again]].to_numpy()
     messages = messages[messages['delivered_ns'] > messages['sent_ns']]
+    # The path starts at the last event, which must not be the outage of an uninvolved device.
+    is_outage = spans['activity'] == 'down'
+    last_work = np.r_[first, spans['end_ns'][~is_outage], messages['delivered_ns']].max()
+    spans = spans[~is_outage | (spans['end_ns'] < last_work)]
     # in a collective, the sender also continues only when its message has arrived
     sent = messages[messages['collective'] >= 0]
     return _by_device(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -305,8 +305,12 @@ class Cluster:
         )
         return [f'{a}-{b}' for a, b in pairs]
 
-    def record_world(self) -> None:
-        """Record the `nodes` and `links` tables and any ongoing outages at the end of a run."""
+    def record_world(self, participants: Iterable[int] = ()) -> None:
+        """Record the `nodes` and `links` tables and any ongoing outages at the end of a run.
+
+        A host's role is recorded if the host was active or is one of the *participants*, which
+        include clients that were never selected or never online.
+        """
         for device, since in self.down.items():
             self.recorder.span(device, 'down', 'fault', -1, since, self.clock.now)
         links = self.fabric.links
@@ -330,9 +334,9 @@ class Cluster:
             self.recorder.extend('routes', self.fabric.table.used())
         nodes = sorted(self.graph.nodes)
         data = [self.graph.nodes[node] for node in nodes]
-        roles = np.where(
-            self._active_hosts(), [attributes.get('role', '') for attributes in data], ''
-        )
+        has_role = self._active_hosts()
+        has_role[list(participants)] = True
+        roles = np.where(has_role, [attributes.get('role', '') for attributes in data], '')
         places = positions(self.graph)
         self.recorder.extend(
             'nodes',

@@ -44,6 +44,8 @@ class Experiment:
         With `parallelism`: the GPUs of each worker. `groups` has one `GpuGroup` per worker.
     workers, servers : list of int
         The devices of each role. Data shard i is on ``workers[i]``.
+    participants : set of int
+        The devices that run a program of the training algorithm, even if they stay idle.
     parameters : int
         The number of model parameters, d.
     gradient_flops : list of float
@@ -64,6 +66,7 @@ class Experiment:
         self.clock, self.recorder = cluster.clock, cluster.recorder
         self.transport = Transport(cluster)
         self.workers, self.servers = cluster.workers, cluster.servers
+        self.participants: set[int] = set()
         self.groups: list[GpuGroup] = []
         if deployment := self.deployment:
             self.groups = [GpuGroup(cluster, deployment, k) for k in range(deployment.workers)]
@@ -159,4 +162,4 @@ class Experiment:
     def finish(self) -> None:
         """Flush all traces to the recorder."""
         self.cluster.fabric.flush()
-        self.cluster.record_world()
+        self.cluster.record_world(self.participants)

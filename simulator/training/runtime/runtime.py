@@ -93,6 +93,7 @@ class Runtime:
         )
         self.workers = self.roster.workers
         self.servers = self.roster.servers
+        experiment.participants.update(node.device for node in self.roster.nodes.values())
         self._build_aggregation()
         self._build_scoring()
         self._build_messaging()

@@ -11,6 +11,7 @@ import pytest
 from analysis.groups import group
 from analysis.load import load, read_run
 from analysis.metrics import (
+    activity_shares,
     area,
     by_device,
     critical_path,
@@ -310,3 +311,27 @@ def test_a_front_holds_what_nothing_beats():
         assert front[i] == (not beaten)
     assert efficient([[1.0, np.nan], [2.0, 2.0]]).tolist() == [False, True]
     assert efficient(pd.DataFrame({'a': [1, 1]})).tolist() == [True, True]
+
+
+def test_the_outage_of_an_uninvolved_device_is_not_on_the_path(line):
+    """Device 0 is offline until the run ends, which is also the end of the round."""
+    run = line(spans=spans((0, 'down', 0, 30 * MS), (1, 'compute', 0, 30 * MS)))
+    assert critical_path(run, 0.0, 0.03)['activity'].tolist() == ['compute']
+
+
+def test_an_outage_that_delays_the_round_is_on_the_path(line):
+    run = line(spans=spans((1, 'down', 0, 10 * MS), (1, 'compute', 10 * MS, 30 * MS)))
+    assert critical_path(run, 0.0, 0.03)['activity'].tolist() == ['down', 'compute']
+
+
+def test_the_time_breakdown_has_idle_workers_but_no_unused_hosts(make, tmp_path):
+    nodes = {
+        'node': range(4), 'kind': ['host'] * 4, 'role': ['worker'] * 3 + [''],
+        'x': [0.0] * 4, 'y': [0.0] * 4,
+    }  # fmt: skip
+    rows = spans((0, 'compute', 0, 30 * MS), (1, 'down', 0, 30 * MS), (3, 'down', 0, 30 * MS))
+    tables = {'nodes': nodes, 'spans': rows}
+    run = read_run(make(tmp_path / 'run', tables=tables, summary={'simulated_seconds': 0.03}))
+    shares = activity_shares(group([run])[0])
+    assert shares.index.tolist() == ['worker']
+    assert shares.loc['worker', ['compute', 'down', 'other']].tolist() == pytest.approx([1 / 3] * 3)
