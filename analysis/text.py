@@ -22,6 +22,7 @@ __all__ = [
     'UNITS',
     'Kind',
     'alike',
+    'at_delta',
     'column_unit',
     'count',
     'folded',
@@ -309,6 +310,17 @@ def listed(items: Sequence[str], word: str = 'and') -> str:
     if len(items) < 2:
         return ''.join(items)
     return f'{", ".join(items[:-1])} {word} {items[-1]}'
+
+
+def at_delta(deltas: Sequence[float]) -> str:
+    """Return the phrase that follows an epsilon to state its delta, or '' if *deltas* is empty.
+
+    Examples
+    --------
+    >>> at_delta([1e-5]), at_delta([1e-5, 1e-3])
+    (' at δ = 1e-05', ' at δ = 1e-05 or 0.001')
+    """
+    return f' at δ = {listed([f"{delta:g}" for delta in deltas], "or")}' if deltas else ''
 
 
 def kind_of(name: str) -> Kind:

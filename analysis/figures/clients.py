@@ -12,7 +12,14 @@ from numpy.typing import NDArray
 from analysis.figures.marks import mark, trace
 from analysis.figures.style import PAPER, USE_COLOURS, literal, look, measure, spans_decades
 from analysis.groups import Group
-from analysis.metrics.clients import client_accuracies, label_counts, updates_per_client
+from analysis.metrics.clients import (
+    client_accuracies,
+    deltas,
+    epsilon_of,
+    label_counts,
+    updates_per_client,
+)
+from analysis.text import at_delta
 
 __all__ = ['accuracy_by_client', 'accuracy_by_epsilon', 'labels_by_client', 'updates_by_client']
 
@@ -59,23 +66,32 @@ def labels_by_client(ax: Axes, group: Group) -> Axes:
 
 
 def accuracy_by_epsilon(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot final test accuracy against the privacy budget epsilon, with one line per variant."""
+    """Plot final test accuracy against the privacy budget epsilon, with one line per variant.
+
+    A group that reports no epsilon is drawn as a thin horizontal line.
+    """
     points: dict[int, list[tuple[float, float]]] = {}
     for group in groups:
-        epsilon = float(np.mean([run.summary['epsilon'] for run in group.runs]))
+        epsilon = epsilon_of(group)
         accuracies = [run.summary['test_accuracy'] for run in group.runs]
         accuracy = float(np.mean(accuracies))
-        color, _, marker = look(group.index)
+        color, dash, marker = look(group.index)
+        if epsilon is None:
+            level = ax.axhline(accuracy, color=color, linestyle=dash, linewidth=1)
+            mark(level, variant=group.index, tip=f'{group.label}: {accuracy:.1%}, no epsilon')
+            continue
         ax.vlines(epsilon, min(accuracies), max(accuracies), color=color, linewidth=1)
         [dot] = ax.plot(epsilon, accuracy, marker=marker, color=color)
-        mark(dot, variant=group.index, tip=f'{group.label}: {accuracy:.1%} at ε = {epsilon:.3g}')
+        budget = f'ε = {epsilon:.3g}{at_delta(deltas([group]))}'
+        mark(dot, variant=group.index, tip=f'{group.label}: {accuracy:.1%}, {budget}')
         points.setdefault(group.index, []).append((epsilon, accuracy))
     for variant, variant_points in points.items():
         color, dash, _ = look(variant)
         [line] = ax.plot(*zip(*sorted(variant_points), strict=True), color=color, linestyle=dash)
         mark(line, variant=variant)
     epsilons = [epsilon for variant_points in points.values() for epsilon, _ in variant_points]
-    measure(ax, 'x', 'number', 'epsilon', log=min(epsilons) > 0 and spans_decades(epsilons))
+    label = f'epsilon{at_delta(deltas(groups))}'
+    measure(ax, 'x', 'number', label, log=min(epsilons) > 0 and spans_decades(epsilons))
     measure(ax, 'y', 'share', 'final test accuracy')
     return ax
 

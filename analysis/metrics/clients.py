@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import numpy as np
 import pandas as pd
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from analysis.load import Run
+from analysis.groups import Group
+from analysis.load import Run, at
 from analysis.metrics.memory import once
 
-__all__ = ['client_accuracies', 'label_counts', 'updates_per_client']
+__all__ = ['client_accuracies', 'deltas', 'epsilon_of', 'label_counts', 'updates_per_client']
 
 
 def _rows(run: Run, metric: str) -> pd.DataFrame:
@@ -29,6 +32,26 @@ def updates_per_client(run: Run) -> NDArray[np.float64]:
     used = _rows(run, 'update_used').groupby('device')['value'].sum().to_numpy(float)
     never_selected = np.zeros(max(0, run.summary['clients'] - len(used)))
     return np.concatenate([never_selected, np.sort(used)])
+
+
+def epsilon_of(group: Group) -> float | None:
+    """Return a group's final epsilon, averaged over seeds, or None unless every run reports it."""
+    epsilons = [run.summary.get('epsilon') for run in group.runs]
+    return None if None in epsilons else float(np.mean(np.array(epsilons, dtype=float)))
+
+
+def deltas(groups: Iterable[Group]) -> list[float]:
+    """Return the distinct values of delta at which *groups* report epsilon, in ascending order.
+
+    A custom algorithm that reports epsilon without the `privacy` option has no known delta.
+    """
+    values = set[float]()
+    for group in groups:
+        training = group.first.scenario.get('training')
+        if epsilon_of(group) is not None and isinstance(training, dict):
+            settings = (at(options, 'privacy.delta') for options in training.values())
+            values.update(float(delta) for delta in settings if isinstance(delta, int | float))
+    return sorted(values)
 
 
 def label_counts(run: Run) -> pd.DataFrame:

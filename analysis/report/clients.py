@@ -8,15 +8,16 @@ from typing import Final, TypeAlias
 
 from analysis.figures.clients import (
     accuracy_by_client,
-    accuracy_by_epsilon,
     labels_by_client,
     updates_by_client,
 )
 from analysis.groups import Group
-from analysis.metrics.clients import client_accuracies, updates_per_client
+from analysis.metrics.clients import client_accuracies, deltas, updates_per_client
 from analysis.report.figures import Figure, Mark, Panel, sample
+from analysis.report.privacy import epsilon_figure, sweeps_epsilon
 from analysis.report.study import Study
-from analysis.report.tables import Row, Table, summary_cells
+from analysis.report.tables import Cell, Row, Table, summary_cells
+from analysis.report.words import message
 from analysis.text import Kind
 
 __all__ = ['client_figures', 'client_tables']
@@ -43,7 +44,7 @@ SOURCES: Final = {
     'client_tests': "Accuracy is measured on each client's own test split.",
     'label_mix': (
         "Accuracy is the test accuracy per class, weighted by each client's label "
-        "frequencies. Set learning.client_test_fraction to measure it on each client's own "
+        "frequencies. Set `learning.client_test_fraction` to measure it on each client's own "
         'data.'
     ),
     'global_test': 'Personal models are tested on the global test set.',
@@ -61,7 +62,7 @@ def client_tables(study: Study) -> list[Table]:
     sources = {group.first.summary.get('client_accuracy_source') for group in groups}
     measured_on = ' '.join(text for source, text in SOURCES.items() if source in sources)
     tables = [
-        _table('Accuracy per client', groups, ACCURACY_COLUMNS, measured_on),
+        _table('Accuracy per client', groups, ACCURACY_COLUMNS, message(measured_on)),
         _table('Work and traffic', groups, WORK_COLUMNS, DEFINITIONS),
     ]
     return [table for table in tables if table.head]
@@ -73,6 +74,10 @@ def _table(title: str, groups: Sequence[Group], wanted: Columns, note: str) -> T
         for key, (heading, kind) in wanted.items()
         if any(run.summary.get(key) for group in groups for run in group.runs)
     }
+    if 'epsilon' in columns and deltas(groups):
+        columns['delta'] = [
+            Cell(''.join(f'{delta:g}' for delta in deltas([group])) or '–') for group in groups
+        ]
     rows = [
         Row(group.index, group.label, [cells[place] for cells in columns.values()])
         for place, group in enumerate(groups)
@@ -84,13 +89,8 @@ def client_figures(study: Study) -> Iterator[Figure]:
     """Yield the per-client figures of federated runs, skipping figures that have no data."""
     federated = _having(study.examples, 'clients')
     pooled = f'All seeds are pooled. {study.under_which}'.strip()
-    private = _having(_having(study.design.groups, 'epsilon'), 'test_accuracy')
-    if len(private) > 1:
-        panel = Panel('epsilon', partial(accuracy_by_epsilon, groups=private))
-        caption = 'Lower epsilon is more private. Bars: minimum to maximum over seeds.'
-        yield Figure(
-            panel.key, 'Accuracy versus epsilon', caption, [panel], _legend(study, private)
-        )
+    if not sweeps_epsilon(study) and (figure := epsilon_figure(study)):
+        yield figure
     if groups := [group for group in federated if len(client_accuracies(group.first))]:
         panel = Panel('client-accuracy', partial(accuracy_by_client, groups=groups))
         yield Figure(panel.key, 'Accuracy per client', pooled, [panel], _legend(study, groups))

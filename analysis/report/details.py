@@ -58,6 +58,7 @@ from analysis.metrics.robustness import resilience
 from analysis.report.clients import client_figures
 from analysis.report.figures import FULL, HALF, Draw, Figure, Mark, Panel, sample, swatch
 from analysis.report.parallelism import plan_figures
+from analysis.report.privacy import epsilon_figure, sweeps_epsilon
 from analysis.report.study import Study
 from analysis.verdict import marked
 
@@ -253,6 +254,8 @@ def answer(study: Study) -> Figure | None:
     design, yardstick = study.design, study.yardstick
     title = yardstick.heading
     groups = study.compared
+    if sweeps_epsilon(study) and (figure := epsilon_figure(study, main=True)):
+        return figure
     if design.worst or not (groups or design.axis):
         return _heat_map_figure(study)
     if not groups:

@@ -13,8 +13,8 @@ from fpdf import FPDF, FontFace
 from matplotlib.font_manager import FontProperties, findfont, get_font
 
 from analysis.figures.style import INK, MUTED, RULE, fit, font_families, panel, styled
-from analysis.figures.svg import VARIABLES
-from analysis.report.figures import Figure, Panel
+from analysis.report.figures import Figure, Panel, color_of
+from analysis.report.markdown import fragments
 from analysis.report.page import Content
 from analysis.report.tables import Table
 
@@ -27,6 +27,7 @@ MAX_COLUMN_WIDTH: Final = 130.0  # longer cells wrap
 MAX_CELL_LENGTH: Final = 600  # characters; a table row cannot span pages
 
 _FONT: Final = 'DejaVu Sans'
+_CODE_FONT: Final = 'DejaVu Sans Mono'
 
 
 def write_pdf(report: Content, path: Path) -> None:
@@ -44,7 +45,7 @@ def write_pdf(report: Content, path: Path) -> None:
         _figure(pdf, report.figure)
     _table(pdf, report.table)
     for note in report.notes:
-        _paragraph(pdf, note.striptags(), 8, MUTED)
+        _note(pdf, note)
     for section in report.sections:
         _keep_together(pdf, 30 + (_height(pdf, section.figures[0]) if section.figures else 90))
         pdf.start_section(section.title)
@@ -103,6 +104,29 @@ def _paragraph(pdf: FPDF, text: str, size: float, color: str = INK, *, bold: boo
         pdf.ln(0.6 * size)
 
 
+def _note(pdf: FPDF, sentence: str, size: float = 8) -> None:
+    """Write a note in small type, with variant names in bold and code in a monospaced font."""
+    if not sentence:
+        return
+    pdf.set_font(_FONT, '', size)
+    pdf.set_text_color(MUTED)
+    style = ''
+    with pdf.text_columns(line_height=1.35) as column:
+        for kind, text in fragments(sentence):
+            if kind == 'code':
+                if _CODE_FONT.lower() not in pdf.fonts:
+                    pdf.add_font(_CODE_FONT, '', findfont(FontProperties(family=[_CODE_FONT])))
+                pdf.set_font(_CODE_FONT, '', size)
+                column.write(text)
+            elif kind == 'text':
+                pdf.set_font(_FONT, style, size)
+                column.write(text)
+            else:
+                style = 'B' if kind == '<b>' else ''
+    pdf.set_x(pdf.l_margin)
+    pdf.ln(0.6 * size)
+
+
 def _rows(table: Table) -> list[list[str]]:
     rows = [[table.first, *table.head]]
     rows += [[row.name, *(cell.text + cell.suffix for cell in row.cells)] for row in table.rows]
@@ -140,7 +164,7 @@ def _table(pdf: FPDF, table: Table) -> None:
                     best = column > 0 and source.cells[column - 1].best
                     row.cell(texts[column], style=FontFace(emphasis='B') if best else None)
         pdf.ln(TABLE_FONT_SIZE)
-    _paragraph(pdf, table.note, 8, MUTED)
+    _note(pdf, table.note)
 
 
 def _column_width(pdf: FPDF, column: Sequence[str]) -> float:
@@ -186,8 +210,7 @@ def _figure(pdf: FPDF, figure: Figure) -> None:
 def _legend(pdf: FPDF, figure: Figure) -> None:
     pdf.set_font(_FONT, '', 8)
     for mark in figure.legend:
-        colors = (color for color, name in VARIABLES.items() if f'({name})' in mark.sample)
-        pdf.set_text_color(next(colors, INK))
+        pdf.set_text_color(color_of(mark))
         pdf.write(11, '■\N{NO-BREAK SPACE}')
         pdf.set_text_color(INK)
         pdf.write(11, f'{mark.name}    '.replace(' ', '\N{NO-BREAK SPACE}') + ' ')

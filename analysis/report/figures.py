@@ -11,14 +11,25 @@ from typing import Any, Final, NamedTuple
 from markupsafe import Markup
 from matplotlib.axes import Axes
 
-from analysis.figures.style import ACTIVITY_COLOURS, look, panel, styled
+from analysis.figures.style import ACTIVITY_COLOURS, INK, look, panel, styled
 from analysis.figures.svg import VARIABLES, inline
 from analysis.groups import Group
 from analysis.load import Run
 from analysis.report import code_digest
 from analysis.report.words import say
 
-__all__ = ['FULL', 'HALF', 'Figure', 'Mark', 'Panel', 'Pictures', 'patch', 'sample', 'swatch']
+__all__ = [
+    'FULL',
+    'HALF',
+    'Figure',
+    'Mark',
+    'Panel',
+    'Pictures',
+    'color_of',
+    'patch',
+    'sample',
+    'swatch',
+]
 
 FULL: Final = (420.0, 205.0)
 """Size, in points, of the panel under the headline."""
@@ -136,6 +147,11 @@ def patch(color: str) -> Markup:
         '<rect width="16" height="12" rx="2" style="fill:var({})"/></svg>'
     )
     return say(text, VARIABLES[color])
+
+
+def color_of(mark: Mark) -> str:
+    """Return the color of a legend entry's symbol."""
+    return next((color for color, name in VARIABLES.items() if f'({name})' in mark.sample), INK)
 
 
 def _digest(content: Any) -> str:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 import pandas as pd
 from matplotlib.figure import Figure as Canvas
 
-from analysis.figures.style import panel, styled
-from analysis.figures.svg import alone
+from analysis.figures.style import styled
+from analysis.figures.svg import alone, inline
 from analysis.files import replacing, to_csv
 from analysis.groups import Group
 from analysis.player import STAGES, can_be_watched
@@ -18,6 +18,7 @@ from analysis.player import write as write_player
 from analysis.report import answer_file
 from analysis.report.figures import Figure, Panel, Pictures
 from analysis.report.page import Content, frames, render
+from analysis.report.standalone import standalone
 from analysis.report.template import template
 
 __all__ = ['save']
@@ -52,13 +53,20 @@ def save(report: Content, out: Path, form: str, *, state: str = '', before: str 
         'notice': report.notice,
     }
     answer_file(out).write_text(json.dumps(answer, indent=2, ensure_ascii=False), encoding='utf-8')
-    if form == 'md':
+    if form != 'html':
         for figure, subplot in _panels(report):
-            picture = alone(pictures(figure, subplot))
+            _save_panel(figure, subplot, folder, as_svg=form == 'md')
+
+
+def _save_panel(figure: Figure, subplot: Panel, folder: Path, *, as_svg: bool) -> None:
+    """Write a panel with its title and legend to an SVG or PDF file in *folder*."""
+    with styled():
+        canvas = standalone(figure, subplot)
+        if as_svg:
+            picture = alone(inline(canvas, subplot.key, f'{figure.title}. {figure.caption}'))
             (folder / f'{subplot.key}.svg').write_text(picture, encoding='utf-8', newline='\n')
-    if form in ('tex', 'pdf'):
-        for _, subplot in _panels(report):
-            _as_pdf(subplot)(folder / f'{subplot.key}.pdf')
+        else:
+            save_pdf(canvas, folder / f'{subplot.key}.pdf')
 
 
 def _save_player(groups: Sequence[Group], path: Path) -> bool:
@@ -76,19 +84,6 @@ def _panels(report: Content) -> Iterable[tuple[Figure, Panel]]:
         *(f for s in report.sections for f in s.figures),
     ]
     return [(figure, subplot) for figure in figures for subplot in figure.panels]
-
-
-def _as_pdf(subplot: Panel) -> Callable[[Path], None]:
-    from analysis.figures.style import fit
-
-    def write(path: Path) -> None:
-        with styled():
-            canvas, ax = panel(*subplot.size)
-            subplot.draw(ax)
-            fit(ax)
-            save_pdf(canvas, path)
-
-    return write
 
 
 def save_pdf(canvas: Canvas, path: Path) -> None:

@@ -12,6 +12,7 @@ from analysis.design import Design
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.report.comparison import against_baseline, against_reference
+from analysis.report.privacy import epsilon_sentence, sweeps_epsilon
 from analysis.report.scaling import scaling_sentence
 from analysis.report.study import Study
 from analysis.report.words import MAX_NAMES, bold, capital, say, series, shortlist, support
@@ -36,6 +37,10 @@ def headline(study: Study) -> list[Markup]:
         sentences = _single_condition(study, study.compared)
     elif not sentences:
         sentences = _along_axis(study) if study.design.axis else _by_condition(study)
+    if sweeps_epsilon(study):
+        # For a single variant, the sentence on epsilon replaces the one on the swept option.
+        compares = len(study.design.variants) > 1 or study.design.reference is not None
+        sentences = [epsilon_sentence(study), *(sentences if compares else [])]
     if study.missed:
         sentences = [say('{}', study.missed), *sentences]
     if study.unlike:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+import unicodedata
+from collections.abc import Callable, Iterator
 from html import unescape
 from typing import Any, Final
 from urllib.parse import quote
 
 from markupsafe import escape
 
-__all__ = ['FILTERS', 'cell', 'latex', 'markdown']
+__all__ = ['FILTERS', 'cell', 'fragments', 'latex', 'markdown']
 
-_BOLD: Final = re.compile(r'(</?b>)')
+_TAG: Final = re.compile(r'(</?b>|<code>.*?</code>)')
 _CONTROL: Final = re.compile(r'[\x00-\x1f\x7f\x85\u2028\u2029]+')
 _INLINE_MARKUP: Final = re.compile(
     r'[*`\[\]<>#|\\&~${}]'
@@ -21,29 +22,72 @@ _INLINE_MARKUP: Final = re.compile(
     re.IGNORECASE,
 )
 _BLOCK_MARKER: Final = re.compile(r'^(\d+(?=[.)](?: |$))|(?=[-+=]))')
+_GREEK: Final = {
+    letter: unicodedata.name(letter).split()[-1].replace('LAMDA', 'LAMBDA')
+    for letter in 'αβγδζηθικλμνξπρστυφχψωΓΔΘΛΞΠΣΦΨΩ'
+}
 _LATEX: Final = {
+    **{
+        letter: f'$\\{name.lower() if letter.islower() else name.title()}$'
+        for letter, name in _GREEK.items()
+    },
     '\\': r'\textbackslash{}', '~': r'\textasciitilde{}', '^': r'\textasciicircum{}',
     **{sign: f'\\{sign}' for sign in '&%$#_{}'},
     # after \\ or \midrule, a bracket or a star would be read as an argument
     **{sign: f'{{{sign}}}' for sign in '[]*'},
     '<': r'\textless{}', '>': r'\textgreater{}', '|': r'\textbar{}', '`': r'\textasciigrave{}',
     '−': '$-$', '±': r'$\pm$', '·': r'$\cdot$', '→': r'$\rightarrow$', '≤': r'$\leq$',
-    '≥': r'$\geq$', '⌈': r'$\lceil$', '⌉': r'$\rceil$', 'α': r'$\alpha$', 'β': r'$\beta$',
-    'σ': r'$\sigma$', '₂': r'$_2$', '²': r'$^2$', 'µ': r'$\mu$', '–': '--', '’': "'",
+    '≥': r'$\geq$', '⌈': r'$\lceil$', '⌉': r'$\rceil$', 'ε': r'$\varepsilon$',
+    '≈': r'$\approx$', '≠': r'$\neq$', '∞': r'$\infty$', '√': r'$\surd$', '₁': r'$_1$',
+    '₂': r'$_2$', '²': r'$^2$', 'µ': r'$\mu$', '–': '--', '’': "'",
     '×': r'$\times$', '…': r'\dots{}',
 }  # fmt: skip
 _LIGATURE: Final = re.compile(r"([-,'])(?=\1)")
 
 
-def _convert(sentence: Any, literal: Callable[[str], str], bold: tuple[str, str]) -> str:
-    """Convert a sentence from HTML to another format, escaping its text with *literal*.
+def fragments(sentence: Any) -> Iterator[tuple[str, str]]:
+    """Split an HTML sentence into (kind, unescaped text) pairs.
 
-    The only supported tag is `<b>`, which is replaced by the delimiters in *bold*. A plain string
+    The kinds are `text`, `code`, and the tags `<b>` and `</b>`, which have no text. A plain string
     is treated as text without markup.
+
+    Examples
+    --------
+    >>> from markupsafe import Markup
+    >>> list(fragments(Markup('Set <code>f &lt; 3</code>')))
+    [('text', 'Set '), ('code', 'f < 3')]
+    """
+    for part in filter(None, _TAG.split(_CONTROL.sub(' ', escape(sentence)))):
+        if part in ('<b>', '</b>'):
+            yield part, ''
+        elif part.startswith('<code>'):
+            yield 'code', unescape(part.removeprefix('<code>').removesuffix('</code>'))
+        else:
+            yield 'text', unescape(part)
+
+
+def _convert(
+    sentence: Any, literal: Callable[[str], str], code: Callable[[str], str], bold: tuple[str, str]
+) -> str:
+    """Convert a sentence from HTML to another format.
+
+    Text is escaped with *literal*, code is formatted with *code*, and the `<b>` tags are replaced
+    by the delimiters in *bold*.
     """
     tags = dict(zip(('<b>', '</b>'), bold, strict=True))
-    parts = _BOLD.split(_CONTROL.sub(' ', escape(sentence)))
-    return ''.join(tags.get(part) or literal(unescape(part)) for part in parts)
+    return ''.join(
+        tags.get(kind) or (code if kind == 'code' else literal)(text)
+        for kind, text in fragments(sentence)
+    )
+
+
+def _markdown_literal(text: str) -> str:
+    return _INLINE_MARKUP.sub(r'\\\g<0>', text)
+
+
+def _code_in_cell(text: str) -> str:
+    """Return *text* as inline code for a Markdown table, where a pipe would end the cell."""
+    return _code(text).replace('|', '\\|')
 
 
 def cell(text: Any) -> str:
@@ -54,7 +98,7 @@ def cell(text: Any) -> str:
     >>> cell('a|b *'), cell('![i](x)'), cell('all_reduce')
     ('a\\|b \\*', '!\\[i\\](x)', 'all_reduce')
     """
-    return _convert(text, lambda part: _INLINE_MARKUP.sub(r'\\\g<0>', part), ('**', '**')).strip()
+    return _convert(text, _markdown_literal, _code_in_cell, ('**', '**')).strip()
 
 
 def markdown(sentence: Any) -> str:
@@ -66,7 +110,8 @@ def markdown(sentence: Any) -> str:
     >>> markdown(Markup('<b>_f</b> is first')), markdown('1. or 2.?')
     ('**\\_f** is first', '1\\. or 2.?')
     """
-    return _BLOCK_MARKER.sub(r'\1\\', cell(sentence))
+    line = _convert(sentence, _markdown_literal, _code, ('**', '**')).strip()
+    return _BLOCK_MARKER.sub(r'\1\\', line)
 
 
 def _fence(text: str, shortest: int) -> str:
@@ -95,7 +140,13 @@ def latex(sentence: Any) -> str:
     >>> latex(Markup('<b>a_b</b> is 5 % better')), latex('[64, 64]')
     ('\\textbf{a\\_b} is 5 \\% better', '{[}64, 64{]}')
     """
-    return _convert(sentence, _latex_literal, (r'\textbf{', '}'))
+    return _convert(sentence, _latex_literal, _latex_code, (r'\textbf{', '}'))
+
+
+def _latex_code(text: str) -> str:
+    """Return *text* in a typewriter font, allowing line breaks between the parts of a key."""
+    parts = map(_latex_literal, re.split(r'(?<=[./])(?=[A-Za-z])', text))
+    return r'\texttt{' + r'\allowbreak{}'.join(parts) + '}'
 
 
 def _latex_literal(text: str) -> str:

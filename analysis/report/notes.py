@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from markupsafe import Markup
@@ -11,10 +11,11 @@ from markupsafe import Markup
 from analysis.design import called
 from analysis.groups import Group, plain
 from analysis.measures import Criterion, even
+from analysis.metrics.clients import deltas
 from analysis.metrics.robustness import attacks, configured_f, promises, voting_byzantine
 from analysis.metrics.scaling import simulated_model
 from analysis.report.study import Study
-from analysis.report.words import bold, say, series, shortlist
+from analysis.report.words import bold, message, say, series, shortlist
 from analysis.statistics import SAME
 from analysis.text import number
 from simulator.measures import is_attack_key
@@ -28,8 +29,32 @@ MAX_ITEMS: Final = 6
 def notes(study: Study) -> list[Markup]:
     """Return the caveats that apply to a study, followed by the warnings of its runs."""
     caveats = [note for check in NOTES if (note := check(study)) is not None]
-    warnings = dict.fromkeys(text for run in study.runs for text in run.summary.get('doubts') or ())
-    return [*caveats, *(say('{}.', str(text).removesuffix('.')) for text in warnings)]
+    return [*caveats, *_warnings(study)]
+
+
+def _warnings(study: Study) -> list[Markup]:
+    """Return each distinct warning of the runs, naming its variants unless it applies to all."""
+    by_text = defaultdict[str, dict[Group, None]](dict)
+    for group in study.groups:
+        for run in group.runs:
+            for text in run.summary.get('doubts') or ():
+                by_text[str(text).removesuffix('.')][group] = None
+    return [
+        say('{}.', message(text))
+        if len(groups) == len(study.groups)
+        else say('{} (applies to {}).', message(text), _variant_names(study, [*groups]))
+        for text, groups in by_text.items()
+    ]
+
+
+def _variant_names(study: Study, groups: Sequence[Group]) -> Markup:
+    """List *groups* by name, using only the variant's name if all of its groups are included."""
+    incomplete = {group.first.variant for group in study.groups if group not in groups}
+    names = dict.fromkeys(
+        group.label if group.first.variant in incomplete else group.first.variant or group.label
+        for group in groups
+    )
+    return shortlist([*map(bold, names)], MAX_ITEMS)
 
 
 def proxy_notice(study: Study) -> Markup:
@@ -173,9 +198,9 @@ def _unequal_samples(study: Study) -> Markup | None:
     """Warn if the compared variants processed different numbers of samples."""
     by, cases = study.yardstick.by, _cases(study)
     if by == 'time_per_round' and not all(map(even, cases)):
-        return say(
+        return message(
             'The variants process different numbers of samples per round. To compare equal work, '
-            'set compare.by to time_per_epoch or throughput.'
+            'set `compare.by` to `time_per_epoch` or `throughput`.'
         )
     samples = [[int(g.first.summary.get('samples') or 0) for g in case] for case in cases]
     ratios = [max(counts) / min(counts) if min(counts) else 0.0 for counts in samples]
@@ -202,6 +227,12 @@ def _incomparable(study: Study) -> Markup | None:
     reason = '' if study.unlike else study.yardstick.unlike(study.groups)
     template = '{} is not comparable between conditions because {}.'
     return say(template, study.yardstick.heading, reason) if reason else None
+
+
+def _unequal_deltas(study: Study) -> Markup | None:
+    values = [f'{delta:g}' for delta in deltas(study.groups)]
+    template = 'The epsilons are not directly comparable, because their deltas differ ({}).'
+    return say(template, series(values)) if len(values) > 1 else None
 
 
 def _tuned(study: Study) -> Markup | None:
@@ -231,10 +262,10 @@ def _tuned_per_attack(study: Study) -> Markup | None:
             'The defender was not tuned per attack: one setting per variant and condition was '
             'chosen by its validation accuracy under the worst attack.'
         )
-    return say(
+    return message(
         'The defender was tuned per attack, as if it knew the attack, which overstates its '
-        'robustness. For one setting against all attacks, list the attacks under vary and set '
-        'search.by to worst_accuracy.'
+        'robustness. For one setting against all attacks, list the attacks under `vary` and set '
+        '`search.by` to `worst_accuracy`.'
     )
 
 
@@ -242,7 +273,7 @@ def _default_f(study: Study) -> Markup | None:
     defaults = (run.manifest.get('default_f') or {} for run in study.runs)
     meanings = [*dict.fromkeys(str(default['meaning']) for default in defaults if default)]
     template = 'Where the scenario gives no f, rules use {}.'
-    return say(template, series(meanings[:MAX_ITEMS], 'or')) if meanings else None
+    return say(template, series([*map(message, meanings[:MAX_ITEMS])], 'or')) if meanings else None
 
 
 def _tuned_to_boundary(study: Study) -> Markup | None:
@@ -282,6 +313,7 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _f_too_small,
     _unequal_samples,
     _incomparable,
+    _unequal_deltas,
     _default_f,
     _tuned,
     _tuned_per_attack,

@@ -12,6 +12,8 @@ from analysis.design import Design, arrange, with_rule_names
 from analysis.groups import Group, group, superseded
 from analysis.load import Loaded, Run, Skipped
 from analysis.measures import Criterion, applies
+from analysis.metrics.clients import deltas
+from analysis.text import at_delta
 from analysis.worst_case import Pooled, pool_attacks
 
 __all__ = ['Study', 'WorstCase']
@@ -65,6 +67,8 @@ class Study:
             return Criterion(self.groups, 'final_accuracy')
         if chosen.by == 'gradient_error' and self.design.worst:
             return Criterion(self.groups, chosen.by, under=' under the worst attack')
+        if chosen.by == 'epsilon':
+            return Criterion(self.groups, chosen.by, under=at_delta(deltas(self.groups)))
         chosen = self._instead_of_target or chosen
         accuracy = Criterion(self.groups, 'final_accuracy')
         alike = applies(accuracy.by, self.groups) and not accuracy.unlike(self.groups)

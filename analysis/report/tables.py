@@ -14,6 +14,7 @@ from analysis.groups import Group
 from analysis.load import Run
 from analysis.measures import FIGURES, Criterion, applies, even
 from analysis.metrics import predictions
+from analysis.metrics.clients import deltas, epsilon_of
 from analysis.metrics.robustness import (
     aggregation,
     condition,
@@ -25,12 +26,23 @@ from analysis.metrics.robustness import (
 from analysis.report.choices import choices, differing_defaults, effective_differences
 from analysis.report.comparison import caveat
 from analysis.report.formulas import put_in
+from analysis.report.privacy import sweeps_epsilon
 from analysis.report.scaling import scaling_curves
 from analysis.report.study import Study
 from analysis.report.words import by_how_much
 from analysis.significance import Evidence, seeds_needed
 from analysis.statistics import Estimate, estimate
-from analysis.text import Kind, column_unit, kind_of, number, quantity, share, spread, times
+from analysis.text import (
+    Kind,
+    at_delta,
+    column_unit,
+    kind_of,
+    number,
+    quantity,
+    share,
+    spread,
+    times,
+)
 from analysis.verdict import Verdict, baseline_tests, evaluate, pair_tests, pairs, verdicts
 from simulator.measures import MEASURES
 
@@ -130,8 +142,13 @@ def answers(study: Study) -> Table:
         columns[yardstick.title] = _ranked_column(yardstick, study.compared, verdict)
     if len(design.conditions) > 1:
         by_condition = verdicts(yardstick, design)
+        shows_epsilon = sweeps_epsilon(study)
         for place in _shown_conditions(len(design.conditions)):
             column = _ranked_column(yardstick, design.under(place), by_condition[place])
+            for group in design.under(place) if shows_epsilon else ():
+                if (epsilon := epsilon_of(group)) is not None:
+                    detail = f'ε = {number(epsilon)}'
+                    column[group.index] = column[group.index]._replace(detail=detail)
             columns[design.label(place)] = column
         columns |= _setting_columns(study.representatives, differing_defaults)
     else:
@@ -442,6 +459,8 @@ def _note(study: Study, *, bold: bool) -> str:
     seeds = f'{counts[0]} to {counts[-1]}' if len(counts) > 1 else f'{counts[0]}'
     by = f' by {design.axis}' if design.axis else ''
     note = '' if study.compared else f'{yardstick.heading}{by}. '
+    if sweeps_epsilon(study):
+        note += f'Epsilon (ε) is reported{at_delta(deltas(study.groups))}. '
     if (count := len(design.conditions)) > MAX_CONDITIONS:
         note += f'{MAX_CONDITIONS} of {count} conditions are shown; see All metrics for the rest. '
     if yardstick.averaged and yardstick.by != 'lowest_accuracy':

@@ -12,6 +12,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoes
 from markupsafe import Markup
 
 from analysis.report.markdown import FILTERS
+from analysis.report.words import message
 
 __all__ = ['Script', 'script', 'template']
 
@@ -29,7 +30,7 @@ def template(name: str) -> Any:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
-    environment.filters |= FILTERS
+    environment.filters |= FILTERS | {'message': message}
     return environment.get_template(name)
 
 

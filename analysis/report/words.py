@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from math import floor, log10
 from typing import Final
 
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from analysis.groups import Group
 from analysis.significance import Evidence
@@ -20,6 +20,7 @@ __all__ = [
     'by_how_much',
     'capital',
     'evidence',
+    'message',
     'say',
     'series',
     'shortlist',
@@ -30,6 +31,7 @@ MAX_NAMES: Final = 4
 """Number of variants that a sentence lists by name."""
 
 _FIRST_LETTER = re.compile(r'^((?:<[^>]*>)*)([a-z])(?=[a-z]* |[a-z]+\b)')
+_CODE = re.compile(r'(?<!`)`([^`\n]+)`(?!`)')
 
 
 def say(text: str, *values: object) -> Markup:
@@ -41,6 +43,19 @@ def say(text: str, *values: object) -> Markup:
     Markup('<b>a &lt; b</b> takes 3 s')
     """
     return Markup(text).format(*values)  # noqa: S704 (the template is ours, values are escaped)
+
+
+def message(text: object) -> Markup:
+    """Escape a warning or error message, and format its spans in backticks as code.
+
+    Do not use this for names and questions, in which backticks are ordinary characters.
+
+    Examples
+    --------
+    >>> message('Set `f` < 3, not `<b>` or `.')
+    Markup('Set <code>f</code> &lt; 3, not <code>&lt;b&gt;</code> or `.')
+    """
+    return Markup(_CODE.sub(r'<code>\1</code>', str(escape(text))))  # noqa: S704 (escaped first)
 
 
 def bold(g: Group | str) -> Markup:

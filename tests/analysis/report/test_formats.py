@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 import re
+import shutil
+import subprocess
 import xml.etree.ElementTree as ET
+from functools import partial
 
 import numpy as np
 import pandas as pd
 import pytest
 
+from analysis.figures.style import look, styled
 from analysis.load import load
 from analysis.metrics import curve
 from analysis.report import write
+from analysis.report.figures import Figure, Mark, Panel, sample, swatch
+from analysis.report.standalone import standalone
+from analysis.report.tables import Cell, Row, Table
+from analysis.report.template import template
 from analysis.totals import totals
 
 
@@ -98,3 +106,50 @@ def test_totals_are_a_frame_with_units_and_categories(make, tmp_path):
     assert frame['test_accuracy'].isna().all()
     assert frame.attrs['units']['bytes'] == 'byte'
     assert 'predicted' not in frame
+
+
+def test_a_separate_figure_contains_its_title_and_legend():
+    legend = [Mark(sample(1), '_ring', 1), Mark(swatch('down'), 'down')]
+    subplot = Panel('key', partial(lambda ax: ax.plot([0, 1])), title='first panel')
+    with styled():
+        canvas = standalone(Figure('key', 'Title', '', [subplot], legend), subplot)
+        drawn = canvas.axes[0].get_legend()
+        box = drawn.get_window_extent()
+    assert [text.get_text() for text in drawn.get_texts()] == ['_ring', 'down']
+    assert drawn.get_title().get_text() == 'first panel'
+    assert drawn.legend_handles[0].get_color() == look(1).colour
+    assert canvas.bbox.contains(*box.min)
+    assert canvas.bbox.contains(*box.max)
+
+
+def test_a_long_latex_table_continues_in_further_floats():
+    rows = [Row(None, f'row {k}', [Cell('1')]) for k in range(90)]
+    text = template('table.tex.j2').module.grid(Table('T', 'a', ['b'], rows, 'A note.'), '')
+    assert (text.count(r'\begin{table}'), text.count('T (continued)')) == (3, 2)
+    assert (text.count('row '), text.count('A note.')) == (90, 1)
+
+
+def test_a_wide_latex_table_repeats_its_first_column():
+    table = Table('T', 'a', [*'bcd'], [Row(None, 'row', [*map(Cell, '123')])])
+    text = template('table.tex.j2').module.grid(table, '', max_columns=2)
+    assert re.findall(r'^(.* & .*) \\\\$', text, re.MULTILINE) == [
+        'a & b & c', 'row & 1 & 2', 'a & d', 'row & 3',
+    ]  # fmt: skip
+
+
+def has_latex_packages():
+    if not (shutil.which('pdflatex') and shutil.which('kpsewhich')):
+        return False
+    return subprocess.run(['kpsewhich', 'adjustbox.sty'], capture_output=True, check=False).stdout
+
+
+@pytest.mark.slow
+def test_pdflatex_compiles_a_report_without_overflow(healthy, make_study, tmp_path):
+    if not has_latex_packages():
+        pytest.skip('needs pdflatex and adjustbox')
+    make_study({f'ε={k}, λ≈μ_Δ & 5%': [1.0 + k] for k in range(5)}, beside={'doubts': ['`a_b`']})
+    for name, folders in (('trained', healthy), ('greek', [tmp_path / 'runs'])):
+        write([*folders], tmp_path / f'{name}.tex', form='tex')
+        command = ['pdflatex', '-interaction=nonstopmode', '-halt-on-error', f'{name}.tex']
+        log = subprocess.run(command, cwd=tmp_path, capture_output=True, check=True).stdout
+        assert not re.search(rb'Overfull|Float too large', log)

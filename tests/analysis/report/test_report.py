@@ -106,7 +106,7 @@ def test_closed_forms_stand_beside_what_was_measured(page):
 def test_runs_left_aside_and_folders_passed_over_are_named(page):
     assert '1 unfinished run is excluded.' in page.text
     assert 'interrupted' in page.text
-    assert re.search(r'damaged : Cannot read the `metrics` table: ', page.text)
+    assert re.search(r'damaged : Cannot read the metrics table: ', page.text)
     assert 'holiday pictures : manifest.json is missing' in page.text
 
 

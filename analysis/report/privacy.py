@@ -1,0 +1,91 @@
+"""Report the trade-off between accuracy and the privacy budget epsilon."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from markupsafe import Markup
+
+from analysis.figures.clients import accuracy_by_epsilon
+from analysis.metrics.clients import deltas, epsilon_of
+from analysis.report.figures import FULL, HALF, Figure, Mark, Panel, sample
+from analysis.report.study import Study
+from analysis.report.words import bold, say, series, shortlist
+from analysis.text import at_delta, number
+
+__all__ = ['epsilon_figure', 'epsilon_sentence', 'sweeps_epsilon']
+
+MAX_BUDGETS: Final = 6
+"""Number of epsilons that the headline lists. Of a longer sweep, it gives the two extremes."""
+
+
+def sweeps_epsilon(study: Study) -> bool:
+    """Return whether a study compares final accuracy along a privacy option that changes epsilon.
+
+    Such a report leads with accuracy against epsilon, provided that there is only one delta.
+    """
+    design = study.design
+    return (
+        study.yardstick.by == 'final_accuracy'
+        and bool(design.axis)
+        and any('.privacy.' in key for group in study.groups for key in group.vary)
+        and any(len(_budgets(study, variant)) > 1 for variant in range(len(design.variants)))
+        and len(deltas(study.groups)) == 1
+    )
+
+
+def _budgets(study: Study, variant: int) -> list[tuple[float, str]]:
+    """Return a variant's (epsilon, formatted accuracy) pairs, or [] if epsilon does not vary."""
+    pairs = [
+        (epsilon, study.yardstick.format_mean(group))
+        for _, group in study.design.along(variant)
+        if (epsilon := epsilon_of(group)) is not None
+    ]
+    return sorted(pairs) if len({epsilon for epsilon, _ in pairs}) > 1 else []
+
+
+def epsilon_sentence(study: Study) -> Markup:
+    """Describe the accuracy at each epsilon, for a study that satisfies `sweeps_epsilon`."""
+    names = study.design.variants
+    parts = []
+    for variant, name in enumerate(names):
+        budgets = _budgets(study, variant)
+        if len(names) > 1 or len(budgets) > MAX_BUDGETS:
+            budgets = budgets[:1] + budgets[-1:]
+        values = series([f'{accuracy} at ε = {number(epsilon)}' for epsilon, accuracy in budgets])
+        if budgets:
+            parts.append(say('{} with {}', values, bold(name)) if len(names) > 1 else values)
+    [delta] = deltas(study.groups)
+    seeds = {len(group.runs) for group in study.groups}
+    mean = f', mean of {min(seeds)} seeds' if len(seeds) == 1 and min(seeds) > 1 else ''
+    template = '{} was {} (δ = {:g}{}).'
+    return say(template, study.yardstick.heading, shortlist(parts), delta, mean)
+
+
+def epsilon_figure(study: Study, *, main: bool = False) -> Figure | None:
+    """Return the figure of accuracy against epsilon, or None if fewer than two groups have both.
+
+    The *main* figure of a report also shows the groups that report no epsilon.
+    """
+    groups = [
+        group
+        for group in study.design.groups
+        if all(run.summary.get('test_accuracy') is not None for run in group.runs)
+    ]
+    private = [group for group in groups if epsilon_of(group) is not None]
+    if len(private) < 2:
+        return None
+    groups = groups if main else private
+    caption = f'Epsilon is reported{at_delta(values)}. ' if (values := deltas(private)) else ''
+    caption += 'Lower epsilon is more private.'
+    if any(len(group.runs) > 1 for group in private):
+        caption += ' Bars: minimum to maximum over seeds.'
+    if len(groups) > len(private):
+        caption += ' Thin horizontal lines: runs without an epsilon.'
+    names = study.design.variants
+    variants = sorted({group.index for group in groups}) if len(names) > 1 else []
+    legend = [Mark(sample(variant), names[variant], variant) for variant in variants]
+    draw = partial(accuracy_by_epsilon, groups=groups)
+    panel = Panel('answer', draw, FULL) if main else Panel('epsilon', draw, HALF)
+    return Figure(panel.key, 'Accuracy versus epsilon', caption, [panel], legend)
