@@ -24,7 +24,7 @@ __all__ = ['Adversary', 'AttackPeriod', 'AttackTime', 'Attackers', 'Role', 'want
 
 
 class Role(NamedTuple):
-    """A node role that can be Byzantine in a training algorithm, and the attacks it supports."""
+    """The attack capabilities of one node role in a training algorithm."""
 
     hosts: str  # the role in the topology: worker or server
     acts_on: tuple[ActsOn, ...]  # the kinds of attack that these nodes can carry out
@@ -37,14 +37,17 @@ class Role(NamedTuple):
     is_known: bool = True  # False if the algorithm declares no calls; all attacks are then allowed
 
     def problems(self, attack: Choice, role: str, algorithm: str) -> Iterator[str]:
-        """Yield the reasons why nodes in this role cannot carry out *attack*."""
+        """Yield an error message for each requirement of *attack* that this role does not meet."""
         needs = attack.properties
         name = attack.name
         nodes = f'the {role} of {algorithm}'
         for target in get_args(ActsOn):
             if needs.changes(target) and target not in self.acts_on:
                 supported = ' and '.join(self.acts_on)
-                yield f'{name} acts on {target}, but {nodes} can only attack {supported}.'
+                yield (
+                    f'{name} is an attack on {target}, but {nodes} support only attacks on '
+                    f'{supported}.'
+                )
         if needs.needs_model and self.is_member and not self.tries_rule:
             yield (
                 f'{name} requires the global model and complete updates, but {nodes} forward '
@@ -57,8 +60,8 @@ class Role(NamedTuple):
             )
         if needs.needs_receiver and not self.has_receiver:
             yield (
-                f'{name} requires receivers that mix received vectors with a local vector, but '
-                f'{nodes} have no such receivers.'
+                f'{name} requires receivers that mix incoming vectors with their own, as in '
+                f'gossip, but {nodes} do not send to such receivers.'
             )
         if needs.per_receiver and not (self.tells_apart or self.has_receiver):
             yield (
@@ -67,13 +70,14 @@ class Role(NamedTuple):
             )
         if name == 'delay' and attack.options['by'] is None and not self.has_deadline:
             yield (
-                f'delay requires the option `by`, because {algorithm} has no deadline for messages '
-                f'from {role}. Specify the delay, for example `by: 100 ms`.'
+                f'The `delay` attack requires the option `by`, because {algorithm} has no '
+                f'deadline for messages from {role}. Specify the delay, for example `by: 100 '
+                'ms`.'
             )
         if name == 'withhold' and self.is_member:
             yield (
-                f'withhold stops {role} from sending, but the collectives of {algorithm} require '
-                'all members to take part.'
+                f'The `withhold` attack stops {role} from sending, but the collectives of '
+                f'{algorithm} require all members to participate.'
             )
 
 
@@ -117,11 +121,11 @@ class Attackers(NamedTuple):
     machines: int | None = None  # number of physical devices that they share; by default one each
 
     def on(self, what: ActsOn) -> tuple[Choice, ...]:
-        """Return the attacks of one type: ``'values'``, ``'data'`` or ``'time'``."""
+        """Return the configured attacks of the given type (values, data or time)."""
         return tuple(attack for attack in self.attacks if attack.properties.changes(what))
 
     def acting(self, what: ActsOn, done: int, now: float) -> tuple[Choice, ...]:
-        """Return the attacks of one type that are currently active.
+        """Return the currently active attacks of the given type.
 
         *done* is the number of completed rounds, and *now* is the simulated time.
         """
@@ -160,7 +164,7 @@ class Adversary:
         return bool(self.by_device)
 
     def plain(self) -> dict[str, Any]:
-        """Serialize the Byzantine nodes, attacks and periods of each role for the run manifest."""
+        """Return the adversary's configuration as a dictionary for the run manifest."""
         when: Callable[[Any], Any] = lambda time: None if time is None else {time.unit: time.count}
         return {
             role: {
@@ -189,7 +193,7 @@ class Adversary:
         about: Hashable = None,
         **seen: Any,
     ) -> Floats:
-        """Return the vectors that the Byzantine nodes of a role send after their value attacks.
+        """Apply value attacks to the vectors of all Byzantine nodes with the given *role*.
 
         The result has shape (b, d), with one row per Byzantine node. Value attacks are chained: the
         output of one attack is the input of the next. *own*, of shape (b, d), holds the vectors
@@ -239,7 +243,7 @@ class Adversary:
 
 
 def wanted(learning: Learning, attacks: Sequence[Choice]) -> Iterator[Samples]:
-    """Yield the test samples on which the success rate of each targeted attack is measured.
+    """Yield the test samples used to measure the success rate of each targeted attack.
 
     The samples carry the labels that the attacker wants the model to predict. The success rate is
     the fraction of them for which the model predicts that label.

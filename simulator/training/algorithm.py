@@ -40,7 +40,7 @@ _RULE_REMEDY = re.compile(r' (?:Add workers|(Reduce [^.]+?)(?: or add workers)?)
 
 
 def rule_errors(rule: Choice, n: int, remedy: str, explanation: str = '') -> Iterator[str]:
-    """Yield the errors of an aggregation rule for n vectors, with an algorithm's own remedy.
+    """Yield an error message for each reason why *rule* cannot aggregate *n* vectors.
 
     Rules suggest adding workers, which does not help if n is, for example, a buffer size. *remedy*
     replaces that suggestion, and the sentence *explanation* precedes it.
@@ -122,7 +122,7 @@ class Algorithm:
         )
 
     def __call__(self, experiment: Experiment, **options: Any) -> dict[str, Any]:
-        """Run the algorithm, and return the values for the run's summary."""
+        """Run the algorithm and return its summary metrics."""
         if not isinstance(experiment, Experiment):
             raise TypeError(
                 '`@algorithm` accepts only keyword arguments, found '
@@ -238,7 +238,7 @@ class Algorithm:
         yield from errors
 
     def _limited_by_workers(self, facts: RunInfo, count: int, options: Mapping[str, Any]) -> bool:
-        """Return whether the rule gets one vector per worker, however many workers there are."""
+        """Return whether the number of aggregated vectors is limited by the number of workers."""
         larger = replace(facts, workers=facts.workers + 1)
         return count == facts.workers and self._declared.aggregated(larger, **options) > count
 
@@ -267,7 +267,7 @@ class Algorithm:
 
 
 def _own_options(functions: Iterable[Callable[..., Any]]) -> dict[str, inspect.Parameter]:
-    """Collect the algorithm-specific options from the keyword-only parameters of its programs.
+    """Collect an algorithm's options from the keyword-only parameters of its programs.
 
     An option that several programs declare must have the same type and default in all of them.
     """

@@ -18,10 +18,10 @@ NEEDS_LAYERS = (
     'its size. Use a named model such as resnet50, or specify the architecture.'
 )
 NEEDS_SERVER = (
-    'requires a server with root data. Use an algorithm such as parameter_server or fedavg.'
+    'requires a server with a root dataset. Use an algorithm such as parameter_server or fedavg.'
 )
 NEEDS_ROOT_DATA = (
-    'requires root data at the server. Set `learning.server_samples`, for example to 100.'
+    'requires a root dataset at the server. Set `learning.server_samples`, for example to 100.'
 )
 NEEDS_WHOLE_MODEL = (
     'computes an update at the server, which requires the whole model. Set `shards: 1`.'
@@ -69,9 +69,9 @@ def check_common(facts: RunInfo, options: Mapping[str, Any], *, sharded: bool) -
 
 
 def _server_update_problems(rule: Choice | None, facts: RunInfo, shards: int) -> Iterator[str]:
-    """Yield an error message if *rule* requires root data at a server that cannot provide it.
+    """Yield an error message if *rule* requires a server update that no server can compute.
 
-    The server's update requires a server that holds the whole model.
+    Computing that update on the root dataset requires a server that holds the whole model.
     """
     if rule is None or rule.catalogue is not RULES or 'server_update' not in inputs_of(rule):
         return

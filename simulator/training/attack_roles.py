@@ -18,7 +18,7 @@ def attack_roles(
     properties: TrainingProperties,
     options: Mapping[str, Any],
 ) -> dict[str, Role]:
-    """Return the roles that can be Byzantine in an algorithm, with the attacks each supports.
+    """Return the attack capabilities of each node role that can be Byzantine in an algorithm.
 
     *calls* maps each kind of host to the calls that its programs make, or to None if unknown.
     """
@@ -77,5 +77,5 @@ def attack_warnings(
             sent = ', '.join(sorted(filter(str.isidentifier, names_sent)))
             yield (
                 f'adversary.{name}.vectors: The Byzantine {name} never sent a vector named '
-                f'{min(unsent)!r}. Names sent: {sent}.'
+                f'{min(unsent)!r}. Valid names: {sent}.'
             )

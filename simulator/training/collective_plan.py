@@ -36,7 +36,7 @@ MAX_ROUTES = 2**18  # routes looked up for a prediction
 
 
 class Collective:
-    """The execution plan of a collective among a set of workers (by default, all workers).
+    """The execution plan for a collective over a set of workers (by default, all workers).
 
     *size* is the vector's size in bytes, which determines the number of segments if *algorithm*
     does not. The topology-aware rank order is computed only if the algorithm asks for it, because
@@ -51,7 +51,7 @@ class Collective:
 
     @classmethod
     def of(cls, facts: RunInfo, algorithm: Choice, size: float) -> Collective:
-        """Return the plan of a collective among all workers, cached per cluster."""
+        """Return the plan for a collective over all workers, cached per cluster."""
         if (algorithm, size) not in facts.plans:
             facts.plans[algorithm, size] = cls(facts, algorithm, size=size)
         plan: Collective = facts.plans[algorithm, size]
@@ -59,7 +59,7 @@ class Collective:
 
     @cached_property
     def ranks(self) -> Ranks:
-        """The layout of the ranks: their order and their grouping in the topology."""
+        """The order of the ranks and their grouping in the network topology."""
         graph, network, options = self.facts.graph, self.facts.network, self.algorithm.options
         if graph is None or network is None:
             return Ranks(self.facts.workers)
@@ -78,7 +78,7 @@ class Collective:
 
     @cached_property
     def schedule(self) -> Schedule:
-        """The complete schedule of transfers."""
+        """The collective's complete transfer schedule."""
         return self.algorithm(self.ranks)  # type: ignore[no-any-return]
 
     @cached_property

@@ -94,7 +94,7 @@ class Timing:
         return alpha, beta
 
     def seconds(self, chunk: float, closed_form: float | None) -> float:
-        """Return the predicted duration in seconds for chunks of *chunk* bytes.
+        """Predict the collective's duration in seconds, given a chunk size of *chunk* bytes.
 
         *closed_form* is the duration according to the algorithm's formula, if it has one. The
         result is an `Approximate` unless it is known to be exact, and NaN if there is no estimate.

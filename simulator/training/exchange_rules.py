@@ -1,4 +1,4 @@
-"""Resolve and validate `exchange`, which sets how an all-reduce sends compressed vectors."""
+"""Resolve and validate the `exchange` option, which selects the compressed all-reduce method."""
 
 from __future__ import annotations
 

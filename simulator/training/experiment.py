@@ -1,4 +1,4 @@
-"""The context of one run: the cluster, the learning problem and the scoreboard."""
+"""The `Experiment` class, which ties together a run's cluster, learning task and metrics."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ class Experiment:
         return elements * ELEMENT * self.scale.parameters
 
     def waited(self, device: int, operation: str, step: int, since: float) -> None:
-        """Add the interval from *since* until now to the traces as waiting time of *device*.
+        """Record a trace span for the time that *device* has been waiting, from *since* to now.
 
         Empty intervals are skipped.
         """

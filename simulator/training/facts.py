@@ -82,7 +82,7 @@ class RunInfo:
         return RouteTable(self.network, self.link_settings.routing)
 
     def travel(self, source: Integers, target: Integers, bytes_: Floats) -> tuple[Floats, Floats]:
-        """Return the latency and the transmission time of each of several concurrent messages.
+        """Return the per-message latency and transmission time for concurrent messages.
 
         A message's transmission time is that of all traffic on the busiest link of its route.
         """
@@ -102,7 +102,7 @@ class RunInfo:
 
     @cached_property
     def reduce(self) -> float:
-        """The rate at which the slowest worker sums vectors, in bytes per second (1 / gamma)."""
+        """The reduction throughput of the slowest worker, in bytes per second (1 / gamma)."""
         return np.inf if self.devices is None else float(self.devices.reduce[self.hosts].min())
 
     @cached_property

@@ -22,7 +22,7 @@ SPLIT_MODEL_REMEDY = (
 
 
 class Holding(NamedTuple):
-    """The peak memory that each of a set of devices requires."""
+    """The peak per-device memory requirement for a group of devices."""
 
     who: str  # such as 'each worker'
     devices: Sequence[int]
@@ -42,7 +42,7 @@ class Holding(NamedTuple):
 
 
 def overfull(facts: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
-    """Yield an error message for the first device that has too little memory, if any."""
+    """Yield an error message for the first device with insufficient memory, if any."""
     assert facts.devices is not None  # noqa: S101  # callers have a cluster
     for holding in holdings:
         for device in holding.devices:

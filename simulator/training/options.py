@@ -151,7 +151,7 @@ class Settings:
 
     @property
     def averaged_over_senders(self) -> Form | None:
-        """The sparse format of the workers' vectors, if entries are averaged over their senders.
+        """The sparse format of the workers' vectors under ``sparse_average: senders``.
 
         It is None unless `sparse_average` is ``'senders'`` and the compression is sparse.
         """
@@ -304,7 +304,7 @@ def _adapted(
 
 
 def rule_of(aggregation: Choice | None) -> Choice:
-    """Return the rule that `Node.aggregate` and `Node.all_reduce` use for this `aggregation`.
+    """Resolve the `aggregation` option to the rule for `Node.aggregate` and `Node.all_reduce`.
 
     The mean is returned if *aggregation* is None or applies only to gossip.
     """

@@ -1,4 +1,4 @@
-"""Scale the costs of the trained model to those of a larger simulated model."""
+"""Extrapolate compute and communication costs from the trained model to a larger model."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ HUGE_DIMENSION = 10**15  # larger than any `k` that a user would write
 
 @dataclass(frozen=True)
 class Scale:
-    """The factors that scale the costs of the trained model to those of the simulated model.
+    """Cost ratios between the simulated model and the model that is actually trained.
 
     Attributes
     ----------
@@ -55,7 +55,7 @@ class Scale:
     def packet(
         self, compressor: Compressor, length: int, size: float, kept: int | None, step: int = 0
     ) -> float:
-        """Return the size in bytes of a compressed vector of the simulated model.
+        """Return a compressed vector's size in bytes, scaled up to the simulated model.
 
         Parameters
         ----------
@@ -86,7 +86,7 @@ class Scale:
         return ELEMENT * self.statistics * length
 
     def kept(self, compressor: Compressor, length: int, step: int = 0) -> float:
-        """Return how many times more values the compressor keeps in the simulated model.
+        """Return the ratio of values kept by the compressor in the simulated and trained models.
 
         The number of kept values is computed for the simulated vector, so that rounding in the
         small vector has no effect. A fixed `k` refers to the trained model, and a threshold depends
@@ -101,7 +101,7 @@ class Scale:
         return (compressor.kept(round(length * self.parameters), step) or 0) / small
 
     def factors(self, form: Factors) -> Factors:
-        """Return the low-rank format for the weight matrices of the simulated model.
+        """Adapt a low-rank compression format to the simulated model's weight matrix shapes.
 
         If the shapes of those matrices are not known, *form* is returned unchanged.
         """

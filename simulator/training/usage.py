@@ -61,7 +61,7 @@ _FEATURES: dict[Feature, frozenset[str]] = {
 
 
 def calls_by_host(uses: Uses | None, hosts: Collection[str]) -> Calls | None:
-    """Validate the `uses` argument of `@algorithm`, and return the calls of workers and servers.
+    """Validate the `uses` argument of `@algorithm` and return the declared calls per host type.
 
     Returns None if *uses* is None.
 
@@ -95,7 +95,7 @@ def _validated(names: Iterable[str]) -> frozenset[str]:
 
 
 class Findings(NamedTuple):
-    """Information about an algorithm that is carried over when a run is restarted."""
+    """Algorithm properties that were detected at run time and are reused when the run restarts."""
 
     features: frozenset[Feature] = frozenset()
     relays: frozenset[int] = frozenset()  # servers that never update their model
@@ -111,7 +111,7 @@ class ReplayNeededError(AlgorithmError):
 
     @classmethod
     def of(cls, findings: Findings) -> ReplayNeededError:
-        """Create an exception that restarts the run with the given findings."""
+        """Create an exception that passes the detected algorithm properties to the restart."""
         error = cls(
             'The run must be restarted because the algorithm made a call that it does not '
             'declare. Declare its calls with `@algorithm(uses=...)`, or run it from a '
@@ -122,7 +122,7 @@ class ReplayNeededError(AlgorithmError):
 
     @property
     def findings(self) -> Findings:
-        """The detected algorithm properties to pass to the next attempt."""
+        """The algorithm properties detected so far, to be reused when the run restarts."""
         if self._findings is None and isinstance(self.__cause__, ReplayNeededError):
             return self.__cause__.findings  # SimPy re-raises a copy, without attributes
         return self._findings or Findings()
@@ -193,5 +193,5 @@ class Usage:
                 listener()
 
     def replay(self, relays: Iterable[int] = ()) -> NoReturn:
-        """Abort this attempt so that the run restarts with the current findings."""
+        """Restart the run from the beginning with the algorithm properties detected so far."""
         raise ReplayNeededError.of(Findings(frozenset(self.features), self.relays.union(relays)))

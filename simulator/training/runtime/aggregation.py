@@ -144,13 +144,13 @@ class Aggregation:
         return self._rules[key]
 
     def _program_rule(self, node: NodeState, choice: Choice) -> Rule:
-        """Return *node*'s instance of an aggregation rule that was passed to `Node.aggregate`."""
+        """Return the per-node instance of a rule that was passed explicitly to `Node.aggregate`."""
         if (node.id, choice) not in self._program_rules:
             rng = self._experiment.cluster.seeds.stream('program rule', device=node.id)
             self._program_rules[node.id, choice] = Rule(choice, rng, None)
         return self._program_rules[node.id, choice]
 
-    def call_of(
+    def lazy_call(
         self,
         rule: Rule,
         node: NodeState,
@@ -237,11 +237,11 @@ class Aggregation:
         choice = self.choice if rule is None else RULES.read(rule)
         if node.byzantine and (count == 1 or self._problem(choice, count)):  # attacker did not wait
             return busy(node, 0.0, 'mean', 'aggregate', first)
-        counts_senders = self._counts_senders(choice, rule, first)
+        averages_over_senders = self._averages_over_senders(choice, rule, first)
         if (
             weights is not None
             and self._takes_weighted_mean(choice, rule, weights, vectors)
-            and not counts_senders
+            and not averages_over_senders
         ):
             self.last_count = count
             mean = weighted_mean(vectors, weights)
@@ -269,10 +269,10 @@ class Aggregation:
         record_use(node, (), result)
         return busy(node, cost + training_cost, choice.name, 'aggregate', result)
 
-    def _counts_senders(self, choice: Choice, rule: Any, vector: Vector) -> bool:
-        """Return whether to average each sparse entry over only the workers that sent it.
+    def _averages_over_senders(self, choice: Choice, rule: Any, vector: Vector) -> bool:
+        """Return whether each coordinate is averaged only over the workers that sent it.
 
-        This applies to gradients and model changes if the scenario sets
+        This applies to sparse gradients and model updates if the scenario sets
         ``sparse_average: senders``.
         """
         is_scenarios_mean = rule is None and choice.name == 'mean'
@@ -302,7 +302,7 @@ class Aggregation:
                 weighted = partial(apply_stateless, choice, weights)
                 return self._graph.derive(weighted, *vectors, like=first, pure=False)
         rule = self.rule_at(node) if own_rule is None else self._program_rule(node, own_rule)
-        function, operands = self.call_of(
+        function, operands = self.lazy_call(
             rule, node, label, senders, weights, vectors, server_update
         )
         return self._graph.derive(function, *operands, like=first, pure=False)

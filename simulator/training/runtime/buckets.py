@@ -72,7 +72,7 @@ class Buckets:
 def buckets_of(
     model: Model, buckets: int | str, large: Sequence[LayerProfile] = ()
 ) -> list[Bucket]:
-    """Return the buckets of a model's gradient, in the order in which they become ready.
+    """Split a model's gradient into buckets, in the order the backward pass completes them.
 
     *buckets* is a number of equal buckets, or ``'layers'`` for one bucket per layer with
     parameters. If a larger model is simulated, the gradient is split in proportion to its layers,

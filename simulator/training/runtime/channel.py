@@ -1,7 +1,7 @@
 """Apply attacks and compression to outgoing vectors, and compute their sizes.
 
-Gradients and changes are compressed directly, with one compressor state (such as error feedback)
-per sender, message kind and name. For a model, the difference from the receivers' copy is
+Gradients and model updates are compressed directly, with one compressor state (such as error
+feedback) per sender, message kind and name. For a model, the difference from the receivers' copy is
 compressed, so that the compression error is sent later.
 """
 
@@ -43,7 +43,7 @@ class Packed(NamedTuple):
 
 
 class Place(NamedTuple):
-    """The key under which a sender stores the compressor state of an outgoing vector.
+    """A key that identifies an outgoing vector, used to look up its compressor state.
 
     There is one state per message kind, vector name and slice. *target* is set if the sender crafts
     a separate message for each receiver.
@@ -67,7 +67,7 @@ class Compression(Batched):
         self.factor = factor
 
     def __call__(self, rows: Sequence[Sequence[Any]]) -> Sequence[Any]:
-        """Compress one vector per row, and return the packets with the new compressor states.
+        """Compress a batch of vectors and return each packet with its updated compressor state.
 
         Each row holds a vector, the sender's previous `Packed` result and a random generator.
         """
@@ -93,7 +93,7 @@ class Channel:
     compresses : bool
         Whether workers or servers compress.
     compressor, form
-        The workers' compressor for gradients and changes, and its wire format; or None.
+        The workers' compressor for gradients and model updates, and its wire format; or None.
     kept_fraction : float
         The contraction parameter delta that the workers' compressor guarantees.
     without_feedback : Compressor or None
@@ -216,7 +216,7 @@ class Channel:
         return self._experiment.scale.packet(self.compressor, length, size, kept)
 
     def public_copy(self, node: NodeState, kind: str, name: str, own: Vector) -> Vector:
-        """Return the receivers' reconstruction of a model that the node has sent compressed.
+        """Return the node's compressed model as its receivers have reconstructed it.
 
         If *own* is not the last compressed model that the node sent, it is returned unchanged.
         """
@@ -225,7 +225,7 @@ class Channel:
         return decoded if sent is own else own
 
     def catch_up_size(self, node: NodeState, target: NodeState, place: Place) -> float:
-        """Return the bytes to send to bring a receiver's copy of a compressed model up to date.
+        """Return the number of bytes needed to bring a receiver's copy of a model up to date.
 
         The receiver gets every packet that it has missed, or the whole model if that is smaller.
         """
@@ -244,7 +244,7 @@ class Channel:
         node.outgoing['reached', place, target.id, target.life] = -np.inf
 
     def count(self, node: NodeState, length: int, size: float) -> None:
-        """Add a compressed vector's size to the totals used for the compression ratio."""
+        """Record a compressed vector's size for the compression ratio metric."""
         self._usage.applied.add(OPTION[node.host])
         self._totals[node.host] += self.bytes_per_element * length, size
 

@@ -90,7 +90,7 @@ class ClientResults:
         }
 
     def _accuracies(self, numbers: Sequence[int]) -> tuple[Floats, str]:
-        """Return the final accuracy of the given clients and the name of the test data used."""
+        """Return each client's final accuracy and a label that identifies the test set used."""
         learning = self._learning
         model = self._board.parameters
         splits = learning.held_out.client_tests

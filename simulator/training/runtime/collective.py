@@ -32,7 +32,7 @@ Peers: TypeAlias = Iterable[int] | None  # None for all members
 
 
 class Collectives:
-    """Implements the collective operations of `Node`, as generators that each member runs."""
+    """Implements the collective operations of `Node` as per-node generators."""
 
     def __init__(self, context: ExchangeContext, sender: Sender, buckets: Buckets, usage: Usage):
         self._context = context
@@ -49,7 +49,7 @@ class Collectives:
         group: Peers,
         brought: Mapping[int, int] | None,
     ) -> Steps:
-        """Return a generator that runs a node's next all-reduce.
+        """Return a generator that performs one all-reduce on *node*.
 
         The call gets its sequence number now, because the generator may run later or in the
         background.
@@ -103,7 +103,7 @@ class Collectives:
         return result
 
     def _rule_cost(self, node: NodeState, count: int, lengths: list[int]) -> Work:
-        """Start the computation that applies the aggregation rule to *count* vectors.
+        """Simulate the compute time for aggregating *count* vectors.
 
         The mean has no compute cost.
         """
@@ -128,7 +128,7 @@ class Collectives:
         return Messages(messages, message.kind, node.round)
 
     def reduce_scatter(self, node: NodeState, vector: Vector, group: Peers) -> Steps:
-        """Run a reduce-scatter on *node*, and return its slice of the members' mean.
+        """Run a reduce-scatter on *node* and return its slice of the averaged vector.
 
         The vectors are not compressed.
         """
@@ -199,7 +199,10 @@ class Collectives:
         size: float,
         **options: int,
     ) -> Steps:
-        """Run a collective with a value of *size* bytes, and return all values by rank."""
+        """Contribute *value* to a collective and return the values from all ranks, in rank order.
+
+        *size* is the size of *value* in bytes.
+        """
         groups = self._context.groups
         key = build_schedule, members, *options.values()
         if key not in self._groups:

@@ -19,7 +19,7 @@ from simulator.training.runtime.buckets import Buckets
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.data import LocalData, Segment
 from simulator.training.runtime.graph import Graph
-from simulator.training.runtime.optimizing import adjusted, checked_optimizer, has_state
+from simulator.training.runtime.optimizing import checked_optimizer, has_state, wrap_optimizer
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.updates import keep_optimizer_state
@@ -120,7 +120,7 @@ class LocalTraining:
     ) -> Work:
         """Start local training, and return a `Work` handle.
 
-        Its result is the new model, or the model change if *method* is ``'contribution'``.
+        Its result is the new model, or the model update if *method* is ``'contribution'``.
         """
         _check_model(method, model)
         steps = self._steps(node, request)
@@ -210,7 +210,7 @@ class LocalTraining:
             )
         frozen_parts = () if request.layers is None else self._frozen_parts(request.layers)
         if extras or frozen_parts:
-            optimizer = adjusted(
+            optimizer = wrap_optimizer(
                 optimizer,
                 correction=request.correction is not None,
                 proximal=bool(mu),

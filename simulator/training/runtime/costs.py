@@ -60,7 +60,7 @@ class ComputeCosts:
             yield work
 
     def slowest_steps(self, steps: int) -> float:
-        """Return the time in seconds that the slowest worker requires for *steps* local steps.
+        """Return the time in seconds that the slowest worker takes to run *steps* local steps.
 
         Straggler delays are not included.
         """

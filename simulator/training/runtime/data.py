@@ -37,7 +37,7 @@ class Batch:
 
 
 class LocalData:
-    """Provides batches from each node's local data: a worker's shard or the server's samples."""
+    """Samples mini-batches from a worker's data shard or from the server's dataset."""
 
     def __init__(self, learning: Learning, seeds: Seeds):
         self._learning = learning
@@ -115,7 +115,7 @@ class LocalData:
         return [self._segment(node, batches) for batches in segments]
 
     def as_segment(self, node: NodeState, batch: Any, method: str) -> Segment:
-        """Convert a `Batch` or an array of sample indices to the format of `next_batches`."""
+        """Convert a `Batch` or an array of sample indices to an ``(indices, noise)`` pair."""
         if isinstance(batch, Batch):
             return batch.indices[None], batch.noise
         return self._segment(node, self.indices(batch, method)[None])

@@ -102,7 +102,7 @@ def behavior_warnings(
     """Yield warnings about behavior that is probably unintended."""
     if settings.timeout is not None and 2 * summary.empty_collects > summary.collects:
         yield (
-            f'{summary.empty_collects:,} of {summary.collects:,} waits for other nodes ended '
+            f'{summary.empty_collects:,} of {summary.collects:,} receive operations ended '
             f'without a message. The timeout ({settings.timeout:g} s) may be too short.'
         )
     aggregates = any('aggregate' in calls for calls in usage.calls.values())
@@ -140,8 +140,8 @@ def stall_causes(
     noun = 'client' if settings.federated else 'worker'
     if workers.issubset(down):
         yield (
-            f'No {noun} is left, because all of them are offline. Change `cluster.faults` so '
-            f'that some {noun}s stay or return, or stop the run earlier.'
+            f'All {noun}s are offline. Change `cluster.faults` so that some {noun}s stay '
+            'online or come back, or stop the run earlier.'
         )
         return
     if not silent:

@@ -73,7 +73,7 @@ class Evaluator:
             self._board.observers.append(self.measure_consensus)
 
     def available(self) -> list[NodeState]:
-        """Return the evaluated nodes that currently hold a model.
+        """Return the nodes that are included in evaluation and currently hold a model.
 
         Offline nodes are included only if no online node holds a model.
         """
@@ -220,7 +220,7 @@ def largest_distance(models: Sequence[Floats]) -> float:
 
 
 def average(models: Sequence[Floats]) -> Floats:
-    """Return the mean of models, accumulated in float64.
+    """Average the parameters of several models, accumulating in float64.
 
     Examples
     --------

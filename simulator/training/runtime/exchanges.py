@@ -78,10 +78,10 @@ class Entry(NamedTuple):
 
 
 class Exchange:
-    """An all-reduce that a fixed set of members runs repeatedly.
+    """A reusable all-reduce operation over a fixed group of nodes.
 
-    This base class sums uncompressed vectors. With compression, models are exchanged as their
-    change since the previous result.
+    This base class sums uncompressed vectors. With compression, each model is sent as its
+    difference from the previous result.
     """
 
     def __init__(self, context: ExchangeContext, members: tuple[int, ...], length: int):
@@ -144,7 +144,7 @@ class Exchange:
     def _new_reference(
         self, node: NodeState, model: Vector, counts: list[int], broadcast: Broadcast
     ) -> Steps:
-        """Return the reference model from which the members compute their compressed differences.
+        """Return the shared reference model that is subtracted from models before compression.
 
         This is the initial model in round 1 or if a member passes no vector. Otherwise the first
         member broadcasts its model.
@@ -156,7 +156,7 @@ class Exchange:
         return (yield from broadcast(node, uncompressed, self.members))
 
     def outcome(self, call: Call) -> tuple[list[Vector], list[Contribution]]:
-        """Return the results of an all-reduce, and a record of the computations that produced them.
+        """Return the results of an all-reduce and the training contributions that they include.
 
         There is either one result for all ranks or one result per rank.
         """
@@ -185,11 +185,11 @@ class Exchange:
     # Subclasses override the next three methods.
 
     def _encoded(self, entry: Entry, name: str) -> Entry:
-        """Return a member's input after attacks and compression have been applied."""
+        """Apply attacks and compression to one rank's all-reduce input."""
         return entry
 
     def _sizes(self, phase: int, counts: Sequence[int], call: Call | None) -> Any:
-        """Return the size in bytes of each chunk or transfer in one phase.
+        """Return the size in bytes of each chunk or transfer in one phase of the all-reduce.
 
         *call* is None unless `sizes_need_inputs` is set.
         """
@@ -225,7 +225,7 @@ class Exchange:
 
 
 class Gathered(Exchange):
-    """An all-reduce in which every member receives all packets and aggregates them locally."""
+    """An all-reduce implemented as an all-gather followed by local aggregation."""
 
     def __init__(self, context: ExchangeContext, members: tuple[int, ...], length: int):
         super().__init__(context, members, length)
@@ -289,7 +289,7 @@ class Gathered(Exchange):
             rule = aggregation.rule_at(None if rank is None else self.nodes[rank])
             senders = [entry.node.id for entry in entries]
             node = entries[0].node if rank is None else self.nodes[rank]
-            function, vectors = aggregation.call_of(rule, node, self, senders, None, vectors)
+            function, vectors = aggregation.lazy_call(rule, node, self, senders, None, vectors)
         return self._derive(function, *vectors, common=rank is None)
 
 

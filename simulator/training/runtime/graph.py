@@ -103,7 +103,7 @@ class Graph:
         self._honest_versions: WeakKeyDictionary[Vector, Vector] = WeakKeyDictionary()
 
     def constant(self, value: Floats, *, weight: float = 0.0, common: bool = True) -> Vector:
-        """Wrap an array in a `Vector` that is already evaluated."""
+        """Wrap an array in a constant `Vector`."""
         vector = Vector(self, next(self._numbers), None, (), len(value), weight, common=common)
         vector.level = DONE
         vector.result = frozen(value)
@@ -117,7 +117,7 @@ class Graph:
         return vector
 
     def bind(self, operands: Iterable[Any]) -> None:
-        """Resolve any placeholder vectors among *operands* that were created by `later`."""
+        """Resolve the placeholder vectors among *operands* (see `later`)."""
         for vector in operands:
             if type(vector) is Vector and vector.level == UNBOUND:
                 decided = vector.function()
@@ -207,7 +207,7 @@ class Graph:
 
         Each row of *batches* is one mini-batch. Returns the new model, and the vector to pass as
         *previous* to continue with the same optimizer state. *factors* scale the learning rate per
-        step, and *extras* are the extra inputs of an `adjusted` optimizer.
+        step, and *extras* are the extra inputs that `wrap_optimizer` adds.
         """
         contribution = Contribution(EMPTY, batches, noise, optimizer, (), factors, worker)
         stepped = self._trained((start, previous, *extras, contribution), start.weight)
@@ -235,7 +235,7 @@ class Graph:
         )
         if before := start.statistics:
             estimate = self.derive(
-                _after_batches,
+                _statistics_after_training,
                 before.estimate,
                 vector,
                 contribution,
@@ -247,7 +247,7 @@ class Graph:
         return vector
 
     def honest(self, operand: Any) -> Any:
-        """Return the value that a gradient or model change would have without data poisoning.
+        """Return a gradient or model update as it would be without data poisoning.
 
         Evaluated vectors and the models that training started from are left unchanged.
         """
@@ -273,7 +273,7 @@ class Graph:
         return vector
 
     def settle_with_honest_version(self, vector: Vector) -> None:
-        """Evaluate *vector* now, and cache its unpoisoned counterpart for later recomputation."""
+        """Evaluate *vector* and cache the value that it would have without data poisoning."""
         honest = self.honest(vector)
         self.settle((vector, honest))
         if honest is not vector:
@@ -295,7 +295,7 @@ class Graph:
                 singles.pop().compute()
 
     def _pending(self, wanted: Iterable[Vector]) -> list[Vector]:
-        """Return the unevaluated vectors required to compute *wanted*, in creation order."""
+        """Return all unevaluated dependencies of the given vectors, in creation order."""
         wanted = [*wanted]
         pending: list[Vector] = []
         if self._has_adversary:  # their operands are bound already
@@ -309,8 +309,8 @@ class Graph:
         return pending
 
 
-def _after_batches(before: Floats, _: Any, contribution: Contribution) -> Floats:
-    """Return the batch normalization statistics that result from a training computation.
+def _statistics_after_training(before: Floats, _: Any, contribution: Contribution) -> Floats:
+    """Return the batch normalization statistics after a gradient computation or local training.
 
     For local steps, these are the updated running statistics. For a gradient, they are the
     statistics of its batch.

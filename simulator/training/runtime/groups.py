@@ -1,4 +1,4 @@
-"""Groups of nodes that run collectives on the network."""
+"""Communication groups for collective operations."""
 
 from __future__ import annotations
 

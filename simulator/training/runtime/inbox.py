@@ -102,7 +102,7 @@ class Waiting(Work):
         return False
 
     def stop_expecting(self, sender: int, before: float) -> None:
-        """Stop waiting for *sender* in all rounds before the round numbered *before*."""
+        """Stop waiting for messages from *sender* in rounds earlier than *before*."""
 
     def outdated(self) -> Iterator[str]:
         """Yield a description of each round whose messages arrived too late for this operation."""
@@ -110,7 +110,7 @@ class Waiting(Work):
 
 
 class Reception(Waiting):
-    """An operation that waits for the next message of given kinds, optionally from one sender."""
+    """A receive operation for a single message, filtered by kind and optionally by sender."""
 
     __slots__ = ()
 
@@ -234,7 +234,7 @@ class Inbox:
         return False
 
     def take_all(self, kind: str) -> list[Message]:
-        """Remove and return all unread messages of a kind."""
+        """Remove and return all unread messages of the given kind."""
         return list(self.arrived.pop(kind, ()))
 
     def needed_after_crash(self) -> list[Any]:

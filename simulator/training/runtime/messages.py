@@ -15,9 +15,9 @@ __all__ = [
     'Message',
     'Messages',
     'Sent',
-    'content_of',
     'first_vector',
     'message_from',
+    'message_payload',
 ]
 
 Content: TypeAlias = dict[str, Any]
@@ -101,8 +101,8 @@ def message_from(
     )
 
 
-def content_of(message: Message) -> Content:
-    """Return the values that were sent in a message, by name."""
+def message_payload(message: Message) -> Content:
+    """Return a message's payload as a dictionary, without the header fields."""
     return {name: value for name, value in vars(message).items() if name not in HEADER}
 
 

@@ -28,7 +28,7 @@ __all__ = ['Mixing']
 
 
 class Mixing:
-    """Implements `Node.mix` with the scenario's gossip aggregation."""
+    """Implements `Node.mix` using the configured gossip aggregation rule."""
 
     def __init__(
         self,
@@ -91,7 +91,7 @@ class Mixing:
                 context = self._aggregation.inputs.context(node.round, senders, own)
                 context = replace(context, state=state)
             measured = senders[1:] if is_measured else ()
-            function = partial(self._mixed, context, measured, fixed_weights)
+            function = partial(self._apply_rule, context, measured, fixed_weights)
         result = self._graph.derive(function, public, *vectors, like=public, pure=False)
         if public is not own or step != 1.0:
             result = own + (result - public) * step
@@ -102,7 +102,7 @@ class Mixing:
         flops = self._flops(1 + len(messages), len(own))
         return self._costs.vector_operations(node, flops, self._combine.name, 'aggregate', result)
 
-    def _mixed(
+    def _apply_rule(
         self,
         context: Context,
         measured: Sequence[int],

@@ -223,7 +223,7 @@ class Node:
         return normalization_layers(self._services.experiment.learning.model)
 
     def score_personal_layers(self, layers: Iterable[str]) -> None:
-        """Evaluate the run with personalized layers on top of the global model.
+        """Use each worker's personalized layers on top of the global model during evaluation.
 
         Each worker is evaluated on the current global model, in which *layers* are replaced by
         those of its `personal_model`. The mean over workers becomes the run's test loss and
@@ -234,7 +234,7 @@ class Node:
         if unknown := [name for name in names if name not in slices]:
             valid = ', '.join(slices)
             raise AlgorithmError(f'Unknown layer {unknown[0]!r}. Valid layers: {valid}.')
-        self._services.personal.score_parts([slices[name] for name in names])
+        self._services.personal.use_personal_layers([slices[name] for name in names])
 
     def parts(self, count: int) -> list[slice]:
         """Split the model into *count* slices of nearly equal length."""
@@ -303,7 +303,10 @@ class Node:
             self._services.rounds.count_update(state, in_lockstep=in_lockstep)
 
     def follow(self, message: Any) -> None:
-        """Set the node's round to the round of a message or of a list returned by `collect`."""
+        """Set the node's round to that of a received message.
+
+        *message* may also be a list of messages returned by `collect`.
+        """
         self._services.rounds.follow(self._state, message)
 
     def sleep(self, seconds: float) -> Work:
@@ -506,7 +509,7 @@ class Node:
 
     @property
     def steps(self) -> int:
-        """The number of local steps that the scenario sets for this round."""
+        """The configured number of local steps for the current round."""
         self._services.usage.applied.add('local_steps')
         return self._services.settings.steps(self._state.round)
 
@@ -588,7 +591,7 @@ class Node:
     def contribution(self, model: Vector) -> Work:
         """Compute the node's update for this round, starting from *model*.
 
-        The result is a gradient, or the model change after `local_steps` if the scenario sets that
+        The result is a gradient, or the model update after `local_steps` if the scenario sets that
         option.
         """
         state = self._state
@@ -663,10 +666,11 @@ class Node:
     def apply(
         self, vector: Vector, optimizer: Optimizer | None = None, factor: float = 1.0
     ) -> None:
-        """Update `model` with a gradient or a model change.
+        """Apply a gradient or a model update to `model`.
 
-        By default a gradient is passed to the scenario's optimizer, and a change is added to the
-        model directly. With an *optimizer* (or the scenario's outer optimizer), the negated change
+        A model update is the difference between two models (a vector of kind ``'change'``). By
+        default a gradient is passed to the scenario's optimizer, and an update is added to the
+        model directly. With an *optimizer* (or the scenario's outer optimizer), the negated update
         is used as a pseudo-gradient. A slice updates the corresponding part of the model, with a
         separate optimizer state. *factor* multiplies the learning rate.
         """
@@ -799,7 +803,7 @@ class Node:
         size: float | None = None,
         **content: Any,
     ) -> Sent:
-        """Send a task to one or more nodes, and receive a notification if it is lost.
+        """Send a task to one or more nodes, with a notification if the task is lost.
 
         The arguments are those of `send`. For each receiver, this node gets either the reply or a
         message of kind ``'lost'``, whose `source` is that receiver and whose `task` is the original
@@ -842,11 +846,11 @@ class Node:
         return reception
 
     def arrived(self, kind: str) -> list[Message]:
-        """Return all unread messages of a kind, without waiting."""
+        """Return all unread messages of the given kind, without waiting."""
         return self._inbox.take_all(kind)
 
     def latest(self, kind: str) -> Message | None:
-        """Return the newest unread message of a kind (or None), and discard the older ones."""
+        """Return the newest unread message of the given kind, or None, and discard older ones."""
         return next(reversed(self._inbox.take_all(kind)), None)
 
     def pass_on(self, message: Message, kind: str) -> None:
@@ -865,7 +869,7 @@ class Node:
         grace: float | None = None,
         timeout: float | None = None,
     ) -> Work:
-        """Wait for the messages of a given kind that several senders send in one round.
+        """Wait for one round's messages of the given kind from multiple senders.
 
         The result has one message per sender, sorted by sender.
 
@@ -923,7 +927,7 @@ class Node:
         *,
         brought: Mapping[int, int] | None = None,
     ) -> Work:
-        """Combine the vectors of all members with the scenario's rule, by default the mean.
+        """Aggregate a vector across all members using the configured rule (the mean by default).
 
         Parameters
         ----------
@@ -960,7 +964,7 @@ class Node:
     def broadcast(
         self, vector: Vector | None, group: Group = None, *, source: int | None = None
     ) -> Work:
-        """Send the vector of *source* (default: the first member) to all members and return it."""
+        """Broadcast a vector from *source* (by default, the first member) and return it."""
         if vector is not None:
             checked('broadcast', vector)
         steps = self._services.collectives.broadcast(self._state, vector, group, source)
@@ -1030,7 +1034,7 @@ class Node:
         return state.claim(services.mixing.mix(state, messages, name, own, weights, step))
 
     def use(self, *contributions: Sequence[Contribution], result: Any = None) -> Any:
-        """Mark the samples behind received messages as used for training.
+        """Mark received messages as used for training, so that their samples are counted.
 
         Pass the `contributions` attribute of each message. `aggregate` and `all_reduce` do this
         automatically. Returns *result*.

@@ -19,7 +19,7 @@ from typing import IO, Any
 import numpy as np
 
 from simulator.learning.arrays import Floats
-from simulator.training.runtime.messages import Message, content_of
+from simulator.training.runtime.messages import Message, message_payload
 from simulator.training.runtime.optimizing import ExtendedState
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.vectors import DONE, Contribution, Vector
@@ -65,7 +65,7 @@ class ArrayFile:
 
 
 class IdleClients:
-    """Offloads the model-sized vectors of the clients that have been idle the longest.
+    """Offloads the model-sized vectors of the least recently active clients to disk.
 
     Parameters
     ----------
@@ -138,7 +138,7 @@ def _vectors_in(objects: Iterable[Any], depth: int) -> Iterator[Vector]:
         elif isinstance(item, GeneratorType):
             yield from _vectors_in(gc.get_referents(item), depth - 1)
         elif isinstance(item, Message):
-            yield from _vectors_in(content_of(item).values(), depth - 1)
+            yield from _vectors_in(message_payload(item).values(), depth - 1)
         elif isinstance(item, dict):
             yield from _vectors_in(item.values(), depth - 1)
         elif isinstance(item, list | tuple) and len(item) <= MAX_ITEMS:

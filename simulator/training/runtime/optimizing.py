@@ -1,4 +1,4 @@
-"""Optimizer steps as functions that the lazy graph can evaluate."""
+"""Optimizer wrappers for lazy evaluation."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from simulator.learning.requests import GRADIENT
 __all__ = [
     'ExtendedState',
     'Stepped',
-    'adjusted',
     'checked_optimizer',
     'has_state',
     'parameters_of',
     'stepping',
+    'wrap_optimizer',
 ]
 
 parameters_of = operator.attrgetter('parameters')
@@ -55,7 +55,7 @@ def has_state(optimizer: Optimizer) -> bool:
 
 @lru_cache(maxsize=256)
 def stepping(optimizer: Optimizer, factor: float) -> tuple[Callable[..., Any], bool]:
-    """Return a function that performs one optimizer step, and whether the optimizer has state.
+    """Return an optimizer's step function and a flag that is True if the optimizer is stateful.
 
     The function is ``(parameters, gradient) -> parameters`` for a stateless optimizer, and
     ``(parameters, gradient, previous=None) -> Stepped`` otherwise.
@@ -73,7 +73,7 @@ def stepping(optimizer: Optimizer, factor: float) -> tuple[Callable[..., Any], b
 
 
 class ExtendedState(tuple[Any, ...]):
-    """The state of an optimizer that has been wrapped by `adjusted`.
+    """The state of an optimizer wrapped by `wrap_optimizer`.
 
     It holds the extra inputs, followed by the state of the wrapped optimizer.
     """
@@ -86,7 +86,7 @@ class ExtendedState(tuple[Any, ...]):
 
 
 @cache
-def adjusted(
+def wrap_optimizer(
     optimizer: Optimizer,
     *,
     correction: bool,
@@ -94,7 +94,7 @@ def adjusted(
     frozen_parts: tuple[tuple[int, int], ...],
     drift: bool = False,
 ) -> Optimizer:
-    """Wrap an optimizer to add terms to each gradient and to freeze parts of the model.
+    """Wrap an optimizer to support gradient corrections, a proximal term and frozen parameters.
 
     The extra inputs are prepended to the state, so that workers with different inputs can share one
     batch. They are the correction and the drift, where present, followed by the anchor and the

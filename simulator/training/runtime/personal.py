@@ -44,8 +44,8 @@ class PersonalEvaluator:
         else:
             self._board.observers.append(self._observe)
 
-    def score_parts(self, parts: list[slice]) -> None:
-        """Switch the evaluation to the global model combined with each worker's personal layers.
+    def use_personal_layers(self, parts: list[slice]) -> None:
+        """Use each worker's personal layers on top of the global model during evaluation.
 
         *parts* are the slices that are taken from the personal model.
         """
@@ -58,7 +58,7 @@ class PersonalEvaluator:
         if self._observe in self._board.observers:
             self._board.observers.remove(self._observe)
 
-    def _combined(self, global_model: Floats, personal: Floats) -> Floats:
+    def _personalize(self, global_model: Floats, personal: Floats) -> Floats:
         if self._own_parts is None:
             return personal
         combined = global_model.copy()
@@ -88,7 +88,7 @@ class PersonalEvaluator:
                 continue
             model = global_model
             if node.personal_model is not None:
-                model = self._combined(global_model, node.personal_model.value)
+                model = self._personalize(global_model, node.personal_model.value)
             samples = splits[node.number] if splits else learning.data.test
             statistics = None
             if node.personal_model is not None and self._has_own_statistics:

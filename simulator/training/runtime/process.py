@@ -85,7 +85,7 @@ class Process:
                 else:
                     stack.append(work.steps)
         except Exception as error:
-            explained = self._explained(error)
+            explained = self._annotate_error(error)
             if explained is error:
                 raise
             raise explained from error
@@ -131,7 +131,7 @@ class Process:
         ]
         return (programs or self._stack)[-1]
 
-    def _explained(self, error: Exception) -> Exception:
+    def _annotate_error(self, error: Exception) -> Exception:
         """Add the source location and context to an error that a program has raised."""
         explained = error
         if isinstance(error, AttributeError) and hasattr(error.obj, '_explain_missing'):
@@ -166,7 +166,7 @@ class Process:
         if not isinstance(steps, GeneratorType):
             raise AlgorithmError(
                 '`yield` requires a single operation that takes simulated time, such as '
-                f'`node.gradient(...)`, found {described_value(steps)}.',
+                f'`node.gradient(...)`, but the program yielded {described_value(steps)}.',
                 self.place,
             )
         return Work('steps', steps=steps)

@@ -21,7 +21,7 @@ OneOrMore: TypeAlias = Program | Sequence[Program]
 
 @dataclass
 class Programs:
-    """The programs of an algorithm, by role.
+    """The programs that make up an algorithm, grouped by node role.
 
     Attributes
     ----------

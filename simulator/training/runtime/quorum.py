@@ -71,7 +71,7 @@ class QuorumLog:
 
 
 class Quorum(Waiting):
-    """A receive operation that waits until enough senders have sent their message for a round.
+    """A receive operation that waits for a quorum of senders in one round.
 
     It waits for *count* senders, or for all of *senders*. Only the first message from each sender
     counts. See `Node.collect` for the parameters. If *yields_to_restart* is true, the timeout is
@@ -140,7 +140,7 @@ class Quorum(Waiting):
         return self._is_complete(self._round, senders)
 
     def stop_expecting(self, sender: int, before: float) -> None:
-        """Stop waiting for *sender* if the number of this quorum's round is less than *before*."""
+        """Stop waiting for *sender* if this quorum is for a round earlier than *before*."""
         if self._round < before and sender in self._awaited:
             self._awaited.discard(sender)
             self._try_to_end(self._round)

@@ -1,4 +1,4 @@
-"""Decide when a round is over, and report it to the scoreboard."""
+"""Detect completed rounds and report them to the scoreboard."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Rounds:
         self.on_node_round(node)
 
     def count_update(self, node: NodeState, *, in_lockstep: bool) -> None:
-        """Count one update of an asynchronous algorithm.
+        """Record one model update in an asynchronous algorithm.
 
         A round is one server update per worker, or one update per peer. A worker *in_lockstep*
         with others moves to its next round with each update.
@@ -108,7 +108,7 @@ class Rounds:
         return set()
 
     def rejoin(self, node: NodeState, *, repeats_rounds: bool) -> None:
-        """Let a restarted node rejoin, so that the rounds it has missed no longer wait for it."""
+        """Mark a restarted node as having completed the rounds that it missed."""
         if node in self._finished:
             finished = 0 if repeats_rounds else self._finished[node]
             self._finished[node] = max(finished, node.round - 1)
@@ -124,7 +124,7 @@ class Rounds:
         self.advance()
 
     def exclude(self, node: NodeState) -> None:
-        """Exclude a node from evaluation, unless it is the only node that is still evaluated."""
+        """Stop waiting for *node* to complete rounds, unless it is the last node being tracked."""
         if node in self._finished and len(self._finished) > 1:
             del self._finished[node]
             self.advance()
@@ -145,8 +145,8 @@ class Rounds:
                 break
             self._score(round_)
 
-    def are_counted(self) -> bool:
-        """Return whether the programs report their progress in rounds or in updates."""
+    def reports_progress(self) -> bool:
+        """Return whether the algorithm reports any progress, as either rounds or updates."""
         return self._any_reported or any(node.counts_rounds for node in self._roster.nodes.values())
 
     def update_rates(self) -> dict[str, float]:
@@ -158,7 +158,7 @@ class Rounds:
         return {'updates': updates, 'updates_per_second': updates / max(self._board.now, 1e-12)}
 
     def _collect_contributions(self, node: NodeState, round_: int, *, counts: bool) -> None:
-        """Record which workers' computations a node has used in round *round_*.
+        """Record the worker contributions that *node* used in round *round_*.
 
         If the node aggregated nothing, these are its own contributions and those of the messages
         that it read.

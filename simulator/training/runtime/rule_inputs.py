@@ -39,7 +39,7 @@ def _steps_in(contributions: Sequence[Contribution]) -> int:
 
 
 class RuleInputs:
-    """Builds the `Context` of aggregations, and computes server updates on the root data."""
+    """Provides aggregation rules with their `Context` and with server updates (as in FLTrust)."""
 
     def __init__(self, experiment: Experiment, graph: Graph):
         self._experiment = experiment
@@ -50,7 +50,7 @@ class RuleInputs:
         self._requests = Counter[tuple[int, str]]()
 
     def context(self, round_: int, senders: Sequence[int], vector: Vector) -> Context:
-        """Build an aggregation `Context` with the senders, the round and the model's layers.
+        """Build the `Context` for one aggregation from its senders, round and model layers.
 
         The fields that depend on vector values are filled in later.
         """
@@ -80,10 +80,10 @@ class RuleInputs:
         vectors: Sequence[Vector],
         contributions: Sequence[Sequence[Contribution]],
     ) -> tuple[Vector | None, float]:
-        """Compute the server's update on its root data, and return it with its FLOP count.
+        """Compute the server's update on the root dataset and return it with its FLOP count.
 
-        The update is None unless the rule requires it. It is of the same kind as *vectors*. For a
-        change or a model, the server takes the median number of local steps that the senders took.
+        The update is None unless the rule requires it. It is of the same kind as *vectors*. Unless
+        they are gradients, the server takes the median number of local steps that the senders took.
         """
         if 'server_update' not in self._inputs_of(rule):
             return None, 0.0

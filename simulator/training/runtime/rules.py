@@ -1,4 +1,4 @@
-"""Aggregation rules as functions that the lazy graph can evaluate."""
+"""Aggregation rule wrappers for lazy evaluation."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def needs_context(choice: Choice) -> bool:
 
 
 class Inputs(NamedTuple):
-    """The inputs of one aggregation that are known before its vectors are evaluated."""
+    """Metadata for one aggregation, available before the input vectors are evaluated."""
 
     key: Key
     context: Context
@@ -68,7 +68,7 @@ class Inputs(NamedTuple):
 
 
 class Rule:
-    """One node's instance of an aggregation rule, with its state and random generator.
+    """A per-node instance of an aggregation rule, with its own state and random generator.
 
     With a *sparse_form*, the mean divides each entry by the number of vectors that contain it.
     """
@@ -91,7 +91,7 @@ class Rule:
         self._trial_rng = np.random.default_rng(0)
 
     def __call__(self, key: Key, senders: Sequence[int], weights: Any, *vectors: Floats) -> Floats:
-        """Apply the aggregation rule to *vectors*, which hold one vector per sender."""
+        """Apply the aggregation rule to *vectors*, one per sender."""
         is_plain_mean = self.choice.name == 'mean' and self._sparse_form is None
         if is_plain_mean and weights is None and self.quality is None:
             return reduce(add, vectors) / len(vectors)  # avoids stacking them
@@ -193,7 +193,7 @@ def apply_stateless(choice: Choice, weights: Floats | None, *vectors: Floats) ->
 
 @cache
 def stateless(choice: Choice) -> Callable[..., Floats]:
-    """Return a cached function that applies an aggregation rule without state.
+    """Return a cached, stateless function that applies an aggregation rule.
 
     All nodes get the same function, so that nodes with equal inputs share the result.
     """

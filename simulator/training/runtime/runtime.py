@@ -251,7 +251,7 @@ class Runtime:
             self.value_attacks,
             self.usage,
             self.summary,
-            self.rounds.are_counted,
+            self.rounds.reports_progress,
         )
         return Services(
             experiment=experiment,
@@ -316,7 +316,7 @@ class Runtime:
         return self._results()
 
     def _replay_without_relays(self) -> None:
-        """Restart the run if its evaluation included servers that only forward updates.
+        """Restart the run if relay-only servers were mistakenly included in evaluation.
 
         This happens with edge servers whose role the algorithm does not declare.
         """
@@ -344,7 +344,7 @@ class Runtime:
         return results
 
     def warnings(self) -> list[str]:
-        """Return the warnings about the run so far."""
+        """Return the warnings that apply to the run up to this point."""
         warnings = [
             *self._behavior_warnings(),
             *ineffective_options(self.settings, self.usage, self.roster),
@@ -358,7 +358,7 @@ class Runtime:
         return warnings
 
     def _behavior_warnings(self) -> Iterator[str]:
-        if not self.usage.is_declared and not self.rounds.are_counted():
+        if not self.usage.is_declared and not self.rounds.reports_progress():
             yield NO_ROUNDS
         yield from behavior_warnings(self.settings, self.usage, self.summary, self.channel.ratios())
 

@@ -1,4 +1,4 @@
-"""Compose the messages that programs send, and compute their sizes."""
+"""Build outgoing messages and compute their sizes."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from simulator.training.runtime.messages import (
     Content,
     Message,
     Sent,
-    content_of,
     message_from,
+    message_payload,
 )
 from simulator.training.runtime.state import Nodes, NodeState
 from simulator.training.runtime.vectors import Vector, wire_size
@@ -110,7 +110,7 @@ class Sender:
         self, node: NodeState, message: Message, size: float | None, target: NodeState | None
     ) -> tuple[Message, float]:
         """Apply attacks and compression to a message, and return it with its size in bytes."""
-        content = content_of(message)
+        content = message_payload(message)
         if not self._channel.compresses and self._value_attacks is None:
             return message, self._plain_size(content, size)
         total = size or 0.0

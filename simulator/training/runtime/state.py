@@ -77,7 +77,7 @@ class NodeState:
         self.reset_programs()
 
     def reset_programs(self) -> None:
-        """Reset the state that is associated with the node's running programs."""
+        """Reset the node's execution state so that its programs can start from scratch."""
         self.in_main = False  # whether the main program is executing
         self.unclaimed: tuple[Work, ...] = ()  # requested, but not yet yielded or started
         self.contributions: list[Contribution] = []  # included in its next message
@@ -99,7 +99,7 @@ class NodeState:
         return f'{self.role} {self.number} in round {self.round}'
 
     def claim(self, work: Work) -> Work:
-        """Register a new operation, in order to detect whether the program forgets to yield it."""
+        """Track a new operation so that a missing ``yield`` can be detected."""
         self.unclaimed += (work,)
         return work
 

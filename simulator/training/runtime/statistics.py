@@ -1,12 +1,12 @@
 """Running statistics, such as those of batch normalization, attached to vectors.
 
-They are not parameters: no optimizer, compressor or value attack modifies them. Each model, change
-and gradient carries an *estimate* of them, and vector arithmetic only takes convex combinations of
-estimates, so a variance stays positive under any algorithm.
+They are not parameters: no optimizer, compressor or value attack modifies them. Each model, model
+update and gradient carries an *estimate* of them, and vector arithmetic only takes convex
+combinations of estimates, so a variance stays positive under any algorithm.
 
 * Local steps move the model's estimate toward their batches, as in PyTorch.
 * A gradient carries the statistics of its batch. Applying it takes one running-average step.
-* A change carries the estimate of the newer model. Applying it replaces the model's estimate.
+* A model update carries the newer model's estimate. Applying it replaces the model's estimate.
 * A sum carries the mean of its terms' estimates, weighted by their coefficients.
 """
 
@@ -29,7 +29,7 @@ __all__ = ['Statistics', 'aggregated', 'combined', 'newer', 'pooled', 'updated']
 
 @dataclass(frozen=True, slots=True)
 class Statistics:
-    """The running statistics attached to one vector.
+    """The running statistics (such as batch normalization buffers) attached to a vector.
 
     Attributes
     ----------
@@ -82,7 +82,7 @@ def newer(first: Statistics, second: Statistics) -> Statistics:
 
 
 def updated(model: Statistics, update: Statistics, *, is_gradient: bool) -> Statistics:
-    """Return the statistics of a model after a gradient or a change is applied to it."""
+    """Return a model's running statistics after applying a gradient or model update."""
     fraction = 1 - MEMORY if is_gradient else min(1.0, update.mass / (model.mass or 1.0))
     if fraction > 1 - 1e-6:  # a mean's coefficients sum to 1 only up to rounding
         return Statistics(update.estimate, model.mass, max(model.age, update.age))

@@ -1,4 +1,4 @@
-"""Accumulate values for the summary of a run."""
+"""Accumulate metrics for the run summary."""
 
 from __future__ import annotations
 
@@ -31,6 +31,6 @@ class Summary:
             self.sums[name] = previous_total + total, previous_count + count
 
     def result(self) -> dict[str, Any]:
-        """Return all means and values by name."""
+        """Return all accumulated metrics as a dictionary."""
         means = {name: total / count for name, (total, count) in self.sums.items()}
         return means | self.values

@@ -35,7 +35,7 @@ class Task:
         return not self._is_lost
 
     def lose(self, _: Any = None) -> None:
-        """Report the task as lost, unless it is already closed."""
+        """Report the task as lost if it is still pending."""
         if self in self._open_tasks:
             del self._open_tasks[self]
             self._is_lost = True
@@ -105,17 +105,20 @@ class Tasks:
         return sent
 
     def lose_tasks_of(self, node: NodeState) -> None:
-        """Report all open tasks of a crashed or departed node as lost."""
+        """Report all pending tasks assigned to a crashed or departed node as lost."""
         for task in [*self._open.get(node.id, ())]:
             task.lose()
 
     def forget_all(self) -> None:
-        """Close all open tasks without notifying their senders, before all programs restart."""
+        """Discard all pending tasks without notifying their senders.
+
+        This is called before all programs restart.
+        """
         for tasks in self._open.values():
             tasks.clear()
 
     def wake_watchers(self) -> None:
-        """Resume the programs that are waiting for a node that is now online."""
+        """Resume each `wait_online` call for which a requested node is now online."""
         watchers = self._watchers
         self._watchers = []
         for ids, work in watchers:

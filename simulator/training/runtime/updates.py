@@ -1,4 +1,4 @@
-"""Apply gradients and model changes to a node's model."""
+"""Apply gradients and model updates to a node's model."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class ModelUpdates:
     def apply(
         self, node: NodeState, vector: Vector, optimizer: Optimizer | None, factor: float
     ) -> None:
-        """Apply a gradient or a model change to the node's model, as described in `Node.apply`."""
+        """Apply a gradient or a model update to the node's model, as described in `Node.apply`."""
         if optimizer is None:
             self._usage.applied.add('server_optimizer')
             optimizer = self._outer_optimizer
@@ -82,7 +82,7 @@ class ModelUpdates:
             factor *= self._experiment.rate_factor(node.done)
         elif vector.is_model():
             raise AlgorithmError(
-                'node.apply: Expected a gradient or a model change, found a model. Assign it '
+                'node.apply: Expected a gradient or a model update, found a model. Assign it '
                 'to `node.model` instead.'
             )
         model = node.model
@@ -123,7 +123,10 @@ class ModelUpdates:
 
 
 def keep_optimizer_state(states: dict[Any, Any], key: Any, state: Vector, summary: Summary) -> None:
-    """Store an optimizer's state, and detect programs that recreate optimizers in a loop."""
+    """Store an optimizer's state under *key*.
+
+    If too many optimizers accumulate, flag the program as recreating its optimizer in a loop.
+    """
     if key not in states and not summary.recreates_optimizers:
         optimizers = sum(isinstance(stored_key, Optimizer) for stored_key in states)
         summary.recreates_optimizers = optimizers >= MAX_OPTIMIZERS

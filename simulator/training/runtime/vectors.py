@@ -51,7 +51,7 @@ UNBOUND = 2  # the adversary has not decided its value yet
 
 @dataclass(eq=False, slots=True)
 class Contribution(GradientRequest):
-    """A record of one gradient computation or one sequence of local steps by a worker."""
+    """Metadata for one gradient computation or local training call on a worker."""
 
     worker: int
     computed: Vector | None = None  # the pending result; None once the loss is known
@@ -103,7 +103,7 @@ class Vector:
     is_gradient: bool = False
     common: bool = False  # whether all replicas hold it, so that derived vectors can be shared
     start: int = 0  # offset in the model, for a slice
-    # computations that produced a gradient or change
+    # computations that produced a gradient or model update
     contributions: Sequence[Contribution] | None = None
     statistics: Statistics | None = None  # if the model has running statistics
     whole: tuple[Vector, slice] | None = None  # for a slice: its source and position
@@ -122,11 +122,11 @@ class Vector:
 
     @property
     def kind(self) -> str:
-        """The kind of vector: ``'model'``, ``'change'`` or ``'gradient'``."""
+        """The vector's kind: ``'model'``, ``'change'`` (a model update) or ``'gradient'``."""
         return 'model' if self.is_model() else 'gradient' if self.is_gradient else 'change'
 
     def is_model(self) -> bool:
-        """Return whether the vector holds model parameters, as opposed to a gradient or change."""
+        """Return whether the vector is a model, as opposed to a gradient or model update."""
         return not self.is_gradient and abs(self.weight) > 1e-6
 
     @property
@@ -179,26 +179,26 @@ class Vector:
             end, start = other.operands
             if start is self:  # x + (y - x) is exactly y
                 return end  # type: ignore[no-any-return]
-        return _combined(operator.add, self, other)
+        return _binary_operation(operator.add, self, other)
 
     __radd__ = __add__
 
     def __sub__(self, other: Any) -> Vector:
-        return _combined(operator.sub, self, other)
+        return _binary_operation(operator.sub, self, other)
 
     def __rsub__(self, other: Any) -> Vector:
-        return _combined(operator.add, -self, other)
+        return _binary_operation(operator.add, -self, other)
 
     def __neg__(self) -> Vector:
         return self * -1.0
 
     def __mul__(self, other: Any) -> Vector:
-        return _combined(operator.mul, self, other)
+        return _binary_operation(operator.mul, self, other)
 
     __rmul__ = __mul__
 
     def __truediv__(self, other: Any) -> Vector:
-        return _combined(operator.truediv, self, other)
+        return _binary_operation(operator.truediv, self, other)
 
     def __getitem__(self, part: slice) -> Vector:
         if type(part) is not slice:
@@ -210,7 +210,10 @@ class Vector:
             return self
         start, stop, step = part.indices(self.length)
         if step != 1:
-            raise AlgorithmError(f'Vectors do not support slices with a step, found {part}.')
+            raise AlgorithmError(
+                f'Vectors do not support strided slices, found {part}. Slice `vector.value` '
+                'instead.'
+            )
         if stop - start == self.length:
             return self
         bounds = slice(start, stop)
@@ -319,7 +322,7 @@ def operand(vector: Vector, other: Any) -> Any:
     raise TypeError(f'Expected a vector, a number or an array, found {type(other).__name__}.')
 
 
-def _combined(function: Callable[..., Any], left: Vector, right: Any) -> Vector:
+def _binary_operation(function: Callable[..., Any], left: Vector, right: Any) -> Vector:
     """Return the lazy result of a binary arithmetic operation on a vector.
 
     The operation is also applied to the vector's weight, which tracks whether it is a model.

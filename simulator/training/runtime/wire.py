@@ -1,4 +1,4 @@
-"""Put messages on the network, and notify senders of those that never arrive."""
+"""Send messages over the simulated network and notify senders of lost messages."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Wire:
         self.on_send: Callable[[NodeState, NodeState, float], None] | None = None
 
     def record(self, node: NodeState, target: NodeState, size: float) -> None:
-        """Notify `on_send` of traffic that is not sent with `carry`, such as a state transfer."""
+        """Report out-of-band traffic, such as a state transfer, to the `on_send` callback."""
         if self.on_send is not None:
             self.on_send(node, target, size)
 
@@ -70,7 +70,7 @@ class Wire:
         self._transport.hand_over(node.device, message, box=self.inboxes[node.id])
 
     def in_transit(self) -> list[Envelope]:
-        """Return the envelopes that programs have sent and that have not arrived yet."""
+        """Return the envelopes of all program messages that are still in flight."""
         return [
             event
             for event in self._clock.completions.values()

@@ -177,7 +177,7 @@ def test_who_trains_alone_for_want_of_time_is_told(training, tmp_path):
     }
     assert told['1 s'] is None
     [doubt] = told['1 us']
-    assert doubt.startswith('24 of 24 waits for other nodes ended without a message. ')
+    assert doubt.startswith('24 of 24 receive operations ended without a message. ')
 
 
 def test_peers_who_have_banned_each_other_for_want_of_time_say_so(tmp_path):

@@ -1,4 +1,4 @@
-"""Attacks on partial sums in an all-reduce, and metrics of the resulting error."""
+"""Attacks on the partial sums of an all-reduce, and metrics for the resulting error."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.vectors import Vector, stacked
 from simulator.training.scoreboard import Scoreboard
 
-__all__ = ['ForwardingAttacks', 'attacking_ranks', 'errors_by_piece']
+__all__ = ['ForwardingAttacks', 'attacking_ranks', 'errors_by_slice']
 
 MAX_PIECES = 32
 MAX_RECORDED_RANKS = 64
@@ -27,7 +27,7 @@ ERROR_THRESHOLD = 1e-3  # a larger relative error comes from an attack, not from
 
 
 def attacking_ranks(members: Sequence[NodeState]) -> list[int]:
-    """Return the ranks of the members that are currently running a value attack."""
+    """Return the ranks in a collective that are currently running a value attack."""
     return [rank for rank, node in enumerate(members) if node.byzantine and node.attacks('values')]
 
 
@@ -118,7 +118,7 @@ class ForwardingAttacks:
     def _measure(
         self, members: Sequence[NodeState], actual: Floats, expected: Callable[[], Floats]
     ) -> None:
-        """Record the error of each rank's result in the first attacked round.
+        """Record the error in each rank's all-reduce result for the first round under attack.
 
         *actual* has shape (m, d) or (1, d). The metric `error of piece k` is a rank's relative
         error in slice k of the vector. `lie_spread` is the fraction of corrupted slices at honest
@@ -128,7 +128,7 @@ class ForwardingAttacks:
         if 'lie_error' in values:
             return
         pieces = min(len(members), MAX_PIECES)
-        errors = errors_by_piece(actual, expected(), pieces)
+        errors = errors_by_slice(actual, expected(), pieces)
         errors = np.broadcast_to(errors, (len(members), pieces))
         for rank in spread_evenly(len(members), MAX_RECORDED_RANKS):
             node = members[rank]
@@ -141,22 +141,22 @@ class ForwardingAttacks:
             values['lie_error'] = float(np.minimum(honest, 1e9).mean())
 
 
-def errors_by_piece(held: Floats, truth: Floats, pieces: int) -> Floats:
-    """Split each rank's vector into *pieces* slices and return their relative L2 errors.
+def errors_by_slice(held: Floats, truth: Floats, num_slices: int) -> Floats:
+    """Return the relative L2 error in each slice of each rank's all-reduce result.
 
-    Both inputs have shape (m, d), and the result has shape (m, pieces). The error is inf where a
-    rank holds non-finite values.
+    Both inputs have shape (m, d), and the result has shape (m, num_slices). The error is inf where
+    a rank holds non-finite values.
 
     Examples
     --------
     >>> truth = np.array([[3.0, 4.0, 1.0, 0.0]] * 2)
-    >>> errors_by_piece(np.array([truth[0], [3.0, 4.0, 1.0, 2.0]]), truth, 2)
+    >>> errors_by_slice(np.array([truth[0], [3.0, 4.0, 1.0, 2.0]]), truth, 2)
     array([[0., 0.],
            [0., 2.]])
     """
 
     def norms(vectors: Floats) -> Floats:
-        parts = np.array_split(vectors, pieces, axis=1)
+        parts = np.array_split(vectors, num_slices, axis=1)
         return np.stack([np.linalg.norm(part, axis=1) for part in parts], axis=1)
 
     with np.errstate(all='ignore'):

@@ -104,7 +104,7 @@ class TimingAttacks:
             )
 
     def _flood(self, node: NodeState, target: NodeState, size: float, round_: int) -> None:
-        """Send the junk messages of a flooding attack, which no program reads."""
+        """Flood *target* with junk messages, which use bandwidth but are never read."""
         timing = node.timing()
         send = self._experiment.transport.send
         size = timing.bytes or size
@@ -113,7 +113,7 @@ class TimingAttacks:
             send(node.device, target.device, size, kind='flood', step=round_)
 
     def _release_if_awaited(self, target: NodeState) -> None:
-        """Release the delayed messages for *target* once that node is waiting for no others."""
+        """Release the delayed messages for *target* if they would complete its quorum."""
         held = self._held.get(target.id)
         inbox = self._wire.inboxes[target.id]
         if held and inbox.would_be_satisfied_by({node.id for node, _ in held}):

@@ -65,7 +65,7 @@ def equivocates(node: NodeState) -> bool:
 
 
 class ValueAttacks:
-    """Records what nodes send, and replaces the vectors of Byzantine nodes.
+    """Records outgoing vectors and replaces those of Byzantine nodes with attack vectors.
 
     Attributes
     ----------
@@ -128,7 +128,7 @@ class ValueAttacks:
         if any(attack.properties.needs_model for attack in party.on('values')):
             model = self._global_model(node, vector, target)
         slot = Slot(key, round_, target)
-        craft = partial(self._attacked, node, party, vector, slot, receiver, model)
+        craft = partial(self._run_attack, node, party, vector, slot, receiver, model)
         return self._graph.later(craft, vector)
 
     def _global_model(
@@ -170,7 +170,7 @@ class ValueAttacks:
         return result
 
     def _remember(self, node: NodeState, names: Key, vector: Vector, round_: int) -> Key:
-        """Store a node's unattacked vector for use by attacks, and return its lookup key."""
+        """Store a node's original vector so that attacks can observe it, and return its key."""
         self._graph.bind((vector,))
         key = *names, vector.start, vector.length
         by_round = self._seen[key].setdefault(node.id, {})
@@ -197,7 +197,7 @@ class ValueAttacks:
             honest = {sender: next(reversed(seen[sender].values())) for sender in honest_senders}
         return current, honest
 
-    def _attacked(
+    def _run_attack(
         self,
         node: NodeState,
         party: Attackers,
@@ -206,7 +206,7 @@ class ValueAttacks:
         receiver: Vector | None,
         model: Vector | None,
     ) -> Vector:
-        """Run the joint attack of all Byzantine nodes, and return the vector that *node* sends."""
+        """Run the coordinated attack for all Byzantine nodes and return *node*'s attack vector."""
         originals, crafted = self._crafted.get(slot, ({}, own))
         if originals.get(node.id) is not own:
             current, honest = self._visible(slot)
@@ -280,7 +280,7 @@ class ValueAttacks:
 
 
 def reject_receiver_attacks(party: Attackers) -> None:
-    """Raise an error if an attack in a collective requires the receiver's local model."""
+    """Reject attacks that require the receiver's local model, which collectives do not provide."""
     for attack in party.on('values'):
         if attack.properties.needs_receiver:
             raise ScenarioError(

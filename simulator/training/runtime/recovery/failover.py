@@ -80,7 +80,7 @@ class Failover:
         return (servers[index + 1 :] + servers[:index])[: self._settings.replicas]
 
     def _newest_copy(self, node: NodeState) -> tuple[int, Snapshot]:
-        """Return the device with the newest copy of a server's state, and that copy."""
+        """Find the newest replica of a server's state and return ``(device, snapshot)``."""
         copies = [
             (device, held[node.id]) for device, held in self._copies.items() if node.id in held
         ]

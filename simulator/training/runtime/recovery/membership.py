@@ -1,4 +1,4 @@
-"""Group membership: nodes that crash, return, leave or are excluded."""
+"""Track group membership as nodes crash, restart, leave or are excluded."""
 
 from __future__ import annotations
 

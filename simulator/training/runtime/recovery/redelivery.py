@@ -1,4 +1,4 @@
-"""Handle lost messages, and resend those that a restarted node still requires."""
+"""Handle lost messages and redeliver them to restarted nodes."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class Redelivery:
             request.give_up()
 
     def resend_to(self, node: NodeState) -> None:
-        """Resend the saved messages for the rounds that a restarted node takes part in."""
+        """Resend saved messages to a restarted node, skipping the rounds before it rejoined."""
         first_round = self._roster.rejoined_in.get(node.id, node.round)
         kept = self._kept.pop(node.id, defaultdict(list))
         for had_arrived, source, kind in sorted(kept, key=itemgetter(0)):
@@ -100,7 +100,7 @@ class Redelivery:
                     self._report_loss(message, node)
 
     def recall_all(self) -> None:
-        """Discard all messages that are saved for redelivery or in transit."""
+        """Discard all in-flight messages and all messages saved for redelivery."""
         self._kept.clear()
         for envelope in self._wire.in_transit():
             envelope.callbacks = ()

@@ -109,7 +109,7 @@ class RestartRound:
             self._send_round_start(node)
 
     def is_awaited(self, node: NodeState) -> bool:
-        """Return whether any member is still waiting for a node that has left the run."""
+        """Return whether any group member is still waiting for the departed *node*."""
         members = [self._roster.nodes[member] for member in self._roster.members]
         return any(node.id in peer.members and peer.round >= node.round for peer in members)
 
@@ -142,7 +142,7 @@ class RestartRound:
             self._lifecycle.start(node)
 
     def _round_to_repeat(self, nodes: Sequence[NodeState]) -> tuple[list[NodeState], int]:
-        """Find the round to repeat after a crash, and the nodes that have a snapshot of it."""
+        """Return the nodes that can be rolled back after a crash and the round to roll back to."""
         saved = [node for node in nodes if node.id in self._snapshots]
         rounds = [node.round for node in saved if node.is_keeper]
         if not rounds:

@@ -67,7 +67,7 @@ class StateTransfer:
         sent.callbacks += (ended,)
 
     def is_sending(self, node: NodeState, round_: int) -> bool:
-        """Return whether the snapshot of a round is in transit to a node."""
+        """Return whether the snapshot for round *round_* is being sent to *node*."""
         pending = self._roster.receiving_state.get(node.id)
         return pending is not None and pending[0] == round_
 
@@ -82,7 +82,7 @@ class StateTransfer:
 
 
 def same_group(member: int, nodes: Sequence[NodeState]) -> Sequence[NodeState]:
-    """Return the nodes that ran their last collective together with *member*.
+    """Return the nodes whose most recent collective included *member*.
 
     If there are none, return the nodes that used no explicit group, or else all nodes.
     """

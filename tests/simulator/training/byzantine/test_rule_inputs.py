@@ -137,7 +137,7 @@ def test_an_unknown_input_is_an_error():
 @pytest.mark.parametrize(
     ('training', 'servers', 'expected'),
     [
-        ({'all_reduce': {'aggregation': 'fltrust'}}, 0, 'requires a server with root data'),
+        ({'all_reduce': {'aggregation': 'fltrust'}}, 0, 'requires a server with a root dataset'),
         (server('fltrust'), 2, 'Set `shards: 1`'),
         ({'gossip': {'aggregation': 'fltrust', 'overlay': 'ring'}}, 0, 'gossip does not have'),
         ({'gossip': {'aggregation': 'lasa', 'overlay': 'ring'}}, 0, 'is defined on updates'),

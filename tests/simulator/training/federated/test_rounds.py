@@ -313,7 +313,7 @@ def test_a_stall_despite_a_deadline_does_not_ask_for_one(simulate):
 )
 def test_a_stall_reports_that_no_client_is_left(simulate, training, noun):
     cluster = {'faults': [{'churn': {'devices': '0..11', 'at': '1 ms'}}]}
-    with pytest.raises(StalledError, match=f'No {noun} is left.* 11 other devices are down'):
+    with pytest.raises(StalledError, match=f'All {noun}s are offline.* 11 other devices are down'):
         simulate(training, clients=12, cluster=cluster)
 
 

@@ -190,7 +190,7 @@ def test_an_impossible_attack_ends_the_run_with_the_reason(simulate, name, probl
 @pytest.mark.parametrize(
     ('sections', 'problem'),
     [
-        (attack('delay'), 'may have been ineffective. delay requires'),
+        (attack('delay'), 'may have been ineffective. The `delay` attack requires'),
         (attack('sign_flip', vectors=['typo']), "never sent a vector named 'typo'"),
     ],
 )

@@ -116,7 +116,7 @@ def test_parts_make_the_whole_and_can_be_put(length, parts, which):
         ),
         (lambda vector: vector.put(slice(0, 2), vector), 'Expected 2 values, found 9'),
         (lambda vector: vector[3], 'a slice, found 3. Use `vector.value`'),
-        (lambda vector: vector[::2], 'do not support slices with a step,'),
+        (lambda vector: vector[::2], 'do not support strided slices,'),
         (list, 'vector is not iterable. Use `vector.value`'),
     ],
 )

@@ -332,7 +332,7 @@ def evaluates_by_a_number(node):
         (sends_without_a_name, '<model of 9 numbers>. Pass the content as a keyword argument'),
         (measures_a_vector, 'node.metric: Expected a number, found <model of 9 numbers>.'),
         (mixes_lengths, 'The operands must have the same length, found 9 and 3.'),
-        (applies_a_model, 'node.apply: Expected a gradient or a model change, found a model.'),
+        (applies_a_model, 'node.apply: Expected a gradient or a model update, found a model.'),
         (
             keeps_a_change,
             (
@@ -548,7 +548,7 @@ def test_training_step_by_step_costs_the_same_each_time(play, monkeypatch):
             model, lists = node.model, set()
             for _ in range(5):
                 with monkeypatch.context() as patched:  # it merges what the steps before have used
-                    patched.setattr(vectors, '_combined', None)
+                    patched.setattr(vectors, '_binary_operation', None)
                     work = node.train(model, 1)
                 model = yield work
                 lists.add(id(model.contributions))
