@@ -201,7 +201,7 @@ class ScenarioError(BosphorusError, ValueError):
 
     @property
     def messages(self) -> str:
-        """All messages on one line, without their positions."""
+        """All error messages joined into one line, without their source positions."""
         messages = [problem.message for problem in self.problems]
         return ' '.join([*map(as_sentence, messages[:-1]), *messages[-1:]])
 

@@ -65,7 +65,7 @@ def _attribute(component: Callable[..., Any], key: str) -> Any:
 
 
 def _mismatch(key: str, value: Any) -> str:
-    """Validate a plug-in attribute and describe the expected value if it is invalid.
+    """Return a description of the expected value if a plug-in attribute is invalid.
 
     The result is '' if *value* is valid.
     """

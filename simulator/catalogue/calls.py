@@ -75,7 +75,7 @@ def doubt(who: str, what: str) -> None:
 
 @contextmanager
 def collected_doubts(when: Callable[[], str]) -> Iterator[Doubts]:
-    """Collect warnings about suspicious results of components inside the block.
+    """Collect warnings about suspicious component results within a `with` block.
 
     *when* returns a description of the current point in the run.
     """

@@ -144,10 +144,10 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return BUILTIN + key if key is not None and self._is_wrapped(key) else key
 
     def _is_wrapped(self, name: str) -> bool:
-        """Return whether *name* refers to a component of the nested registry set by `wraps`.
+        """Return whether *name* should be looked up in the nested registry.
 
-        A plug-in in the nested registry takes precedence over a built-in component of this
-        registry.
+        The `wraps` argument sets the nested registry. Its plug-ins take precedence over the
+        built-in components of this registry.
         """
         if self.wrapped is None or self.is_taken(name):
             return False
@@ -160,9 +160,9 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return self.own_entry(name)
 
     def own_entry(self, name: str) -> Entry[P]:
-        """Look up a component in this registry only.
+        """Look up a component by name without searching the nested registry.
 
-        Unlike `entry`, this method does not search the nested registry set by `wraps`.
+        `entry` also searches the nested registry, which the `wraps` argument sets.
         """
         key = self._names.resolve(name)
         if key is None:
@@ -175,7 +175,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return entry
 
     def inferred_options(self, entry: Entry[P]) -> dict[str, str]:
-        """Describe the options of a component whose values are inferred from the scenario."""
+        """Describe the inferred value of each required option that a scenario may omit."""
         return {
             name: self._inferred[name]
             for name, parameter in entry.parameters.items()
@@ -186,7 +186,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return (self.own_entry(BUILTIN + name) for name in self._names.builtins)
 
     def typed(self, kind: str, types: Types) -> Catalogue[P]:
-        """Return a view of this registry with concrete types for its generic options.
+        """Return a view of this registry with concrete types substituted for type variables.
 
         *types* maps each type variable to a type, so that the same distributions can be used for
         both times and rates. The view includes plug-ins.
@@ -229,7 +229,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return Choice(self, name, self.entry(name).filled(options) if options else None)
 
     def read(self, data: object) -> Choice[P]:
-        """Parse a component name, or a mapping from a name to options, into a `Choice`.
+        """Parse a component name or a ``{name: options}`` mapping into a `Choice`.
 
         Raises
         ------
@@ -255,7 +255,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return choice
 
     def write(self, choice: Choice[P]) -> str | dict[str, Any]:
-        """Serialize *choice*, with all options filled in, to plain data that `read` accepts."""
+        """Serialize a component and all its options to the format that `read` accepts."""
         if choice.name == self._wrapper:
             inner: Choice[Any]
             [inner] = choice.options.values()
@@ -268,7 +268,10 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         return {name: options} if options else name
 
     def hint(self, name: str) -> str | None:
-        """Return the hint for the unknown *name*, ignoring case, hyphens and underscores."""
+        """Return the predefined hint for an unknown component name, or None if there is none.
+
+        The lookup ignores case, hyphens and underscores.
+        """
         letters = str.maketrans('', '', '-_')
         hints = {key.translate(letters): hint for key, hint in self.hints.items()}
         return hints.get(name.lower().translate(letters))
@@ -326,7 +329,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         self._names.add(added)
 
     def remove(self, source: str) -> None:
-        """Remove all components of the plug-in *source*."""
+        """Remove all components that the plug-in *source* registered."""
         self._names.remove(source)
 
     def reserve(self, names: Collection[str]) -> None:
@@ -367,7 +370,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
 
 @dataclass(frozen=True, repr=False, eq=False)
 class Choice(Generic[P]):
-    """A selected component with bound options, callable with its positional arguments.
+    """A component with its options bound, similar to `functools.partial`.
 
     Attributes
     ----------
@@ -416,7 +419,7 @@ class Choice(Generic[P]):
 
     @property
     def expanded(self) -> Choice[P]:
-        """The long form of this choice, with a shorthand replaced by its underlying component.
+        """The underlying component and options, if the selected component is a shorthand.
 
         A choice that is not a shorthand is returned unchanged.
         """
@@ -465,7 +468,7 @@ class Choice(Generic[P]):
         return self.entry.context
 
     def plain(self) -> str | dict[str, Any]:
-        """Return the choice as plain data, in scenario syntax."""
+        """Serialize the component's name and options in scenario syntax."""
         return self.catalogue.write(self)
 
     def __eq__(self, other: object) -> bool:

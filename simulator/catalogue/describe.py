@@ -32,7 +32,7 @@ class TypeLabel:
 
 
 def described(catalogue: Catalogue, name: str) -> dict[str, Any]:
-    """Return the description of a component as plain data.
+    """Return a dict that describes a component, its options and its references.
 
     Examples
     --------

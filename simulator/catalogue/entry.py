@@ -147,7 +147,7 @@ class Entry(Generic[P]):
         signature = inspect.signature(self.function, eval_str=True)
         options = {}
         for parameter in signature.parameters.values():
-            if parameter.kind is parameter.VAR_KEYWORD and not self._is_foreign:
+            if parameter.kind is parameter.VAR_KEYWORD and not self._is_plugin_class:
                 raise TypeError(
                     f'{self.name}: `**{parameter.name}` is not supported. Declare each option '
                     'by name.'
@@ -169,13 +169,16 @@ class Entry(Generic[P]):
         return tuple(p.name for p in parameters if self._is_context(p))
 
     @property
-    def _is_foreign(self) -> bool:
-        """Whether this is a plug-in class, which may come from a third-party library."""
+    def _is_plugin_class(self) -> bool:
+        """Whether the component is a class that a plug-in registered.
+
+        Such a class may come from a third-party library.
+        """
         return bool(self.source) and isinstance(self.function, type)
 
     def _is_context(self, parameter: inspect.Parameter) -> bool:
         """Return whether the simulator supplies this parameter when it calls the component."""
-        if self._is_foreign:
+        if self._is_plugin_class:
             plain = parameter.kind is parameter.POSITIONAL_OR_KEYWORD
             return plain and parameter.default is parameter.empty
         return parameter.kind is not parameter.KEYWORD_ONLY
@@ -183,14 +186,14 @@ class Entry(Generic[P]):
     def _is_misplaced(self, parameter: inspect.Parameter) -> bool:
         """Return whether a plug-in function's parameter has a default but is not keyword-only."""
         wraps_builtin = str(getattr(self.function, '__module__', '')).startswith('simulator.')
-        if not self.source or self._is_foreign or wraps_builtin:
+        if not self.source or self._is_plugin_class or wraps_builtin:
             return False
         plain = parameter.kind is parameter.POSITIONAL_OR_KEYWORD
         return plain and parameter.default is not parameter.empty
 
     def _is_option(self, parameter: inspect.Parameter) -> bool:
         """Return whether a scenario can set this parameter as an option."""
-        if self._is_foreign and parameter.kind is parameter.POSITIONAL_OR_KEYWORD:
+        if self._is_plugin_class and parameter.kind is parameter.POSITIONAL_OR_KEYWORD:
             return parameter.empty not in (parameter.default, parameter.annotation)
         return parameter.kind is parameter.KEYWORD_ONLY
 
@@ -212,7 +215,7 @@ class Entry(Generic[P]):
         )
 
     def _inherited_alias(self, key: str) -> str | None:
-        """Find the option of this plug-in that *key* refers to as an alias.
+        """Resolve the alias *key* to one of this plug-in component's option names.
 
         A plug-in inherits the option aliases of the built-in components in its category. The result
         is None if no option matches.
@@ -240,7 +243,7 @@ class Entry(Generic[P]):
                 raise TypeError(f'{self.name}: The default of option `{name}` is invalid. {reason}')
 
     def read(self, options: object) -> dict[str, Any]:
-        """Validate *options*, given as plain data, and return them as keyword arguments.
+        """Validate the options from a scenario and return them as keyword arguments.
 
         Raises
         ------
@@ -287,13 +290,13 @@ class Entry(Generic[P]):
             if parameter.name in options and (values := value_aliases_of(parameter.annotation)):
                 options[parameter.name] = values.standard(options[parameter.name])
         if unknown := options.keys() - keywords:
-            raise TypeError(f'{self.name} has no option {", ".join(map(repr, sorted(unknown)))}.')
+            raise TypeError(f'{self.name}: Unknown option {", ".join(map(repr, sorted(unknown)))}.')
         defaults = {p.name: p.default for p in parameters if p.default is not p.empty}
         return self._resolved({**defaults, **options})
 
     @property
     def takes_nothing(self) -> bool:
-        """Whether all options have defaults, so that the name alone is a valid choice."""
+        """Whether every option has a default, so the component can be selected by name alone."""
         return all(p.default is not p.empty for p in self.parameters.values())
 
     @cached_property

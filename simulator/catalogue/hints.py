@@ -61,7 +61,7 @@ def _letters(word: str) -> str:
 
 
 def _contains(name: str, word: str) -> bool:
-    """Return whether *word* is a prefix of *name* or matches consecutive words in it."""
+    """Return whether *word* is a prefix of *name* or appears in it between underscores."""
     word = word.lower()
     return len(word) > 2 and (name.startswith(word) or f'_{word}_' in f'_{name}_')
 

@@ -46,7 +46,7 @@ class Names:
         self._index()
 
     def remove(self, source: str) -> None:
-        """Remove all components of the plug-in *source*."""
+        """Remove all components that the plug-in *source* registered."""
         self.plugins = {name: item for name, item in self.plugins.items() if item.source != source}
         self._index()
 

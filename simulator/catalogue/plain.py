@@ -14,15 +14,15 @@ __all__ = ['Plain', 'PlainText']
 
 
 class Plain(ABC):
-    """Annotation for a field that is parsed from plain data and serialized back to it."""
+    """Annotation for a pydantic field with custom parsing and serialization."""
 
     @abstractmethod
     def read(self, data: object) -> Any:
-        """Parse a field's value from plain data, such as strings, lists and dicts."""
+        """Parse a field's value from JSON-compatible data."""
 
     @abstractmethod
     def write(self, value: Any) -> Any:
-        """Serialize *value* to plain data that `read` accepts."""
+        """Serialize *value* to JSON-compatible data that `read` accepts."""
 
     @abstractmethod
     def for_editors(self) -> dict[str, Any]:
@@ -69,5 +69,5 @@ class PlainText(Plain):
         return self._form(value)
 
     def for_editors(self) -> dict[str, Any]:
-        """Return the JSON Schema of the string, with examples."""
+        """Return the JSON Schema for this field's string form, including examples."""
         return {'type': 'string', 'examples': [*self._examples]}

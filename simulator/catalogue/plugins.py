@@ -114,7 +114,7 @@ def packaged_plugins() -> Iterator[Plugin]:
 
 @contextmanager
 def installed(plugins: Iterable[Plugin], kinds: Mapping[str, Catalogue]) -> Iterator[None]:
-    """Register the components of *plugins* for the duration of the block.
+    """Register the components of *plugins* for the duration of a `with` block.
 
     *kinds* maps each component category to its registry.
 

@@ -27,7 +27,7 @@ MISSING_KEY = 'Missing required key.'
 
 
 class Violation(NamedTuple):
-    """A validation error at one position in nested data.
+    """A validation error and the key path at which it occurred.
 
     Attributes
     ----------
@@ -45,7 +45,7 @@ class Violation(NamedTuple):
 
 
 def violations(error: ValidationError, shape: Shape) -> list[Violation]:
-    """Convert a pydantic validation error to a list of violations.
+    """Convert a pydantic `ValidationError` to a list of `Violation` objects.
 
     Parameters
     ----------
@@ -60,7 +60,7 @@ def violations(error: ValidationError, shape: Shape) -> list[Violation]:
         by_place.setdefault(place, []).append(Violation(place, *_message(detail, place, parent)))
     # If all members of a union failed, report the one that matched most deeply.
     deepest = [p for p in by_place if not any(o != p and o[: len(p)] == p for o in by_place)]
-    return [_joined(by_place[place]) for place in deepest]
+    return [_merge_union_errors(by_place[place]) for place in deepest]
 
 
 def dotted(place: Iterable[str | int]) -> str:
@@ -123,7 +123,7 @@ def _unknown(key: str | int, parent: Shape) -> str:
 
 
 def _sentence(text: str) -> str:
-    """Turn a clause into a sentence. A complete sentence, which may start with a name, is kept."""
+    """Capitalize *text* and append a period, unless it already ends with a period."""
     if text.endswith('.'):
         return text
     first, space, rest = text.partition(' ')
@@ -155,8 +155,8 @@ def _shown(detail: ErrorDetails) -> str:
     return text if len(text) <= 60 else text[:57] + '...'
 
 
-def _joined(alternatives: list[Violation]) -> Violation:
-    """Combine the violations that the members of a union report for the same value."""
+def _merge_union_errors(alternatives: list[Violation]) -> Violation:
+    """Merge the errors from all members of a union type into a single error."""
     messages = list(dict.fromkeys(violation.message for violation in alternatives))
     # Combine 'Expected a, found x.' and 'Expected b, found x.' into one sentence.
     parts = [message.removeprefix('Expected ').partition(', found ') for message in messages]

@@ -14,7 +14,7 @@ Entry = TypeVar('Entry', bound=Callable[..., Any])
 
 
 def nothing(*_: Any, **__: Any) -> Iterator[Any]:
-    """Accept any arguments and yield nothing.
+    """Return an empty iterator, ignoring all arguments.
 
     This is the default for validation hooks, so it reports no errors.
     """
@@ -64,7 +64,7 @@ class Properties:
     resolve: Callable[..., Mapping[str, Any]] | None = None
 
     def __call__(self, entry: Entry) -> Entry:
-        """Decorate the function or class *entry* with these properties."""
+        """Attach these properties to a function or class, and return it."""
         setattr(entry, 'properties', self)  # noqa: B010 - functions declare no attributes
         return entry
 

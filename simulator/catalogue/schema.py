@@ -61,7 +61,7 @@ class _Generator(GenerateJsonSchema):
 
 
 def _with_aliases(schema: Schema, spellings: Spellings) -> Schema:
-    """Add the aliases of keys to *schema* as pattern properties.
+    """Add key aliases to a JSON Schema as `patternProperties`.
 
     Editors validate pattern properties but do not suggest them.
     """

@@ -47,23 +47,23 @@ class Shape:
 
     @cached_property
     def catalogue(self) -> Catalogue | None:
-        """The registry whose components can be selected at this position, or None."""
+        """The registry from which this field selects a component, or None."""
         registries = (_catalogue(metadata) for _, metadata in self._parts)
         return next((registry for registry in registries if registry is not None), None)
 
     @property
     def is_file(self) -> bool:
-        """Whether a string at this position is a file path."""
+        """Whether this field holds a file path."""
         return bool(self._file_names)
 
     @property
     def is_file_of_run(self) -> bool:
-        """Whether a string at this position is the path of a file written by a run."""
+        """Whether this field holds the path of a file written by another run."""
         return any(marker.of_run for marker in self._file_names)
 
     @property
     def names(self) -> list[str]:
-        """The keys that are valid at this position in a scenario.
+        """The keys that this section or field accepts.
 
         The list is empty if any key is allowed, or if the value is not a mapping.
         """
@@ -73,23 +73,23 @@ class Shape:
 
     @property
     def without(self) -> dict[str, str]:
-        """Explanations of unsupported keys that users are likely to try, indexed by key."""
+        """Explanations for unsupported keys that users are likely to try, indexed by key."""
         tables = (getattr(model, 'without', {}) for model in self._models)
         return {name: reason for table in tables for name, reason in table.items()}
 
     @property
     def model(self) -> type[BaseModel] | None:
-        """The pydantic model of the section or component options at this position, if any."""
+        """The pydantic model for this section or these component options, if any."""
         return self._models[0] if self._models else None
 
     @property
     def is_free(self) -> bool:
-        """Whether any key is allowed at this position."""
+        """Whether this field is a mapping that accepts arbitrary keys."""
         return any(get_origin(kind) is dict for kind, _ in self._parts)
 
     @property
     def is_plain_number(self) -> bool:
-        """Whether this position accepts a real number without a unit."""
+        """Whether this field accepts a unitless float."""
         for kind, metadata in self._parts:
             for item in metadata:
                 if hasattr(item, 'value'):  # a value or a distribution
@@ -100,7 +100,7 @@ class Shape:
 
     @property
     def is_union(self) -> bool:
-        """Whether this position has a union type.
+        """Whether this field has a union type.
 
         For such types, pydantic adds the name of the union member to error locations.
         """
@@ -110,7 +110,7 @@ class Shape:
 
     @property
     def spellings(self) -> Spellings:
-        """The aliases that are accepted for the keys at this position."""
+        """The key aliases that this section or field accepts."""
         if self.catalogue is not None and self.catalogue.unnamed:
             return self.at(self.catalogue.unnamed).spellings
         return spellings_of(self._models[0]) if self._models else _NO_KEYS
@@ -126,7 +126,7 @@ class Shape:
         spellings = {name: known for known, alias in aliases for name in (known, *alias.names)}
         return closest(key, spellings)
 
-    def former(self, key: str) -> str:
+    def former_name(self, key: str) -> str:
         """Return the name that *key* had in earlier releases."""
         key = self.standard(key)
         if self.catalogue is not None and self.catalogue.resolve(key):
@@ -144,7 +144,7 @@ class Shape:
         return self.spellings.rename(data)
 
     def standard_value(self, value: str) -> str:
-        """Return the standard spelling of a string value at this position."""
+        """Resolve an alias for one of this field's string values to its standard spelling."""
         for _, metadata in self._parts:
             for item in metadata:
                 if isinstance(item, ValueAliases):

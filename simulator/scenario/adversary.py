@@ -105,7 +105,7 @@ def check_adversary(
 
 
 def _are_peers(role: Role) -> bool:
-    """Return whether the nodes that have this role send vectors to each other.
+    """Return whether nodes with the given role send vectors to each other.
 
     The result is False if the algorithm does not declare how they communicate.
     """
@@ -122,7 +122,7 @@ def _configured_roles(section: Adversaries | None) -> Iterator[tuple[str, Byzant
 def _devices(
     role: str, section: Byzantine, graph: nx.Graph[int], traits: Role, seeds: Seeds
 ) -> tuple[int, ...]:
-    """Select the Byzantine devices of one role.
+    """Select the devices that act as Byzantine nodes in the given role.
 
     A larger `count` selects a superset of the devices that a smaller `count` selects.
     """
@@ -144,8 +144,8 @@ def _devices(
         count = floor(section.fraction * len(hosts) + 1e-9)  # 0.29 * 100 is just below 29
         if section.fraction and not count:
             raise ScenarioError(
-                f'A fraction of {section.fraction:g} of {len(hosts)} {role} is less than one '
-                'node. Increase `fraction`, or use `count`.'
+                f'`fraction: {section.fraction:g}` selects none of the {len(hosts)} {role}. '
+                'Increase `fraction`, or use `count`.'
             )
     if count > len(hosts):
         raise ScenarioError(

@@ -55,7 +55,7 @@ BatchSizes: TypeAlias = Annotated[
 
 
 def batch_sizes(batch: Any, workers: int) -> list[int | None]:
-    """Return each worker's batch size, or None if it uses its whole shard.
+    """Return a list with each worker's batch size, where None means the whole shard.
 
     Parameters
     ----------

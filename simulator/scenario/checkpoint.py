@@ -67,7 +67,7 @@ class Checkpoint(Section):
 
 
 def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:
-    """Yield the conflicts between `checkpoint` and the rest of the scenario."""
+    """Yield an error for each conflict between `checkpoint` and the rest of the scenario."""
     section, cluster = scenario.checkpoint, scenario.cluster
     if section is None:
         return

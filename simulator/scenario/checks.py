@@ -79,7 +79,7 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     # Overrides are checked one at a time, so that each error is reported.
     without_overrides = cluster.model_copy(update={'overrides': Overrides()})
     topology = ('cluster', 'topology', cluster.topology.name)
-    world = yield from _built(topology, lambda: world_of(without_overrides, seed))
+    world = yield from _try_build(topology, lambda: world_of(without_overrides, seed))
     if world is None:
         return
     name_errors = list(_check_names(cluster, world))
@@ -88,7 +88,7 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
         world = world_of(cluster, seed)
     stragglers = ('cluster', 'stragglers', cluster.stragglers.name)
     hosts = world.network.hosts
-    yield from _built(stragglers, lambda: cluster.stragglers(Seeds(seed), hosts))
+    yield from _try_build(stragglers, lambda: cluster.stragglers(Seeds(seed), hosts))
     if scenario.parallelism is not None:
         problems = [*check_requirements(scenario, world.graph), *check_plan(scenario, world.graph)]
         yield from problems
@@ -127,7 +127,7 @@ def _check_sections(scenario: Scenario) -> Iterator[Violation]:
             yield Violation(
                 ('stop',), f'{MISSING_KEY} Set `rounds`, `epochs` or `time`.', at_key=True
             )
-        elif not _ends(scenario):
+        elif not _always_stops(scenario):
             warn(
                 'stop: The run will never end if it does not reach the target accuracy or '
                 'loss. Add `rounds`, `epochs` or `time` as a limit.'
@@ -145,8 +145,8 @@ def _check_sections(scenario: Scenario) -> Iterator[Violation]:
         )
 
 
-def _ends(scenario: Scenario) -> bool:
-    """Return whether a run ends even if the model never improves."""
+def _always_stops(scenario: Scenario) -> bool:
+    """Return whether a run is guaranteed to stop, even if it never reaches its target."""
     stop, section = scenario.stop, scenario.learning
     patient = section and section.validation and section.validation.patience
     return bool(stop.rounds or stop.steps or stop.epochs or stop.time or patient)
@@ -185,7 +185,7 @@ def _non_default_keys(section: Section) -> set[str]:
 
 
 def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
-    """Check that the links and devices that the `cluster` section refers to exist."""
+    """Check that all links and devices referenced in the `cluster` section exist."""
     network = world.network
     if cluster.link.upload is not None and not len(uplinks_of(network)):
         message = (
@@ -220,7 +220,7 @@ def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
 
 
 def _are_connected(world: World, names: Names) -> bool:
-    """Return whether the selected hosts can reach each other using only the selected nodes."""
+    """Return whether the hosts in *names* are connected in the subgraph that *names* induces."""
     try:
         nodes = named(names, world.network.nodes, 'node')
     except ScenarioError:  # already reported
@@ -245,32 +245,32 @@ def _check_learning(
     """Check that the dataset, the model and the per-worker shards can be built."""
     seeds = Seeds(scenario.seed)
     place = ('learning', 'data', section.data.name)
-    data = yield from _built(place, lambda: _dataset_if_present(section, seeds.seed))
+    data = yield from _try_build(place, lambda: _dataset_if_present(section, seeds.seed))
     if data is None:
         return None
     shards = yield from _check_data_splits(section, data, seeds, workers, borrowers)
     place = ('learning', 'model', section.model.name)
-    model = yield from _built(place, lambda: section.model(data.task))
+    model = yield from _try_build(place, lambda: section.model(data.task))
     if model is None:
         return None
-    yield from _built(('learning', 'backend'), lambda: computed(section, model))
+    yield from _try_build(('learning', 'backend'), lambda: computed(section, model))
     if 'dead_units' in scenario.evaluate.also:
-        yield from _built(('evaluate', 'also'), lambda: check_hidden(model, data))
+        yield from _try_build(('evaluate', 'also'), lambda: check_hidden(model, data))
     if 'grams' in scenario.evaluate.also:
-        yield from _built(('evaluate', 'also'), lambda: check_grams(model))
+        yield from _try_build(('evaluate', 'also'), lambda: check_grams(model))
     if shards is not None:
         yield from _check_batch_norm(section, model, workers)
     if isinstance(model, Ngram):
         place = ('learning', 'optimizer', section.optimizer.name)
-        yield from _built(place, lambda: check_counting(section.optimizer()))
+        yield from _try_build(place, lambda: check_counting(section.optimizer()))
     if section.start is not None:
-        yield from _built(
+        yield from _try_build(
             ('learning', 'start'), lambda: check_start(section, scenario.seed, model, data)
         )
     distillation = section.distillation
     if distillation is not None and not is_to_come(Path(distillation.teacher)):
         place = ('learning', 'distillation', 'teacher')
-        yield from _built(place, lambda: teacher_of(distillation, data, model, seeds.seed))
+        yield from _try_build(place, lambda: teacher_of(distillation, data, model, seeds.seed))
     return None if shards is None else LearningSetup(data, shards, model)
 
 
@@ -309,18 +309,18 @@ def _check_data_splits(
     validation = section.validation
     if validation is not None:
         rng = seeds.stream('validation')
-        split = yield from _built(
+        split = yield from _try_build(
             ('learning', 'validation'), lambda: with_validation(data, validation.fraction, rng)
         )
         data = split or data
     if section.augmentation is not None:
-        yield from _built(('learning', 'augmentation'), lambda: check_images(data))
-    sizes = yield from _built(
+        yield from _try_build(('learning', 'augmentation'), lambda: check_images(data))
+    sizes = yield from _try_build(
         ('learning', 'batch_size'), lambda: batch_sizes(section.batch_size, workers)
     )
     place = ('learning', 'partition', section.partition.name)
     owners = workers - len(borrowers)
-    shards = yield from _built(
+    shards = yield from _try_build(
         place, lambda: deal(data, section.partition, workers=owners, seeds=seeds)[1]
     )
     if shards is not None and (section.server_samples or section.client_test_fraction):
@@ -336,10 +336,10 @@ def _check_held_out(
     These are set by `server_samples` and `client_test_fraction`.
     """
     split = partial(hold_out, data, shards, seeds, section.server_samples)
-    result = yield from _built(('learning', 'server_samples'), lambda: split(0.0))
+    result = yield from _try_build(('learning', 'server_samples'), lambda: split(0.0))
     if result is not None:
         place = ('learning', 'client_test_fraction')
-        result = yield from _built(place, lambda: split(section.client_test_fraction))
+        result = yield from _try_build(place, lambda: split(section.client_test_fraction))
     return None if result is None else result[1]
 
 
@@ -404,12 +404,12 @@ def _check_training(
     if not failed:
         warn_of_ineffective_settings(scenario, facts)
         # The closed form also rejects settings that its algorithm does not support.
-        predictions = yield from _built(place, lambda: closed_forms(scenario, facts))
+        predictions = yield from _try_build(place, lambda: closed_forms(scenario, facts))
         for message in misfits(scenario, facts, predictions or {}, memory):
             yield Violation(place, message, at_key=True)
 
 
-def _built(
+def _try_build(
     place: tuple[str | int, ...], build: Callable[[], Built]
 ) -> Generator[Violation, None, Built | None]:
     """Call *build* and convert any `BosphorusError` into a validation error.

@@ -17,7 +17,7 @@ __all__ = ['detour', 'having']
 
 
 def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[bool]:
-    """Return one flag per run that indicates whether the key at *path* applies to that run.
+    """Return, for each run, whether the key at *path* applies to it.
 
     *trees* holds the parsed scenario of each run. A key applies to the runs that use every
     component that it names. If there are none, it applies to the runs without a conflicting
@@ -30,7 +30,7 @@ def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[boo
 
 
 def detour(tree: Node, path: Sequence[str], shape: Shape) -> str:
-    """Return the name of the scenario's component that conflicts with the key at *path*.
+    """Return the name of the component that setting the key at *path* would replace.
 
     For example, the result is `gossip` if the key is `training.diloco.steps` and *tree* selects
     gossip. It is '' if there is no conflict.

@@ -66,7 +66,7 @@ def read_comparison(
 
 
 def misfits(by: str, node: Node | None, specs: Sequence[RunSpec]) -> Iterable[Problem]:
-    """Yield an error if none of the runs reports the comparison metric *by*."""
+    """Yield an error if none of the runs reports the metric in `compare.by`."""
     if node is None or not by or not specs:
         return
     algorithms = dict.fromkeys(spec.scenario.training.name for spec in specs)
@@ -83,9 +83,10 @@ def misfits(by: str, node: Node | None, specs: Sequence[RunSpec]) -> Iterable[Pr
 
 
 def lacking(by: str, scenario: Scenario) -> str:
-    """Describe what a scenario is missing in order to measure the metric *by*.
+    """Describe the missing prerequisite, if any, for measuring a metric in a scenario.
 
-    The result completes the sentence "The metric requires ...". It is '' if nothing is missing.
+    *by* is the name of the metric. The result completes the sentence "The metric requires ...". It
+    is '' if nothing is missing.
     """
     from simulator.scenario.known import scored_by
 
@@ -124,7 +125,7 @@ def _holds_one_model(scenario: Scenario) -> bool:
 
 
 def _name(value: Any) -> Any:
-    """Return the name by which `compare.baseline` refers to a varied value.
+    """Return the name that identifies a grid value in `compare.baseline`.
 
     A component is referred to by its name, without its options.
     """

@@ -14,7 +14,7 @@ from simulator.catalogue import Shape, dotted
 from simulator.scenario.schema import Scenario
 from simulator.scenario.spelling import scenario_shape
 
-__all__ = ['WORKER_ROLES', 'Completed', 'completed']
+__all__ = ['WORKER_ROLES', 'Completed', 'complete_scenario']
 
 WORKER_ROLES = ('workers', 'peers', 'ranks')
 """The roles of the `adversary` section whose nodes hold training data."""
@@ -36,8 +36,8 @@ class Completed(NamedTuple):
     default_f: Mapping[str, Any]
 
 
-def completed(data: Mapping[str, Any]) -> Completed:
-    """Validate plain data as a scenario and fill in the derived settings.
+def complete_scenario(data: Mapping[str, Any]) -> Completed:
+    """Validate a scenario dict and fill in its derived settings.
 
     Raises
     ------
@@ -90,7 +90,7 @@ def _with_f(data: Mapping[str, Any], places: list[Place], f: int) -> Mapping[str
 
 
 def _added_workers(scenario: Scenario) -> dict[Place, Any]:
-    """Return the scenario changes that add extra Byzantine workers to the topology.
+    """Return the overrides that add extra Byzantine workers to the topology.
 
     Workers are added for each role that sets `added: true`.
     """

@@ -118,7 +118,7 @@ def _per_round(facts: RunInfo, training: Choice) -> tuple[int, str]:
 
 
 def _per_neighborhood(facts: RunInfo, training: Choice, aggregation: Choice) -> tuple[int, str]:
-    """Return the largest number of Byzantine neighbors that an honest peer has."""
+    """Return the maximum number of Byzantine neighbors of any honest peer."""
     options = training.options
     protocol = options['protocol']
     neighborhood = first_round(facts, options['overlay'])
@@ -148,7 +148,7 @@ def _per_neighborhood(facts: RunInfo, training: Choice, aggregation: Choice) -> 
 
 
 def _largest_f(rule: Choice, count: int) -> int:
-    """Return the largest number of Byzantine inputs that *rule* tolerates among *count*.
+    """Return how many of *count* inputs can be Byzantine without breaking *rule*.
 
     A rule that declares no tolerance is assumed to tolerate fewer than half.
     """

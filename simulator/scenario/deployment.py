@@ -55,7 +55,10 @@ def plan_of(section: Parallelism, site: int) -> ParallelPlan:
 def deployment_of(
     scenario: Scenario, graph: nx.Graph[int], network: Network, devices: Devices
 ) -> Deployment | None:
-    """Build the GPU deployment of a validated scenario, or return None without `parallelism`."""
+    """Build the GPU deployment for a validated scenario.
+
+    The result is None if the scenario has no `parallelism` section.
+    """
     if scenario.parallelism is None:
         return None
     cluster = scenario.cluster
@@ -80,7 +83,10 @@ def deployment_of(
 
 
 def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
-    """Yield the unmet requirements of `parallelism` that do not depend on the plan."""
+    """Yield an error for each unmet prerequisite of the `parallelism` section.
+
+    The plan itself is validated by `check_plan`.
+    """
     if architecture_of(scenario) is None:
         message = (
             '`parallelism` requires the architecture of a decoder-only transformer. Specify '

@@ -85,7 +85,7 @@ class Node:
         return self.value
 
     def trail(self, place: Place) -> list[Node]:
-        """Follow the keys in *place* and return the nodes visited, starting with this node.
+        """Return the YAML nodes along a key path, starting with this node.
 
         The search stops at the first missing key.
         """

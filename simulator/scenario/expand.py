@@ -14,9 +14,9 @@ from simulator.errors import Problem, ScenarioError, as_sentence
 from simulator.notices import collect_warnings
 from simulator.scenario.chosen import detour, having
 from simulator.scenario.comparison import misfits, read_comparison
-from simulator.scenario.completion import Completed, completed
+from simulator.scenario.completion import Completed, complete_scenario
 from simulator.scenario.document import Node
-from simulator.scenario.hints import as_written, explained
+from simulator.scenario.hints import with_suggestions, written_path
 from simulator.scenario.inputs import RUNS, anchored
 from simulator.scenario.merge import merge, nested, settled
 from simulator.scenario.schema import Scenario, ScenarioFile
@@ -51,7 +51,7 @@ class Assigned(NamedTuple):
 
     @property
     def decides_runs(self) -> bool:
-        """Whether this override changes which runs exist, as an override of `vary` does.
+        """Whether this override changes the set of runs, for example by modifying `vary`.
 
         Other overrides change the settings of each run.
         """
@@ -206,7 +206,7 @@ class _Expansion:
         return runs
 
     def _cells(self) -> Iterator[tuple[str, Cell]]:
-        """Yield the variant name and the varied values of each run.
+        """Yield the variant name and the grid values for each run.
 
         Varied keys that do not apply to a variant are omitted.
         """
@@ -228,7 +228,7 @@ class _Expansion:
                     yield name, own
 
     def _outermost_varied(self, key: str) -> list[str]:
-        """Return the path of the outermost key in `vary` that is a parent of *key*.
+        """Return the path of the outermost `vary` key that contains *key*.
 
         If there is none, return the path of *key* itself.
         """
@@ -260,7 +260,7 @@ class _Expansion:
         ]
 
     def _spec(self, name: str, cell: Cell, tree: Node, tuned: list[str]) -> RunSpec | None:
-        """Build one run with its warnings, or record its errors and return None."""
+        """Build the `RunSpec` for one run, or record its errors and return None."""
         with collect_warnings() as warnings:
             spec = self._checked_spec(name, cell, tree, tuned)
         return None if spec is None else replace(spec, warnings=tuple(warnings))
@@ -277,12 +277,12 @@ class _Expansion:
         if misfits:
             return None
         vary = {key: node.plain() for key, node in cell.items()}
-        search = self._searched(tree, scenario, tuned)
+        search = self._search_for(tree, scenario, tuned)
         resolved = scenario.resolved()
         spec = RunSpec(name, vary, scenario.seed, scenario, resolved, search, self._compare)
         return replace(spec, written=self._written[name], default_f=default_f)
 
-    def _searched(self, tree: Node, scenario: Scenario, tuned: list[str]) -> Search | None:
+    def _search_for(self, tree: Node, scenario: Scenario, tuned: list[str]) -> Search | None:
         """Return the hyperparameter search for one run, or None if there is no search.
 
         The bounds of each tuned key are validated first.
@@ -300,7 +300,7 @@ class _Expansion:
         return self._tuning.over(tuned, scenario, self._compare.get('by', ''))
 
     def _validated(self, tree: Node) -> Completed:
-        return completed(anchored(settled(tree, SHAPE), self._runs).plain())
+        return complete_scenario(anchored(settled(tree, SHAPE), self._runs).plain())
 
     def _violations(self, tree: Node) -> list[Violation]:
         try:
@@ -317,12 +317,12 @@ class _Expansion:
         problems = frozenset(_problem(tree, violation) for violation in violations(error, SHAPE))
         if problems <= self._explained:
             return
-        for origin, violation in explained(tree, self._violations):
+        for origin, violation in with_suggestions(tree, self._violations):
             self._note(origin, violation)
         self._explained |= problems
 
     def _merged(self, name: str, cell: Cell) -> Node:
-        """Merge the base scenario, a variant and the varied values into the tree of one run."""
+        """Merge the base scenario, a variant and its grid values into the YAML tree for one run."""
         tree = merge(self._base, self._variants[name], SHAPE)
         for key, node in cell.items():
             path, mark = _path(key), node.key or node.mark
@@ -367,8 +367,8 @@ class _Expansion:
 
 
 def _problem(tree: Node, violation: Violation) -> Problem:
-    """Convert a violation to a `Problem` located at the nearest position in the file."""
-    place = as_written(tree, violation.place)
+    """Convert a `Violation` to a `Problem` by looking up its nearest source position."""
+    place = written_path(tree, violation.place)
     trail = tree.trail(place)
     node, further = trail[-1], place[len(trail) - 1 :]
     # `digits` is short for `{digits: {}}`, so the value acts as the key.

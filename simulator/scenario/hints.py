@@ -17,7 +17,7 @@ from simulator.scenario.document import Node
 from simulator.scenario.merge import merge, nested
 from simulator.scenario.spelling import scenario_shape, standardized
 
-__all__ = ['as_written', 'explained']
+__all__ = ['with_suggestions', 'written_path']
 
 Place = tuple[str | int, ...]
 Validate = Callable[[Node], list[Violation]]
@@ -52,10 +52,10 @@ class _Repair(NamedTuple):
         return self.is_occupied, len(revealed), len(self.destination)
 
 
-def explained(tree: Node, validate: Validate) -> Iterator[tuple[Node, Violation]]:
-    """Yield the violations of a run with suggested fixes added to their messages.
+def with_suggestions(tree: Node, validate: Validate) -> Iterator[tuple[Node, Violation]]:
+    """Yield a run's validation errors with suggested fixes added to their messages.
 
-    Each violation is paired with the scenario tree that its path refers to.
+    Each error is paired with the scenario tree that its path refers to.
 
     Parameters
     ----------
@@ -76,7 +76,9 @@ def explained(tree: Node, validate: Validate) -> Iterator[tuple[Node, Violation]
             repair.cost(violations) for repair, violations in zip(repairs, revealed, strict=True)
         ]
         best = [index for index, cost in enumerate(costs) if cost == min(costs)]
-        reworded[violation] = _reworded(violation, repaired, [repairs[index] for index in best])
+        reworded[violation] = _with_suggestion(
+            violation, repaired, [repairs[index] for index in best]
+        )
         if best:
             repaired = repairs[best[0]].tree
             pending.extend(revealed[best[0]])
@@ -89,7 +91,7 @@ def explained(tree: Node, validate: Validate) -> Iterator[tuple[Node, Violation]
             yield origins[violation], reworded[violation]
 
 
-def as_written(tree: Node, place: Sequence[str | int]) -> Place:
+def written_path(tree: Node, place: Sequence[str | int]) -> Place:
     """Convert the path of a validation error to the corresponding path in the file.
 
     The two differ where the file omits the name of a default component.
@@ -105,7 +107,7 @@ def as_written(tree: Node, place: Sequence[str | int]) -> Place:
 
 
 def _repairs(tree: Node, violation: Violation) -> Iterator[_Repair]:
-    place = as_written(tree, violation.place)
+    place = written_path(tree, violation.place)
     node = _node_at(tree, place)
     if node is None or not place:
         return
@@ -180,8 +182,8 @@ def _valid_paths(
             yield from _valid_paths(key, children.get(name), shape.at(name), (*path, name))
 
 
-def _reworded(violation: Violation, tree: Node, repairs: Sequence[_Repair]) -> Violation:
-    """Return the violation with suggested fixes added to its message."""
+def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair]) -> Violation:
+    """Return a copy of a validation error with suggested fixes added to its message."""
     if not violation.message.startswith(UNKNOWN_KEY):
         return _with_other_category(violation, tree)
     key, parent = str(violation.place[-1]), _shape_at(violation.place[:-1])
@@ -202,7 +204,7 @@ def _reworded(violation: Violation, tree: Node, repairs: Sequence[_Repair]) -> V
 
 
 def _components_with(key: str, place: Place) -> list[str]:
-    """Return the names of the other components in the same category that accept *key*.
+    """Return the names of the components in the same category that have the option *key*.
 
     For a key at the top level or in `learning`, return the training algorithms that have it.
     """
@@ -214,11 +216,11 @@ def _components_with(key: str, place: Place) -> list[str]:
 
 
 def _with_other_category(violation: Violation, tree: Node) -> Violation:
-    """Add a hint if an unknown component exists in another category."""
+    """Add a hint if an unknown component name is registered in a different category."""
     from simulator.registry import CATALOGUES
     from simulator.registry.places import key_of
 
-    node = _node_at(tree, as_written(tree, violation.place))
+    node = _node_at(tree, written_path(tree, violation.place))
     if not violation.message.startswith('Unknown ') or node is None:
         return violation
     name = str(violation.place[-1] if violation.at_key else node.value)
@@ -250,10 +252,10 @@ def _node_at(tree: Node, place: Place) -> Node | None:
     return trail[-1] if len(trail) > len(place) else None
 
 
-def _with_node(tree: Node, place: Place, node: Node) -> Node:
-    """Return a copy of *tree* in which *node* replaces the node at the path *place*."""
-    if not place:
+def _with_node(tree: Node, path: Place, node: Node) -> Node:
+    """Return a copy of *tree* with the node at *path* replaced by *node*."""
+    if not path:
         return node
     children = tree.value.copy()
-    children[place[0]] = _with_node(children[place[0]], place[1:], node)
+    children[path[0]] = _with_node(children[path[0]], path[1:], node)
     return replace(tree, value=children)

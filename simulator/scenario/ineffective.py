@@ -80,7 +80,7 @@ def _links(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Finding]:
 
 
 def _device_keys(scenario: Scenario, key: str) -> Iterator[str]:
-    """Yield the dotted paths at which the device setting *key* is set."""
+    """Yield the dotted path of each scenario entry that sets the device property *key*."""
     if _is_set(scenario.cluster.device, key) and not scenario.cluster.device.is_supplied(key):
         yield f'cluster.device.{key}'
     for name, override in scenario.cluster.overrides.devices.items():
@@ -89,7 +89,7 @@ def _device_keys(scenario: Scenario, key: str) -> Iterator[str]:
 
 
 def _shadowed_by_topology(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[str]:
-    """Yield a warning for each device setting that the topology replaces on every worker."""
+    """Yield a warning for each device setting that the topology overrides on every worker."""
     cluster = scenario.cluster
     for key in ('speed', 'memory'):
         # With `parallelism`, the memory also sets the capacity that plans are checked against.

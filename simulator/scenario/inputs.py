@@ -71,7 +71,7 @@ def input_files(resolved: Mapping[str, Any]) -> list[Path]:
     files = [
         file
         for path in files_named(resolved)
-        for file in (_model(path, seed), *companion_files(path))
+        for file in (_resolve_checkpoint(path, seed), *companion_files(path))
     ]
     return [file for file in files if file.is_file()]
 
@@ -114,8 +114,8 @@ def without_folders(data: Any, shape: Shape = SHAPE) -> Any:
     return Path(data).name if shape.is_file and isinstance(data, str) else data
 
 
-def _model(path: Path, seed: int) -> Path:
-    """Return the checkpoint file in a folder of runs, or *path* if none can be selected."""
+def _resolve_checkpoint(path: Path, seed: int) -> Path:
+    """Resolve a run folder to its checkpoint file, or return *path* unchanged if that fails."""
     try:
         return kept_model(path, seed)
     except DataError:

@@ -40,7 +40,7 @@ def kept_model(path: Path, seed: int) -> Path:
         return path
     if (path / MODEL).is_file():
         return path / MODEL
-    runs = _of_latest_release(list(_finished(path)))
+    runs = _without_superseded(list(_finished(path)))
     if not runs:
         raise DataError(f'{path} contains no finished run with a {MODEL}. Run its scenario first.')
     same_seed = [file for file, manifest in runs if manifest['seed'] == seed]
@@ -83,10 +83,10 @@ def _finished(path: Path) -> Iterator[tuple[Path, dict[str, Any]]]:
             yield file, manifest
 
 
-def _of_latest_release(
+def _without_superseded(
     runs: list[tuple[Path, dict[str, Any]]],
 ) -> list[tuple[Path, dict[str, Any]]]:
-    """Keep only the results from the latest release for each run that was repeated."""
+    """Discard runs that were repeated with a later release of the simulator."""
 
     def identity(manifest: dict[str, Any]) -> str:
         varied = list((manifest['vary'] or {}).values())  # the keys may have been renamed

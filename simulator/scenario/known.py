@@ -75,7 +75,7 @@ _last_world: ContextVar[list[tuple[Cluster, int, World]] | None] = ContextVar('w
 
 @contextmanager
 def reusing_worlds() -> Iterator[None]:
-    """Cache the most recent cluster that `world_of` builds, for the duration of the block.
+    """Cache the most recent result of `world_of` for the duration of a `with` block.
 
     Use it only around code that does not modify the cluster, and only while input files do not
     change.
@@ -135,7 +135,7 @@ def known_of(scenario: Scenario) -> tuple[World, LearningSetup | None]:
 
 
 def facts_of(scenario: Scenario) -> RunInfo:
-    """Build the static description of a validated run without simulating it."""
+    """Build the `RunInfo` for a validated run without simulating it."""
     return gathered(scenario, *known_of(scenario))
 
 
@@ -153,7 +153,7 @@ def scored_by(scenario: Scenario) -> str:
 
 
 def gathered(scenario: Scenario, world: World, setup: LearningSetup | None) -> RunInfo:
-    """Build the static description of a run from its cluster, dataset and model."""
+    """Build the `RunInfo` for a run from its cluster, dataset and model."""
     return RunInfo.of(
         world.graph,
         world.network,
@@ -187,13 +187,13 @@ def closed_forms(scenario: Scenario, facts: RunInfo) -> dict[str, float]:
 
 
 def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, float]:
-    """Return the predicted metrics of a run by name.
+    """Return a run's predicted metrics, keyed by name.
 
     Inexact predictions have the type `Approximate`.
     """
     facts = facts or facts_of(scenario)
     predictions = closed_forms(scenario, facts)
-    if _adds_or_withholds(scenario):
+    if _attack_changes_traffic(scenario):
         predictions = {name: value for name, value in predictions.items() if name not in _TRAFFIC}
     if held := held_by(scenario, facts):
         name = 'least_memory' if any(holding.least for holding in held) else 'peak_memory'
@@ -216,8 +216,8 @@ def _inexact_predictions(scenario: Scenario, facts: RunInfo) -> set[str]:
     return set(_TIMES) if cluster.link.jitter is not None or cluster.sharing_tolerance else set()
 
 
-def _adds_or_withholds(scenario: Scenario) -> bool:
-    """Return whether Byzantine nodes send extra messages or withhold some."""
+def _attack_changes_traffic(scenario: Scenario) -> bool:
+    """Return whether any attack sends extra messages or drops messages."""
     timing = HONEST
     for _, nodes in scenario.adversary or ():
         for attack in nodes.attacks if nodes and nodes.count != 0 else ():
@@ -227,7 +227,7 @@ def _adds_or_withholds(scenario: Scenario) -> bool:
 
 
 def held_by(scenario: Scenario, facts: RunInfo) -> list[Holding]:
-    """Return the peak memory requirements of the devices, or [] if nothing is trained."""
+    """Return the peak memory required per device, or [] if no model is trained."""
     holdings = scenario.training.properties.memory(facts, **scenario.training.options)
     if facts.deployment is not None:
         holdings = gpu_holdings(facts.deployment, facts, holdings)

@@ -72,7 +72,7 @@ def _state(rng: np.random.Generator) -> str:
 
 
 def _size(data: Dataset) -> int:
-    """Estimate the memory of a cached dataset, in bytes.
+    """Estimate the memory usage of a cached dataset, in bytes.
 
     The estimate includes 1 MiB of overhead, which limits the number of small datasets in the cache.
     """
@@ -107,7 +107,7 @@ def dealt(
 def learning_of(
     section: Section, seed: int, workers: int, borrowers: Sequence[int] = ()
 ) -> Learning:
-    """Build the model and partition its dataset among the workers.
+    """Build the model and partition the dataset among the workers.
 
     Raises
     ------
@@ -214,7 +214,7 @@ def regularization_of(section: Section) -> Regularization:
 
 
 def scale_of(section: Section | None, model: Model | None) -> Scale:
-    """Return the factors that convert the trained model's costs to the simulated model's.
+    """Return the factors that scale compute, traffic and memory costs to the simulated model.
 
     `learning.simulate_as` specifies the simulated model.
     """

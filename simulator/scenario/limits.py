@@ -33,13 +33,13 @@ class Messages(NamedTuple):
     waiting: float = 0.0
 
     def bytes(self, *, traced: bool) -> float:
-        """Return the memory that the messages need, in bytes."""
+        """Return the memory required to hold these messages, in bytes."""
         per_message = IN_FLIGHT_BYTES + TRACE_BYTES * traced
         return per_message * self.under_way + QUEUED_BYTES * self.waiting
 
 
 def messages_at_once(scenario: Scenario, facts: RunInfo, figures: Mapping[str, float]) -> Messages:
-    """Estimate the peak number of messages in memory from the closed-form predictions.
+    """Estimate the peak number of messages that the simulator holds in memory.
 
     Parameters
     ----------
@@ -60,7 +60,10 @@ def messages_at_once(scenario: Scenario, facts: RunInfo, figures: Mapping[str, f
 
 
 def _known_options(scenario: Scenario) -> Mapping[str, Any]:
-    """Return the options of the training algorithm that cost estimates can rely on."""
+    """Return the training algorithm's options, omitting those whose meaning is unknown.
+
+    The options of a plug-in can mean anything, so cost estimates must not rely on them.
+    """
     training = scenario.training
     if training.properties.accepts_all_options:
         return {}
@@ -70,7 +73,7 @@ def _known_options(scenario: Scenario) -> Mapping[str, Any]:
 
 
 def message_memory(scenario: Scenario, facts: RunInfo, figures: Mapping[str, float]) -> float:
-    """Estimate the peak memory of a run's messages, in bytes.
+    """Estimate the peak memory required to hold a run's messages, in bytes.
 
     See `messages_at_once` for how the messages are counted.
     """

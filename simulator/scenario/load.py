@@ -13,7 +13,7 @@ from simulator.scenario.expand import RUN_KEYS, Assigned, Checks, expand, split_
 from simulator.scenario.inputs import RUNS
 from simulator.scenario.schema import as_name
 from simulator.scenario.spec import RunSpec
-from simulator.scenario.stored import migrated
+from simulator.scenario.stored import migrate
 from simulator.shipped import located, question_of
 
 __all__ = ['load', 'load_text']
@@ -86,7 +86,7 @@ def load_text(
     if seed is not None:
         assigned.append(Assigned('seed', Node(seed, Mark('--seed'), Mark('--seed'))))
     problems: list[Problem] = []
-    root = _checked_root(migrated(parse(text, file, problems=problems), Path(file)), text, file)
+    root = _checked_root(migrate(parse(text, file, problems=problems), Path(file)), text, file)
     if base_only:
         base = {key: node for key, node in root.value.items() if key not in RUN_KEYS}
         root = replace(root, value=base)
@@ -106,7 +106,7 @@ def _parse_override(text: str) -> Assigned:
 
 
 def _checked_root(root: Node, text: str, file: str) -> Node:
-    """Check that the document is a mapping, and fill in the default name and question."""
+    """Check that the document is a mapping, and fill in defaults for `name` and `question`."""
     if root.value is None:
         raise ScenarioError(
             [Problem('The file is empty. A scenario requires `cluster` and `training`.', '', file)]

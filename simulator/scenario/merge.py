@@ -57,9 +57,11 @@ def _merge(base: Node, over: Node, shape: Shape) -> Node:
 def _without_overridden_parts(
     base: dict[str, Node], over: dict[str, Node], shape: Shape
 ) -> dict[str, Node]:
-    """Prepare a copy of *base* for overrides that set a list option or one of its elements.
+    """Return a copy of *base* without the values that conflict with an override in *over*.
 
-    Values are dropped or split so that, for example, `betas` and `beta1` merge correctly.
+    A list option such as `betas` can also be set element by element, as with `beta1`. Overriding
+    the list drops its individually set elements. Overriding one element splits the list into its
+    elements.
     """
     joined = dict(base)
     for part, (whole, _) in shape.spellings.parts.items():
@@ -93,7 +95,7 @@ def settled(node: Node, shape: Shape) -> Node:
 
 
 def nested(path: Sequence[str], node: Node, mark: Mark) -> Node:
-    """Return a tree that contains only *node*, at *path*.
+    """Wrap *node* in nested mappings, one for each key in *path*.
 
     Examples
     --------
@@ -106,7 +108,7 @@ def nested(path: Sequence[str], node: Node, mark: Mark) -> Node:
 
 
 def _long_form(node: Node, shape: Shape) -> Node:
-    """Expand a component choice to its long form, such as `{mean: {}}` for `mean`."""
+    """Expand a component name to its mapping form, such as `mean` to `{mean: {}}`."""
     if shape.catalogue is not None and shape.catalogue.leaves_out_name(node.value):
         return replace(node, value={shape.catalogue.unnamed: node})
     if isinstance(node.value, str) and node.value in shape.names:

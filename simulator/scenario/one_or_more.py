@@ -31,7 +31,7 @@ class OneOrMore(Plain):
     catalogue: Catalogue
 
     def read(self, data: object) -> tuple[Choice, ...]:
-        """Parse *data* into a tuple of choices."""
+        """Parse one component or a list of components into a tuple of `Choice` objects."""
         if not isinstance(data, list | tuple):
             return (self.catalogue.read(data),)
         if not data:
@@ -44,6 +44,6 @@ class OneOrMore(Plain):
         return plain[0] if len(plain) == 1 else plain
 
     def for_editors(self) -> dict[str, Any]:
-        """Return a JSON Schema that accepts both forms."""
+        """Return a JSON Schema that accepts one component or a list of components."""
         one = {'x-catalogue': self.catalogue}
         return {'anyOf': [one, {'type': 'array', 'items': one, 'minItems': 1}]}

@@ -19,7 +19,7 @@ __all__ = ['DeviceOverride', 'LinkOverride', 'Overrides']
 
 
 class LinkOverride(Section):
-    """Overrides of `cluster.link` for selected links."""
+    """Settings that override `cluster.link` for selected links."""
 
     bandwidth: RateOrLaw | None = None
     """Link bandwidth."""
@@ -30,7 +30,7 @@ class LinkOverride(Section):
 
 
 class DeviceOverride(WithPreset):
-    """Overrides of `cluster.device` for selected devices."""
+    """Settings that override `cluster.device` for selected devices."""
 
     speed: SpeedOrLaw | None = None
     """Sustained compute speed."""

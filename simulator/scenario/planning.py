@@ -24,7 +24,7 @@ DEGREES = ('tensor', 'pipeline', 'data')
 
 
 def load_open_scenario(path: Path, sets: Iterable[str] = ()) -> Scenario:
-    """Load the base scenario for a plan search, ignoring its variants and grid.
+    """Load a scenario for a parallelism plan search, ignoring `variants` and `vary`.
 
     Its parallelism plan does not have to be complete or valid.
     """

@@ -92,7 +92,7 @@ def _value(key: str, node: Node) -> Any:
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < math.inf:
         raise ValueError(f'Expected a finite, non-negative number, found {value!r:.40}.')
     if key.endswith(('_efficiency', '_exposed')) and value > 1:
-        raise ValueError(f'Expected a fraction of at most 1, found {value}.')
+        raise ValueError(f'Expected a value no greater than 1, found {value}.')
     if value == 0 and (key in _DATA_SHEET or key.endswith(('_efficiency', '_gain', '_fill_bytes'))):
         raise ValueError('Expected a positive value, found 0.')
     return float(value)

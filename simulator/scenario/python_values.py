@@ -1,4 +1,4 @@
-"""Convert a scenario written in Python to plain data.
+"""Convert a scenario written in Python to JSON-compatible data.
 
 Ranges, tuples and arrays become lists. A function or class becomes a component, registered under
 its name. Arrays given as the dataset are stored in an .npz file, so that the run can be repeated
@@ -42,7 +42,7 @@ Place = tuple[str | int, ...]
 
 
 class Converter:
-    """A converter from Python values to plain scenario data.
+    """A converter from Python objects to JSON-compatible scenario values.
 
     It collects the functions and arrays among the values. As a context manager, it removes the
     files that it created if the block raises an error.
@@ -83,7 +83,9 @@ class Converter:
         ]
 
     def convert(self, value: Any, place: Place = ()) -> Any:
-        """Convert *value*, located at the scenario path *place*, to plain data.
+        """Convert a Python object to a JSON-compatible scenario value.
+
+        *place* is the key path of *value* in the scenario.
 
         Raises
         ------
@@ -199,7 +201,7 @@ class Converter:
 
 
 def _shape_at(place: Place) -> Shape:
-    """Return the schema of the scenario value at the path *place*.
+    """Return the schema of the scenario value at a key path.
 
     Values under `variants`, `vary` and `search` use the schema of the key that they override.
     """

@@ -47,7 +47,7 @@ def cluster_reading(cluster: Cluster, world: World) -> dict[str, Any]:
     named = [(links_named(key, network), override) for key, override in overrides.links.items()]
     both = [(chosen // 2, override) for chosen, override in named]
     ranges: dict[str, Any] = {
-        name: _quantity(name, getattr(network, name), ends, both, cluster.link, graph)
+        name: _summarize_property(name, getattr(network, name), ends, both, cluster.link, graph)
         for name in ('bandwidth', 'latency')
     }
     if cluster.link.upload is not None:
@@ -56,11 +56,13 @@ def cluster_reading(cluster: Cluster, world: World) -> dict[str, Any]:
         ranges['bandwidth'] |= {'least': float(down.min()), 'most': float(down.max())}
         among = [(np.isin(up, chosen), override) for chosen, override in named]
         rates = network.bandwidth[up]
-        ranges['upload'] = _range(rates, _sources('bandwidth', ['scenario'] * len(up), among))
+        ranges['upload'] = _range(
+            rates, _count_by_source('bandwidth', ['scenario'] * len(up), among)
+        )
     chosen = [
         (nodes_named(k, network.hosts), override) for k, override in overrides.devices.items()
     ]
-    speed = _quantity('speed', world.devices.speed, hosts, chosen, cluster.device, graph)
+    speed = _summarize_property('speed', world.devices.speed, hosts, chosen, cluster.device, graph)
     notes = [graph.graph['merged']] if 'merged' in graph.graph else []
     notes += _ignored_trace_devices(cluster, world.workers)
     notes += cluster.device.notes()
@@ -145,7 +147,7 @@ def _role(node: Mapping[str, Any]) -> str:
     return str(node.get('role') or ('switch' if node.get('kind') == 'switch' else 'idle host'))
 
 
-def _quantity(
+def _summarize_property(
     name: str,
     values: NDArray[np.float64],
     items: Sequence[Mapping[str, Any]],
@@ -153,7 +155,7 @@ def _quantity(
     section: Any,
     graph: nx.Graph[int],
 ) -> dict[str, Any] | None:
-    """Return the range of a link or device property, and the sources of its values."""
+    """Return the minimum and maximum of a link or device property, and where it was set."""
     if not len(values):
         return None
     read = graph.graph.get('sources')
@@ -162,13 +164,16 @@ def _quantity(
         general = 'default: no attribute found'
     own = 'topology' if read is None else f'file: {read.get(name)}'
     sources = [own if name in item else general for item in items]
-    return _range(values, _sources(name, sources, overrides))
+    return _range(values, _count_by_source(name, sources, overrides))
 
 
-def _sources(
+def _count_by_source(
     name: str, sources: Sequence[str], overrides: Iterable[tuple[NDArray[Any], Any]]
 ) -> dict[str, int]:
-    """Count the links or devices by where their value of the property *name* was set."""
+    """Count how many links or devices take the property *name* from each source.
+
+    Sources include the default, the scenario, the topology and the overrides.
+    """
     labels = np.array(sources, object)
     for chosen, override in overrides:
         if name in override.model_fields_set:

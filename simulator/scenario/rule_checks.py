@@ -16,7 +16,7 @@ __all__ = ['check_rule_inputs']
 
 
 def check_rule_inputs(training: Choice, learning: Learning, stop: Stop) -> Iterator[Violation]:
-    """Yield a violation for each input that a rule requires and the scenario lacks."""
+    """Yield an error for each required aggregation rule input that the scenario lacks."""
     for key, option in training.options.items():
         if not isinstance(option, Choice):
             continue

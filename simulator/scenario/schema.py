@@ -94,7 +94,7 @@ def as_name(text: str) -> str:
     if not is_safe or text.startswith('.') or not 0 < len(text) <= MAX_NAME_LENGTH:
         raise ValueError(
             f'{text!r:.60} is not a valid folder name. Use at most {MAX_NAME_LENGTH} '
-            'characters, with no slash, leading dot or surrounding spaces.'
+            'characters, with no slashes, no leading dot and no surrounding spaces.'
         )
     if len(text.encode()) > MAX_FILE_NAME_BYTES:
         raise ValueError(
@@ -200,7 +200,7 @@ class Augmentation(Section):
 
 
 class Validation(Section):
-    """A validation split of the training samples, for early stopping and model selection."""
+    """A validation split held out from the training set for early stopping and model selection."""
 
     fraction: Annotated[float, Gt(0), Le(0.9), Alias(was='share')]
     """Fraction of the training samples of each class that is held out."""
@@ -220,7 +220,7 @@ class Distillation(Section):
 
 
 class Learning(Section):
-    """The dataset, the model and the optimizer."""
+    """Settings for the dataset, model and optimizer."""
 
     data: Annotated[Choice, DATA, Alias('dataset')]
     """Dataset to train and test on."""
@@ -452,7 +452,7 @@ class Scenario(Section):
 
     @property
     def timing_only(self) -> bool:
-        """Whether the run only simulates the timing of `parallelism`, without real training.
+        """Whether the run uses `parallelism` to simulate timing only, without real training.
 
         Such a run uses a placeholder dataset and model.
         """

@@ -153,7 +153,7 @@ class Search(Section):
         return dict(distinct.values())
 
     def at_an_end(self, values: Mapping[str, Any]) -> list[str]:
-        """Return the numeric keys whose tuned value is at the boundary of the values tried.
+        """Return the hyperparameters whose tuned value is the smallest or largest value tried.
 
         Examples
         --------
@@ -200,7 +200,7 @@ def _size(axis: Choice | list[Any]) -> float:
 
 
 def ends(axis: Choice | list[Any]) -> Iterator[Any]:
-    """Yield the bounds or the listed values of a tuned key.
+    """Yield the candidate values of a hyperparameter, or the bounds of its distribution.
 
     If these are valid, all values that can be sampled are valid.
     """

@@ -1,4 +1,4 @@
-"""The specification of one run, which is stored with its results and can be run again."""
+"""Run specifications, which are saved with the results so that each run can be reproduced."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from io import StringIO
 from typing import Any
 
 from simulator.catalogue import Shape
-from simulator.scenario.completion import completed
+from simulator.scenario.completion import complete_scenario
 from simulator.scenario.schema import Scenario
 from simulator.scenario.search import Search
 from simulator.scenario.spelling import scenario_shape, split_key, standard_path
@@ -70,14 +70,14 @@ class RunSpec:
         variant: str = 'base',
         vary: Mapping[str, Any] | None = None,
     ) -> RunSpec:
-        """Build a run from a scenario given as plain data.
+        """Build a `RunSpec` from a scenario dict.
 
         Raises
         ------
         pydantic.ValidationError
             If the scenario is invalid.
         """
-        scenario, default_f = completed(resolved)
+        scenario, default_f = complete_scenario(resolved)
         spec = cls(variant, dict(vary or {}), scenario.seed, scenario, scenario.resolved())
         return replace(spec, default_f=default_f)
 
@@ -99,7 +99,7 @@ class RunSpec:
 
     @property
     def cell(self) -> dict[str, Any]:
-        """The values that this run takes in the parameter grid, excluding the seed."""
+        """The run's values for the keys in `vary`, excluding the seed."""
         return {key: value for key, value in self.vary.items() if key != 'seed'}
 
     @property
@@ -123,9 +123,9 @@ class RunSpec:
         return RunSpec.of, (self.resolved, self.variant, self.vary)
 
 
-def _set(data: dict[str, Any], place: tuple[str, ...], value: Any) -> None:
-    """Set the value at the path *place* in a resolved scenario. The path may use aliases."""
-    *parents, last = standard_path(place)
+def _set(data: dict[str, Any], path: tuple[str, ...], value: Any) -> None:
+    """Set the value at *path* in a resolved scenario. The path may use aliases."""
+    *parents, last = standard_path(path)
     shape = scenario_shape()
     for key in parents:
         present = _resolved_name(key, data, shape)
@@ -157,7 +157,7 @@ def _resolved_key(key: str, resolved: Mapping[str, Any]) -> str:
 
 
 def _resolved_name(key: str, data: Mapping[str, Any], shape: Shape) -> str:
-    """Expand a shorthand component name to the full name that *data* uses.
+    """Return the name of the component that replaced the shorthand *key* in *data*.
 
     Any other *key* is returned unchanged.
     """

@@ -44,7 +44,7 @@ def split_key(key: str) -> list[str]:
 
 
 def standardized(node: Node, shape: Shape) -> Node:
-    """Return *node* with standard keys and component names.
+    """Return a copy of *node* with all aliases replaced by their standard names.
 
     Unknown keys, and a second spelling of a key in one mapping, are left for validation to report.
     """
@@ -82,7 +82,7 @@ def standard_key(key: str) -> str:
 
 
 def standard_value(key: str, node: Node) -> Any:
-    """Convert *node*, the value of the dotted *key*, to plain data in standard spelling."""
+    """Convert the YAML node for a dotted key to a Python value, resolving aliases."""
     shape = reduce(Shape.at, split_key(key), scenario_shape())
     return standardized(node, shape).plain()
 
@@ -92,7 +92,7 @@ def former_key(key: str) -> str:
     shape = scenario_shape()
     former = []
     for part in split_key(key):
-        former.append(shape.former(part))
+        former.append(shape.former_name(part))
         shape = shape.at(part)
     return '.'.join(former)
 
@@ -104,7 +104,7 @@ def same_key(key: str, known: Iterable[str]) -> str:
 
 
 def written_keys(layers: Iterable[Node]) -> tuple[str, ...]:
-    """Return the dotted keys that the scenario and its overrides set, spelled as written."""
+    """Return every dotted key set by the scenario or its overrides, without resolving aliases."""
     return tuple('.'.join(path) for layer in layers for path in _leaves(layer) if path)
 
 

@@ -139,19 +139,19 @@ def _models_of(section: Section | None) -> Iterator[tuple[str, Path]]:
         yield 'distillation.teacher', Path(section.distillation.teacher)
 
 
-def _producer(scenario: Path, place: Path) -> Path | str:
-    """Find the scenario file that produces the run folder *place*.
+def _producer(scenario: Path, folder: Path) -> Path | str:
+    """Find the scenario file that writes its results to *folder*.
 
     Only the folder of *scenario* is searched. If no file matches, a generic description is
     returned.
     """
     siblings = sorted(located(scenario).parent.glob('*.yaml'))
     return next(
-        (file for file in siblings if _produces(file, place)), 'the scenario that produces it'
+        (file for file in siblings if _produces(file, folder)), 'the scenario that produces it'
     )
 
 
-def _produces(scenario: Path, place: Path) -> bool:
-    """Return whether the scenario file *scenario* writes its results to the path *place*."""
+def _produces(scenario: Path, folder: Path) -> bool:
+    """Return whether the scenario file *scenario* writes its results to *folder*."""
     named = _NAME.search(scenario.read_text('utf-8', errors='replace'))
-    return (named[1].strip('\'"') if named else scenario.stem) in place.parts
+    return (named[1].strip('\'"') if named else scenario.stem) in folder.parts

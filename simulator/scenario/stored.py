@@ -11,10 +11,10 @@ from simulator.errors import Problem, RunFolderError, ScenarioError
 from simulator.scenario.document import Node
 from simulator.traces import read_manifest, stored_format
 
-__all__ = ['migrated']
+__all__ = ['migrate']
 
 
-def migrated(root: Node, file: Path) -> Node:
+def migrate(root: Node, file: Path) -> Node:
     """Add the legacy defaults to a scenario that was stored in run format 1.
 
     Other scenarios are returned unchanged.
@@ -36,7 +36,7 @@ def migrated(root: Node, file: Path) -> Node:
 
 
 def _with_marks(value: Any, original: Node) -> Node:
-    """Convert *value* to nodes, taking source positions from *original*."""
+    """Convert *value* to a tree of YAML nodes, copying source positions from *original*."""
     if isinstance(value, dict):
         value = {key: _with_marks(item, original.trail((key,))[-1]) for key, item in value.items()}
     elif isinstance(value, list):

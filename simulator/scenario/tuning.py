@@ -17,7 +17,7 @@ from simulator.scenario.document import Node
 from simulator.scenario.schema import Scenario, ScenarioFile
 from simulator.scenario.search import FIGURES, Search, ends
 from simulator.scenario.spelling import standard_key
-from simulator.scenario.vary import Grid, listed_twice, overlaps, spelled_twice
+from simulator.scenario.vary import Grid, check_duplicate_keys, listed_twice, overlaps
 
 __all__ = ['Tuning', 'read_tuning']
 
@@ -58,9 +58,10 @@ class Tuning:
         return {'by': str(by)} if by in MEASURES else {}
 
     def without(self, key: str) -> Tuning | None:
-        """Stop tuning the keys that a command-line override of *key* sets.
+        """Remove a key that is overridden on the command line from the search space.
 
-        Return the reduced search, or None if no tuned key remains.
+        Its parent and child keys are removed too. Return the reduced search, or None if no tuned
+        key remains.
         """
         over = {
             axis: values for axis, values in self.search.over.items() if not overlaps(axis, key)
@@ -81,7 +82,7 @@ class Tuning:
                 )
 
     def ends(self, key: str) -> Iterator[Node]:
-        """Yield the bounds or the listed values of the tuned *key*, as nodes."""
+        """Yield a YAML node for each candidate value or distribution bound of a hyperparameter."""
         axis, node = self.search.over[key], self.axes[key]
         if isinstance(axis, list):
             yield from (replaced(item, key=node.key) for item in node.value)
@@ -109,7 +110,7 @@ class Tuning:
             yield _problem(message, f'search.over.{key}', self.axes[key])
 
     def misfits(self, scenario: Scenario) -> Iterator[Problem]:
-        """Yield an error if the scenario lacks something that the search requires.
+        """Yield an error if the scenario does not meet the hyperparameter search's requirements.
 
         Each missing requirement is reported only once.
         """
@@ -148,7 +149,7 @@ def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
         )
         return None
     tuning, before = Tuning(search, node), len(problems)
-    problems.extend(spelled_twice('search.over', tuning.axes))
+    problems.extend(check_duplicate_keys('search.over', tuning.axes))
     for key, axis in tuning.axes.items():
         if key.partition('.')[0] in _FIXED:
             problems.append(

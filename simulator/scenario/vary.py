@@ -26,11 +26,11 @@ __all__ = [
     'MAX_RUNS',
     'Cell',
     'Grid',
+    'check_duplicate_keys',
     'listed_twice',
     'overlaps',
     'read_grid',
     'read_variants',
-    'spelled_twice',
 ]
 
 MAX_RUNS = 10_000
@@ -65,19 +65,19 @@ class Grid:
 
     @property
     def keys(self) -> dict[str, None]:
-        """All varied keys, including those that appear only in `include`."""
+        """All keys in the grid, including those that appear only in `include`."""
         return dict.fromkeys([*self.axes, *(key for entry in self.include for key in entry)])
 
     def included(self, variant: str) -> list[Cell]:
-        """Return the `include` entries that name this variant."""
+        """Return the `include` entries that are restricted to *variant*."""
         return [entry for entry in self.include if VARIANT in entry and _is_for(entry, variant)]
 
     def size(self) -> int:
-        """Return an upper bound on the number of value combinations, without building them."""
+        """Return an upper bound on the number of grid points without enumerating them."""
         return prod(len(values) for values in self.axes.values()) + len(self.include)
 
     def cells(self, variant: str) -> Iterator[Cell]:
-        """Yield the combinations of varied values for one variant."""
+        """Yield each combination of grid values for one variant."""
         entries = [entry for entry in self.include if _is_for(entry, variant)]
         kept = [cell for cell in self._product() if not self._excluded(cell, variant)]
         added = list[Cell]()
@@ -218,7 +218,7 @@ def read_grid(
         _entries(key, node.value[key], problems) if key in node.value else []
         for key in ('include', 'exclude')
     )
-    problems.extend(spelled_twice('vary', axes))
+    problems.extend(check_duplicate_keys('vary', axes))
     known = [*axes, *(key for entry in include for key in entry)]
     include = [_respelled('vary.include', entry, known, values, problems) for entry in include]
     exclude = [_respelled('vary.exclude', entry, known, values, problems) for entry in exclude]
@@ -231,8 +231,8 @@ def read_grid(
     return Grid(values, include, exclude)
 
 
-def spelled_twice(path: str, keys: Mapping[str, Node]) -> Iterator[Problem]:
-    """Yield a problem for each dotted key that is an alias of an earlier key."""
+def check_duplicate_keys(path: str, keys: Mapping[str, Node]) -> Iterator[Problem]:
+    """Yield a validation error for each dotted key that is an alias of an earlier key."""
     for key, node in keys.items():
         if (first := same_key(key, keys)) != key:
             message = f'This key is an alias of `{first}`, which is also set. Remove one of them.'
@@ -246,8 +246,8 @@ def _respelled(
     axes: Mapping[str, list[Node]],
     problems: list[Problem],
 ) -> Cell:
-    """Rewrite an `include` or `exclude` entry with the grid's spelling of keys and values."""
-    problems.extend(spelled_twice(path, entry))
+    """Rewrite an `include` or `exclude` entry to use the same aliases as the grid."""
+    problems.extend(check_duplicate_keys(path, entry))
     respelled = {}
     for written, node in entry.items():
         key = same_key(written, known)
@@ -298,7 +298,7 @@ def _values(key: str, node: Node, problems: list[Problem]) -> list[Node]:
 
 
 def listed_twice(path: str, values: Sequence[Node]) -> Iterator[Problem]:
-    """Yield a problem for each duplicate in *values*."""
+    """Yield a validation error for each duplicate in *values*."""
     seen = list[Any]()
     for node in values:
         value = node.plain()

@@ -51,8 +51,8 @@ def _float32(tensor: dict[str, Any], where: str) -> NDArray[np.float32]:
         return (np.frombuffer(tensor['data'], '<u2').astype(np.uint32) << 16).view(np.float32)
     if dtype not in _FLOATS:
         raise DataError(
-            f'{where} has the type {dtype}, but only float64, float32, float16 and bfloat16 '
-            'are supported. Dequantize the weights and save them again.'
+            f'{where} has dtype {dtype}, but only float64, float32, float16 and bfloat16 are '
+            'supported. Dequantize the weights and save them again.'
         )
     return np.frombuffer(tensor['data'], _FLOATS[dtype]).astype(np.float32)
 

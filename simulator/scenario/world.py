@@ -99,7 +99,7 @@ def link_settings_of(cluster: Cluster, jitter: Floats | None = None) -> LinkSett
 
 
 def uplinks_of(network: Network) -> NDArray[np.int64]:
-    """Return the links from a host to a switch."""
+    """Return the indices of all host-to-switch links."""
     return np.flatnonzero((network.source < network.hosts) & (network.target >= network.hosts))
 
 
@@ -132,12 +132,12 @@ def devices_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
             if quantity in values:
                 rng = seeds.stream('override', device=name, quantity=quantity)
                 values[quantity][chosen] = drawn(value, rng, len(chosen))
-    kinds = _kinds_of(cluster, hosts, seeds)
+    kinds = _device_types(cluster, hosts, seeds)
     return Devices(**values, kinds=kinds, profile=device_profile_of(cluster))
 
 
 def device_profile_of(cluster: Cluster) -> DeviceProfile | None:
-    """Return the device profile of `cluster.device`, with the memory set by the scenario.
+    """Return the profile for `cluster.device`, applying the scenario's `memory` override.
 
     A device whose speed differs from the profile's `sustained_flops` is faster or slower by that
     ratio.
@@ -148,7 +148,7 @@ def device_profile_of(cluster: Cluster) -> DeviceProfile | None:
     return profile
 
 
-def _kinds_of(cluster: Cluster, hosts: int, seeds: Seeds) -> tuple[str, ...]:
+def _device_types(cluster: Cluster, hosts: int, seeds: Seeds) -> tuple[str, ...]:
     """Return the type of each device, such as `gpu`.
 
     A device without a type has ''. The tuple is empty if no device has a type.

@@ -121,7 +121,7 @@ def test_what_is_written_is_read_again(f, keep, x):
 
 def test_choices_from_python_equal_those_from_data():
     assert RULES.choice('krum', f=2) == RULES.read({'krum': {'f': 2}})
-    with pytest.raises(TypeError, match='no option'):
+    with pytest.raises(TypeError, match="Unknown option 'g'"):
         RULES.choice('krum', g=2)
     with pytest.raises(KeyError):
         RULES.choice('nothing')

@@ -103,5 +103,5 @@ def test_where_workers_hold_the_models_one_is_honest(training):
 def test_fraction_is_rounded_down_and_picks_the_same_nodes_as_count():
     assert devices(fraction='40%') == devices(fraction=1 / 3) == devices(count=3)
     assert devices(fraction=0) == ()
-    with pytest.raises(ScenarioError, match='less than one node'):
+    with pytest.raises(ScenarioError, match=r'`fraction: 0\.1` selects none of the'):
         devices(fraction=0.1)

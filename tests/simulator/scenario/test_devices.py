@@ -96,7 +96,7 @@ def test_a_profile_file_round_trips_and_supplies_the_device(tmp_path):
     ('text', 'message'),
     [
         ('name: a100\ngemm_eficiency: 0.5', r':2:.*gemm_efficiency'),
-        ('name: a100\ngemm_efficiency: 80', 'at most 1, found 80'),
+        ('name: a100\ngemm_efficiency: 80', 'no greater than 1, found 80'),
         ('name: a100\nnetwork_efficiency: 0', 'positive'),
         ('name: a100\nhop_seconds: 3 GB', 'hop_seconds'),
         (

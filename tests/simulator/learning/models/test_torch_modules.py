@@ -244,7 +244,7 @@ def test_weights_of_every_float_type_are_read_exactly(tmp_path, dtype):
 def test_quantized_and_damaged_weights_are_rejected(tmp_path):
     file = tmp_path / 'w'
     safetensors.save_file({'a.w': torch.ones(2).to(torch.float8_e4m3fn)}, file)
-    with pytest.raises(DataError, match=r"'a\.w' has the type F8_E4M3"):
+    with pytest.raises(DataError, match=r"'a\.w' has dtype F8_E4M3"):
         read_weights(file)
     file.write_bytes(file.read_bytes()[:-1])
     with pytest.raises(DataError, match='cannot be read as safetensors'):
