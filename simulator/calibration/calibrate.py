@@ -1,4 +1,4 @@
-"""Calibration of a device profile from measurement files, with a summary of its accuracy."""
+"""Calibrate a device profile from measurement files and summarize its accuracy."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Calibration:
     notes: list[str] = field(default_factory=list)
 
     def add(self, quantity: str, fit: Fit, chosen: Sequence[bool] | None = None) -> None:
-        """Adopt the fitted profile, and record its prediction errors for *quantity*.
+        """Store the device profile from *fit*, and record its prediction errors for *quantity*.
 
         *chosen* is a boolean mask of the rows to include. By default, all rows are included.
         """
@@ -83,8 +83,8 @@ def read_file(path: str, overrides: Overrides, system: str | None = None) -> Seq
     systems = sorted({row.system for row in rows if isinstance(row, CollectiveRow)} - {''})
     if system not in systems and (len(systems) > 1 or (systems and system)):
         raise DataError(
-            f'{path}: The file has measurements from {plural(len(systems), "system")}, and a '
-            'profile describes a single system. Use --system to select one of '
+            f'{path}: The file has measurements from {plural(len(systems), "system")}, but a '
+            'device profile describes only one. Use --system to select one of '
             f'{preview(systems, 10)}.'
         )
     if system and not systems:
@@ -185,10 +185,10 @@ def _bandwidths(
             )
     elif achieved > 1.05 * network:
         raise DataError(
-            f'The collectives reach {format_quantity(achieved, BytesPerSecond, 3)} per GPU '
-            'between nodes, which exceeds the link bandwidth of '
-            f'{format_quantity(network, BytesPerSecond)}. Check --network-bandwidth and '
-            '--gpus-per-node.'
+            'The measured inter-node bandwidth of '
+            f'{format_quantity(achieved, BytesPerSecond, 3)} per GPU exceeds the link '
+            f'bandwidth of {format_quantity(network, BytesPerSecond)}. Check '
+            '--network-bandwidth and --gpus-per-node.'
         )
     return Bandwidths(overrides.intra_node_bandwidth or INTRA_NODE_BANDWIDTH[device], network)
 

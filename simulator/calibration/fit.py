@@ -1,4 +1,4 @@
-"""Fitting of device profile constants, with cross-validated error estimates."""
+"""Fit device profile constants and estimate the prediction error by cross-validation."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def fit_step_times(rows: Sequence[TrainingRow], prior: DeviceProfile, *, links: 
 
 
 def fit_memory(rows: Sequence[TrainingRow], prior: DeviceProfile) -> Fit:
-    """Fit the memory constants to measured peak memory and out-of-memory outcomes.
+    """Fit a device profile's memory constants to measured peak memory and out-of-memory errors.
 
     For a row without a measured peak, the returned ratios are relative to the GPU's capacity.
     """

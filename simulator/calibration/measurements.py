@@ -1,4 +1,4 @@
-"""Calibration inputs: training runs and collective calls, with or without measured values."""
+"""Data classes for calibration inputs: training runs and collective benchmarks."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class TrainingRow:
     fits: bool | None = None
 
     def profile(self, constants: DeviceProfile) -> DeviceProfile:
-        """Return the device profile *constants* with the hardware specs of this run's GPU."""
+        """Combine the specs of this run's GPU with the calibrated profile *constants*."""
         if self.device == constants.name:
             return constants
         gpu = GPUS[self.device]

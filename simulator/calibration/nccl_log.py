@@ -71,11 +71,16 @@ def _layout(place: str, hosts: dict[int, str], overrides: Overrides) -> tuple[in
     """Return the total number of GPUs and the number of GPUs per node."""
     if hosts:
         counts = set(Counter(hosts.values()).values())
-        if len(counts) > 1 or len(hosts) != max(hosts) + 1:
+        remedy = 'Remove the rank list from the log and pass --gpus and --gpus-per-node.'
+        if len(hosts) != max(hosts) + 1:
             raise DataError(
-                f"{place}: The log's list of ranks is incomplete, or its nodes have different "
-                'numbers of ranks. Remove the list from the log and pass --gpus and '
-                '--gpus-per-node.'
+                f'{place}: The log lists only {len(hosts)} of at least {max(hosts) + 1} ranks. '
+                f'{remedy}'
+            )
+        if len(counts) > 1:
+            raise DataError(
+                f'{place}: Expected the same number of ranks on every node, found between '
+                f'{min(counts)} and {max(counts)}. {remedy}'
             )
         gpus, per_node = len(hosts), counts.pop()
         if overrides.gpus not in (None, gpus):
@@ -86,11 +91,10 @@ def _layout(place: str, hosts: dict[int, str], overrides: Overrides) -> tuple[in
             f'{place}: The log does not list its ranks. Pass --gpus and --gpus-per-node.'
         )
     gpus, per_node = overrides.gpus, min(overrides.gpus_per_node, overrides.gpus)
-    if gpus % per_node or gpus > MAX_GPUS:
-        raise DataError(
-            f'--gpus must be a multiple of --gpus-per-node ({per_node}) and at most '
-            f'{MAX_GPUS:,}, found {gpus}.'
-        )
+    if gpus > MAX_GPUS:
+        raise DataError(f'--gpus must be at most {MAX_GPUS:,}, found {gpus}.')
+    if gpus % per_node:
+        raise DataError(f'--gpus must be a multiple of --gpus-per-node ({per_node}), found {gpus}.')
     return gpus, per_node
 
 

@@ -1,4 +1,4 @@
-"""Read tables of training runs and of collective calls."""
+"""Parsers for tables of training run measurements and collective benchmarks."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def read_rows(path: str, overrides: Overrides) -> Sequence[TrainingRow] | Sequen
     return [_training_row(cells, overrides) for cells in rows]
 
 
-class _Cells:
+class _RowParser:
     """A table row that reports parse errors with their file, line and column."""
 
     def __init__(self, table: Table, line: int, cells: Mapping[str, str]):
@@ -90,7 +90,7 @@ class _Cells:
         return self._cells.get(column, '')
 
     def measured(self, column: str, unit: float = 1.0) -> float | None:
-        """Return a cell's positive value multiplied by *unit*, or None if the cell is empty."""
+        """Parse *column* as a positive number and scale it by *unit*, or return None if empty."""
         if is_missing(self.text(column)):
             return None
         if not 0 < (value := self._number(column)) < 1e15:
@@ -128,14 +128,14 @@ class _Cells:
 
 def _cells(
     table: Table, required: Mapping[str, Sequence[str]], optional: Sequence[str]
-) -> list[_Cells]:
+) -> list[_RowParser]:
     records = table.records(required, optional)
     if unused := [name for name in records[0] if name not in required and name not in optional]:
         warn(f'{table.name}: Ignored the columns {preview(unused)}.')
-    return [_Cells(table, *row) for row in zip(table.lines, records, strict=True)]
+    return [_RowParser(table, *row) for row in zip(table.lines, records, strict=True)]
 
 
-def _collective_row(cells: _Cells) -> CollectiveRow:
+def _collective_row(cells: _RowParser) -> CollectiveRow:
     gpus = cells.count('gpus', maximum=MAX_GPUS)
     per_node = min(cells.count('gpus_per_node', maximum=1024), gpus)
     if gpus % per_node:
@@ -155,7 +155,7 @@ def _collective_row(cells: _Cells) -> CollectiveRow:
     )
 
 
-def _training_row(cells: _Cells, overrides: Overrides) -> TrainingRow:
+def _training_row(cells: _RowParser, overrides: Overrides) -> TrainingRow:
     written = overrides.device or cells.text('device')
     device = preset_name(written)
     if device is None or device not in GPUS:
@@ -189,7 +189,7 @@ def _training_row(cells: _Cells, overrides: Overrides) -> TrainingRow:
     )
 
 
-def _model(cells: _Cells) -> Architecture:
+def _model(cells: _RowParser) -> Architecture:
     hidden, heads = cells.count('hidden_size'), cells.count('num_heads')
     if heads > hidden:
         raise cells.error(f'`num_heads` must be at most `hidden_size` ({hidden}), found {heads}.')
@@ -206,17 +206,18 @@ def _model(cells: _Cells) -> Architecture:
     )
 
 
-def _plan(cells: _Cells) -> ParallelPlan:
+def _plan(cells: _RowParser) -> ParallelPlan:
     tensor = cells.count('tp', cells.count('tensor', 1))
     pipeline = cells.count('pp', cells.count('pipeline', 1), maximum=MAX_LAYERS)
     remaining = max(cells.count('gpus', 1) // (tensor * pipeline), 1)
     data = cells.count('dp', cells.count('data', remaining))
     gpus = tensor * pipeline * data
-    if cells.count('gpus', gpus) != gpus or gpus > MAX_GPUS:
+    if cells.count('gpus', gpus) != gpus:
         raise cells.error(
-            f'`gpus` must equal `tp` x `pp` x `dp` = {gpus:,} and be at most {MAX_GPUS:,}, '
-            f'found {cells.text("gpus")!r:.40}.'
+            f'`gpus` must equal `tp` x `pp` x `dp` = {gpus:,}, found {cells.text("gpus")!r:.40}.'
         )
+    if gpus > MAX_GPUS:
+        raise cells.error(f'`tp` x `pp` x `dp` must be at most {MAX_GPUS:,}, found {gpus:,}.')
     batch = cells.count('global_batch_size')
     return ParallelPlan(
         tensor=tensor,
@@ -233,7 +234,7 @@ def _plan(cells: _Cells) -> ParallelPlan:
     )
 
 
-def _micro_batch_size(cells: _Cells, batch: int, data: int) -> int:
+def _micro_batch_size(cells: _RowParser, batch: int, data: int) -> int:
     """Return the micro-batch size, derived from `micro_batches` if the row specifies it."""
     if not cells.text('micro_batches'):
         return cells.count('micro_batch_size')

@@ -1,4 +1,4 @@
-"""Rules that detect when an option with a changed default cannot affect a run's result.
+"""Detect options whose default has changed but that cannot affect a run's result.
 
 Without these rules, a run stored before such a change would count as a different variant from a
 rerun of the same scenario file.

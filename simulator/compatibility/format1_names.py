@@ -1,4 +1,4 @@
-"""Mappings from format-1 names of keys, components and values to their current names.
+"""Mappings from the key, component and value names in run format 1 to their current names.
 
 Scenario files accept old names through the aliases declared next to each option. Reading a run
 folder must not import the registry, so the names that format 1 wrote are repeated here;

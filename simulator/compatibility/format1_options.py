@@ -1,4 +1,4 @@
-"""Option values that reproduce the behavior of runs stored in format 1.
+"""Option values that reproduce the behavior of runs saved in the legacy run format 1.
 
 A key is ``section.option`` or ``category:component.option``; ``a|b`` lists several components.
 The value is the one that gives the old behavior, written as in a resolved scenario (``'0 B'``,

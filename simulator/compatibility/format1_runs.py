@@ -61,10 +61,10 @@ def current_scenario(
 
 
 def _from_first_release(value: Any, path: str, has_several_cards: bool) -> Any:
-    """Make a scenario from the first release (5acbe13) comparable with those of 871748b.
+    """Normalize a scenario from the first release for comparison with the second release.
 
     *value* is the part of the scenario at the dotted key *path*. Options whose defaults changed
-    between the two releases are adjusted recursively.
+    between the two releases (5acbe13 and 871748b) are adjusted recursively.
     """
     if not isinstance(value, Mapping):
         return value

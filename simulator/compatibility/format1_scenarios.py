@@ -1,4 +1,4 @@
-"""Migrate the resolved scenario of a format-1 run to the current format."""
+"""Migrate resolved scenarios from the legacy run format 1 to the current format."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ _SHORTHANDS = {'optimizers:momentum': 'sgd', 'optimizers:nesterov': 'sgd'}
 _KEYED_SECTIONS = ('cluster.overrides.links', 'cluster.overrides.devices')
 
 
-def _expanded(table: Mapping[str, T]) -> Iterator[tuple[str, T]]:
+def _expand_alternatives(table: Mapping[str, T]) -> Iterator[tuple[str, T]]:
     """Yield the entries of *table*, expanding each ``a|b`` key into one entry per component."""
     for key, value in table.items():
         category, colon, rest = key.partition(':')
@@ -91,11 +91,11 @@ def _expanded(table: Mapping[str, T]) -> Iterator[tuple[str, T]]:
             yield f'{category}{colon}{component}{dot}{option}', value
 
 
-_COMPONENTS = dict(_expanded(format1_names.COMPONENTS))
+_COMPONENTS = dict(_expand_alternatives(format1_names.COMPONENTS))
 # In a format-1 run, only a plug-in can have had one of these names.
 _NEW_COMPONENT_NAMES = {f'{old.partition(":")[0]}:{new}' for old, new in _COMPONENTS.items()}
-_OPTIONS = dict(_expanded(format1_names.OPTIONS))
-_VALUES = dict(_expanded(format1_names.VALUES))
+_OPTIONS = dict(_expand_alternatives(format1_names.OPTIONS))
+_VALUES = dict(_expand_alternatives(format1_names.VALUES))
 
 
 def standard_option(owner: str, option: str) -> str:
@@ -112,7 +112,7 @@ def standard_option(owner: str, option: str) -> str:
 
 
 def standard_owner(owner: str) -> str:
-    """Return the current name of a format-1 section or ``category:component``."""
+    """Translate a section path or ``category:component`` key from run format 1 to current names."""
     parent, _, last = owner.rpartition('.')
     if ':' in last:
         category, _, component = owner.partition(':')
@@ -145,7 +145,7 @@ def standard_path(path: str) -> str:
 
 
 def old_behavior(owner: str) -> dict[str, Any]:
-    """Return the option values that reproduce the format-1 behavior of a section or component.
+    """Return the options that make a section or component behave as it did in run format 1.
 
     These are its entries in `OLD_BEHAVIOR`, keyed by current option name.
     """
@@ -244,7 +244,7 @@ def _joined(owner: str, key: str) -> str:
 
 def _old_behavior_by_owner() -> dict[str, dict[str, Any]]:
     owners: dict[str, dict[str, Any]] = {}
-    for path, value in _expanded(OLD_BEHAVIOR):
+    for path, value in _expand_alternatives(OLD_BEHAVIOR):
         owner, _, option = path.rpartition('.')
         owners.setdefault(standard_owner(owner), {})[standard_option(owner, option)] = value
     return owners

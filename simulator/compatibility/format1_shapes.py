@@ -1,4 +1,4 @@
-"""Migrations for format-1 components whose options were restructured."""
+"""Migrations for components whose options have been restructured since run format 1."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ __all__ = ['reshape']
 
 
 def reshape(category: str, choice: Any) -> Any:
-    """Convert a format-1 ``{name: options}`` mapping to its current structure.
+    """Convert a ``{name: options}`` mapping from run format 1 to its current structure.
 
     The options keep their old names.
 
@@ -31,7 +31,7 @@ def reshape(category: str, choice: Any) -> Any:
 
 
 def _profile(choice: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Convert the `profile`, `parameters` and `flops` keys of release 5acbe13."""
+    """Convert the legacy `profile`, `parameters` and `flops` keys to a model profile selection."""
     if choice.keys() == {'profile'}:
         profile = choice['profile']
         return profile if isinstance(profile, Mapping) else {profile: {}}

@@ -43,7 +43,7 @@ class _Finder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Return a spec whose loader adds the old names, or None for any other module."""
+        """Return a module spec that adds legacy aliases, or None if the module has no aliases."""
         if name not in _HOOKED or path is None:
             return None
         spec = PathFinder.find_spec(name, path, target)

@@ -65,7 +65,7 @@ def catalogue_property(self: Catalogue, name: str, what: str) -> Any:
 
 
 def choice_property(self: Choice, what: str) -> Any:
-    """Return a property of the selected component, or None if it is not defined.
+    """Return a property of the component that a `Choice` refers to, or None if it is undefined.
 
     This implements the legacy method `Choice.beside`.
     """
@@ -73,17 +73,17 @@ def choice_property(self: Choice, what: str) -> Any:
 
 
 def acts_on(choice: Choice) -> str:
-    """Return the target of an attack: `values`, `data` or `time`."""
+    """Return the attack's category: `values`, `data` or `time`."""
     return str(choice.properties.acts_on)
 
 
 def knows(choice: Choice) -> str:
-    """Return whether an attack uses only the attacker's vectors (`own`) or every vector (`all`)."""
+    """Return the attacker's knowledge level: its own vectors (`own`) or all vectors (`all`)."""
     return str(choice.properties.knows)
 
 
 def attack_success_rate(predicted: NDArray[Any], targets: NDArray[Any], target: int) -> float:
-    """Return the fraction of samples of other classes that are classified as *target*."""
+    """Return the fraction of non-target samples that are misclassified as class *target*."""
     others = targets != target
     return float((predicted[others] == target).mean()) if others.any() else float('nan')
 
@@ -102,7 +102,7 @@ def mixed(vectors: Vectors, f: int) -> Vectors:
 
 
 def plain_schema(read: Callable[[Any], Any], write: Callable[[Any], Any]) -> CoreSchema:
-    """Return the pydantic schema of a type that *read* parses and *write* serializes."""
+    """Return a pydantic schema with a custom parser (*read*) and serializer (*write*)."""
     from pydantic_core import core_schema
 
     serializer = core_schema.plain_serializer_function_ser_schema(write)

@@ -201,7 +201,7 @@ def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'dro
     return Programs((compute, take_part, coordinate), options=options, uses=USES)
 
 
-def side_of(workers: int, side: int | None, axes: int) -> int:
+def grid_side(workers: int, side: int | None, axes: int) -> int:
     """Return the side length of the Moshpit grid, by default the smallest that fits all workers."""
     return side or next(m for m in range(1, workers + 1) if m**axes >= workers)
 
@@ -209,7 +209,7 @@ def side_of(workers: int, side: int | None, axes: int) -> int:
 def shortest_row(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> int:
     """Return the number of workers in the smallest row of the Moshpit grid."""
     members = range(facts.workers)
-    length = side_of(facts.workers, side, axes)
+    length = grid_side(facts.workers, side, axes)
     return min(
         len(row(members, member, length, axis)) for member in members for axis in range(axes)
     )
@@ -217,7 +217,7 @@ def shortest_row(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> in
 
 def check_grid(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> Iterator[str]:
     """Yield an error if the Moshpit grid is too small to hold all workers."""
-    if side_of(facts.workers, side, axes) ** axes < facts.workers:
+    if grid_side(facts.workers, side, axes) ** axes < facts.workers:
         yield (
             f'A {side}^{axes} grid cannot hold {facts.workers} workers. Increase `side` or `axes`.'
         )
@@ -267,7 +267,7 @@ def moshpit(
     """
     for _ in node.rounds():
         model = yield node.train(node.model, inner_steps)
-        length = side_of(len(node.members), side, axes)
+        length = grid_side(len(node.members), side, axes)
         for axis in range(axes):
             model = yield node.all_reduce(model, row(node.members, node.id, length, axis))
         node.apply(model - node.model)

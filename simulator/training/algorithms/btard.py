@@ -35,7 +35,7 @@ def mean_clipped_difference(radius: float, center: Floats, vectors: Floats) -> F
     )
 
 
-def clipped(radius: float, *parts: Floats) -> Floats:
+def centered_clip(radius: float, *parts: Floats) -> Floats:
     """Aggregate gradient slices with centered clipping.
 
     The result is the fixed point of v <- v + mean_i min(1, radius / |g_i - v|) (g_i - v). The
@@ -43,7 +43,7 @@ def clipped(radius: float, *parts: Floats) -> Floats:
 
     Examples
     --------
-    >>> clipped(1.0, *np.float32([[0.0], [0.2], [0.1], [50.0]])).round(3)
+    >>> centered_clip(1.0, *np.float32([[0.0], [0.2], [0.1], [50.0]])).round(3)
     array([0.433], dtype=float32)
     """
     vectors = cleaned(parts).astype(np.float64)
@@ -59,9 +59,10 @@ def clipped(radius: float, *parts: Floats) -> Floats:
 def fails_verification(
     radius: float, center: Floats, parts: list[Floats], rng: np.random.Generator
 ) -> bool:
-    """Return whether *center* is not the correct centered clipping aggregate of *parts*.
+    """Return whether the aggregate *center* fails BTARD's centered clipping verification.
 
-    For a correct *center*, the clipped differences sum to zero along a random direction.
+    If *center* is the correct aggregate of the gradient slices *parts*, the clipped differences sum
+    to zero along a random direction.
     """
     along = rng.standard_normal(len(center))
     product = mean_clipped_difference(radius, center, cleaned(parts).astype(np.float64)) @ along
@@ -142,7 +143,7 @@ def btard(
         messages = yield node.collect('part', senders=peers)
         parts = [message.part for message in messages]
         flops = 6.0 * len(parts) * len(parts[0]) * 10  # about ten iterations of clipping
-        center = yield node.compute(partial(clipped, radius), *parts, flops=flops, pure=True)
+        center = yield node.compute(partial(centered_clip, radius), *parts, flops=flops, pure=True)
         centers = yield node.all_gather(centre=center)  # `adversary.vectors` uses this name
         aggregate = joined([message.centre for message in centers])
         node.apply((yield node.compute(FINITE, aggregate, pure=True)))

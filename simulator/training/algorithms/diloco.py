@@ -96,7 +96,7 @@ def sparse_loco(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
         node.apply((yield node.all_reduce(change)))
 
 
-def valid_fragments(*, inner_steps: int, fragments: int, **options: Any) -> None:
+def validate_fragments(*, inner_steps: int, fragments: int, **options: Any) -> None:
     """Raise a `ValueError` if `fragments` conflicts with other options.
 
     It must divide `inner_steps`, and must be 1 with low-rank compression.
@@ -108,17 +108,18 @@ def valid_fragments(*, inner_steps: int, fragments: int, **options: Any) -> None
         )
     if fragments > 1 and (name := uses_low_rank(options)):
         raise ValueError(
-            f'`{name}` requires whole layers, but fragments split layers. Set `fragments: 1`.'
+            f'`{name}` requires whole layers, but a fragment may contain only part of a '
+            'layer. Set `fragments: 1`.'
         )
 
 
-def valid_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
+def validate_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
     """Validate the options of Streaming DiLoCo.
 
     Raise a `ValueError` if fragment transfers would overlap, or if `exchange` conflicts with the
     compression or aggregation options.
     """
-    valid_fragments(**options)
+    validate_fragments(**options)
     if not options['compression'] or options['aggregation'].name != 'mean':
         options |= {'exchange': 'gather'}  # the default exchange applies to compressed means only
     fits_exchange(**options)
@@ -133,7 +134,7 @@ def valid_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
 
 @algorithm(
     **ALL_REDUCES_CHANGES,
-    valid=valid_streaming,
+    valid=validate_streaming,
     predict=predict,
     defaults={
         'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.4, momentum=0.9),
@@ -312,7 +313,7 @@ def welcome(node: Node) -> Steps:
 
 
 def merge(node: Node, changes: Sequence[Message], next_round: int) -> Steps:
-    """Aggregate the learners' updates to a fragment, and reply with the updated fragment."""
+    """Aggregate the learners' updates for one model fragment, and reply with its new values."""
     weights = [message.steps * message.batch**2 for message in changes]  # samples^2 / steps
     is_mean = node.rule.name == 'mean'  # robust rules weight all learners equally
     change = yield node.aggregate(changes, weights=weights if is_mean else None)
@@ -340,7 +341,7 @@ def check(facts: RunInfo, **options: Any) -> Iterator[str]:
         'server': ('receive', 'aggregate', 'apply', 'send'),
     },
     vector_names={'worker': ('change',), 'server': ('fragment',)},
-    valid=valid_fragments,
+    valid=validate_fragments,
     check=check,
     aggregated=lambda _, *, quorum, **__: quorum,
     too_few='Increase `quorum`, the minimum number of learners per update.',

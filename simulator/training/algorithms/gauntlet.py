@@ -64,7 +64,7 @@ def conservative_skills(ratings: Floats) -> Floats:
 
 
 def contributor(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
-    """Run a peer that trains each model it receives and replies with the update."""
+    """Run a Gauntlet peer, which trains locally and sends its update to the validator."""
     if node.life:
         node.send(node.servers, 'join')  # recovered from a crash
     while node.running:

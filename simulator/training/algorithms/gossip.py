@@ -98,9 +98,9 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
         f = aggregation.options['f']
         if n - 1 <= 2 * f:
             yield (
-                f'cs_plus requires more than 2f neighbors per peer, but f={f} and a peer may '
-                f'receive only {plural(n - 1, "model")}, so it would never mix. Reduce `f` or '
-                'use a denser `overlay`.'
+                f'cs_plus requires more than 2f neighbors per peer, but f={f} and some peers '
+                f'may receive as few as {plural(n - 1, "model")}, so they would never mix. '
+                'Reduce `f` or use a denser `overlay`.'
             )
     if rule is None or n is None:
         return
@@ -115,7 +115,9 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
     for error in rule_errors(rule, n, remedy, explanation):
         yield error.replace('monna', aggregation.name)
     if rule.name == 'median' and n < 3:
-        yield f'median equals the mean unless n >= 3, found n={n}. {explanation} {remedy}'
+        yield (
+            f'median requires n >= 3 to differ from the mean, found n={n}. {explanation} {remedy}'
+        )
 
 
 def _cause_and_remedy(near: Neighborhood, protocol: Choice, n: int) -> tuple[str, str]:
@@ -197,7 +199,7 @@ def _packed_bytes(facts: RunInfo, compression: Sequence[Choice]) -> float | None
 def promises(
     facts: RunInfo, *, protocol: Choice, aggregation: Choice, overlay: Choice | None, **options: Any
 ) -> dict[str, Any]:
-    """Return the robustness guarantees of the aggregation rule for an honest peer.
+    """Return the robustness guarantees that the aggregation rule provides to honest peers.
 
     The result is empty if the rule has no `f`. `n` is the number of models that a peer aggregates,
     including its own, and `liars` is the number of Byzantine models among them. Both refer to the
@@ -228,7 +230,7 @@ def promises(
 
 
 def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
-    """Describe what Byzantine peers can attack under the given gossip protocol.
+    """Return the attack surface of Byzantine peers under the given gossip protocol.
 
     Only protocols that call `collect` have a deadline.
     """

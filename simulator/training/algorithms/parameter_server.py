@@ -39,7 +39,7 @@ class Standing(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ClockRule:
-    """The parameters of a synchronization mode: when workers wait and which gradients are used.
+    """A synchronization policy that decides when workers wait and which gradients are used.
 
     Attributes
     ----------
@@ -311,7 +311,7 @@ def parameter_server(
             if can_be_stale:
                 node.metric('staleness', staleness, of=push.source)
         late = deadline is not None and node.now >= deadline
-        if taken := tracker.taken(min_vectors(node.rule, rule.collects) if late else None):
+        if taken := tracker.take_gradients(min_vectors(node.rule, rule.collects) if late else None):
             deadline = None
             node.apply((yield node.aggregate(taken, 'gradient')), factor=rule.factor(staleness))
             node.finish() if rule.synchronous else node.updated()
@@ -352,7 +352,7 @@ class WorkerTracker:
         self._news = False
 
     def released(self) -> list[int]:
-        """Return the idle workers that may proceed."""
+        """Release the idle workers that may start their next round, and return their IDs."""
         released, updates = [*self._idle], self.updates
         released.sort()
         self._idle.clear()
@@ -368,8 +368,8 @@ class WorkerTracker:
             self._fetched[worker] = updates
         return released
 
-    def _ask_all(self) -> None:
-        """Make `released` check again whether the blocked workers may proceed."""
+    def _recheck_blocked(self) -> None:
+        """Mark all blocked workers for a new check of the synchronization condition."""
         self._idle |= self._held
         self._held.clear()
 
@@ -393,7 +393,7 @@ class WorkerTracker:
         staleness = self.updates - self._fetched[worker]
         self._idle.add(worker)
         if rule.may_proceed is not None:
-            self._count(worker)
+            self._finish_round(worker)
         if rule.counts is None or rule.counts(staleness):
             if self._buffer:
                 self._forget(worker)
@@ -401,7 +401,7 @@ class WorkerTracker:
             self._news = True
         return staleness
 
-    def _count(self, worker: int) -> None:
+    def _finish_round(self, worker: int) -> None:
         """Record that a worker has finished a round."""
         self._held.discard(worker)
         self._finished[worker] = finished = self._finished[worker] + 1
@@ -409,9 +409,9 @@ class WorkerTracker:
         if finished == self._slowest + 1 and self._ended[finished] == len(self._finished):
             self._slowest = finished
             del self._ended[finished]  # all workers have finished it
-            self._ask_all()
+            self._recheck_blocked()
 
-    def taken(self, least: int | None = None) -> list[Message]:
+    def take_gradients(self, least: int | None = None) -> list[Message]:
         """Return the gradients to aggregate in the next update, sorted by worker.
 
         The result is empty if too few gradients have arrived.
@@ -429,5 +429,5 @@ class WorkerTracker:
         self._news = False
         self.updates += 1
         if self._held:
-            self._ask_all()
+            self._recheck_blocked()
         return taken

@@ -47,7 +47,7 @@ class SgdOptions(RoundOptions):
 
 @dataclass(frozen=True, kw_only=True)
 class ScaffoldOptions(SgdOptions):
-    """The options of SCAFFOLD."""
+    """Options for SCAFFOLD."""
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
         """Return the option defaults, with uniform client weights as in the paper."""

@@ -34,9 +34,9 @@ def federated(
     sends: tuple[str, ...] = ('change',),
     **properties: Any,
 ) -> Callable[[Program[Options]], Algorithm]:
-    """Return a decorator that builds a federated algorithm from server and client programs.
+    """Return a decorator that builds a federated algorithm from server and client functions.
 
-    Each program is called as ``program(node, options)``.
+    Each function is a generator that is called as ``program(node, options)``.
 
     Parameters
     ----------
@@ -80,7 +80,7 @@ def federated(
 
 
 def _with_keywords(program: Program[Options], options_type: type[Options]) -> Callable[..., Steps]:
-    """Wrap *program* so that it accepts the fields of *options_type* as keyword arguments."""
+    """Wrap a node's main function to accept the fields of *options_type* as keyword arguments."""
     latest: list[Any] = [None, None]  # keywords and their dataclass, which all clients share
 
     def with_keywords(node: Node, **keywords: Any) -> Steps:
@@ -109,7 +109,7 @@ def _with_keywords(program: Program[Options], options_type: type[Options]) -> Ca
 
 
 def _documented(program: Callable[..., Any], options_type: type) -> str:
-    """Return a program's docstring, extended with a Parameters section for its options."""
+    """Return a function's docstring with a Parameters section generated from *options_type*."""
     descriptions: dict[str, str] = {}
     for base in reversed(options_type.__mro__[:-1]):
         descriptions |= read_doc(base).parameters

@@ -16,7 +16,7 @@ from simulator.robust.aggregation import inputs_of
 from simulator.training.algorithm_checks import uses_low_rank
 from simulator.training.facts import RunInfo
 from simulator.training.federated.declaration import federated
-from simulator.training.federated.layers import SharedLayers, layers_named
+from simulator.training.federated.layers import SharedLayers, resolve_local_layers
 from simulator.training.federated.options import ClientOptions, Epochs, RoundOptions
 from simulator.training.federated.privacy import Privacy, PrivateMean
 from simulator.training.federated.server import Server
@@ -29,7 +29,7 @@ UPLOAD_MARGIN = 2.0  # a client reserves this many download times for its upload
 
 @dataclass(frozen=True, kw_only=True)
 class PrivateOptions(RoundOptions):
-    """The options shared by FedAvg, FedProx and Ditto, including differential privacy.
+    """Options shared by FedAvg, FedProx and Ditto, including differential privacy.
 
     Parameters
     ----------
@@ -49,7 +49,7 @@ class PrivateOptions(RoundOptions):
         return defaults
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Reject options that let one client change the sum by more than the clipping bound."""
+        """Reject options that would break the sensitivity bound of differential privacy."""
         super().validate(shared)
         if self.privacy is None:
             return
@@ -66,7 +66,7 @@ class PrivateOptions(RoundOptions):
 
 @dataclass(frozen=True, kw_only=True)
 class FedAvgOptions(PrivateOptions):
-    """The options of FedAvg.
+    """Options for FedAvg.
 
     Parameters
     ----------
@@ -94,7 +94,7 @@ class FedAvgOptions(PrivateOptions):
         if self.local_layers and facts.model is not None:
             layers = [layer.name for layer in facts.model.layers if layer.parameters]
             try:
-                layers_named(self.local_layers, layers, normalization_layers(facts.model))
+                resolve_local_layers(self.local_layers, layers, normalization_layers(facts.model))
             except ValueError as error:
                 yield f'local_layers: {error}'
 
@@ -125,7 +125,7 @@ def _timestamp(node: Node) -> Callable[[int], dict[str, Any]]:
 
 
 def client(node: Node, options: ClientOptions) -> Steps:
-    """Run a client that trains each model it receives and replies with the update."""
+    """Run a client that trains the global model on its local data and returns the update."""
     while node.running:
         task = yield node.receive('task')
         epochs = options.draw_epochs(node)
@@ -175,7 +175,7 @@ def fedavg(node: Node, options: FedAvgOptions) -> Steps:
 
 @dataclass(frozen=True, kw_only=True)
 class FedProxOptions(PrivateOptions):
-    """The options of FedProx.
+    """Options for FedProx.
 
     Parameters
     ----------
@@ -253,7 +253,7 @@ def fedprox(node: Node, options: FedProxOptions) -> Steps:
 
 @dataclass(frozen=True, kw_only=True)
 class DittoOptions(PrivateOptions):
-    """The options of Ditto.
+    """Options for Ditto.
 
     Parameters
     ----------

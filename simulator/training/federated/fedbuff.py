@@ -11,7 +11,7 @@ from annotated_types import Ge, Le
 from simulator.training.facts import RunInfo
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.fedavg import client
-from simulator.training.federated.options import ClientOptions, CountOrFraction, count_of
+from simulator.training.federated.options import ClientOptions, CountOrFraction, client_count
 from simulator.training.federated.pool import ClientPool
 from simulator.training.runtime import Message, Node, Steps
 
@@ -20,7 +20,7 @@ __all__ = ['fedbuff']
 
 @dataclass(frozen=True, kw_only=True)
 class FedBuffOptions(ClientOptions):
-    """The options of FedBuff.
+    """Options for FedBuff.
 
     Parameters
     ----------
@@ -47,7 +47,7 @@ class FedBuffOptions(ClientOptions):
 
     def problems(self, facts: RunInfo) -> Iterator[str]:
         """Yield an error if `concurrency` exceeds the number of clients."""
-        if (count := count_of(self.concurrency, facts.workers)) > facts.workers:
+        if (count := client_count(self.concurrency, facts.workers)) > facts.workers:
             yield (
                 f'`concurrency` must be at most the number of clients ({facts.workers}), '
                 f'found {count}.'
@@ -58,7 +58,7 @@ class FedBuffOptions(ClientOptions):
         return self.buffer_size
 
     def if_withheld(self) -> str:
-        """Return the remedy for a run in which silent clients occupy all training slots."""
+        """Return a hint for runs that stall because unresponsive clients fill `concurrency`."""
         return (
             'A client counts toward `concurrency` until it replies. Set `concurrency` to more '
             'than the number of Byzantine clients.'
@@ -79,7 +79,7 @@ def fedbuff(node: Node, options: FedBuffOptions) -> Steps:
        2022.
     """
     pool = ClientPool(node, options.sampling)
-    concurrency = count_of(options.concurrency, len(pool.ids))
+    concurrency = client_count(options.concurrency, len(pool.ids))
     yield from pool.wait_for_start()
     for round_ in node.rounds():
         buffer: list[Message] = []

@@ -26,7 +26,7 @@ __all__ = ['hierarchical_fedavg']
 
 @dataclass(frozen=True, kw_only=True)
 class HierarchicalOptions(RoundOptions):
-    """The options of hierarchical FedAvg.
+    """Options for hierarchical FedAvg.
 
     Parameters
     ----------

@@ -7,10 +7,12 @@ from collections.abc import Sequence
 from simulator.errors import resembling
 from simulator.training.runtime import Message, Node, Vector, joined
 
-__all__ = ['SharedLayers', 'layers_named']
+__all__ = ['SharedLayers', 'resolve_local_layers']
 
 
-def layers_named(names: Sequence[str], layers: Sequence[str], norms: Sequence[str]) -> list[str]:
+def resolve_local_layers(
+    names: Sequence[str], layers: Sequence[str], norms: Sequence[str]
+) -> list[str]:
     """Resolve the names in `local_layers` to a list of model layers.
 
     *layers* lists all layers of the model, and *norms* lists its normalization layers.
@@ -22,7 +24,9 @@ def layers_named(names: Sequence[str], layers: Sequence[str], norms: Sequence[st
 
     Examples
     --------
-    >>> layers_named(['head', 'normalization'], ['1-dense', '2-norm', '4-dense'], ['2-norm'])
+    >>> resolve_local_layers(
+    ...     ['head', 'normalization'], ['1-dense', '2-norm', '4-dense'], ['2-norm']
+    ... )
     ['2-norm', '4-dense']
     """
     groups = {'head': layers[-1:], 'normalization': norms}
@@ -31,8 +35,8 @@ def layers_named(names: Sequence[str], layers: Sequence[str], norms: Sequence[st
         matches = [layer for layer in layers if name == layer or layer.startswith(f'{name}.')]
         if not matches and name == 'normalization' and not norms:
             raise ValueError(
-                'The model has no normalization layers. Remove `normalization` from the '
-                'list, or use a model that has them.'
+                'The model has no normalization layers. Remove `normalization` from '
+                '`local_layers`, or use a model that has them.'
             )
         if not matches and name not in groups:
             valid_names = [*groups, *layers]
@@ -44,7 +48,7 @@ def layers_named(names: Sequence[str], layers: Sequence[str], norms: Sequence[st
     if len(local) == len(layers):
         raise ValueError(
             'All layers are local, so nothing would be shared. Remove at least one layer '
-            'from the list.'
+            'from `local_layers`.'
         )
     return [layer for layer in layers if layer in local]
 
@@ -61,7 +65,7 @@ class SharedLayers:
     """
 
     def __init__(self, node: Node, names: Sequence[str]):
-        self.local = layers_named(names, [*node.layers], node.normalization_layers)
+        self.local = resolve_local_layers(names, [*node.layers], node.normalization_layers)
         self._shares_statistics = set(self.local).isdisjoint(node.normalization_layers)
         self._parts: list[slice] = []
         start = 0
@@ -73,7 +77,7 @@ class SharedLayers:
             start = local_stop
 
     def task(self, model: Vector) -> dict[str, Vector]:
-        """Extract the shared layers of *model* as the content of a message to a client.
+        """Build the message payload that sends the shared layers of *model* to a client.
 
         There is one vector per contiguous block of shared layers.
         """

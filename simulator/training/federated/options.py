@@ -1,4 +1,4 @@
-"""The options that federated algorithms share, and their validation."""
+"""Common options for federated algorithms, and their validation."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from simulator.training.facts import RunInfo
 from simulator.training.runtime import Node
 from simulator.units import Seconds, parse_percentage
 
-__all__ = ['ClientOptions', 'CountOrFraction', 'RoundOptions', 'count_of']
+__all__ = ['ClientOptions', 'CountOrFraction', 'RoundOptions', 'client_count']
 
 MAX_LOCAL_EPOCHS = 1000
 MIN_LOCAL_EPOCHS = 1e-9  # a sampled value of 0 means one step
@@ -59,12 +59,12 @@ class _CountOrFraction(Plain):
 CountOrFraction = Annotated[int | float, _CountOrFraction()]
 
 
-def count_of(value: float, clients: int) -> int:
+def client_count(value: float, clients: int) -> int:
     """Convert a count or a fraction to a number of clients, at least 1.
 
     Examples
     --------
-    >>> count_of(10, 200), count_of(0.1, 200), count_of(0.001, 200)
+    >>> client_count(10, 200), client_count(0.1, 200), client_count(0.001, 200)
     (10, 20, 1)
     """
     return value if isinstance(value, int) else max(1, round(value * clients))
@@ -90,7 +90,7 @@ class ClientOptions:
     sampling: Annotated[Choice, SAMPLERS] = None  # type: ignore[assignment]  # see `defaults`
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
-        """Return default values for the options whose defaults depend on other options.
+        """Resolve the defaults that depend on other options.
 
         *shared* holds the options that are common to all algorithms.
         """
@@ -121,7 +121,7 @@ class ClientOptions:
         return facts.workers
 
     def if_withheld(self) -> str:
-        """Return the remedy for a run that stalls because clients withhold their updates."""
+        """Return a hint for runs that stall because clients withhold their updates."""
         return ''
 
     def draw_epochs(self, node: Node) -> float | None:
@@ -134,7 +134,7 @@ class ClientOptions:
 
 @dataclass(frozen=True, kw_only=True)
 class RoundOptions(ClientOptions):
-    """The options of algorithms with synchronous rounds.
+    """Options for federated algorithms with synchronous rounds.
 
     Parameters
     ----------
@@ -159,7 +159,7 @@ class RoundOptions(ClientOptions):
     weighting: Literal['samples', 'uniform'] | None = None
 
     def defaults(self, shared: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the option defaults, including the default for `weighting`."""
+        """Resolve the defaults that depend on other options, including `weighting`."""
         defaults = super().defaults(shared)
         supports_weights = shared['aggregation'].properties.promises.weighted_by_samples
         by_samples = supports_weights and defaults['sampling'].builtin != 'by_size'
@@ -200,7 +200,7 @@ class RoundOptions(ClientOptions):
             )
 
     def if_withheld(self) -> str:
-        """Return the remedy for a round that waits forever for withheld updates."""
+        """Return a hint for rounds that stall because clients withhold their updates."""
         if self.deadline is not None:
             return ''
         change = 'increase' if self.over_selection > 1 else 'set'
@@ -214,12 +214,12 @@ class RoundOptions(ClientOptions):
         return self.cohort_size(self.clients_per_server(facts))
 
     def clients_per_server(self, facts: RunInfo) -> int:
-        """Return the smallest number of clients that a server samples from."""
+        """Return the minimum number of clients per server."""
         return facts.workers
 
     def cohort_size(self, clients: int) -> int:
         """Return the target number of updates per round, given the total number of clients."""
-        return count_of(self.clients_per_round, clients)
+        return client_count(self.clients_per_round, clients)
 
     def selection_size(self, clients: int) -> int:
         """Return the number of clients to select per round, including over-selection."""

@@ -54,7 +54,7 @@ class ClientPool:
         for outcome in OUTCOMES:
             node.count(f'{outcome}_updates', 0)
 
-    def size_of(self, client: int) -> int:
+    def sample_count(self, client: int) -> int:
         """Return the number of training samples of the client with the given id."""
         return int(self.sizes[self._numbers[client]])
 
@@ -121,7 +121,7 @@ class ClientPool:
         return [client for client in self._node.offline if client in self._numbers]
 
     def _close(self, message: Message) -> bool:
-        """Mark the sender of *message* as idle, and return False if it had no such task pending."""
+        """Mark a client's pending task as finished, and return whether *message* matched it."""
         round_, start = self.busy.get(message.source, (None, 0.0))
         if message.round != round_:  # a flooding client repeats its replies
             return False

@@ -23,7 +23,7 @@ __all__ = ['Privacy', 'PrivateMean', 'epsilon_by_round']
 
 
 class Privacy(AliasedModel):
-    """The parameters of client-level differential privacy."""
+    """Settings for client-level differential privacy."""
 
     model_config = ConfigDict(extra='forbid', strict=True, frozen=True, allow_inf_nan=False)
 

@@ -17,7 +17,7 @@ __all__ = ['Clients', 'by_size', 'poisson', 'sample', 'uniform']
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """The information about a server's clients that is passed to a client sampler.
+    """Per-client information that a server passes to its client sampler.
 
     There are N clients, indexed from 0. The arrays are read-only.
 

@@ -69,17 +69,17 @@ class Server:
         return sorted(updates, key=attrgetter('source'))
 
     def weights(self, updates: Sequence[Message]) -> list[int] | None:
-        """Return the sample count of each update's client, or None for uniform weighting."""
+        """Return the clients' sample counts as aggregation weights, or None if uniform."""
         if self._options.weighting == 'uniform':
             return None
-        return [self.pool.size_of(update.source) for update in updates]
+        return [self.pool.sample_count(update.source) for update in updates]
 
     def average(self, updates: Sequence[Message], name: str = 'change') -> Steps:
         """Aggregate the field *name* of the clients' updates with the aggregation rule."""
         return (yield self._node.aggregate(updates, name, weights=self.weights(updates)))
 
     def _wait_for(self, selected: Sequence[int]) -> Steps:
-        """Collect client updates until the round has enough of them or its deadline has passed."""
+        """Wait until enough client updates have arrived or the round's deadline has passed."""
         node = self._node
         options = self._options
         pending = dict.fromkeys(selected)

@@ -334,14 +334,14 @@ def by_rule(
 
 def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Choice) -> Outcome:
     models = cleaned([own, *received])
-    fitting = _fitted(rule, len(models))
+    fitting = _with_feasible_f(rule, len(models))
     if fitting is None:
         return Outcome(own)
     return outcome(fitting, models, replace(context, previous=own))
 
 
 @cache
-def _fitted(rule: Choice, n: int) -> Choice | None:
+def _with_feasible_f(rule: Choice, n: int) -> Choice | None:
     """Adapt an aggregation rule to *n* models by reducing its `f` if necessary.
 
     The result is None if the rule cannot aggregate that few models.
@@ -354,7 +354,7 @@ def _fitted(rule: Choice, n: int) -> Choice | None:
     return None if any(problems(rule, n)) else rule
 
 
-def of_rule(name: str, summary: str, **properties: Any) -> Callable[..., Floats]:
+def from_aggregation_rule(name: str, summary: str, **properties: Any) -> Callable[..., Floats]:
     """Create a gossip rule from the aggregation rule *name*.
 
     The gossip rule inherits the documentation and the required options of the aggregation rule.
@@ -373,14 +373,14 @@ def of_rule(name: str, summary: str, **properties: Any) -> Callable[..., Floats]
     return MixProperties(**{'flops': rule.properties.flops, 'rule': choice, **properties})(mix)
 
 
-median = of_rule(
+median = from_aggregation_rule(
     'median', "Take the coordinate-wise median of all models, ignoring the graph's weights."
 )
-trimmed_mean = of_rule(
+trimmed_mean = from_aggregation_rule(
     'trimmed_mean',
     'Take the coordinate-wise mean of all models, without the f largest and f smallest values.',
 )
-nearest_neighbor_averaging = of_rule(
+nearest_neighbor_averaging = from_aggregation_rule(
     'monna',
     "Nearest neighbor averaging (MoNNA): average all models except the f farthest from the peer's.",
     flops=DISTANCE_FLOPS,

@@ -137,7 +137,7 @@ def sample_receivers(node: Node, most: int, rng: np.random.Generator) -> tuple[A
     return targets, sources
 
 
-def receivers_of(peers: int, *, receivers: int | None = None, **_: Any) -> int:
+def receiver_count(peers: int, *, receivers: int | None = None, **_: Any) -> int:
     """Return the number of receivers per peer in Epidemic Learning.
 
     The default is log2 of the number of peers, as the paper recommends.
@@ -148,7 +148,7 @@ def receivers_of(peers: int, *, receivers: int | None = None, **_: Any) -> int:
 @ProtocolProperties(
     uses=('train', 'send', 'collect', 'mix', 'apply'),
     directed=True,
-    partners=receivers_of,
+    partners=receiver_count,
     extra_bytes=0,
 )
 def epidemic(
@@ -173,7 +173,7 @@ def epidemic(
     .. [1] De Vos et al., "Epidemic Learning: Boosting Decentralized Learning with Randomized
        Communication", NeurIPS 2023, arXiv:2310.01972.
     """
-    draw = partial(sample_receivers, node, receivers_of(len(node.workers), receivers=receivers))
+    draw = partial(sample_receivers, node, receiver_count(len(node.workers), receivers=receivers))
     for _ in node.rounds():
         targets, sources = node.common('receivers', draw)
         node.apply((yield node.train(node.model)) - node.model)

@@ -1,4 +1,4 @@
-"""The operation graph of one training step of a model."""
+"""Build the operation graph for a single training step."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def model(
     batch: Size = 32,
     detail: Detail = 'layer',
 ) -> OperationGraph:
-    """Build the operation graph of one training step of a built-in model on one mini-batch.
+    """Build the operation graph for one training step of a built-in model.
 
     Each layer has a forward, a backward and an update operation, with costs taken from the model.
     Computing a gradient costs three times as much as the forward pass. Activations are kept until
@@ -59,7 +59,7 @@ def model(
 
 
 class _Operation(NamedTuple):
-    """The fields of one operation in an `OperationGraph`, and the names of its inputs."""
+    """A node in an `OperationGraph`, with its inputs referenced by name."""
 
     name: str
     type: str

@@ -34,7 +34,7 @@ def check(
 
 
 def memory(facts: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
-    """Yield the memory requirement of the device with the largest capacity.
+    """Yield the memory required on the highest-capacity device.
 
     With the `single` placement, this device holds the whole model. For other placements, the result
     is a lower bound.

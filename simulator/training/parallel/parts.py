@@ -41,7 +41,7 @@ class DataParallel(Options):
 def grid_of(
     facts: RunInfo, devices: Sequence[int], width: int, *, parts_together: bool
 ) -> Integers:
-    """Arrange the workers in a grid with a row per replica and a column per model part.
+    """Arrange the workers in a grid with one row per replica and one column per model shard.
 
     The result has shape (replicas, width). *devices* lists all workers in rank order. By default,
     workers that are close in the topology are adjacent. With *parts_together*, the parts of a
@@ -73,8 +73,8 @@ def check_grid(
         )
     if facts.model is not None and facts.batch is None:
         yield (
-            'A split model requires the same mini-batch size on all workers. Set '
-            '`learning.batch_size` to an integer.'
+            'Splitting a model across devices requires the same mini-batch size on all '
+            'workers. Set `learning.batch_size` to an integer.'
         )
     if facts.model is not None and not facts.profile.layers:
         warn(
@@ -86,7 +86,7 @@ def check_grid(
 
 
 class Plan:
-    """Base class for assigning the parts of a model to a grid of devices.
+    """Base class for assigning model shards or pipeline stages to a grid of devices.
 
     The grid has shape (replicas, parts). Each kind of parallelism is a subclass, which takes a
     `RunInfo` and options and defines `predict`.
@@ -107,7 +107,7 @@ class Plan:
 
     @classmethod
     def algorithm(cls) -> Callable[..., dict[str, Any]]:
-        """Create a training algorithm from this class, with the class's options and docstring."""
+        """Return the entry point that runs this parallelism strategy as a training algorithm."""
         make_plan: Callable[..., Any] = cls
 
         def run(experiment: Experiment, **options: Any) -> dict[str, Any]:
@@ -139,7 +139,7 @@ class Plan:
                 yield str(error)
 
     def memory(self) -> Iterator[Holding]:
-        """Yield the memory requirement of the devices of each model part."""
+        """Yield the per-device memory requirement for each model shard or pipeline stage."""
         parts = zip(self.grid.T.tolist(), self.parameters, self.kept, strict=True)
         for number, (devices, parameters, kept) in enumerate(parts):
             bytes_ = of_part(self.facts.layered_profile, parameters, self.facts.moments, kept)
@@ -152,7 +152,7 @@ class Plan:
 
     @cached_property
     def replicas(self) -> dict[int, tuple[Collective, Floats]]:
-        """The gradient all-reduce of each replicated model part.
+        """The gradient all-reduce for each replicated model shard or pipeline stage.
 
         Each value is a pair of the collective and its chunk sizes in bytes.
         """
@@ -180,7 +180,7 @@ class SplitTraining(Executions):
         }
 
     def add_up(self, number: int, step: int) -> Program:
-        """All-reduce the gradient of a device's model part across the data-parallel replicas."""
+        """All-reduce a device's gradient shard across the data-parallel replicas."""
         replica, part = divmod(number, self.plan.grid.shape[1])
         if part in self.replicas:
             group, sizes = self.replicas[part]
@@ -222,7 +222,7 @@ def steps(
         if board.parameters is not model:
             model = board.parameters
             requests = request(model)
-        results = [_mean_of(parts) for parts in requests]
+        results = [_average_micro_batches(parts) for parts in requests]
         gradients = [gradient for gradient, _ in results]
         mean = gradients[0] if replicas == 1 else np.mean(gradients, axis=0)
         updated, checkpoints.optimizer_state = optimizer.update(
@@ -244,7 +244,7 @@ def _request_gradients(
     ]
 
 
-def _mean_of(parts: Sequence[tuple[Any, int]]) -> tuple[Floats, float]:
+def _average_micro_batches(parts: Sequence[tuple[Any, int]]) -> tuple[Floats, float]:
     """Average the gradients and losses of micro-batches, weighted by their sample counts."""
     requests, samples = zip(*parts, strict=True)
     if len(requests) == 1:

@@ -55,10 +55,10 @@ def stages_of(profile: Profile, stages: int, sizes: Sequence[int] = ()) -> list[
         )
     if sizes and sum(sizes) != len(layers):
         raise PlacementError(
-            f'layers: The counts must sum to the number of model layers ({len(layers)}), '
-            f'found {list(sizes)}.'
+            'layers: The per-stage layer counts must sum to the number of model layers '
+            f'({len(layers)}), found {list(sizes)}.'
         )
-    begins = np.cumsum([0, *sizes[:-1]]).tolist() if sizes else _cuts(layers, stages)
+    begins = np.cumsum([0, *sizes[:-1]]).tolist() if sizes else _stage_boundaries(layers, stages)
     elements = [profile.inputs, *map(leaving, layers)]
     return [
         replace(profile, layers=layers[begin:end], inputs=elements[begin])
@@ -66,7 +66,7 @@ def stages_of(profile: Profile, stages: int, sizes: Sequence[int] = ()) -> list[
     ]
 
 
-def _cuts(layers: Sequence[LayerProfile], stages: int) -> list[int]:
+def _stage_boundaries(layers: Sequence[LayerProfile], stages: int) -> list[int]:
     """Balance the layers across stages, and return the index of each stage's first layer.
 
     The partition minimizes the time of the slowest stage. Ties go to the latest cuts, which keeps
@@ -113,7 +113,7 @@ def order_of(schedule: Schedule, ahead: int, micro_batches: int) -> list[tuple[i
 
 
 class Pipelines(parts.SplitTraining):
-    """Executes pipeline-parallel training steps, each ending with a gradient all-reduce."""
+    """Executor for pipeline-parallel training steps, each ending with a gradient all-reduce."""
 
     plan: Pipeline
 

@@ -85,13 +85,13 @@ def split_over(profile: Profile, devices: int, way: Way) -> Split:
     phases, held, kept = zip(*(_shard(segment, devices) for segment in segments), strict=True)
     forward, backward = zip(*phases, strict=True)
     return Split(
-        (*_joined(forward), *_joined(backward[::-1])),
+        (*_merge_phases(forward), *_merge_phases(backward[::-1])),
         np.sum(held, axis=0),
         np.sum(kept, axis=0) + profile.inputs - (profile.layers[-1].outputs or 0),
     )
 
 
-def _joined(phases: Sequence[Phase]) -> Iterator[Phase]:
+def _merge_phases(phases: Sequence[Phase]) -> Iterator[Phase]:
     """Merge consecutive phases that have no communication between them."""
     flops = 0.0 * phases[0].flops
     for phase in phases:
@@ -169,7 +169,7 @@ def _shard(segment: _Segment, devices: int) -> Split:
 
 
 class _TensorParallelTraining(parts.SplitTraining):
-    """Executes tensor-parallel training steps, alternating computation and communication."""
+    """Executor for tensor-parallel training steps, which alternate compute and communication."""
 
     plan: TensorParallel
     adding = 'gradient_all_reduce'

@@ -33,11 +33,11 @@ class GraphBuilder:
         self._edges: list[list[NDArray[Any]]] = []
 
     def compute(self, device: ArrayLike, seconds: ArrayLike) -> Integers:
-        """Add computations and return their task indices."""
+        """Add compute tasks to the graph and return their indices."""
         return self.transfer(device, -1, seconds)
 
     def transfer(self, source: ArrayLike, target: ArrayLike, size: ArrayLike) -> Integers:
-        """Add transfers and return their task indices."""
+        """Add network transfer tasks to the graph and return their indices."""
         columns = np.broadcast_arrays(source, target, size)
         self._tasks.append([column.ravel() for column in columns])
         numbers = self._count + np.arange(columns[0].size).reshape(columns[0].shape)

@@ -26,7 +26,7 @@ __all__ = [
 
 
 class Call(NamedTuple):
-    """A collective call, with the number of times that it is repeated.
+    """A collective operation with its message size and repeat count.
 
     *size* is the size in bytes of the whole vector in one call.
     """
@@ -126,7 +126,7 @@ def pass_cost(
 def update_cost(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, stage: int
 ) -> UpdateCost:
-    """Return the cost of the optimizer step of a stage, with its data-parallel collectives."""
+    """Return a pipeline stage's optimizer step cost, including data-parallel collectives."""
     parameters = stage_parameters(model, plan, stage)
     size = model.element_bytes * parameters
     updated = parameters / plan.data if plan.zero else parameters
@@ -167,7 +167,7 @@ def _dense_seconds(model: Architecture, plan: ParallelPlan, profile: DeviceProfi
 
 
 def _attention_seconds(model: Architecture, plan: ParallelPlan, profile: DeviceProfile) -> float:
-    """Return the forward time of a layer's attention scores and their weighted sum."""
+    """Return the forward-pass time of one layer's scaled dot-product attention."""
     pairs = _tokens(model, plan) * model.seq_length / plan.tensor
     flops = 4 * pairs * model.hidden_size
     if plan.flash_attention:  # a causal kernel skips half of the scores

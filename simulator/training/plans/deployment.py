@@ -1,4 +1,4 @@
-"""Grouping of a cluster's GPUs into workers according to a parallel plan.
+"""Group a cluster's GPUs into workers according to a parallel plan.
 
 Training algorithms see each worker as a single device, the worker's first GPU. That device gets the
 compute speed of the whole group, and its links get the combined bandwidth of the links that the
@@ -65,7 +65,7 @@ class Deployment:
     faulty: bool = False
     _layouts: dict[int, Layout] = field(default_factory=dict, init=False)
 
-    def gpus_of(self, worker: int) -> range:
+    def worker_gpus(self, worker: int) -> range:
         """Return the GPUs of a worker."""
         return range(worker * self.plan.gpus, (worker + 1) * self.plan.gpus)
 
@@ -79,7 +79,7 @@ class Deployment:
         from simulator.training.plans.layout import Layout
 
         if worker not in self._layouts:
-            self._layouts[worker] = Layout(self._gpus, self.plan, self.gpus_of(worker).start)
+            self._layouts[worker] = Layout(self._gpus, self.plan, self.worker_gpus(worker).start)
         return self._layouts[worker]
 
     def simulate(
@@ -96,7 +96,7 @@ class Deployment:
         if network is None:
             layout = self.layout(worker)
         else:
-            layout = Layout(self._achieved(network), self.plan, self.gpus_of(worker).start)
+            layout = Layout(self._achieved(network), self.plan, self.worker_gpus(worker).start)
         factors = self.slowdown if slowdown is None else self.slowdown * slowdown
         return simulate_layout(self.model, self.plan, self.profile, layout, slowdown=factors)
 
@@ -139,7 +139,7 @@ class Deployment:
 
         size, bandwidth = self.plan.gpus, self.network.bandwidth
         routed = min(size, ROUTED_SHARDS)
-        members = [np.array(self.gpus_of(worker)[:routed]) for worker in range(self.workers)]
+        members = [np.array(self.worker_gpus(worker)[:routed]) for worker in range(self.workers)]
         # Peers at these distances use every kind of route that a worker has.
         distances = [1 << power for power in range((self.workers - 1).bit_length())]
         pairs = [

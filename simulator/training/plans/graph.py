@@ -31,7 +31,7 @@ __all__ = ['StageTasks', 'StepGraph', 'stage_costs']
 
 
 class StageTasks(NamedTuple):
-    """The positions of one pipeline stage's tasks in the task graph of a step.
+    """Indices of one pipeline stage's tasks in a training step's task graph.
 
     Attributes
     ----------
@@ -165,7 +165,7 @@ class StepGraph:
         ended: Integers,
         exposed: float,
     ) -> Integers:
-        """Add a stage's data-parallel collectives to the graph, and return the tasks that end them.
+        """Add a stage's data-parallel collectives to the graph, and return their final tasks.
 
         The collectives are ``calls[index]``. The fraction *exposed* of each collective runs after
         the *ended* tasks of all replicas. The rest overlaps with computation, and starts after the
@@ -222,9 +222,9 @@ class StepGraph:
         calls: Sequence[Sequence[Call]],
         index: Integers,
     ) -> tuple[Floats, Floats]:
-        """Return the sizes and the additional latency of the collectives ``calls[index]``.
+        """Return the bytes per network flow and the extra latency for a set of collective calls.
 
-        The sizes are in bytes, with one row per flow in *chosen*.
+        The calls are ``calls[index]``. The sizes have one row per flow in *chosen*.
         """
         flows = rings.flows
         volumes = np.array([rings.volume(sequence, self._plan.algorithm) for sequence in calls])

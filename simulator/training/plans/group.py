@@ -1,4 +1,4 @@
-"""A group of GPUs that acts as one worker during a run."""
+"""Runtime state and step timing for a multi-GPU worker."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class GpuGroup:
 
     def __init__(self, cluster: Cluster, deployment: Deployment, worker: int):
         self._cluster, self._deployment, self._worker = cluster, deployment, worker
-        self.gpus = deployment.gpus_of(worker)
+        self.gpus = deployment.worker_gpus(worker)
         self.leader = self.gpus.start
         self.steps = 0
         self.totals: Floats = np.zeros(1)
@@ -69,8 +69,8 @@ class GpuGroup:
         return self._deployment.simulate(self._worker)
 
     def charge(self, steps: int) -> float:
-        """Count *steps* more training steps, and return their duration including stragglers."""
-        self._note_cycle(steps)
+        """Advance the step counter by *steps*, and return their duration including stragglers."""
+        self._record_cycle(steps)
         self.steps += steps
         if self._deployment.steady:
             self.totals = self.totals + steps * np.array(self._steady_step.breakdown)
@@ -84,7 +84,7 @@ class GpuGroup:
         return seconds
 
     def checkpoint_seconds(self, steps: int, seconds: float) -> float:
-        """Return the time to save the checkpoints scheduled during the next steps.
+        """Return the time spent saving checkpoints during the next *steps* training steps.
 
         Used in runs with several workers. A single worker uses `Checkpoints`.
         """
@@ -106,8 +106,8 @@ class GpuGroup:
         """The step time with persistent stragglers, excluding random stragglers and faults."""
         return self._steady_step.seconds
 
-    def _note_cycle(self, steps: int) -> None:
-        """Record the time since the previous steps began, for the goodput estimate."""
+    def _record_cycle(self, steps: int) -> None:
+        """Record the elapsed time and step count of fault-free training for goodput metrics."""
         now = self._cluster.clock.now
         if self._cycle_steps and not self._cluster.down:
             self.undisturbed_seconds += now - self._cycle_start
@@ -154,23 +154,23 @@ class GpuGroup:
     def _rate_changed(self, device: int, rate: float) -> None:
         if device in self.gpus and not self._is_pacing:
             self._rates[device - self.leader] = rate
-            self._pace_soon()
+            self._schedule_speed_update()
 
     def _link_changed(self, link: int) -> None:
         place = np.searchsorted(self._links, link)
         if place < len(self._links) and self._links[place] == link:
-            self._pace_soon()
+            self._schedule_speed_update()
 
-    def _pace_soon(self) -> None:
+    def _schedule_speed_update(self) -> None:
         """Schedule an update of the group's compute speed.
 
         All changes at the same simulated time are handled by a single update.
         """
         if not self._is_stale:
             self._is_stale = True
-            self._cluster.clock.timeout(0).callbacks.append(self._pace)
+            self._cluster.clock.timeout(0).callbacks.append(self._update_speed)
 
-    def _pace(self, _: object) -> None:
+    def _update_speed(self, _: object) -> None:
         """Update the group's compute speed to reflect the current state of its GPUs and links."""
         self._is_stale = False
         fabric = self._cluster.fabric

@@ -19,7 +19,7 @@ __all__ = ['Layout', 'distinct_flows', 'remaining_bandwidth']
 
 
 class Layout:
-    """The communication groups of one worker, whose first GPU is *first_gpu*.
+    """The tensor-, pipeline- and data-parallel communication groups of a multi-GPU worker.
 
     Attributes
     ----------
@@ -70,7 +70,7 @@ class Layout:
 
     @cached_property
     def _share_links(self) -> bool:
-        """Whether any two replicas use the same link for tensor-parallel or pipeline traffic."""
+        """Return whether any two replicas share a link for tensor-parallel or pipeline traffic."""
         replicas = len(self.grid)
         uses = [
             (flows.links * replicas + flows.group[:, None])[flows.links >= 0]
@@ -91,14 +91,14 @@ class Layout:
 
 
 def distinct_flows(flows: Flows, among: Integers) -> Integers:
-    """Deduplicate the flow indices in *among*, keeping one of each set of equivalent flows."""
+    """Return one representative index for each class of equivalent network flows in *among*."""
     return among[np.sort(np.unique(flows.kind[among], return_index=True)[1])]
 
 
 def remaining_bandwidth(
     bandwidth: NDArray[np.float64], simulated: Iterable[tuple[Flows, Integers, float]]
 ) -> NDArray[np.float64]:
-    """Return the link bandwidths minus the share used by flows that are not simulated.
+    """Return the bandwidth left on each link after accounting for unsimulated flows.
 
     *simulated* gives, for each set of flows, the indices of those that are simulated and the bytes
     that the set sends per step. Omitted flows run in lockstep with the equivalent simulated flows.

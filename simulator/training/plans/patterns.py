@@ -162,5 +162,5 @@ class Rings:
         return Volume(*total.tolist())
 
     def seconds(self, volume: Volume) -> float:
-        """Return the time that the collective traffic *volume* takes on an idle network."""
+        """Return the time to transfer the given collective traffic on an idle network."""
         return float(self._links.seconds(volume))

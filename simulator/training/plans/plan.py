@@ -62,7 +62,7 @@ class ParallelPlan:
         return self.global_batch_size // (self.data * self.micro_batch_size)
 
     def ranks(self) -> Integers:
-        """Return the rank of each GPU, indexed by replica, stage and tensor rank."""
+        """Return the global GPU ranks as an array of shape (data, pipeline, tensor)."""
         ranks = np.arange(self.gpus)
         if self.order == 'tp-pp-dp':
             return ranks.reshape(self.data, self.pipeline, self.tensor)

@@ -60,7 +60,7 @@ class SearchResult:
 
 
 def candidates(num_layers: int, gpus: int, given: Mapping[str, Any]) -> Iterator[ParallelPlan]:
-    """Yield the candidate plans for *gpus* GPUs, keeping the settings in *given* fixed.
+    """Yield candidate parallel plans for *gpus* GPUs, keeping user-specified settings fixed.
 
     Settings that never help are not tried: GPipe, unfused attention, and tensor parallelism without
     sequence parallelism. Some of the plans may be invalid for the model.
@@ -172,7 +172,7 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
 
 
 def _is_redundant(plan: ParallelPlan, given: Mapping[str, Any]) -> bool:
-    """Return whether the search can skip a plan because its recomputation has no benefit.
+    """Return whether a plan uses activation recomputation that has no benefit.
 
     Selective recomputation has no benefit with FlashAttention, so the search skips it unless the
     user has set `recompute`.

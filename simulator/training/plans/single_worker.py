@@ -20,7 +20,7 @@ RECORDS = 100  # a long run with constant step time is recorded at about this ma
 
 
 class GroupSteps(Executions):
-    """Executes the training steps of a single worker, resuming from a checkpoint after a crash.
+    """Executor for a single worker's training steps, with checkpoint recovery after crashes.
 
     Attributes
     ----------

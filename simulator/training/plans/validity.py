@@ -74,7 +74,10 @@ def _layer_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str
         total = sum(plan.layers)
         yield (
             'layers',
-            f"The counts must sum to the model's {model.num_layers} layers, found {total}.",
+            (
+                f"The per-chunk layer counts must sum to the model's {model.num_layers} layers, "
+                f'found {total}.'
+            ),
         )
 
 

@@ -103,7 +103,7 @@ def collective(
 
 
 class _CollectiveBenchmark(Executions):
-    """Runs and times consecutive calls of a collective."""
+    """A benchmark that times consecutive calls to a collective operation."""
 
     what = 'the collective'
     metric = 'collective_seconds'

@@ -125,7 +125,7 @@ def random_search(
 
 
 class _Trials:
-    """Evaluates candidate placements and keeps the fastest.
+    """An evaluator for candidate placements that keeps track of the fastest.
 
     In array shapes, T is the number of operation groups, K the number of devices, and B the number
     of placements in a batch.
@@ -198,7 +198,7 @@ class Policy:
                 'scores', scores.shape, lambda logits: (logits + initial, lambda upstream: upstream)
             ),
         ]
-        self.network = Network(chain, _likelihood(entropy))
+        self.network = Network(chain, _reinforce_loss(entropy))
 
     def sample(self, parameters: Floats, noise: Floats) -> Integers:
         """Sample a batch of placements with the Gumbel-max trick.
@@ -222,7 +222,7 @@ class Policy:
         return self.inputs(devices), (self._one_hot[devices] * advantages[:, None, None])[None]
 
     def inputs(self, devices: Integers) -> Floats:
-        """Build the network inputs for a batch of placements.
+        """Build the policy network's inputs for a batch of placements.
 
         The encoder inputs come first. The decoder inputs follow, and include the device of the
         previous group.
@@ -232,7 +232,7 @@ class Policy:
         return inputs[None]
 
 
-def _likelihood(weight: float) -> Loss:
+def _reinforce_loss(weight: float) -> Loss:
     """Return the REINFORCE loss, with an entropy bonus of the given weight."""
 
     def slopes(outputs: Floats, advantages: Floats) -> tuple[Floats, Floats]:
@@ -297,12 +297,12 @@ def features(problem: Problem, group: Integers) -> Floats:
     types = sorted(set(graph.types))[:32]
     numbers = [np.bincount(of, [values == name for values in graph.types], count) for name in types]
     columns = np.log1p(np.array([*sums, between.sum(axis=0), between.sum(axis=1), *numbers])).T
-    whole = np.concatenate([columns, _heaviest(between), _heaviest(between.T)], axis=1)
+    whole = np.concatenate([columns, _top_neighbors(between), _top_neighbors(between.T)], axis=1)
     spread = whole.std(axis=0)
     return np.asarray((whole - whole.mean(axis=0)) / np.where(spread > 0, spread, 1.0))
 
 
-def _heaviest(between: Floats) -> Floats:
+def _top_neighbors(between: Floats) -> Floats:
     """Identify the neighbors with which each operation group exchanges the most bytes.
 
     Each neighbor is given as its index divided by the number of groups, or -1 if it is missing.

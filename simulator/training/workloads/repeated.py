@@ -44,8 +44,8 @@ class Executions:
         self._programs: list[Program] = []
         self._groups: list[Group] = []
         cluster = experiment.cluster
-        cluster.on_crash.append(self._changed)
-        cluster.on_return.append(self._changed)
+        cluster.on_crash.append(self._on_crash_or_recovery)
+        cluster.on_return.append(self._on_crash_or_recovery)
         cluster.diagnoses.append(self._diagnosis)
 
     def begin(self, step: int) -> Event:
@@ -55,7 +55,7 @@ class Executions:
         return clock.all_of([clock.process(program) for program in self._programs])
 
     def program(self, number: int, step: int) -> Program:
-        """Run one device's part of an execution.
+        """Run the workload once on a single device.
 
         *number* is the device's index in `nodes`.
         """
@@ -111,12 +111,12 @@ class Executions:
         return over
 
     def group(self, devices: list[int], schedule: Schedule | Streamed, name: str) -> Group:
-        """Create a communication group for running a collective with `call`."""
+        """Create a communication group on which collectives can be run."""
         self._groups.append(Group(self.experiment.cluster, devices, schedule, name=name))
         return self._groups[-1]
 
     def call(self, group: Group, rank: int, sizes: NDArray[Any], step: int) -> Program:
-        """Run one rank's part of a collective, and record its duration.
+        """Run a collective on one rank, and record its duration.
 
         *sizes* is the size of each chunk in bytes.
         """
@@ -125,7 +125,7 @@ class Executions:
         self.talked += self.experiment.clock.now - since
         self.experiment.waited(group.devices[rank], group.name, step, since)
 
-    def _changed(self, device: int) -> None:
+    def _on_crash_or_recovery(self, device: int) -> None:
         """Abort the current execution attempt when one of its devices crashes or recovers."""
         if device in self.nodes:
             _end_attempt(self._over, False)

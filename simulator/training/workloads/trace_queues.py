@@ -34,7 +34,7 @@ class _RunningOperation:
 
 
 class DeviceQueues:
-    """The host and the GPU streams of one device, each running one operation at a time.
+    """A device's host queue and GPU streams, each of which runs one operation at a time.
 
     The fabric gives a device a single compute queue. The *main* queue runs there, so it appears in
     the traces. The other queues run on timers that follow the device's rate, so faults affect them
@@ -108,7 +108,7 @@ class DeviceQueues:
 
 
 class Mailbox:
-    """The point-to-point messages of one execution of a trace.
+    """A tracker for point-to-point messages during a trace replay.
 
     The send and the receive operation both finish when the message arrives.
     """

@@ -31,7 +31,7 @@ __all__ = ['execution_trace']
 Floats = NDArray[np.float64]
 
 
-def call_of(
+def collective_schedule(
     call: Call, facts: RunInfo, all_reduce: Choice, devices: list[int] | None = None
 ) -> tuple[Schedule, Floats]:
     """Build the communication schedule for a collective call in a trace.
@@ -75,7 +75,10 @@ def predict(
     for call, times in calls.items():
         if len(call.members) > 1:
             devices = [facts.hosts[rank] for rank in call.members]
-            sent += times * traffic(*call_of(call.collective, facts, all_reduce, devices)).total
+            sent += (
+                times
+                * traffic(*collective_schedule(call.collective, facts, all_reduce, devices)).total
+            )
     return {'bytes': repeat * sent, 'busy_seconds': repeat * busy}
 
 
@@ -137,7 +140,7 @@ def _busiest_queue(plan: RankPlan, seconds: Floats) -> tuple[str, float]:
 
 
 class _Replay(Executions):
-    """Replays the traces of all ranks on the cluster."""
+    """Executor that replays every rank's trace on the simulated cluster."""
 
     def __init__(self, experiment: Experiment, plans: list[RankPlan], all_reduce: Choice):
         super().__init__(experiment, experiment.workers)
@@ -149,7 +152,9 @@ class _Replay(Executions):
         for call in dict.fromkeys(call for plan in plans for call in plan.calls.values()):
             if len(call.members) > 1:
                 devices = [self.nodes[rank] for rank in call.members]
-                schedule, sizes = call_of(call.collective, experiment.facts, all_reduce, devices)
+                schedule, sizes = collective_schedule(
+                    call.collective, experiment.facts, all_reduce, devices
+                )
                 self._calls[call] = self.group(devices, schedule, call.collective.kind), sizes
         self._seconds = [
             _durations(plan, float(cluster.devices.speed[device]))

@@ -21,7 +21,7 @@ def push(tracker, *workers, least=None):
     """Let workers push; return by whom an update is then, and from which models, if one is made."""
     for each in map(Push, workers):
         each.version = tracker.updates - tracker.pushed(each)
-    return [(each.source, each.version) for each in tracker.taken(least)]
+    return [(each.source, each.version) for each in tracker.take_gradients(least)]
 
 
 def test_gradients_make_an_update_when_there_are_enough_and_are_gone_then():
@@ -91,7 +91,7 @@ def test_nobody_gets_more_than_s_rounds_ahead_of_the_slowest():
 def test_staleness_is_the_updates_since_a_worker_has_fetched():
     server = tracker(asp(2), 2)
     assert server.pushed(Push(0)) == 0
-    assert server.taken()
+    assert server.take_gradients()
     assert server.pushed(Push(1)) == 1
 
 

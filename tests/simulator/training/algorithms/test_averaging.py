@@ -7,7 +7,7 @@ from simulator.registry import FAULTS, KINDS, RULES
 from simulator.seeds import Seeds
 from simulator.training import RunInfo
 from simulator.training.algorithm import algorithm
-from simulator.training.algorithms.all_reduce import row, side_of
+from simulator.training.algorithms.all_reduce import grid_side, row
 from simulator.training.algorithms.diloco import random_groups
 
 
@@ -25,7 +25,7 @@ def test_where_all_meet_noloco_is_local_sgd(make_experiment, train):
 
 
 def test_a_grid_has_room_for_all():
-    assert [side_of(16, None, 2), side_of(17, None, 2), side_of(8, None, 3)] == [4, 5, 2]
+    assert [grid_side(16, None, 2), grid_side(17, None, 2), grid_side(8, None, 3)] == [4, 5, 2]
     members = tuple(range(8))
     assert row(members, 4, side=3, axis=0) == (3, 4, 5)
     assert row(members, 4, side=3, axis=1) == (1, 4, 7)

@@ -6,7 +6,7 @@ import pytest
 from simulator.registry import ATTACKS
 from simulator.seeds import Seeds
 from simulator.training.adversary import Adversary, Attackers
-from simulator.training.algorithms.btard import checks, clipped
+from simulator.training.algorithms.btard import centered_clip, checks
 
 
 def expected_steps(honest, byzantine, validators=1):
@@ -82,6 +82,6 @@ def test_where_nothing_is_clipped_it_is_an_all_reduce(make_experiment, train):
 
 def test_the_fixed_point_is_the_mean_where_nothing_is_clipped():
     parts = np.random.default_rng(0).standard_normal((5, 20)).astype(np.float32)
-    np.testing.assert_allclose(clipped(100.0, *parts), parts.mean(axis=0), atol=1e-5)
-    far = clipped(1.0, *parts[:4], np.float32(1e6) * parts[4])
+    np.testing.assert_allclose(centered_clip(100.0, *parts), parts.mean(axis=0), atol=1e-5)
+    far = centered_clip(1.0, *parts[:4], np.float32(1e6) * parts[4])
     assert np.linalg.norm(far - parts.mean(axis=0)) < 10
