@@ -24,9 +24,10 @@ class Checkpointing(NamedTuple):
     steps: int | None = None
 
     def interval(self, failure_rate: float) -> float:
-        """Return the training time between checkpoints, given the cluster's failures per second.
+        """Return the training time between checkpoints, in seconds.
 
-        It is infinite if the interval is counted in steps.
+        *failure_rate* is the number of failures per second in the whole cluster. The result is
+        infinite if the checkpoint interval is specified in steps.
 
         Examples
         --------

@@ -121,7 +121,7 @@ def _absences_by_device(
 
 
 def _gaps(sessions: list[Window]) -> Iterator[Window]:
-    """Yield the time windows in which a device is absent, given those in which it is present."""
+    """Yield the time windows in which a device is absent, which are the gaps in *sessions*."""
     before = 0.0
     for start, end in sessions:
         if start > before:

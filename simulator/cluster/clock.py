@@ -55,7 +55,7 @@ class _Repeating:
 
 
 class Clock(simpy.Environment):
-    """A SimPy environment that keeps the network simulator (the fabric) in sync with its events.
+    """A SimPy environment that runs in lockstep with the compiled network simulator (`Fabric`).
 
     Before SimPy processes its next event at time t, the fabric runs its events up to and including
     t, stopping after the first instant that a process waits for. The awaited completions become
@@ -110,7 +110,7 @@ class Clock(simpy.Environment):
         return event
 
     def opening(self, gate: int, event: Completion | None = None) -> Event:
-        """Return an event that fires when all dependencies of *gate* are complete.
+        """Return an event that fires when the dependency counter *gate* reaches zero.
 
         If *event* is given, it is used instead of a new event.
         """
@@ -165,9 +165,9 @@ class Clock(simpy.Environment):
         self.steps(1, self._never)
 
     def steps(self, most: int, over: Any) -> None:
-        """Process a bounded number of events.
+        """Run the simulation for at most *most* events.
 
-        Processing stops after *most* events, or earlier if the event *over* fires.
+        Processing stops earlier if the event *over* fires.
         """
         queue, due, completions, run = self._queue, self._due, self.completions, self.fabric.run
         now, next_ = self.fabric.hands
@@ -176,7 +176,7 @@ class Clock(simpy.Environment):
                 task, why = due.pop()
                 if why >= LOST:
                     self._now = now[0]
-                    self._missed(completions.pop(task), why)
+                    self._report_loss(completions.pop(task), why)
                     continue
             elif over.callbacks is None:
                 return
@@ -185,12 +185,12 @@ class Clock(simpy.Environment):
                 if queue:
                     until = queue[0][0]
                     if next_[0] > until:
-                        self._take_next()
+                        self._step_simpy()
                         continue
                 if (task := run(until)) < 0:
                     due += self.fabric.woken(task, until)
                     if not due:
-                        self._take_next()
+                        self._step_simpy()
                     continue
             self._now = now[0]
             event = completions.pop(task)
@@ -199,14 +199,14 @@ class Clock(simpy.Environment):
             for callback in callbacks:
                 callback(event)
 
-    def _take_next(self) -> None:
+    def _step_simpy(self) -> None:
         """Process SimPy's next event, or raise `EmptySchedule` if the run has stalled."""
         hopeless = self._revived > MAX_FUTILE_RESTARTS * len(self.fabric.devices)
-        if hopeless or (len(self._queue) == self._naps and not self._can_heal()):
+        if hopeless or (len(self._queue) == self._naps and not self._can_progress()):
             raise simpy.core.EmptySchedule
         super().step()
 
-    def _can_heal(self) -> bool:
+    def _can_progress(self) -> bool:
         """Return whether the simulation can still make progress.
 
         This is the case if the fabric has pending events, or may have some once a fault ends.
@@ -220,7 +220,7 @@ class Clock(simpy.Environment):
         self._reviving -= revives
         self._revived += revives
 
-    def _missed(self, event: Event, why: int) -> None:
+    def _report_loss(self, event: Event, why: int) -> None:
         """Call `on_loss` if an awaited event will never fire because its message was lost."""
         if why == LOST:  # discarded work needs no handling, because its process crashed too
             self.on_loss(event)

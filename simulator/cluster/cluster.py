@@ -86,7 +86,7 @@ class LinkSettings:
 
 
 class Cluster:
-    """The devices, the links and the clock of a simulation.
+    """A simulated cluster, consisting of devices, network links and a shared clock.
 
     Parameters
     ----------
@@ -199,7 +199,7 @@ class Cluster:
     def compute(
         self, device: int, flops: float, count: int = 1, *, operation: str, step: int
     ) -> Any:
-        """Run *count* steps of *flops* each on *device*, subject to the straggler model.
+        """Run *count* compute steps of *flops* FLOPs each on *device*, including straggler delays.
 
         Returns
         -------
@@ -210,7 +210,7 @@ class Cluster:
         return self.work(device, seconds, operation, 'compute', step)
 
     def seconds(self, device: int, flops: float, count: int = 1) -> float:
-        """Sample the duration of *count* steps of *flops* each on *device*, starting now."""
+        """Sample the duration of *count* compute steps of *flops* FLOPs each, starting now."""
         nominal = flops / self.speeds[device]
         now = end = self.clock.now
         stretched = self.straggler
@@ -242,7 +242,7 @@ class Cluster:
         return done
 
     def stop(self, device: int, *, crashes: bool) -> None:
-        """Pause or crash *device* because a fault has started.
+        """Pause or crash *device* at the start of a fault.
 
         If *crashes* is true, the device loses its work and its messages. Otherwise it only pauses.
         Several faults may affect a device at once, and it resumes when all have ended.
@@ -260,10 +260,7 @@ class Cluster:
                     notify(device)
 
     def go_on(self, device: int, *, crashed: bool) -> None:
-        """Record that a fault on *device* has ended.
-
-        The device resumes if no other fault is active on it.
-        """
+        """End one fault on *device*, and resume the device if no other fault is active on it."""
         now = self.clock.now
         self._stops[device] -= 1
         self._crashes[device] -= crashed
@@ -281,7 +278,7 @@ class Cluster:
         return self._crashes[device] > 0
 
     def diagnosis(self) -> str:
-        """Return a deadlock report with its known causes, blocked processes and active faults."""
+        """Return a deadlock report that lists known causes, blocked processes and active faults."""
         waits = [text for ask in self.diagnoses for text in ask()]
         more = [f'and {len(waits) - MAX_WAITS_SHOWN} more'] if len(waits) > MAX_WAITS_SHOWN else []
         down = [f'device {device} has been down since {t:.6g} s' for device, t in self.down.items()]

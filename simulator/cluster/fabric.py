@@ -133,7 +133,7 @@ class Fabric:
 
     @property
     def now(self) -> float:
-        """The time of the last event, in seconds."""
+        """The time of the most recent event, in seconds."""
         return self._now[0]
 
     @property
@@ -152,7 +152,7 @@ class Fabric:
 
     @property
     def totals(self) -> dict[str, float]:
-        """The total numbers of transmission attempts, lost messages and bytes so far.
+        """The cumulative counts of transmission attempts, lost messages and bytes.
 
         Attempts that were lost at random are included.
         """
@@ -197,7 +197,7 @@ class Fabric:
         priority: int = 0,
         watch: bool = False,
     ) -> int:
-        """Queue a computation of *seconds* on *device*, and return the task's ID."""
+        """Queue a computation with a duration of *seconds* on *device*, and return its task ID."""
         return self.number(now, COMPUTATION, device, seconds, tag, step, priority, watch * WATCH)
 
     def number(self, *task: Any) -> int:
@@ -219,7 +219,7 @@ class Fabric:
         return number  # type: ignore[no-any-return]
 
     def advance(self, until: float) -> list[Woken]:
-        """Advance the simulation to time *until*, or until an event that the caller waits for.
+        """Advance the simulation to time *until*, stopping early if a watched event occurs.
 
         Events at exactly *until* are included. Returns the awaited events that occurred: completed,
         lost or canceled tasks, and opened gates.
@@ -250,7 +250,7 @@ class Fabric:
         return list(zip(pairs[-2::-2], pairs[::-2], strict=True))
 
     def rewind(self) -> None:
-        """Reset the time to 0 and clear the usage of all links and devices.
+        """Reset the time to 0, and clear the usage counters of all links and devices.
 
         Raises
         ------
@@ -273,7 +273,7 @@ class Fabric:
                 records[name] = 0
 
     def tap(self, **takers: Callable[[Records], None]) -> None:
-        """Subscribe callbacks to the `messages` or `spans` trace."""
+        """Register callbacks that receive the records of the `messages` or `spans` trace."""
         self.flush()
         for name, take in takers.items():
             if not self._takers[name]:
@@ -320,7 +320,7 @@ class Fabric:
 
     def abandon(self, now: float, launched: Launched | LaunchedGraph) -> None:
         """Cancel all remaining tasks of a submitted schedule, batch of steps or task graph."""
-        self._prepare()
+        self._reserve_buffers()
         first = launched.entry if isinstance(launched, LaunchedGraph) else launched.entries.min()
         tasks, gates = launched.ends
         self._change('abandon', now, launched.first_task, tasks, int(first), gates)
@@ -330,11 +330,11 @@ class Fabric:
 
         A process that waits for one of these messages is notified as if it were lost.
         """
-        self._prepare()
+        self._reserve_buffers()
         self._change('wipe', now, device, messages)
 
     def chain(self, now: float, exits: NDArray[np.int64], entries: NDArray[np.int64]) -> None:
-        """Make each rank run one batch of schedule steps after another batch.
+        """Link two batches of schedule steps so that each rank runs them in sequence.
 
         *exits* are the exit gates of the first batch, and *entries* the entry gates of the second.
         """
@@ -365,7 +365,7 @@ class Fabric:
         return flows
 
     def open(self, now: float, gate: int) -> None:
-        """Signal the dependency counter *gate* to release the tasks that wait on it.
+        """Decrement the dependency counter *gate*, and release its dependents if it reaches zero.
 
         For example, a rank opens its entry gate when it starts a collective.
         """
@@ -429,7 +429,7 @@ class Fabric:
         if self._world['lost'][0] and self._store.call('resume')(now) < 0:
             self._raise_error(int(words.EARLY), now, '')
 
-    def _prepare(self) -> None:
+    def _reserve_buffers(self) -> None:
         """Make room in the kernel's buffers before tasks are canceled.
 
         Canceling writes trace rows for the lost messages, and rebuilds the list of ready tasks.

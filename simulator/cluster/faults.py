@@ -119,7 +119,7 @@ def loss(
     up: Span | None = None,
     down: Span | None = None,
 ) -> None:
-    """Make links lose messages, temporarily or permanently.
+    """Drop messages at random on the given links, temporarily or permanently.
 
     Parameters
     ----------

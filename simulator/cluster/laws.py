@@ -222,7 +222,7 @@ def choice_of_kinds(
 
 
 class ValueOrLaw(Plain):
-    """Annotation for a property that is either a fixed value or a distribution.
+    """A type annotation for an option that accepts either a constant or a distribution.
 
     Parameters
     ----------
@@ -239,7 +239,7 @@ class ValueOrLaw(Plain):
         self._value: TypeAdapter[Any] = TypeAdapter(value)
 
     def read(self, data: object) -> float | str | Choice:
-        """Parse *data* into a value or a distribution."""
+        """Parse *data* as either a constant or a distribution."""
         from pydantic import ValidationError
 
         if isinstance(data, Mapping | Choice):
@@ -248,13 +248,13 @@ class ValueOrLaw(Plain):
             value: float | str = self._value.validate_python(data, strict=True)
         except ValidationError as error:
             if match := _WRONG_TYPE.fullmatch(violations(error, Shape(self.value))[0].message):
-                message = f'{match[1]} or a distribution, found {match[2]}{self._advice(data)}'
+                message = f'{match[1]} or a distribution, found {match[2]}{self._usage_hint(data)}'
                 raise ValueError(message) from None
             raise
         return value
 
-    def _advice(self, data: object) -> str:
-        """Return sentences that explain how to specify a distribution instead of *data*."""
+    def _usage_hint(self, data: object) -> str:
+        """Return an error hint that explains how to specify a distribution."""
         names = valid('distributions', self.catalogue.names)
         if not isinstance(data, list) or not data or 'choice' not in self.catalogue:
             return names
@@ -263,7 +263,7 @@ class ValueOrLaw(Plain):
         return f' To sample from these values, use `{{choice: {{values: [{values}]}}}}`.{names}'
 
     def write(self, value: float | str | Choice) -> Any:
-        """Serialize *value* to plain data that `read` accepts."""
+        """Serialize a constant or a distribution to the format that `read` accepts."""
         return value.plain() if isinstance(value, Choice) else self._value.dump_python(value)
 
     def for_editors(self) -> dict[str, Any]:
@@ -302,7 +302,7 @@ KindOrLaw: TypeAlias = Annotated[
 
 
 def drawn_kinds(kind: str | Choice, rng: np.random.Generator, size: int) -> list[str]:
-    """Return the kind of each of *size* devices, sampling it if *kind* is a distribution."""
+    """Return a list of *size* device kinds, sampled from *kind* if it is a distribution."""
     return list(kind(rng, size)) if isinstance(kind, Choice) else [kind] * size
 
 

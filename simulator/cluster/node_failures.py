@@ -24,9 +24,9 @@ __all__ = ['node_failures']
 def check_node_failures(
     *, mtbf: float | None = None, repair: float | None = None, trace: str | None = None
 ) -> None:
-    """Check that either `mtbf` and `repair` or a readable `trace` is given."""
+    """Check that the options specify either `mtbf` and `repair`, or a readable `trace`."""
     if trace is None and (mtbf is None or repair is None):
-        raise ValueError('Specify either both `mtbf` and `repair`, or a `trace` file.')
+        raise ValueError('`mtbf` and `repair` are both required unless `trace` is set.')
     if trace is not None:
         if mtbf is not None or repair is not None:
             raise ValueError(
@@ -135,7 +135,7 @@ def _add_node_after(cluster: Cluster, delay: float) -> None:
 
 
 def _add_node(cluster: Cluster, _: Event) -> None:
-    """Replace the longest-failed node with a node that has just become available.
+    """Use a newly available node to replace the node that has been down the longest.
 
     If no node is down, the available node becomes a spare.
     """

@@ -37,7 +37,7 @@ Window: TypeAlias = tuple[float, float]
 
 
 class Outage:
-    """An outage of one device, which is recorded in the traces.
+    """A period of downtime for one device.
 
     Parameters
     ----------
@@ -60,7 +60,7 @@ class Outage:
         self._cluster.stop(self._device, crashes=self._crashes)
 
     def end(self) -> None:
-        """Bring the device back up, after the restart delay if it crashed."""
+        """Bring the device back up, waiting for the restart delay first if it crashed."""
         settings = self._cluster.checkpointing
         if self._crashes and settings is not None and settings.restart:
             restart = self._cluster.clock.nap(settings.restart, heals=True, revives=True)
@@ -128,20 +128,14 @@ def windows(
 
 
 def fail(cluster: Cluster, link: int) -> None:
-    """Record that a fault on *link* has started.
-
-    The link goes down unless another fault has already taken it down.
-    """
+    """Start one fault on *link*, and take the link down unless it is already down."""
     cluster.outages[link] += 1
     if cluster.outages[link] == 1:
         cluster.fabric.fail(cluster.clock.now, link)
 
 
 def mend(cluster: Cluster, link: int) -> None:
-    """Record that a fault on *link* has ended.
-
-    The link is restored if no other fault is active on it.
-    """
+    """End one fault on *link*, and restore the link if no other fault is active on it."""
     cluster.outages[link] -= 1
     if cluster.outages[link] == 0:
         cluster.fabric.restore(link, cluster.clock.now)

@@ -1,4 +1,4 @@
-"""Vary device speeds, link bandwidths and availability over time, as a topology file specifies."""
+"""Apply a topology file's time-varying device speeds, link bandwidths and availability."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def apply_profiles(cluster: Cluster) -> None:
                 act(cluster, outages, partial(fail, cluster, link), partial(mend, cluster, link))
                 setters.append(partial(_set_bandwidth, cluster, link))
         if quantity != 'state':
-            cluster.clock.process(_follow(cluster, _timeline(events, period), setters))
+            cluster.clock.process(_run_profile(cluster, _timeline(events, period), setters))
 
 
 def _apply_host_outages(
@@ -60,7 +60,7 @@ def _set_bandwidth(cluster: Cluster, link: int, bandwidth: float) -> None:
     cluster.fabric.set_bandwidth(cluster.clock.now, link, bandwidth)
 
 
-def _follow(
+def _run_profile(
     cluster: Cluster,
     timeline: Iterator[tuple[float, float]],
     setters: Sequence[Callable[[float], None]],

@@ -39,7 +39,7 @@ _BY_SLOT = ('slots', 'cargo', 'buckets', 'heap', 'work', 'ready')
 
 
 class Store:
-    """The memory of the compiled kernel: all arrays that it uses to simulate one network.
+    """Storage for all arrays that the compiled kernel uses to simulate one network.
 
     Attributes
     ----------
@@ -56,7 +56,7 @@ class Store:
 
     def __init__(self, network: Network, table: RouteTable, *, fifo: bool, traces: Iterable[str]):
         self.table = table
-        self.arrays = _initial(network)
+        self.arrays = _initial_arrays(network)
         self.world = _counters()
         self.address = self.world.ctypes.data
         self._by_hop = ('leaves',) if fifo else ('positions',)
@@ -65,10 +65,10 @@ class Store:
         self._traces = tuple(traces)  # a subset of 'messages' and 'spans'
         for name in self._traces:
             self.world['trace_' + name] = 1
-            self._lengthen({name: 1024})
+            self._grow_arrays({name: 1024})
         self._calls: dict[str, Callable[..., Any]] = {}
         self._add_slots(64)
-        self._lengthen({'woken': 64})
+        self._grow_arrays({'woken': 64})
         for name in self.arrays:
             self._bind(name)
 
@@ -76,7 +76,7 @@ class Store:
         """Start recording the trace *name* ('messages' or 'spans')."""
         self._traces = (*self._traces, name)
         self.world['trace_' + name] = 1
-        self._lengthen({name: max(1024, 2 * len(self.arrays['slots']))})
+        self._grow_arrays({name: max(1024, 2 * len(self.arrays['slots']))})
 
     def expect(self, count: int) -> None:
         """Reserve space for *count* more completion notifications.
@@ -86,7 +86,7 @@ class Store:
         self.world['watched'] += count
         watched = int(self.world['watched'][0])
         if watched > len(self.arrays['woken']):
-            self._lengthen({'woken': 2 * watched})
+            self._grow_arrays({'woken': 2 * watched})
 
     def call(self, name: str) -> Callable[..., Any]:
         """Return the kernel function *name* bound to this store, compiling it on first use."""
@@ -166,9 +166,9 @@ class Store:
             blocks = self.arrays['members'][: self.world['members_used'][0]]
             for members in (blocks, self.arrays['links']['head']):
                 members[...] = (members >> old << bits) + (members & ((1 << old) - 1))
-            self._lengthen({'members': self._members_for(len(self.arrays['slots']))})
+            self._grow_arrays({'members': self._flow_list_size(len(self.arrays['slots']))})
 
-    def _members_for(self, slots: int) -> int:
+    def _flow_list_size(self, slots: int) -> int:
         """Return the array length needed for the per-link flow lists of up to *slots* active tasks.
 
         After compaction, the largest block must still be able to double. The two extra entries per
@@ -181,12 +181,12 @@ class Store:
         wanted = dict.fromkeys((*_BY_SLOT, 'queued' if self._fifo else 'stamps'), size)
         wanted |= dict.fromkeys(self._by_hop, size << int(self.world['hop_bits'][0]))
         if not self._fifo:
-            wanted['members'] = self._members_for(size)
-        self._lengthen(wanted | dict.fromkeys(self._traces, 2 * size))
+            wanted['members'] = self._flow_list_size(size)
+        self._grow_arrays(wanted | dict.fromkeys(self._traces, 2 * size))
         # no filling pass is running, and the new part is uninitialized
         self.arrays['stamps'][:] = 0
 
-    def _lengthen(self, sizes: dict[str, int]) -> None:
+    def _grow_arrays(self, sizes: dict[str, int]) -> None:
         """Grow arrays to the given sizes, allocating them in one block of memory."""
         for name in ('work', 'woken'):  # sorting these needs equally large scratch space
             if sizes.get(name, 0) > len(self.arrays['spare']):
@@ -285,7 +285,7 @@ def _counters() -> Records:
     return world
 
 
-def _initial(network: Network) -> dict[str, Records]:
+def _initial_arrays(network: Network) -> dict[str, Records]:
     sizes = {'devices': network.hosts, 'recent': 256}
     sizes |= dict.fromkeys(('links', 'residuals', 'bottlenecks'), max(len(network.source), 1))
     sizes |= dict.fromkeys(('tasks', 'gates', 'opens'), 64)

@@ -204,7 +204,7 @@ def intermittent(
     up: Annotated[Seconds, Gt(0)],
     down: Annotated[Seconds, Gt(0)],
 ) -> Straggler:
-    """Alternate each device between periods of nominal and of reduced speed.
+    """Switch each device back and forth between nominal and reduced speed.
 
     A step that spans a change continues at the new speed.
 

@@ -15,7 +15,7 @@ KINDS: tuple[Kind, ...] = ('done', 'gate', 'lost', 'gone')
 
 
 class Woken(NamedTuple):
-    """A notification from the network simulator about an event that Python was waiting for.
+    """A notification from the network simulator that a watched event has occurred.
 
     The event is a completed task, an opened gate, a lost message or a canceled computation.
     """

@@ -91,7 +91,7 @@ class Tracer:
         return number
 
     def messages(self, rows: Records) -> None:
-        """Record transmission attempts, given as ``state.MESSAGE_ROW`` rows."""
+        """Add transmission attempts (``state.MESSAGE_ROW`` records) to the `messages` table."""
         if self.table is None:
             return
         route = self.table.routes[rows['route']]
@@ -113,7 +113,7 @@ class Tracer:
         )
 
     def _collectives(self, tasks: NDArray[np.int64]) -> NDArray[np.int64]:
-        """Return the index of the collective call of each task, or -1 if it has none."""
+        """Return the index of the collective call that each task belongs to, or -1 for none."""
         if not self._ends:
             return np.full(len(tasks), -1)
         piece = np.searchsorted(self._first_tasks, tasks, side='right') - 1
@@ -121,7 +121,7 @@ class Tracer:
         return np.where(inside, np.array(self._calls)[piece], -1)
 
     def spans(self, rows: Records) -> None:
-        """Record computations and reductions, given as ``state.SPAN_ROW`` rows."""
+        """Add computations and reductions (``state.SPAN_ROW`` records) to the `spans` table."""
         tags = self._tags.all
         names = [tag.name for tag in tags] + ['reduce']
         details = [tag.detail or tag.name for tag in tags]

@@ -78,11 +78,13 @@ def apply(
             f'apply: `values` must have shape ({schedule.ranks}, d) with one row per rank, '
             f'found shape {values.shape}.'
         )
-    replayed = _by_transfer if values.shape[1] >= LONG_CHUNK * schedule.chunks else _by_round
+    replayed = (
+        _apply_one_by_one if values.shape[1] >= LONG_CHUNK * schedule.chunks else _apply_in_batches
+    )
     return replayed(schedule, values, reduction, corrupt, byzantine)
 
 
-def _by_transfer(
+def _apply_one_by_one(
     schedule: Schedule,
     values: Array,
     reduction: Reduction,
@@ -95,7 +97,7 @@ def _by_transfer(
     """
     state = values.copy()
     sent_from = values if schedule.inputs else state
-    starts = _starts(values.shape[1], schedule.chunks)
+    starts = _chunk_boundaries(values.shape[1], schedule.chunks)
     steps = zip(pairwise(schedule.bounds().tolist()), _steps(schedule), strict=True)
     for (begin, end), rounds in steps:
         overwritten = set[int]() if schedule.inputs else _overwritten(rounds)
@@ -133,7 +135,7 @@ def _overwritten(rounds: list[Round]) -> set[int]:
     }
 
 
-def _by_round(
+def _apply_in_batches(
     schedule: Schedule,
     values: Array,
     reduction: Reduction,
@@ -179,7 +181,7 @@ def _deliver(
     reduction: Reduction,
     corrupted: dict[int, Array],
 ) -> None:
-    """Apply a batch of transfers to *state*, substituting the payloads of Byzantine senders."""
+    """Apply a batch of transfers to *state*, using corrupted payloads for Byzantine senders."""
     arrived = before.take(transfers.source, axis=0)  # faster than indexing
     for row, sent in corrupted.items():
         mine = np.flatnonzero(transfers.row == row)
@@ -197,7 +199,7 @@ def _deliver(
 def _byzantine_rows(
     schedule: Schedule, rounds: list[Round], byzantine: Collection[int] | None
 ) -> list[int]:
-    """Return the sorted row indices of a step's transfers that are sent by Byzantine ranks."""
+    """Return the sorted row indices of the transfers that Byzantine ranks send in one step."""
     rows = np.unique(np.concatenate([r.row for r in rounds])) if rounds else np.empty(0, int)
     if byzantine is not None:
         rows = rows[np.isin(schedule.source[rows], list(byzantine))]
@@ -230,7 +232,7 @@ def _corrupt_payload(
     return sent
 
 
-def _starts(d: int, chunks: int) -> list[int]:
+def _chunk_boundaries(d: int, chunks: int) -> list[int]:
     """Return the chunk boundaries of a vector of *d* elements, from 0 to *d*."""
     shortest, longer = divmod(d, chunks)
     return [chunk * shortest + min(chunk, longer) for chunk in range(chunks + 1)]

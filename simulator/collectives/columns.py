@@ -17,7 +17,7 @@ Integers = NDArray[np.int32]
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Columns:
-    """An unordered group of transfers, stored as one array per field like a `Schedule`."""
+    """An unordered group of transfers, stored in the same columnar format as a `Schedule`."""
 
     step: Integers
     source: Integers

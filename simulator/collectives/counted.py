@@ -34,7 +34,7 @@ class Traffic:
 
     @property
     def total(self) -> float:
-        """The total bytes sent by all ranks."""
+        """The total number of bytes sent by all ranks."""
         return float(self.sent.sum())
 
 

@@ -177,7 +177,9 @@ def _within_groups(
     for steps in zip_longest(*(tree.transfers for tree in trees.values())):
         by_size = dict(zip(trees, steps, strict=True))
         parts = [
-            _mapped(step, run, chunks // trees[run.shape[1]].chunks, np.int32(channel * chunks))
+            _replicate_step(
+                step, run, chunks // trees[run.shape[1]].chunks, np.int32(channel * chunks)
+            )
             for channel, runs in enumerate(rotated)
             for run in runs
             if (step := by_size[run.shape[1]]) is not None
@@ -199,11 +201,13 @@ def _among_leaders(among: Steps, leaders: NDArray[np.int32], chunks: int) -> Ite
             first = _first_chunks(step, len(leaders), finer, offsets)
             yield replace(previous[1], first_chunk=first)
         elif len(step.source):
-            previous = step, _mapped(step, leaders, finer, offsets)
+            previous = step, _replicate_step(step, leaders, finer, offsets)
             yield previous[1]
 
 
-def _mapped(step: Transfers, members: NDArray[np.int32], finer: int, offsets: Any) -> Transfers:
+def _replicate_step(
+    step: Transfers, members: NDArray[np.int32], finer: int, offsets: Any
+) -> Transfers:
     """Apply one step of a single-group schedule to several groups of ranks at once.
 
     Each row of *members* is a group. Every chunk is split into *finer* chunks, and the chunk
@@ -222,7 +226,7 @@ def _mapped(step: Transfers, members: NDArray[np.int32], finer: int, offsets: An
 
 
 def _first_chunks(step: Transfers, copies: int, finer: int, offsets: Any) -> NDArray[np.int32]:
-    """Return the starting chunk index of each transfer when a step is applied to several groups."""
+    """Return the first chunk index of each transfer after replicating a step across groups."""
     first = np.empty((copies, len(step.source)), np.int32)
     np.add(step.first_chunk * finer, offsets, out=first)
     return first.ravel()

@@ -80,10 +80,10 @@ class PipelinedAllReduce:
         self.schedule = Schedule(
             len(devices), len(rows), phase, sources, targets, rows, one, phase == 0
         )
-        self._flow_latency, self._byte_seconds = self._travel(source, target, self._weight)
+        self._flow_latency, self._byte_seconds = self._flow_costs(source, target, self._weight)
 
         following = np.roll(order, -1)
-        latency, _ = self._travel(order, following, np.ones(len(order)))
+        latency, _ = self._flow_costs(order, following, np.ones(len(order)))
         leaves = node[order] != node[following]
         inside_hop = min(float(latency[~leaves].max(initial=0.0)), NVLINK_LATENCY)
         self._profile = profile = profile or replace(_IDEAL, intra_node_hop_seconds=inside_hop)
@@ -112,8 +112,10 @@ class PipelinedAllReduce:
         seconds = max(float(links.seconds(volume)), flows)
         return Transmission(np.tile(half * self._weight, 2), seconds - flows, seconds)
 
-    def _travel(self, source: Integers, target: Integers, weight: Floats) -> tuple[Floats, Floats]:
-        """Return the latency and the bottleneck transfer time per byte of each flow.
+    def _flow_costs(
+        self, source: Integers, target: Integers, weight: Floats
+    ) -> tuple[Floats, Floats]:
+        """Return each flow's latency and its transfer time per byte on its bottleneck link.
 
         The time is in seconds per byte of the collective's `Volume`.
         """
@@ -166,7 +168,7 @@ def rail_flows(
 def ring_and_tree_latency(
     hops: Floats, leaves_node: NDArray[np.bool_], nodes: int
 ) -> tuple[float, float]:
-    """Return the total latency of the ring algorithm and of the tree algorithm.
+    """Return the total latencies of a ring all-reduce and a tree all-reduce.
 
     *hops* holds the time of each hop in an array of shape (groups, members).
     """

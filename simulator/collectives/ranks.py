@@ -1,4 +1,4 @@
-"""The participants of a collective, and their position in the topology."""
+"""The ranks that participate in a collective, and their positions in the topology."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ def predict_butterfly(
     >>> round(predict_butterfly(Ranks(64), 100e6, 100e-6, 8e-10).seconds, 9)
     0.4806
     """
-    k, power, extra = _powers(ranks.count)
+    k, power, extra = _floor_power_of_two(ranks.count)
     steps = k + 2 * extra
     seconds = steps * (alpha + n * beta) + (k + extra) * n * gamma
     total = power * k * n + 2 * (ranks.count - power) * n
@@ -69,12 +69,12 @@ def butterfly(ranks: Ranks) -> Steps:
     (3, 5)
     """
     m = ranks.count
-    core = _core(m)
+    core = _core_ranks(m)
     rows = len(core) * _log2(len(core)) + 2 * (m - len(core))
     exchanges = (
         Transfers(core, core[partner], 0, 1, reduce=True) for partner in _partners(len(core))
     )
-    return Steps(m, 1, rows, _folded(m, 1, exchanges))
+    return Steps(m, 1, rows, _with_leftover_ranks(m, 1, exchanges))
 
 
 def predict_halving_doubling(
@@ -89,7 +89,7 @@ def predict_halving_doubling(
     >>> predict_halving_doubling(Ranks(4), 1000.0, 1.0, 1e-3).seconds
     5.5
     """
-    k, power, extra = _powers(ranks.count)
+    k, power, extra = _floor_power_of_two(ranks.count)
     sent = (power - 1) / power * n
     seconds = 2 * (k + extra) * alpha + (sent + extra * n) * (2 * beta + gamma)
     return Prediction(seconds, 2 * (ranks.count - 1) * n, 2 * sent + extra * n)
@@ -126,17 +126,17 @@ def halving_doubling(ranks: Ranks) -> Steps:
     [4, 2, 1, 1, 2, 4]
     """
     m = ranks.count
-    core = _core(m)
+    core = _core_ranks(m)
     power = len(core)
     rows = 2 * power * _log2(power) + 2 * (m - power)
-    return Steps(m, power, rows, _folded(m, power, _halve_and_double(core)))
+    return Steps(m, power, rows, _with_leftover_ranks(m, power, _halve_and_double(core)))
 
 
 def _log2(power: int) -> int:
     return power.bit_length() - 1
 
 
-def _core(m: int) -> Integers:
+def _core_ranks(m: int) -> Integers:
     """Return the power-of-two subset of ranks that takes part in the recursive exchange.
 
     For m = 2^k + r, these are all ranks except the first r odd ones.
@@ -152,11 +152,11 @@ def _partners(power: int) -> Iterator[Integers]:
         yield member ^ np.int32(1 << bit)
 
 
-def _folded(m: int, chunks: int, inner: Iterator[Transfers]) -> Iterator[Transfers]:
-    """Add the steps that handle the extra ranks when *m* is not a power of two.
+def _with_leftover_ranks(m: int, chunks: int, inner: Iterator[Transfers]) -> Iterator[Transfers]:
+    """Add steps for the leftover ranks when the number of ranks is not a power of two.
 
-    The extra ranks send their vectors to their partners before the steps *inner*, and receive the
-    sums afterward.
+    The leftover ranks send their vectors to their partners before the steps *inner*, and receive
+    the sums afterward.
     """
     odd = np.arange(1, 2 * (m - (1 << _log2(m))), 2, dtype=np.int32)
     if len(odd):
@@ -181,7 +181,7 @@ def _halve_and_double(core: Integers) -> Iterator[Transfers]:
         yield Transfers(core, core[partner], first, half, reduce=False)
 
 
-def _powers(m: int) -> tuple[int, int, int]:
+def _floor_power_of_two(m: int) -> tuple[int, int, int]:
     """Round *m* down to a power of two.
 
     Returns the exponent, the power of two, and 1 if *m* exceeds that power or else 0.

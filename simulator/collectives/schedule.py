@@ -101,7 +101,7 @@ class Schedule:
 
     @property
     def steps(self) -> int:
-        """Number of steps."""
+        """The number of steps in the schedule."""
         return int(self.step[-1]) + 1 if len(self) else 0
 
     def bounds(self) -> NDArray[np.int64]:
@@ -163,7 +163,7 @@ class Steps(NamedTuple):
 
 
 def assembled(builder: Callable[Context, Steps]) -> Callable[Context, Schedule]:
-    """Decorate a function that returns lazy `Steps` so that it returns a stored `Schedule`.
+    """Wrap a builder of lazy `Steps` in a function that returns a materialized `Schedule`.
 
     Use `stream` to recover the lazy version.
     """
@@ -209,7 +209,7 @@ def stream(builder: Callable[Context, Schedule]) -> Callable[Context, Steps]:
 
 
 def chunk_sizes(total: float, chunks: int, *, whole: bool = False) -> NDArray[np.float64]:
-    """Split the size *total* evenly into *chunks* parts, and return their sizes.
+    """Return the chunk sizes that result from splitting *total* evenly into *chunks* chunks.
 
     Parameters
     ----------

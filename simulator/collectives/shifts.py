@@ -42,7 +42,7 @@ def predict_all_to_all(
 @CollectiveProperties(predict=predict_all_to_all)
 @assembled
 def all_to_all(ranks: Ranks) -> Steps:
-    """All-to-all all-reduce: every rank sends its whole vector to all other ranks at once.
+    """All-reduce by all-to-all exchange: every rank sends its full vector to all others at once.
 
     This has the lowest latency and the highest traffic.
 

@@ -84,7 +84,7 @@ class Call:
             self._open(rank)
 
     def abandon(self) -> None:
-        """Abort the call by canceling its transfers, so that no rank completes it."""
+        """Abort this collective call by canceling its transfers, so that no rank completes it."""
         for piece in self._launched:
             self._fabric.abandon(self._clock.now, piece)
             self._clock.forget(piece.exits.tolist())
@@ -106,17 +106,17 @@ class Call:
 
     @property
     def by_rank(self) -> list[Any]:
-        """The inputs of the ranks that have entered the call, sorted by rank."""
+        """The inputs of the ranks that have entered this collective call, sorted by rank."""
         return [self.contributions[rank] for rank in sorted(self.contributions)]
 
     @property
     def complete(self) -> bool:
-        """Whether every rank has completed the call."""
+        """Whether every rank has completed this collective call."""
         return not self._inside
 
     @property
     def staying(self) -> list[int]:
-        """The ranks that have entered the call but not yet completed it."""
+        """The ranks that have entered this collective call but not yet completed it."""
         return [r for r, t in enumerate(self.entered) if not np.isnan(t) and np.isnan(self.left[r])]
 
     def _submit_piece(self) -> None:
@@ -145,7 +145,7 @@ class Call:
             self._clock.opening(gate, leaving)
 
     def _on_piece_done(self, piece: int, _: Event) -> None:
-        """Submit the next batch of steps as soon as any rank has finished batch *piece*."""
+        """Submit the next batch of steps once any rank has finished the batch at index *piece*."""
         if self._unsubmitted and self._submitted < piece + 2:
             self._submit_piece()
 
@@ -176,14 +176,14 @@ class PipelinedCall(Call):
         self._abandoned = False
 
     def launch(self, sizes: NDArray[np.float64], *, by_row: bool = False) -> None:
-        """Select ring or tree all-reduce from the total vector size, and submit its flows."""
+        """Select ring or tree all-reduce based on the vector size, and submit its network flows."""
         size = float(sizes.sum()) / (self._copies if by_row else 1)
         transmission = self._flows.transmission(size)
         self._delay = transmission.delay
         super().launch(transmission.sizes)
 
     def abandon(self) -> None:
-        """Abort the call, even if its flows have not started."""
+        """Abort this collective call, even if its network flows have not started yet."""
         self._abandoned = True
         super().abandon()
 
@@ -278,7 +278,7 @@ class Group:
         return call, event
 
     def abandon(self) -> None:
-        """Abort all running calls of this group.
+        """Abort all collective calls that are in progress in this process group.
 
         The next call by any rank starts a new collective for all ranks.
         """

@@ -87,7 +87,7 @@ def torus_2d(ranks: Ranks, *, rows: Annotated[int, Ge(1)] | None = None) -> Step
 
 
 def grid_rows(m: int, rows: int | None) -> int:
-    """Return the number of rows in the grid of *m* ranks.
+    """Return the number of rows to use when arranging *m* ranks in a 2D grid.
 
     If *rows* is given, it is validated and returned. Otherwise the grid is as square as possible.
     """

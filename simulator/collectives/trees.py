@@ -1,4 +1,4 @@
-"""Trees for pipelined collectives: their edges, and the steps in which each edge is used.
+"""Tree topologies for pipelined collectives, and the step in which each edge transmits.
 
 Edge e carries segment s toward the root in step ``first[e] + s * period``. ``first[e]`` exceeds
 that of all edges below e. Two edges into the same rank never share a step modulo ``period``, so a
@@ -57,7 +57,7 @@ class Tree(NamedTuple):
 
     @property
     def depth(self) -> int:
-        """The number of steps for one segment to traverse the tree."""
+        """The number of steps that one vector segment takes to traverse the tree."""
         return int(self.first.max()) + 1 if len(self.first) else 0
 
     def steps(self, segments: int) -> int:

@@ -106,7 +106,7 @@ def call_volume(
     profile: DeviceProfile,
     algorithm: Literal['auto', 'ring', 'tree'] = 'auto',
 ) -> Volume:
-    """Return the traffic of an all-reduce, all-gather or reduce-scatter of *size* bytes.
+    """Return the traffic for an all-reduce, all-gather or reduce-scatter of *size* bytes.
 
     Only an all-reduce that spans nodes can use the tree.
     """
@@ -123,7 +123,7 @@ def call_volume(
 def call_seconds(
     is_all_reduce: Numbers, size: Numbers, links: Links, profile: DeviceProfile
 ) -> Numbers:
-    """Return the duration of a collective on an idle network, using the faster algorithm."""
+    """Return the duration of a collective on an idle network, using the faster of ring and tree."""
     return links.seconds(call_volume(is_all_reduce, size, links, profile))
 
 
@@ -132,7 +132,7 @@ def _depth(nodes: Numbers) -> Numbers:
 
 
 def _startup(phases: Numbers, size: Numbers, links: Links, profile: DeviceProfile) -> Numbers:
-    """Return the fixed overhead of a call plus the time to fill the intra-node pipeline."""
+    """Return a collective's fixed launch overhead plus the time to fill the intra-node pipeline."""
     fill = phases * profile.intra_node_fill_seconds * np.sqrt(size / 2**20)
     return profile.call_seconds + fill * (links.nodes == 1)
 

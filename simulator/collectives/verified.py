@@ -162,8 +162,8 @@ def _check_end(
         cell = int(np.flatnonzero(mismatch)[0])
         raise ScheduleError(
             f'{postcondition}: rank {rank[cell]}, chunk {chunk[cell] + block.start}: Expected '
-            f'the contributions of {_format_ranks(expected[cell % len(expected)])}, found those of '
-            f'{_format_ranks(held[cell])}.'
+            f'contributions from {_format_ranks(expected[cell % len(expected)])}, found '
+            f'contributions from {_format_ranks(held[cell])}.'
         )
 
 

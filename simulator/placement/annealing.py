@@ -76,7 +76,7 @@ def simulated_annealing(
 def _initial_placement(
     problem: Problem, rng: np.random.Generator, start: Choice | None, executions: int
 ) -> tuple[Placement, float, int]:
-    """Return the initial placement, its makespan, and the number of executions used to find it.
+    """Return the initial placement, its makespan, and the number of simulations run to find it.
 
     Raises
     ------

@@ -49,7 +49,7 @@ def critical_path(execution: Execution) -> list[Link]:
     list of Link
         The links cover the makespan without gaps, unless a device was stalled.
     """
-    before = _before_on_device(execution)
+    before = _previous_on_device(execution)
     path: list[Link] = []
     last = int(np.argmax(execution.end))
     slowest = int(np.argmax(execution.delivered)) if len(execution.delivered) else -1
@@ -57,12 +57,14 @@ def critical_path(execution: Execution) -> list[Link]:
         path.append(_sending(execution, slowest))
         last = int(execution.producer[slowest])
     while last >= 0:
-        step, last = _step(execution, last, int(before[last]))
+        step, last = _critical_predecessor(execution, last, int(before[last]))
         path += step
     return path[::-1]
 
 
-def _step(execution: Execution, operation: int, before: int) -> tuple[list[Link], int]:
+def _critical_predecessor(
+    execution: Execution, operation: int, before: int
+) -> tuple[list[Link], int]:
     """Find the predecessor of *operation* on the critical path.
 
     Returns the path entries for *operation*, latest first, and the preceding operation on the path.
@@ -89,7 +91,7 @@ def _sending(execution: Execution, transfer: int) -> Link:
     return Link('transfer', int(producer), int(target), float(sent), float(delivered), 'input')
 
 
-def _before_on_device(execution: Execution) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
+def _previous_on_device(execution: Execution) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
     """Return, for each operation, the operation that ran before it on the same device.
 
     The value is -1 for the first operation on a device.

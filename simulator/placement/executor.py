@@ -30,7 +30,7 @@ class Rows:
         fabric.tap(**{name: rows.append for name, rows in self._rows.items()})
 
     def times(self, launched: LaunchedGraph) -> tuple[Any, Any]:
-        """Return the start and end times of a graph's tasks, and clear the collected rows."""
+        """Return the start and end times of a graph's tasks, and clear the trace buffer."""
         self._fabric.flush()
         first, count = launched.first_task, launched.ends[0] - launched.first_task
         starts, ends = np.full((2, count), np.nan)

@@ -83,14 +83,14 @@ def json(rng: np.random.Generator | None = None, *, path: InputFile) -> Operatio
     edges = [
         _Row(f'{path}: edge {k}', _object(path, 'edge', k, edge)) for k, edge in enumerate(links)
     ]
-    _report_gaps(path, nodes)
+    _warn_about_operations(path, nodes)
     return _graph(path, nodes, edges)
 
 
 def csv(
     rng: np.random.Generator | None = None, *, operations: InputFile, edges: InputFile
 ) -> OperationGraph:
-    r"""Read an operation graph from two CSV files, one of operations and one of edges.
+    r"""Read an operation graph from two CSV files: an operation list and an edge list.
 
     The operations file has the column ``id`` and optionally ``flops``, ``parameters``, ``output``,
     ``kind``, ``group`` and ``type``, as in the JSON format. The edges file has the columns
@@ -121,7 +121,7 @@ def csv(
     ([10000000.0, 0.0], [0], [1])
     """
     nodes = _table_rows(operations, {'id': ()}, (*SIZES, *TEXT_KEYS))
-    _report_gaps(operations, nodes)
+    _warn_about_operations(operations, nodes)
     return _graph(edges, nodes, _table_rows(edges, EDGE_COLUMNS))
 
 
@@ -165,7 +165,7 @@ def _table_rows(
     ]
 
 
-def _report_gaps(path: str, nodes: Sequence[_Row]) -> None:
+def _warn_about_operations(path: str, nodes: Sequence[_Row]) -> None:
     """Warn about missing costs and about operation names that look like misspellings."""
     file = Path(path).name
     for quantity in SIZES:

@@ -1,4 +1,4 @@
-"""Generate operation graphs of common model architectures with random costs.
+"""Generate operation graphs with random costs for common model architectures.
 
 The structures (layered, convolutional, recurrent and encoder-decoder) follow published ones. The
 costs of all operations are sampled from the same distributions. Graphs with variables are full
@@ -36,7 +36,7 @@ def layered(
     output: SizeOrLaw = SIZES,
     kinds: dict[str, Share] = {},  # noqa: B006, read only
 ) -> OperationGraph:
-    """Generate a random layered graph, in which operations depend only on the previous level.
+    """Generate a random layered graph whose edges connect only consecutive levels.
 
     Parameters
     ----------
@@ -78,11 +78,11 @@ def layered(
             name = f'{level}.{place}'
             sketch.add(name, 'operation', inputs)
             if level and joins[place]:
-                _join(sketch, inputs[0], len(sketch) - 1)
+                _colocate(sketch, inputs[0], len(sketch) - 1)
     return sketch.graph(rng, Costs(flops, output, 0.0, kinds))
 
 
-def _join(sketch: Sketch, one: int, other: int) -> None:
+def _colocate(sketch: Sketch, one: int, other: int) -> None:
     """Colocate two operations.
 
     Operation *other* joins the group of operation *one*, which is created if necessary.
@@ -194,8 +194,10 @@ def recurrent(
     2958
     """
     sketch = Sketch()
-    tops = _unrolled(sketch, 'cell', layers, [sketch.add(f'x{t}', 'input') for t in range(steps)])
-    _predict(sketch, tops)
+    tops = _add_lstm_layers(
+        sketch, 'cell', layers, [sketch.add(f'x{t}', 'input') for t in range(steps)]
+    )
+    _add_sequence_loss(sketch, tops)
     return sketch.graph(rng, Costs(flops, output, parameters, kinds))
 
 
@@ -238,17 +240,17 @@ def encoder_decoder(
     """
     sketch = Sketch()
     words = [sketch.add(f'x{t}', 'input') for t in range(steps)]
-    memory = sketch.add('memory', 'concat', _unrolled(sketch, 'encoder', layers, words))
+    memory = sketch.add('memory', 'concat', _add_lstm_layers(sketch, 'encoder', layers, words))
     translated = [sketch.add(f'y{t}', 'input') for t in range(steps)]
-    tops = _unrolled(sketch, 'decoder', layers, translated, memory)
+    tops = _add_lstm_layers(sketch, 'decoder', layers, translated, memory)
     weights = sketch.variable('attention.weights')
     for t, top in enumerate(tops):
-        tops[t] = _attended(sketch, f'attention.{t}', top, memory, weights)
-    _predict(sketch, tops)
+        tops[t] = _add_attention(sketch, f'attention.{t}', top, memory, weights)
+    _add_sequence_loss(sketch, tops)
     return sketch.graph(rng, Costs(flops, output, parameters, kinds))
 
 
-def _predict(sketch: Sketch, tops: list[int]) -> None:
+def _add_sequence_loss(sketch: Sketch, tops: list[int]) -> None:
     """Add the output layer and loss for each time step, the mean loss, and the backward pass.
 
     All time steps share the weights of the output layer.
@@ -261,7 +263,7 @@ def _predict(sketch: Sketch, tops: list[int]) -> None:
     sketch.finish(sketch.add('loss', 'mean', losses))
 
 
-def _unrolled(
+def _add_lstm_layers(
     sketch: Sketch, name: str, layers: int, inputs: list[int], state: int | None = None
 ) -> list[int]:
     """Add unrolled LSTM layers and return the top layer's output at each time step."""
@@ -272,13 +274,13 @@ def _unrolled(
         hidden, cell = state, state
         outputs = []
         for t, signal in enumerate(signals):
-            hidden, cell = _cell(sketch, f'{prefix}.{t}', variables, signal, hidden, cell)
+            hidden, cell = _add_lstm_cell(sketch, f'{prefix}.{t}', variables, signal, hidden, cell)
             outputs.append(hidden)
         signals = outputs
     return signals
 
 
-def _cell(
+def _add_lstm_cell(
     sketch: Sketch,
     name: str,
     variables: list[int],
@@ -305,7 +307,7 @@ def _cell(
     return sketch.add(f'{name}.hidden', 'multiply', [gates['output'], activated]), new_cell
 
 
-def _attended(sketch: Sketch, name: str, query: int, memory: int, weights: int) -> int:
+def _add_attention(sketch: Sketch, name: str, query: int, memory: int, weights: int) -> int:
     """Add an attention layer for one decoder step, and return the index of its output operation."""
     scores = sketch.add(f'{name}.scores', 'matmul', [query, memory])
     shares = sketch.add(f'{name}.softmax', 'softmax', [scores])

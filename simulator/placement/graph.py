@@ -116,13 +116,13 @@ class OperationGraph:
 
     @cached_property
     def predecessors(self) -> Rows:
-        """The inputs of each operation."""
+        """The producers of each operation's inputs."""
         first, edges = rows_of(self.after, len(self))
         return Rows(first, self.before[edges], edges)
 
     @cached_property
     def order(self) -> Integers:
-        """The operations in topological order, shape (n,)."""
+        """The operation indices in topological order."""
         order: Integers = topological_order(self.successors.first, self.successors.ends)
         return order
 
@@ -135,7 +135,8 @@ class OperationGraph:
 def _same_length(name: str, words: Words, count: int) -> Words:
     if len(words) != count:
         raise PlacementError(
-            f'operation graph: Expected {count} `{name}` (one per operation), found {len(words)}.'
+            f'operation graph: `{name}` must have one entry per operation ({count}), found '
+            f'{len(words)}.'
         )
     return words
 

@@ -87,7 +87,7 @@ class _Plan:
         return ready
 
     def starts(self, operation: int) -> Floats:
-        """Return the earliest start time of *operation* on each device, including in idle gaps."""
+        """Return the earliest start time of *operation* on each device, considering idle gaps."""
         ready, seconds = self.ready(operation), self._problem.compute[operation]
         starts = np.maximum(ready, self._free)
         for device in np.flatnonzero(ready < self._free).tolist():
@@ -142,10 +142,10 @@ def etf(problem: Problem, rng: np.random.Generator) -> Placement:
     .. [1] Hwang, Chow, Anger & Lee, "Scheduling Precedence Graphs in Systems with Interprocessor
        Communication Times", SIAM Journal on Computing 18(2), 1989.
     """
-    return _Earliest(problem).placement()
+    return _EtfState(problem).placement()
 
 
-class _Earliest:
+class _EtfState:
     """The state of the ETF heuristic: the ready operations and their earliest start times."""
 
     def __init__(self, problem: Problem):
@@ -161,7 +161,7 @@ class _Earliest:
         for operation in np.flatnonzero(self._waits == 0).tolist():
             self._add(operation)
         while self._operations:
-            self._next()
+            self._place_next()
         return self._ledger.device
 
     def _add(self, operation: int) -> None:
@@ -177,7 +177,7 @@ class _Earliest:
         else:
             self._ready[row, ~self._problem.allowed[unit]] = np.inf
 
-    def _next(self) -> None:
+    def _place_next(self) -> None:
         """Place the operation that can start first."""
         count, problem = len(self._operations), self._problem
         starts = np.maximum(self._ready[:count], self._free)
@@ -189,7 +189,7 @@ class _Earliest:
         if self._ledger.device[operation] < 0:
             # break ties in start time by finish time
             self._ledger.choose(unit, starts[row] + 1e-9 * self._plan.seconds(operation))
-            self._follow(unit)
+            self._pin_group(unit)
         device = int(self._ledger.device[operation])
         self._remove(row)
         self._plan.run(operation, device, float(starts[row, device]))
@@ -199,7 +199,7 @@ class _Earliest:
             if self._waits[user] == 0:
                 self._add(user)
 
-    def _follow(self, unit: int) -> None:
+    def _pin_group(self, unit: int) -> None:
         """Pin the ready operations of a colocation group to the device chosen for that group."""
         device = self._ledger.device[self._problem.members[unit][0]]
         for row, operation in enumerate(self._operations):

@@ -89,14 +89,14 @@ def check_placement(problem: Problem, placement: Placement) -> None:
         largest = np.argmax(np.where(placement == device, graph.parameters + graph.outputs, -1.0))
         raise PlacementError(
             f'Device {platform.nodes[device]} requires {format_bytes(needed[device])} of '
-            f'memory but has only {format_bytes(platform.memory[device])}. Its largest '
-            f'operation is {graph.names[int(largest)]!r}. Use another placement or increase '
-            'the device memory.'
+            f'memory but has only {format_bytes(platform.memory[device])}. The largest '
+            f'operation on this device is {graph.names[int(largest)]!r}. Use another '
+            'placement or increase the device memory.'
         )
 
 
 class Ledger:
-    """A tracker of each device's memory use while a placement is being built.
+    """Per-device memory accounting for a placement that is under construction.
 
     Operations are placed one *unit* at a time. A unit is a colocation group or a single operation.
 

@@ -28,7 +28,7 @@ Placement: TypeAlias = Integers
 
 @dataclass(frozen=True, eq=False)
 class Problem:
-    """A device placement problem, which is the input of every placement method.
+    """A device placement problem, which is the input to every placement method.
 
     A placement method must assign each operation to a device. A colocation group stays on one
     device, so methods place *units*: a group or a single operation. Units are numbered by their
@@ -113,7 +113,10 @@ has only 4 B. Increase the device memory or split the operation.
 
     @cached_property
     def compute(self) -> Floats:
-        """The duration of each operation on each device in seconds, as an array of shape (n, k)."""
+        """The duration of each operation on each device in seconds.
+
+        The array has shape (operations, devices).
+        """
         return self.graph.flops[:, None] / self.platform.speed
 
     @cached_property
@@ -127,7 +130,7 @@ has only 4 B. Increase the device memory or split the operation.
         return mean
 
     def placed(self, device_of_unit: Integers) -> Placement:
-        """Convert a device assignment per colocation group into one per operation."""
+        """Expand a per-group device assignment into a placement with one device per operation."""
         placement: Placement = np.asarray(device_of_unit, np.int64)[self.unit]
         return placement
 

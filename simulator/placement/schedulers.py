@@ -1,4 +1,4 @@
-"""Schedulers, which decide the order of the ready operations on a device."""
+"""Schedulers that determine the order in which a device runs its ready operations."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def fifo(problem: Problem, placement: Placement) -> Floats:
 
 
 def longest_remaining(problem: Problem, placement: Placement) -> Floats:
-    """Longest remaining time first: prefer the operation with the longest path to an exit.
+    """Longest remaining time first: prefer the operation with the longest path to a sink node.
 
     A path's length is the time of its operations on their devices plus its uncontended transfers.
 
@@ -53,9 +53,10 @@ def most_successors(problem: Problem, placement: Placement) -> Floats:
 
 
 def remaining(problem: Problem, placement: Placement) -> Floats:
-    """Return the length of the longest path from each operation to an exit under *placement*.
+    """Return the length of the longest path from each operation to a sink node.
 
-    The length is in seconds and includes the operation itself. The result has shape (n,).
+    The length is in seconds under *placement*, and includes the operation itself. The result has
+    shape (n,).
 
     Examples
     --------

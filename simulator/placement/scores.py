@@ -139,15 +139,15 @@ class _Scores:
         self._speed = problem.platform.speed / problem.platform.speed.max()
 
     def place(self, unit: int) -> None:
-        """Assign the colocation group *unit* to the device with the lowest cost."""
+        """Assign the colocation group with index *unit* to the lowest-cost device."""
         members, weights = self._problem.members[unit], self._weights
         execution = self._load + self._flops[unit] / self._problem.platform.speed
         importance = float(self.importance[members].max())
         terms = (
             (weights.memory, self._filled(unit)),
             (weights.importance, 1 - importance * self._speed),
-            (weights.traffic, _scaled(self._traffic(unit))),
-            (weights.execution, _scaled(execution)),
+            (weights.traffic, _normalize(self._traffic(unit))),
+            (weights.execution, _normalize(execution)),
         )
         cost = np.zeros(len(execution))
         for weight, term in terms:
@@ -182,7 +182,7 @@ class _Scores:
 
 
 def _importance(problem: Problem) -> Floats:
-    """Return how close each operation is to being on the critical path, from 0 to 1.
+    """Return a criticality score in [0, 1] for each operation, where 1 means on the critical path.
 
     This is the length of the longest path through the operation, divided by the length of the
     critical path. Only compute time is counted. The result has shape (n,).
@@ -197,7 +197,7 @@ def _importance(problem: Problem) -> Floats:
     return share
 
 
-def _scaled(cost: Floats) -> Floats:
+def _normalize(cost: Floats) -> Floats:
     """Scale *cost* to [0, 1]."""
     largest = float(cost.max())
     return cost / largest if largest > 0 else cost

@@ -1,4 +1,4 @@
-"""Simple placements that ignore transfers: single device, random, and critical path."""
+"""Baseline placement methods that ignore communication: single device, random, critical path."""
 
 from __future__ import annotations
 

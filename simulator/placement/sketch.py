@@ -1,4 +1,4 @@
-"""A builder for operation graphs that derives the backward pass and samples random costs."""
+"""Build operation graphs with an automatically derived backward pass and random costs."""
 
 from __future__ import annotations
 
@@ -189,7 +189,7 @@ class Sketch:
         return self.add(f'{name}/update', 'update', inputs, group=name)
 
     def graph(self, rng: np.random.Generator, costs: Costs) -> OperationGraph:
-        """Sample the costs and return the graph.
+        """Sample a cost for each operation, and return the finished `OperationGraph`.
 
         Raises
         ------

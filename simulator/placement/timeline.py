@@ -78,13 +78,13 @@ class Execution:
 
     @cached_property
     def busy(self) -> Floats:
-        """The total compute time of each device in seconds, as an array of shape (k,)."""
+        """The total compute time of each device, in seconds."""
         busy = np.bincount(self.placement, self.end - self.start, len(self.problem.platform))
         return busy.astype(float)
 
     @property
     def bytes(self) -> float:
-        """The total bytes sent over the network."""
+        """The total number of bytes sent over the network."""
         return float(self.problem.graph.outputs[self.producer].sum())
 
     @cached_property
@@ -104,7 +104,7 @@ class Execution:
 
     @cached_property
     def peak(self) -> Floats:
-        """The peak memory use of each device in bytes, as an array of shape (k,).
+        """The peak memory usage of each device, in bytes.
 
         Parameters are held throughout. An output is held from its operation's start until its local
         consumers have run and its transfers are complete. A copy is held from the start of its
@@ -116,7 +116,7 @@ class Execution:
         taken = np.concatenate([self.start, self.sent])
         peak = np.bincount(self.placement, graph.parameters, devices)
         # at equal times, frees come before allocations
-        moments = np.concatenate([taken, self._freed()])
+        moments = np.concatenate([taken, self._free_times()])
         signed = np.concatenate([size, -size])
         order = np.lexsort((signed, moments, np.tile(device, 2)))
         where = np.tile(device, 2)[order]
@@ -126,7 +126,7 @@ class Execution:
         np.maximum.at(most, where, held - base[where])
         return peak + most
 
-    def _freed(self) -> Floats:
+    def _free_times(self) -> Floats:
         """Return the time at which each output tensor and each of its remote copies was freed."""
         graph, count = self.problem.graph, len(self.problem.graph)
         freed = np.concatenate([self.end, self.delivered])
@@ -155,7 +155,8 @@ class Execution:
             )
             raise PlacementError(
                 f'Device {platform.nodes[device]} used {format_bytes(self.peak[device])} of '
-                f'memory but has only {format_bytes(platform.memory[device])}. Its largest '
-                f'operation is {self.problem.graph.names[int(np.argmax(largest))]!r}. Use '
-                'another placement or increase the device memory.'
+                f'memory but has only {format_bytes(platform.memory[device])}. The largest '
+                'operation on this device is '
+                f'{self.problem.graph.names[int(np.argmax(largest))]!r}. Use another '
+                'placement or increase the device memory.'
             )

@@ -31,7 +31,7 @@ _EMPTY: Mapping[Any, Any] = MappingProxyType({})
 
 
 class Collective(NamedTuple):
-    """The kind of a traced collective, and the number of bytes that each rank contributes."""
+    """The type of a traced collective, and the number of bytes that each rank contributes."""
 
     kind: str
     size: float
@@ -146,7 +146,7 @@ def _dependencies(nodes: Sequence[Node]) -> NDArray[np.int64]:
     indices: dict[str, int] = {}
     for index, node in enumerate(nodes):
         if indices.setdefault(node.id, index) != index:
-            raise node.error('Duplicate id. Node ids must be unique.')
+            raise node.error('Duplicate ID. Each node must have a unique ID.')
     edges = []
     for index, node in enumerate(nodes):
         for dependency in dict.fromkeys(map(str, node.items('data_deps'))):

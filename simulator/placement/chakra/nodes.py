@@ -30,7 +30,7 @@ _HEAD_BYTES = 4096
 
 
 class Node(NamedTuple):
-    """A node of a trace.
+    """A node (operation) in a Chakra execution trace.
 
     Attributes
     ----------
@@ -46,7 +46,7 @@ class Node(NamedTuple):
 
     @property
     def id(self) -> str:
-        """The node's id as a string.
+        """The node's ID as a string.
 
         It defaults to 0, because protobuf omits fields that are 0.
         """
@@ -54,7 +54,7 @@ class Node(NamedTuple):
 
     @property
     def name(self) -> str:
-        """A unique name for the node, made of its recorded name and its id."""
+        """A unique name for the node, formed from its recorded name and its ID."""
         return f'{self.fields.get("name") or ""} #{self.id}'.strip()
 
     @property
@@ -72,7 +72,7 @@ class Node(NamedTuple):
         return str(self.attributes.get('is_cpu_op')).lower() in ('true', '1')
 
     def error(self, message: str) -> PlacementError:
-        """Create an error whose message is prefixed with the file path and the node id."""
+        """Create an error whose message is prefixed with the file path and the node ID."""
         return PlacementError(f'{self.path}: node {self.id}: {message}')
 
     def number(self, key: str) -> float:
@@ -130,7 +130,7 @@ def _json_objects(path: str, text: str) -> Iterator[dict[str, Any]]:
             value, position = decoder.raw_decode(text, position)
         except (ValueError, RecursionError) as error:
             raise PlacementError(
-                f'{path}: This file is not a Chakra trace. It is not valid JSON: {error}'
+                f'{path}: Expected a Chakra trace, but the file is not valid JSON: {error}'
             ) from None
         if isinstance(value, dict):
             value = value.get('nodes', [value])

@@ -20,7 +20,7 @@ Members = tuple[int, ...]
 
 
 class GroupCall(NamedTuple):
-    """A collective among the ranks of one process group."""
+    """A collective call made by the ranks of one process group."""
 
     group: str
     members: Members
@@ -139,7 +139,7 @@ def _report_siblings(file: Path) -> None:
 
 
 def _issue_order(trace: ExecutionTrace) -> list[int]:
-    """Sort the operations topologically, keeping the order in the file where possible."""
+    """Sort the operations topologically, preserving their order in the file where possible."""
     graph = trace.graph
     waiting = Counter(graph.after.tolist())
     ready = [index for index in range(len(graph)) if not waiting[index]]
@@ -290,7 +290,7 @@ def _match_collectives(file: str, plans: list[RankPlan]) -> None:
 def _transfers(
     file: str, trace: ExecutionTrace, order: list[int], rank: int, workers: int, *, shared: bool
 ) -> Iterator[tuple[int, Transfer]]:
-    """Yield the operation index and message identifier of each send and receive of a rank.
+    """Yield the operation index and message identifier for each of a rank's sends and receives.
 
     If all ranks share one trace, peer ranks are treated as relative offsets.
     """
@@ -329,7 +329,8 @@ def _match_messages(file: str, plans: list[RankPlan], *, shared: bool) -> None:
         source, target, tag, number = min(missing)
         raise PlacementError(
             f'{file}: Rank {target} waits for message {number + 1} with tag {tag} from rank '
-            f'{source}, which is never sent. Specify one file per rank, all from the same run.'
+            f'{source}, but that message is never sent. Specify one file per rank, all from '
+            'the same run.'
         )
     name = Path(file).name
     if shared and sent:

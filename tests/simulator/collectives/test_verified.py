@@ -47,7 +47,7 @@ def test_a_ring_with_a_reduction_turned_into_a_copy_or_back_is_broken(m, data):
 
 def test_what_is_missing_is_named():
     gathered = schedule(3, 2, (0, 1, 0, 0, 2, True), (0, 2, 0, 0, 1, True))
-    message = r'rank 0, chunk 1: Expected .* of ranks 0, 1, 2, found those of ranks 0, 1\.'
+    message = r'rank 0, chunk 1: Expected .* ranks 0, 1, 2, found contributions from ranks 0, 1\.'
     with pytest.raises(ScheduleError, match=message):
         verify(gathered, 'reduce')
 
@@ -75,7 +75,7 @@ def test_sends_read_what_was_held_before_the_step():
     swap = schedule(2, 1, (0, 0, 1, 0, 1, True), (0, 1, 0, 0, 1, True))
     verify(swap)
     chain = schedule(3, 1, (0, 2, 1, 0, 1, True), (0, 1, 0, 0, 1, True))
-    with pytest.raises(ScheduleError, match='found those of ranks 0, 1'):
+    with pytest.raises(ScheduleError, match='found contributions from ranks 0, 1'):
         verify(chain, 'reduce')
 
 
@@ -100,7 +100,7 @@ def test_each_postcondition_is_its_own():
     verify(gathered, 'all_gather')
     with pytest.raises(
         ScheduleError,
-        match=r'all_gather: rank 0, chunk 0: Expected .*, found those of ranks 0, 1',
+        match=r'all_gather: rank 0, chunk 0: Expected .*, found contributions from ranks 0, 1',
     ):
         verify(scattered, 'all_gather')
 
@@ -115,7 +115,7 @@ def test_blocks_of_chunks_change_nothing(m, monkeypatch):
     monkeypatch.setattr(module, '_BLOCK_WORDS', 14 * m)
     verify(ring(Ranks(m)))
     broken = without(ring(Ranks(m)), m * m)
-    with pytest.raises(ScheduleError, match='Expected the contributions of'):
+    with pytest.raises(ScheduleError, match='Expected contributions from'):
         verify(broken)
 
 

@@ -33,7 +33,7 @@ def graph(names='abc', flops=1.0, parameters=0.0, outputs=0.0, edges=(), **words
         ({'edges': [(-1, 1)]}, r"connects operation 'b' to the unknown operation number -1\."),
         ({'edges': [(0, 0)]}, "'a' is part of a dependency cycle: a -> a."),
         ({'edges': [(0, 1), (1, 2), (2, 1)]}, 'cycle: (b -> c -> b|c -> b -> c)'),
-        ({'kinds': ['cpu']}, 'Expected 3 `kinds` .*, found 1'),
+        ({'kinds': ['cpu']}, r'`kinds` must have one entry per operation \(3\), found 1'),
     ],
 )
 def test_graphs_that_make_no_sense_are_refused(given, message):

@@ -252,7 +252,7 @@ def test_a_deadlock_names_the_receives(replay):
     ('ranks', 'workers', 'message'),
     [
         ([[node(1, ms=1)]] * 2, 3, 'The trace has 2 ranks, but the cluster has 3 workers'),
-        ([[receive(1, 1)], [node(1, ms=1)]], 2, 'from rank 1, which is never sent'),
+        ([[receive(1, 1)], [node(1, ms=1)]], 2, 'rank 1, but that message is never sent'),
         ([[all_reduce(1)], [all_reduce(1), all_reduce(2)]], 2, 'call different collectives'),
         ([[groups(g=[0, 5]), all_reduce(1, pg_name='g')]], 2, 'contains rank 5'),
         ([[send(1, 4)]], 2, 'with rank 4, but the cluster has only 2 workers.'),

@@ -115,7 +115,7 @@ def test_attributes_may_have_the_names_of_the_schema(tmp_path):
         ([compute(1, 0)], 'No node has a duration'),
         ([collective(1, 12, 8)], "Unknown collective '12'.*: all_gather, all_reduce"),
         ([{'id': 1, 'type': 'COMM_SEND_NODE'}], 'node 1: The send node is missing .* `comm_dst`'),
-        ([compute(1, 5), compute(1, 6)], 'node 1: Duplicate id'),
+        ([compute(1, 5), compute(1, 6)], 'node 1: Duplicate ID'),
         ([{'id': 1, 'dataDeps': '12'}], "node 1: `data_deps` must be a list, found '12'"),
         ([{'id': 1, 'attr': 3}], 'node 1: `attr` must be a list, found 3'),
         (
