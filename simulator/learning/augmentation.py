@@ -21,7 +21,7 @@ Stretch = Annotated[float, Ge(0), Lt(1)]
 
 
 class Augmentation(NamedTuple):
-    """The number of augmented copies and the ranges of their random transformations.
+    """Settings for image augmentation with random shifts, rotations and resizing.
 
     Attributes
     ----------
@@ -103,10 +103,10 @@ def _randomly_warped(images: Floats, how: Augmentation, rng: np.random.Generator
     angles = rng.uniform(-turn, turn, count)
     scales = 1 + rng.uniform(-how.resize, how.resize, count)
     shifts = rng.uniform(-how.shift, how.shift, (count, 2))
-    return warped(images, angles, scales, shifts)
+    return warp_images(images, angles, scales, shifts)
 
 
-def warped(
+def warp_images(
     images: Floats,
     angles: NDArray[np.float64],
     scales: NDArray[np.float64],
@@ -129,7 +129,7 @@ def warped(
     Examples
     --------
     >>> image = np.array([[[1.0, 2.0], [3.0, 4.0]]])
-    >>> warped(image, np.zeros(1), np.ones(1), np.array([[1.0, 0.0]])).tolist()
+    >>> warp_images(image, np.zeros(1), np.ones(1), np.array([[1.0, 0.0]])).tolist()
     [[[0.0, 0.0], [1.0, 2.0]]]
     """
     height, width = images.shape[1:3]

@@ -69,12 +69,12 @@ class Batches:
         """
         start, stop = self._taken, self._taken + count
         if stop > len(self._batches):
-            self._draw(count)
+            self._refill(count)
             start, stop = 0, count
         self._taken = stop
         return self._batches[start:stop]
 
-    def _draw(self, count: int) -> None:
+    def _refill(self, count: int) -> None:
         """Refill the buffer with at least *count* batches, using leftover samples first."""
         size = self.size
         if self._whole:

@@ -16,7 +16,7 @@ __all__ = ['with_borrowers']
 def with_borrowers(
     data: Dataset, shards: Shards, borrowers: Collection[int], seeds: Seeds
 ) -> tuple[Dataset, Shards]:
-    """Give each worker that was excluded from the partition a sample of the other workers' data.
+    """Assign training data to the workers that were excluded from the partition.
 
     Each worker index in *borrowers* gets a shard of average size, sampled uniformly from the union
     of *shards*. The other workers keep the given shards, in order.

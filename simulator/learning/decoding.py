@@ -86,7 +86,7 @@ def answers(model: Model, parameters: Floats, task: Task, inputs: Tokens) -> Tok
     """
     if not (task.tokens and task.source):
         raise DataError(
-            'Decoding requires a sequence-to-sequence dataset of tokens, such as `copy`.'
+            'Decoding requires a sequence-to-sequence dataset with token inputs, such as `copy`.'
         )
     inputs = inputs.copy()
     for step in range(task.steps):

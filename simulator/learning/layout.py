@@ -1,4 +1,4 @@
-"""Saving and loading of checkpoints as a flat parameter vector plus a layout of its arrays."""
+"""Checkpoints, stored as a flat parameter vector with the name and shape of each array."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ def check_vocabulary(known: tuple[str, ...], held: Mapping[str, NDArray[Any]]) -
     if 'vocabulary' in held and tuple(held['vocabulary'].tolist()) != known:
         raise DataError(
             'The checkpoint was trained with a different vocabulary. Use the same text and '
-            'the same dataset options `unit`, `vocab_size` and `lower`.'
+            'the same values for the dataset options `unit`, `vocab_size` and `lower`.'
         )
 
 
@@ -224,7 +224,7 @@ def _arrays(layer: Part) -> dict[str, slice]:
 
 
 def cut(texts: list[str], parameters: Floats) -> Iterator[tuple[str, Floats]]:
-    """Split a checkpoint's flat parameter vector into the arrays that its layout lists."""
+    """Split a checkpoint's flat parameter vector into one slice per parameter array."""
     start = 0
     for text in texts:
         sizes = text.rpartition(' ')[2].split('x')

@@ -141,7 +141,7 @@ class Learning:
 
     @property
     def samples_per_epoch(self) -> int:
-        """The size of the training set."""
+        """The number of samples in the training set."""
         return len(self.data.train.inputs)
 
     def start_from(self, held: Mapping[str, NDArray[Any]], *, fitting: bool = False) -> None:
@@ -176,12 +176,12 @@ class Learning:
 
     @property
     def common_batch(self) -> int | None:
-        """The batch size, or None if it differs between workers."""
+        """The batch size shared by all workers, or None if their batch sizes differ."""
         sizes = {batches.size for batches in self._batches}
         return sizes.pop() if len(sizes) == 1 else None
 
     def gradient_flops(self, worker: int) -> float:
-        """Return the FLOP count of a worker's gradient, estimated as three forward passes."""
+        """Estimate the FLOPs for one mini-batch gradient on *worker*, as three forward passes."""
         return 3.0 * self.model.forward_flops * self._batches[worker].size
 
     def request(self, worker: int, parameters: Floats) -> Pending:
@@ -223,13 +223,16 @@ class Learning:
         return batches, self._noise[worker].random(shape, np.float32)
 
     def as_used(self, worker: int, batches: Indices) -> Indices:
-        """Map sample indices to their poisoned copies if the worker is under a data attack."""
+        """Return the indices of the poisoned samples if *worker* is under a data poisoning attack.
+
+        Otherwise, return *batches* unchanged.
+        """
         if worker not in self._attacked or worker not in self._poisoned_index:
             return batches
         return self._poisoned_index[worker][self.assigned(batches)]
 
     def assigned(self, batches: Indices) -> Indices:
-        """Map indices of poisoned copies back to the original samples."""
+        """Convert indices of poisoned samples back to indices into the original training set."""
         return self._origins[batches]
 
     def poison(self, samples: Mapping[int, Samples]) -> None:
@@ -273,7 +276,7 @@ class Learning:
         return self.worker_statistics(range(len(self.shards)))
 
     def worker_statistics(self, workers: Sequence[int]) -> Floats:
-        """Return the mean of the running statistics of *workers*."""
+        """Average the running statistics, such as those of batch norm, over *workers*."""
         if not self.model.statistics.size:
             return self.model.statistics
         running = np.stack([self.pool.running(worker) for worker in workers])

@@ -175,7 +175,7 @@ class GradientPool:
         self._requested.clear()
 
     def settle(self, pending: Pending) -> None:
-        """Compute *pending* if necessary, and update its worker's running statistics."""
+        """Compute a pending request if necessary, and update its worker's running statistics."""
         if pending.result is None:
             self.compute()
         result = cast('Result', pending.result)

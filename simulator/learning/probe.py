@@ -110,7 +110,7 @@ class Probe:
 
 
 def check_grams(model: Model) -> Ngram:
-    """Return *model*, or raise a `DataError` if it is not an n-gram model."""
+    """Check that *model* is an n-gram model, and return it."""
     if not isinstance(model, Ngram):
         raise DataError('grams: This model does not count n-grams. Use the `ngram` model.')
     return model

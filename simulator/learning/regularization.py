@@ -31,7 +31,7 @@ class Regularization(NamedTuple):
     max_grad_norm: Annotated[float | None, _CLIP_NORM]
 
     def model(self, model: Model) -> Model:
-        """Wrap *model* to add the penalties and to clip its gradients."""
+        """Wrap *model* to apply the L1 and L2 penalties and gradient clipping."""
         active = self.l1 or self.l2 or self.clip_value or self.max_grad_norm
         return Regularized(model, self) if active else model
 

@@ -61,12 +61,12 @@ class GradientRequest:
 
     @property
     def kind(self) -> tuple[Any, ...]:
-        """A key that is shared by all requests that can be computed in one batch."""
+        """The batching key. Requests with equal keys can be computed together."""
         return self.batches.shape, id(self.optimizer), self.noise is None, self.factors is None
 
 
 class Result(NamedTuple):
-    """The gradient or updated parameters that a `GradientRequest` produced.
+    """The result of a `GradientRequest`: a gradient or the updated parameters.
 
     Attributes
     ----------
@@ -148,9 +148,9 @@ def _compute_chunk(
         if added.size:
             added += (1 - MEMORY) * (measured - added)
     means, remains = (np.add.reduce(losses) / len(losses)).tolist(), MEMORY ** len(losses)
-    states = [type(state)(*parts) for parts in zip(*map(_rows, state), strict=True)]
+    states = [type(state)(*parts) for parts in zip(*map(_frozen_rows, state), strict=True)]
     states = states or [state] * len(requests)
-    return [*zip(_rows(parameters), means, states, _rows(added), repeat(remains))]
+    return [*zip(_frozen_rows(parameters), means, states, _frozen_rows(added), repeat(remains))]
 
 
 def _fused_step(
@@ -174,7 +174,7 @@ def _step_by_step(
     requests: Sequence[GradientRequest],
 ) -> Iterator[tuple[Indices, Floats | None, float | Floats]]:
     first = requests[0]
-    batches = _joined([request.batches for request in requests])
+    batches = _stack([request.batches for request in requests])
     noise = None if first.noise is None else np.array([request.noise for request in requests])
     factors = None if first.factors is None else np.array([request.factors for request in requests])
     for step in range(batches.shape[1]):
@@ -185,7 +185,7 @@ def _step_by_step(
         )
 
 
-def _rows(stack: Floats) -> list[Floats]:
+def _frozen_rows(stack: Floats) -> list[Floats]:
     """Return a read-only copy of each row of *stack*."""
     if len(stack) == 1 or not stack.size:
         return [frozen(stack[0])] * len(stack)
@@ -197,10 +197,10 @@ def _stacked(vectors: Sequence[Floats]) -> Floats:
     first = vectors[0]
     if all(vector is first for vector in vectors):
         return np.broadcast_to(first, (len(vectors), *first.shape))
-    return _joined(vectors)
+    return _stack(vectors)
 
 
-def _joined(arrays: Sequence[Values]) -> Values:
+def _stack(arrays: Sequence[Values]) -> Values:
     """Stack arrays of equal shape, twice as fast as `np.stack`."""
     return cast('Values', np.concatenate(arrays).reshape(len(arrays), *arrays[0].shape))
 

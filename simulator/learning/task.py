@@ -14,7 +14,7 @@ _ALWAYS = ('inputs', 'outputs', 'labels')
 
 
 class Task(NamedTuple):
-    """The input shape and the kind of output that a dataset requires of a model.
+    """The input shape and output format that a dataset requires of a model.
 
     Attributes
     ----------
@@ -54,7 +54,7 @@ class Task(NamedTuple):
         return f'Task({", ".join(shown)})'
 
 
-def check_plain(name: str, task: Task) -> None:
+def check_non_sequential(name: str, task: Task) -> None:
     """Check that a task has neither token inputs nor per-step targets.
 
     Raises
@@ -64,7 +64,7 @@ def check_plain(name: str, task: Task) -> None:
 
     Examples
     --------
-    >>> check_plain('mlp', Task((16,), 64, tokens=64, steps=16))
+    >>> check_non_sequential('mlp', Task((16,), 64, tokens=64, steps=16))
     Traceback (most recent call last):
     simulator.errors.DataError: mlp: This model does not support sequences of tokens. Use `rnn`, \
 `lstm`, `gru` or `transformer`.
@@ -78,7 +78,7 @@ def check_plain(name: str, task: Task) -> None:
 
 
 def looks_channels_first(shape: tuple[int, ...]) -> bool:
-    """Return whether a sample shape is probably PyTorch's (channels, height, width).
+    """Return whether a sample shape looks like PyTorch's (channels, height, width) layout.
 
     Examples
     --------
@@ -89,7 +89,7 @@ def looks_channels_first(shape: tuple[int, ...]) -> bool:
 
 
 def check_channels_last(user: str, shape: tuple[int, ...]) -> None:
-    """Raise a `DataError` if *shape* is that of a square channels-first image."""
+    """Raise a `DataError` if *shape* looks like a square image in channels-first layout."""
     if looks_channels_first(shape) and shape[0] in (1, 3) and shape[1] == shape[2]:
         raise DataError(
             f'{user}: Expected images of shape (height, width, channels), found the '

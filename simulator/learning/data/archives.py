@@ -79,7 +79,7 @@ class Archive(Mapping[str, NDArray[Any]]):
             read = npy.read_array_header_1_0 if is_first_version else npy.read_array_header_2_0
             shape, _, dtype = read(file)
         if not dtype.hasobject and prod(shape) * dtype.itemsize > member.file_size:
-            raise ValueError(f'{member.filename} is shorter than its shape {shape} requires')
+            raise ValueError(f'{member.filename} is too short for an array of shape {shape}')
         return shape
 
     @contextmanager

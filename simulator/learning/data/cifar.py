@@ -31,7 +31,7 @@ def cifar(
 ) -> Dataset:
     """CIFAR-10 or CIFAR-100 images read from local batch files.
 
-    The images are 32x32 RGB, scaled to 0..1. Both the Python version (``data_batch_1``) and the
+    The images are 32x32 RGB, scaled to [0, 1]. Both the Python version (``data_batch_1``) and the
     binary version (``data_batch_1.bin``) are supported. The Python version is a pickle; only plain
     data and arrays are loaded from it, and no code runs. For the complete datasets, ``cifar10`` and
     ``cifar100`` find or download the files.

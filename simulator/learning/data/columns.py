@@ -14,7 +14,7 @@ from simulator.errors import DataError
 from simulator.files import Decimal, Table, is_missing, number_of
 from simulator.files.numbers import is_number
 
-__all__ = ['Column', 'TrainingCells', 'parse_column']
+__all__ = ['Column', 'TrainingColumns', 'parse_column']
 
 _ID_NAME = re.compile(r'(?i:^(index|idx|row|unnamed.*)$|(^|[\W_])(uu)?id$)|[a-z](Id|ID)$')
 _MIN_ID_ROWS = 10
@@ -57,7 +57,7 @@ class Column(NamedTuple):
         order = sorted(range(len(names)), key=names.__getitem__)
         return [names[index] for index in order], np.argsort(order)[codes]
 
-    def counts_rows(self) -> bool:
+    def is_row_index(self) -> bool:
         """Return whether the column holds increasing integers, like a saved row index."""
         numbers = self.numbers
         if numbers is None or (numbers[:100] % 1).any():
@@ -72,10 +72,10 @@ class Column(NamedTuple):
             return False
         if self.numbers is None:
             return len(self.cells[:1000].unique()) == len(self.cells[:1000])
-        return self.counts_rows()
+        return self.is_row_index()
 
 
-class TrainingCells(Mapping[str, NDArray[Any]]):
+class TrainingColumns(Mapping[str, NDArray[Any]]):
     """A lazy mapping from column names to the table's values in the training rows."""
 
     def __init__(self, table: Table, rows: NDArray[np.intp]):
@@ -105,7 +105,7 @@ def parse_column(table: Table, index: int, *, categorical: bool) -> Column:
     name = table.header[index] or f'column {index + 1}'
     numbers = None if categorical else table.numbers(index)
     if numbers is None and not categorical:
-        numbers = _plain_numbers(table.cells(index), table.decimal)
+        numbers = _parse_floats(table.cells(index), table.decimal)
     if numbers is not None and not np.isinf(numbers).any():
         return Column(name, index, np.isnan(numbers), numbers)
     cells = table.cells(index)
@@ -131,7 +131,7 @@ def parse_column(table: Table, index: int, *, categorical: bool) -> Column:
     return Column(name, index, gaps | is_none, numbers)
 
 
-def _plain_numbers(cells: Any, decimal: Decimal) -> NDArray[np.float64] | None:
+def _parse_floats(cells: Any, decimal: Decimal) -> NDArray[np.float64] | None:
     """Convert a column to floats in one vectorized call, or return None if that fails.
 
     Thousands separators are not supported.

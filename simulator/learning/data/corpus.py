@@ -35,7 +35,7 @@ class Corpus(NamedTuple):
     sha256: str
 
     def tokens(self, unit: Unit, *, lower: bool) -> Iterator[str]:
-        """Yield the tokens of all sections in order."""
+        """Yield all tokens in the corpus, section by section."""
         for part in self.parts.values():
             yield from tokens_of(part, unit, lower)
 
@@ -88,14 +88,14 @@ def tokens_of(text: str, unit: Unit, lower: bool) -> Sequence[str]:
     return WORDS.findall(text) if unit == 'words' else re.sub(r'\s+', ' ', text).strip()
 
 
-def vocabulary_of(tokens: Iterable[str], most: int) -> tuple[str, ...]:
+def build_vocabulary(tokens: Iterable[str], most: int) -> tuple[str, ...]:
     """Build a vocabulary from the special tokens and the most frequent tokens.
 
     *most* is the maximum vocabulary size, including the special tokens.
 
     Examples
     --------
-    >>> vocabulary_of('banana', 4)
+    >>> build_vocabulary('banana', 4)
     ('<unknown>', '<mask>', 'a', 'n')
     """
     # Ties are broken alphabetically, so that the order of the text does not matter.

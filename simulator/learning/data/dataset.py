@@ -197,7 +197,7 @@ def _standardized(train: Samples, test: Samples) -> tuple[Samples, Samples]:
 
 
 def _z_scores(train: NDArray[Any], test: NDArray[Any]) -> list[NDArray[np.float32]]:
-    """Standardize both arrays with the mean and standard deviation of *train*.
+    """Standardize *train* and *test* with the mean and standard deviation of *train*.
 
     The arrays are processed in blocks to avoid large float64 temporaries.
     """
@@ -238,7 +238,7 @@ def _converted(name: str, samples: Samples) -> Samples:
         if not np.isfinite(array).all():
             largest = float(np.abs(original).max())
             raise DataError(
-                f'{name}: The data contain values as large as {largest:g}, which overflows '
-                'float32. Rescale the data.'
+                f'{name}: The dataset contains a value of magnitude {largest:g}, which '
+                'overflows float32. Rescale the data.'
             )
     return Samples(*map(frozen, converted))

@@ -25,10 +25,10 @@ __all__ = [
     'NotDownloadedError',
     'Source',
     'cache_folder',
+    'cache_slow_failure',
     'downloads_allowed',
     'is_offline',
     'read_files',
-    'remembering_slow_failure',
     'without_downloads',
 ]
 
@@ -105,8 +105,11 @@ def is_offline() -> bool:
 
 
 @contextmanager
-def remembering_slow_failure(download: Hashable) -> Iterator[None]:
-    """Cache slow download failures, and re-raise them instead of retrying immediately."""
+def cache_slow_failure(download: Hashable) -> Iterator[None]:
+    """Cache the error of a download that took a long time to fail.
+
+    Until `RETRY_SECONDS` have passed, further attempts at the same download re-raise that error.
+    """
     started = time.monotonic()
     retry_at, message = _slow_failures.get(download, (started, ''))
     if started < retry_at:
@@ -162,7 +165,7 @@ def read_files(source: Source, names: Sequence[str], root: str | None) -> list[t
             f'disables downloads. {_remedy(source)}'
         )
     for download in source.downloads:
-        with remembering_slow_failure(download):
+        with cache_slow_failure(download):
             _download(source, download, folder)
     return _read_folder(source, names, folder)
 
@@ -190,7 +193,7 @@ def _is_file(path: Path) -> bool:
 
 
 def _read_folder(source: Source, names: Sequence[str], folder: Path) -> list[tuple[str, bytes]]:
-    """Read the named files from a folder or from the dataset's archive in that folder.
+    """Read a dataset's files from *folder*, either directly or from a downloaded archive.
 
     Return an empty list if any file is missing.
     """

@@ -80,7 +80,7 @@ def npz(
 ) -> Dataset:
     """Dataset from a NumPy archive (.npz).
 
-    Bytes are scaled to 0..1. Other arrays with one value per sample become columns that the
+    Bytes are scaled to [0, 1]. Other arrays with one value per sample become columns that the
     ``column`` partition can use.
 
     Parameters
@@ -117,7 +117,7 @@ def npz(
     if test_inputs is not None and test_targets is not None:
         names += [test_inputs, test_targets]
     elif inputs is None and targets is None:
-        names = _names(stored) or names
+        names = _detect_array_names(stored) or names
     for name in names:
         if name not in stored:
             raise DataError(f'{path}: Unknown array {name!r}{did_you_mean(name, stored)}')
@@ -165,7 +165,7 @@ def idx(
 ) -> Dataset:
     """Images from IDX files, the format of MNIST. The files may be gzipped.
 
-    Bytes are scaled to 0..1.
+    Bytes are scaled to [0, 1].
 
     Parameters
     ----------
@@ -199,7 +199,7 @@ def idx(
 
 
 def archive(path: str, raw: bytes) -> dict[str, NDArray[Any]]:
-    """Return the arrays of a NumPy archive (.npz) by name.
+    """Load a NumPy archive (.npz) into a dictionary of arrays.
 
     Raises
     ------
@@ -234,7 +234,7 @@ def dataset_from_arrays(
     standardize : bool
         See `dataset`.
     """
-    inputs, notes = _scaled(arrays[::2])
+    inputs, notes = _scale_uint8(arrays[::2])
     targets, classes = read_targets(path, arrays[1::2], kind)
     test = Samples(inputs[1], targets[1]) if len(arrays) > 2 else None
     name = Path(path).name
@@ -245,7 +245,7 @@ def dataset_from_arrays(
     return data._replace(classes=classes, notes=notes)
 
 
-def _names(arrays: Mapping[str, Any]) -> list[str]:
+def _detect_array_names(arrays: Mapping[str, Any]) -> list[str]:
     """Detect the archive's naming convention, and return its input and target array names."""
     for names in NAMES:
         if {*names[:2]} <= arrays.keys():
@@ -253,8 +253,8 @@ def _names(arrays: Mapping[str, Any]) -> list[str]:
     return []
 
 
-def _scaled(parts: Sequence[NDArray[Any]]) -> tuple[list[NDArray[Any]], tuple[str, ...]]:
-    """Scale uint8 inputs to the range 0..1, and return them with a note on the divisor.
+def _scale_uint8(parts: Sequence[NDArray[Any]]) -> tuple[list[NDArray[Any]], tuple[str, ...]]:
+    """Scale uint8 inputs to [0, 1], and return them with a message that reports the divisor.
 
     The divisor is the smallest ``2**bits - 1`` that is at least the largest value. Arrays of other
     dtypes are returned unchanged.
@@ -279,7 +279,9 @@ def parse_idx(path: str, raw: bytes) -> NDArray[Any]:
         )
     start = 4 + 4 * raw[3]
     if len(raw) < start:
-        raise DataError(f'{path}: The file is truncated inside its header.')
+        raise DataError(
+            f'{path}: The IDX header is truncated. Expected {start} bytes, found {len(raw)}.'
+        )
     shape = tuple(int(size) for size in np.frombuffer(raw[4:start], '>u4'))
     dtype = np.dtype(IDX_TYPES[raw[2]])
     expected = prod(shape) * dtype.itemsize

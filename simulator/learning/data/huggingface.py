@@ -92,8 +92,8 @@ def huggingface(
 ) -> Dataset:
     """Dataset from the Hugging Face Hub or from disk, loaded with the `datasets` library.
 
-    Inputs are images (scaled to 0..1), numbers, or text (tokenized by character). Text whose target
-    is a single character trains next-character prediction.
+    Inputs are images (scaled to [0, 1]), numbers, or text (tokenized by character). Text whose
+    target is a single character trains next-character prediction.
 
     Parameters
     ----------
@@ -139,10 +139,10 @@ def huggingface(
     input_names = [inputs] if isinstance(inputs, str) else inputs
     input_names = input_names or choose_inputs(features, [target, client])
     arrays = []
-    for rows in splits:
+    for role, rows in zip(('training', 'test'), splits, strict=False):
         if not len(rows):
             raise DataError(
-                f'{title}: The training or test split is empty. Check `split`, `test_split` '
+                f'{title}: The {role} split is empty. Check `split`, `test_split` '
                 'and `max_clients`.'
             )
         names = [require(rows.features, 'inputs', column) for column in input_names]
@@ -154,7 +154,7 @@ def huggingface(
         )
     elif kind == 'values':
         raise DataError(
-            f'{title}: Text inputs require class targets, but `kind` is `values`. Remove `kind`.'
+            f'{title}: Regression (`kind: values`) is not supported for text inputs. Remove `kind`.'
         )
     else:
         data = character_dataset(title, arrays, None, columns, columns[client] if client else None)

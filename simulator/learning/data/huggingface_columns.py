@@ -71,7 +71,10 @@ def choose_inputs(features: Features, taken: Sequence[str | None]) -> list[str]:
 
 
 def read_inputs(split: Any, names: Sequence[str]) -> NDArray[Any]:
-    """Return the input columns as one array of images (scaled to 0..1), strings or numbers."""
+    """Read the input columns into one array of images, strings or numbers.
+
+    Pixel values are scaled to [0, 1].
+    """
     if len(names) == 1 and _of_type(split.features, 'Image').count(names[0]):
         return _read_images(split, names[0])
     columns = [read_column(split, name) for name in names]

@@ -10,9 +10,9 @@ from typing import Any
 from simulator.errors import DataError
 from simulator.learning.data.downloads import (
     NotDownloadedError,
+    cache_slow_failure,
     downloads_allowed,
     is_offline,
-    remembering_slow_failure,
 )
 
 __all__ = ['dataset_files', 'open_hub', 'open_path']
@@ -60,7 +60,7 @@ def open_path(path: Path, config: str | None) -> Splits:
     if config is not None and (path.is_file() or _is_saved(path)):
         raise DataError(f'{path}: This dataset has no configurations. Remove `config`.')
     try:
-        with _network(library, allowed=False):
+        with _network_access(library, allowed=False):
             if path.is_file():
                 loaded = library.load_dataset(BUILDERS[path.suffix], data_files=str(path))
             elif _is_saved(path):
@@ -77,7 +77,7 @@ def open_hub(name: str, config: str | None, revision: str | None) -> Splits:
     library = _library()
     if not downloads_allowed() or is_offline():
         return _load_hub(library, name, config, revision, online=False)
-    with remembering_slow_failure((name, config, revision)):
+    with cache_slow_failure((name, config, revision)):
         return _load_hub(library, name, config, revision, online=True)
 
 
@@ -85,7 +85,7 @@ def _load_hub(
     library: Any, name: str, config: str | None, revision: str | None, *, online: bool
 ) -> Splits:
     try:
-        with _network(library, allowed=online):
+        with _network_access(library, allowed=online):
             splits: Splits = library.load_dataset(name, config, revision=revision)
     except Exception as error:  # noqa: BLE001 - network, authentication and format errors
         if not downloads_allowed():
@@ -121,7 +121,7 @@ def _reason(error: BaseException) -> str:
 
 
 @contextmanager
-def _network(library: Any, *, allowed: bool) -> Iterator[None]:
+def _network_access(library: Any, *, allowed: bool) -> Iterator[None]:
     """Temporarily put the Hugging Face libraries in offline mode if *allowed* is false.
 
     The flag is set directly, because the libraries read their environment variable only on import.

@@ -82,13 +82,13 @@ def leaf(
 
 
 def _concatenate(path: str, users: list[_User]) -> tuple[NDArray[Any], NDArray[Any]]:
+    if not users:
+        raise DataError(f'{path}: The file contains no samples.')
     try:
         inputs = np.concatenate([user.inputs for user in users])
         return inputs, np.concatenate([user.targets for user in users])
     except ValueError as error:
-        raise DataError(
-            f'{path}: The file has no samples, or the sample shapes differ between users ({error}).'
-        ) from None
+        raise DataError(f'{path}: The sample shapes differ between users ({error}).') from None
 
 
 def _reshape(path: str, inputs: NDArray[Any], shape: list[int]) -> NDArray[Any]:
@@ -128,9 +128,9 @@ def _read_users(path: str, raw: bytes) -> Iterator[_User]:
             counts = len(inputs), len(targets)
         except (ValueError, KeyError, TypeError):
             raise DataError(
-                f'{path}: The samples of user {name!r} are invalid. Expected `x` to contain '
-                'numeric rows of equal length with their classes in `y`, or strings with '
-                'their next characters in `y`.'
+                f'{path}: The samples of user {name!r} are invalid. Expected either '
+                'equal-length numeric vectors in `x` and class labels in `y`, or strings in '
+                '`x` and the next characters in `y`.'
             ) from None
         if counts[0] != counts[1]:
             raise DataError(

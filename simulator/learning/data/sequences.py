@@ -65,7 +65,9 @@ def sequences(
     Traceback (most recent call last):
     simulator.errors.DataError: mine: Token ids must be between 0 and 3, found 4 in sequence 1.
     """
-    for samples in (train, test):
+    for role, samples in (('training', train), ('test', test)):
+        if not len(samples.inputs):
+            raise DataError(f'{name}: The {role} set contains no sequences. Use a longer text.')
         _check(name, task, samples)
     splits = _converted(task, train), _converted(task, test)
     digest = sha256 or fingerprint(*splits)
@@ -94,10 +96,6 @@ def _converted(task: Task, samples: Samples) -> Samples:
 
 def _check(name: str, task: Task, samples: Samples) -> None:
     inputs, targets = samples
-    if not len(inputs):
-        raise DataError(
-            f'{name}: The training or test set contains no sequences. Use a longer text.'
-        )
     if task.tokens:
         check_tokens(name, inputs, task.tokens)
     if task.labels:
@@ -105,8 +103,8 @@ def _check(name: str, task: Task, samples: Samples) -> None:
         if len(invalid):
             row = invalid[0][0]
             raise DataError(
-                f'{name}: Sequence {row} has a target that is not a valid class or token. '
-                f'Expected 0 to {task.outputs - 1}, found {targets[tuple(invalid[0])]}.'
+                f'{name}: Targets must be between 0 and {task.outputs - 1}, found '
+                f'{targets[tuple(invalid[0])]} in sequence {row}.'
             )
 
 
@@ -129,7 +127,10 @@ def check_tokens(name: str, inputs: NDArray[Any], tokens: int) -> None:
     is_present = inputs != NONE
     broken = ~is_present[:, 0] | (is_present[:, 1:] & ~is_present[:, :-1]).any(axis=1)
     if broken.any():
+        row = broken.argmax()
+        if not is_present[row].any():
+            raise DataError(f'{name}: Sequence {row} contains only padding ({NONE}).')
         raise DataError(
-            f'{name}: Sequence {broken.argmax()} is empty or has a gap. The padding value '
-            f'{NONE} may only follow the last token.'
+            f'{name}: Sequence {row} has a gap. The padding value {NONE} may only follow the '
+            'last token.'
         )

@@ -17,7 +17,7 @@ from simulator.learning.data.dataset import Dataset, dataset
 
 
 def digits(rng: np.random.Generator | None = None, *, shuffled: bool = False) -> Dataset:
-    """Handwritten digits: 1,797 grayscale images of 8x8 pixels, scaled to 0..1.
+    """Handwritten digits: 1,797 grayscale images of 8x8 pixels, scaled to [0, 1].
 
     Parameters
     ----------

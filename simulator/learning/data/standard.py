@@ -256,7 +256,7 @@ def cifar100(
 def _read_idx(
     name: str, names: tuple[str, ...], root: str | None
 ) -> tuple[list[NDArray[Any]], str]:
-    """Load the four IDX files of an MNIST-style dataset, and return their arrays and hash."""
+    """Load the four IDX files of an MNIST-style dataset, and return the arrays and a checksum."""
     files = read_files(SOURCES[name], names, root)
     arrays = [parse_idx(path, raw) for path, raw in files]
     for (path, _), array, axes in zip(files, arrays, (3, 1, 3, 1), strict=True):
@@ -277,7 +277,7 @@ def _read_idx(
 def _read_cifar(
     name: str, names: list[str], root: str | None, labels: Labels
 ) -> tuple[list[NDArray[Any]], str]:
-    """Load the CIFAR batch files, and return their image and label arrays and their hash."""
+    """Load the CIFAR batch files, and return the image and label arrays and a checksum."""
     files = read_files(SOURCES[name], names, root)
     *train, test = (parse_batch(path, raw, labels) for path, raw in files)
     arrays = [*(np.concatenate(parts) for parts in zip(*train, strict=True)), *test]

@@ -13,7 +13,7 @@ from simulator.errors import DataError, as_sentence, did_you_mean
 from simulator.files import Decimal, Table, read_table, report_similar
 from simulator.files.numbers import is_number
 from simulator.files.text import opened
-from simulator.learning.data.columns import Column, TrainingCells, parse_column
+from simulator.learning.data.columns import Column, TrainingColumns, parse_column
 from simulator.learning.data.dataset import Dataset, dataset, held_out
 from simulator.learning.data.targets import Kind, read_targets
 from simulator.memory import refuse_above
@@ -86,7 +86,7 @@ def csv(
                 f'{path}: The table contains no data. Expected a header and at least one row.'
             )
         if header is None:
-            _report_header(table)
+            _warn_about_header(table)
         features, target_column = _used_columns(table, target, drop, categories)
         rows = _complete_rows(table, features, target_column, missing)
         features = [column.select(rows) for column in features]
@@ -97,11 +97,11 @@ def csv(
     data = dataset(table.name, inputs, targets, sha256=sha256, standardize=standardize)
     if table.decimal == ',':
         encodings.append('The decimal separator is a comma.')
-    cells = TrainingCells(table, rows[~held_out(targets)])
+    cells = TrainingColumns(table, rows[~held_out(targets)])
     return data._replace(classes=classes, columns=cells, notes=(*encodings, *warnings))
 
 
-def _report_header(table: Table) -> None:
+def _warn_about_header(table: Table) -> None:
     """Warn if the table has no header, or if its detected header might be a data row."""
     if not table.header_line:
         warn(
@@ -148,7 +148,7 @@ def _used_columns(
         column = parse_column(table, index, categorical=index in categorical)
         if not table.header[index] and column.gaps.all():
             continue  # an empty, unnamed spacer column
-        if not table.header[index] and column.counts_rows():
+        if not table.header[index] and column.is_row_index():
             warn(
                 f'{table.name}: Unnamed column {index + 1} was dropped because it contains '
                 'row numbers.'
@@ -156,7 +156,10 @@ def _used_columns(
         else:
             features.append(column)
     if not features:
-        raise DataError(f'{table.path}: No feature columns remain besides the target {target!r}.')
+        raise DataError(
+            f'{table.path}: No feature columns remain. Expected at least one column other '
+            f'than the target {target!r} that is not dropped.'
+        )
     if identifiers := [column.name for column in features if column.looks_like_id()]:
         warn(
             f'{table.name}: Columns that look like ids are used as features '

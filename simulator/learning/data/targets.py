@@ -52,7 +52,7 @@ def read_targets(
     >>> read_targets('pets', [np.eye(2)[[1, 0, 1]]], 'classes')[0][0].tolist()
     [1, 0, 1]
     """
-    flat = list(parts) if kind == 'values' else [_flat(values) for values in parts]
+    flat = list(parts) if kind == 'values' else [_flatten_targets(values) for values in parts]
     if kind == 'values' or not (kind == 'classes' or all(map(_are_classes, flat))):
         return [values.reshape(len(values), -1) if values.ndim else values for values in flat], ()
     if any(values.ndim != 1 for values in flat):
@@ -67,13 +67,13 @@ def read_targets(
             raise DataError(f'{name}: The test classes {unseen} do not occur in the training set.')
     if len(classes) == 1:
         raise DataError(
-            f'{name}: At least two different targets are required, but all targets are '
+            f'{name}: Expected at least two distinct target values, but every target is '
             f'{classes[0]}.'
         )
     if kind is None and classes.dtype.kind in 'iuf' and len(flat[0]) < TEST_EVERY * len(classes):
         raise DataError(
-            f'{name}: The task is ambiguous, because {len(flat[0])} samples have '
-            f'{len(classes)} different integer targets. Set `kind: values` for regression or '
+            f'{name}: The task type cannot be inferred from {len(flat[0])} samples with '
+            f'{len(classes)} distinct integer targets. Set `kind: values` for regression or '
             '`kind: classes` for classification.'
         )
     names = tuple(
@@ -82,8 +82,8 @@ def read_targets(
     return [np.searchsorted(classes, values).astype(np.intp) for values in flat], names
 
 
-def _flat(targets: NDArray[Any]) -> NDArray[Any]:
-    """Convert a single column or one-hot rows to one target per sample."""
+def _flatten_targets(targets: NDArray[Any]) -> NDArray[Any]:
+    """Convert column-vector or one-hot targets to a 1D array."""
     if targets.ndim != 2 or not targets.size:
         return targets
     if targets.shape[1] == 1:

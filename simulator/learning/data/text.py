@@ -18,11 +18,11 @@ from simulator.learning.data.corpus import (
     UNKNOWN,
     Corpus,
     Unit,
+    build_vocabulary,
     numbers_of,
     read_corpus,
     reference,
     tokens_of,
-    vocabulary_of,
 )
 from simulator.learning.data.dataset import TEST_EVERY, Dataset, Samples
 from simulator.learning.data.sequences import sequences
@@ -127,7 +127,7 @@ def text(
             )
     corpus = reference() if path is None else read_corpus(path)
     # Built from the whole text, so that token ids do not depend on the task.
-    vocabulary = vocabulary_of(corpus.tokens(unit, lower=lower), vocab_size)
+    vocabulary = build_vocabulary(corpus.tokens(unit, lower=lower), vocab_size)
     if ask == 'topic':
         corpus = _largest(name, corpus, topics)
     size = length + (ask == 'next')  # the last token of a window is only a target

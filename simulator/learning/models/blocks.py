@@ -1,4 +1,4 @@
-"""Groups of layers that several models are built from."""
+"""Building blocks shared by several models, such as feed-forward stacks."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from simulator.learning.models.normalization import Share, batch_norm, dropout
 Units = Annotated[int, Gt(0), Le(1_000_000)]
 
 
-class Style(NamedTuple):
+class LayerOptions(NamedTuple):
     """The options that all layers of a model share.
 
     Attributes
@@ -35,18 +35,20 @@ class Style(NamedTuple):
     dropout: Share
 
 
-def activated(inputs: Shape, style: Style) -> Iterator[Layer]:
+def activation_layers(inputs: Shape, style: LayerOptions) -> Iterator[Layer]:
     """Yield the layers that follow a linear layer: optional batch norm, then the activation."""
     if style.batch_norm:
         yield batch_norm(inputs)
     yield activation(style.activation, inputs)
 
 
-def feed_forward(inputs: int, hidden: Sequence[int], outputs: int, style: Style) -> Iterator[Layer]:
+def feed_forward(
+    inputs: int, hidden: Sequence[int], outputs: int, style: LayerOptions
+) -> Iterator[Layer]:
     """Yield the layers of an MLP with the given *hidden* widths and a linear output layer."""
     for units in hidden:
         yield dense(inputs, units, style.init)
-        yield from activated((units,), style)
+        yield from activation_layers((units,), style)
         if style.dropout:
             yield dropout((units,), style.dropout)
         inputs = units

@@ -10,14 +10,14 @@ from annotated_types import Ge, Gt
 from simulator.aliases import Alias, accepts_aliases
 from simulator.errors import DataError
 from simulator.learning.models.activations import ActivationName
-from simulator.learning.models.blocks import Style, Units, activated, feed_forward
+from simulator.learning.models.blocks import LayerOptions, Units, activation_layers, feed_forward
 from simulator.learning.models.convolution import Padding, Pooling, convolution, pool
 from simulator.learning.models.initialization import Initialization
 from simulator.learning.models.layer import Shape, flatten, reshape
 from simulator.learning.models.losses import LossName, head
 from simulator.learning.models.network import Network
 from simulator.learning.models.normalization import Share
-from simulator.learning.task import Task, check_channels_last, check_plain
+from simulator.learning.task import Task, check_channels_last, check_non_sequential
 
 
 @accepts_aliases
@@ -91,13 +91,13 @@ def cnn(
     >>> model.dimension, [part.name for part in model.layers[1:4]]
     (1898, ['2-convolution', '3-relu', '4-max_pool'])
     """
-    check_plain('cnn', task)
+    check_non_sequential('cnn', task)
     end = head(loss, task)
-    style = Style(activation, init, batch_norm, dropout)
+    style = LayerOptions(activation, init, batch_norm, dropout)
     chain = [reshape(task.inputs, _image(task.inputs), 'image')]
     for number in channels:
         chain.append(convolution(chain[-1].outputs, number, kernel_size, stride, padding, init))
-        chain += activated(chain[-1].outputs, style)
+        chain += activation_layers(chain[-1].outputs, style)
         if pool_size > 1:
             chain.append(pool(chain[-1].outputs, pool_size, pooling))
     chain.append(flatten(chain[-1].outputs))
@@ -105,7 +105,7 @@ def cnn(
     return Network(chain, end.loss)
 
 
-def unflattened(shape: Shape) -> Shape:
+def unflatten_shape(shape: Shape) -> Shape:
     """Interpret a flat sample of 784 values as a 28x28 image.
 
     Other shapes are returned unchanged.
@@ -114,7 +114,7 @@ def unflattened(shape: Shape) -> Shape:
 
 
 def _image(shape: Shape) -> Shape:
-    shape = unflattened(shape)
+    shape = unflatten_shape(shape)
     if len(shape) not in (2, 3):
         raise DataError(f'cnn: Expected images, found samples of shape {shape}. Use `mlp`.')
     check_channels_last('cnn', shape)

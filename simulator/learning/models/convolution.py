@@ -11,7 +11,12 @@ import numpy as np
 from simulator.errors import DataError
 from simulator.learning.arrays import Floats
 from simulator.learning.models.dense import summed
-from simulator.learning.models.initialization import Fans, Initialization, biases, drawing
+from simulator.learning.models.initialization import (
+    Fans,
+    Initialization,
+    biases,
+    weight_initializer,
+)
 from simulator.learning.models.layer import Context, Layer, Shape, Views, Vjp, Weight, fixed
 from simulator.learning.models.recorded import recorded
 
@@ -50,7 +55,7 @@ def axis(length: int, size: int, stride: int, padding: Padding) -> Axis:
     if padding == 'valid':
         if size > length:
             raise DataError(
-                f'cnn: A window of size {size} does not fit into {length} pixels. Use fewer '
+                f'cnn: The window size ({size}) exceeds the input size ({length}). Use fewer '
                 'layers, smaller windows or `padding: same`.'
             )
         return Axis(size, stride, 0, 0, (length - size) // stride + 1)
@@ -103,7 +108,7 @@ def convolution(
         return _swap_batch_and_channels(result.reshape(workers, maps, *outputs[:2], batch)), vjp
 
     fans = Fans(window, kernel * kernel * maps)
-    matrix = Weight('weights', (kernel, kernel, inputs[2], maps), drawing(init, fans))
+    matrix = Weight('weights', (kernel, kernel, inputs[2], maps), weight_initializer(init, fans))
     return Layer(
         'convolution',
         outputs,
@@ -150,7 +155,7 @@ def _swap_batch_and_channels(samples: Floats) -> Floats:
 
 
 def _windows(down: Axis, across: Axis) -> Iterator[tuple[int, int, tuple[slice, ...]]]:
-    """Yield the row and column of each kernel element, and the pixel slices that it covers."""
+    """Yield each kernel offset (row, column) with the input slices that it is applied to."""
     for row in range(down.size):
         for column in range(across.size):
             yield row, column, (down.seen(row), across.seen(column))
@@ -213,7 +218,7 @@ def _max_pool(
         np.maximum(largest, view, out=largest)
 
     def back(upstream: Floats) -> Floats:
-        above = _laid_like(largest, upstream)
+        above = _copy_with_layout(largest, upstream)
         below = np.zeros_like(samples)
         free = np.ones_like(largest, bool)
         for view, result in _window_views(samples, below, down, across):
@@ -237,7 +242,7 @@ def _mean_pool(
     mean /= len(views)
 
     def back(upstream: Floats) -> Floats:
-        share = _laid_like(mean, upstream)
+        share = _copy_with_layout(mean, upstream)
         share /= len(views)
         below = np.zeros_like(samples)
         for _, result in _window_views(samples, below, down, across):
@@ -250,16 +255,17 @@ def _mean_pool(
 def _window_views(
     samples: Floats, results: Floats, down: Axis, across: Axis
 ) -> Iterator[tuple[Floats, Floats]]:
-    """Yield matching views of *samples* and *results* for each offset in the pooling window.
+    """Yield a pair of strided views for each offset in the pooling window.
 
-    Both arrays have shape (W, B, height, width, maps).
+    The views are taken from *samples* and *results*, which both have shape (W, B, height, width,
+    maps).
     """
     for _, _, (rows, columns) in _windows(down, across):
         yield samples[:, :, rows, columns], results[:, :, rows, columns]
 
 
-def _laid_like(model: Floats, values: Floats) -> Floats:
-    """Copy *values* into a new array with the same memory layout as the first argument."""
-    copy = np.empty_like(model)
+def _copy_with_layout(template: Floats, values: Floats) -> Floats:
+    """Copy *values* into a new array with the same memory layout as *template*."""
+    copy = np.empty_like(template)
     copy[...] = values
     return copy

@@ -5,7 +5,12 @@ from __future__ import annotations
 import numpy as np
 
 from simulator.learning.arrays import Floats, ones
-from simulator.learning.models.initialization import Fans, Initialization, biases, drawing
+from simulator.learning.models.initialization import (
+    Fans,
+    Initialization,
+    biases,
+    weight_initializer,
+)
 from simulator.learning.models.layer import Context, Layer, Views, Vjp, Weight
 from simulator.learning.models.recorded import recorded
 from simulator.learning.models.splits import Product
@@ -40,14 +45,14 @@ def dense(inputs: int, units: int, init: Initialization) -> Layer:
         return outputs, vjp
 
     fans = Fans(inputs, units)
-    matrix = Weight('weights', (inputs, units), drawing(init, fans))
+    matrix = Weight('weights', (inputs, units), weight_initializer(init, fans))
     bias = Weight('bias', (units,), biases(init, fans))
     split = Product(inputs, units)
     return Layer('dense', (units,), forward, (matrix, bias), 2.0 * inputs * units, split=split)
 
 
 def summed(rows: Floats) -> Floats:
-    """Sum each worker's rows over the batch axis.
+    """Sum an array over the batch axis, separately for each worker.
 
     *rows* has shape (W, B, k). Multiplying by ones is three times faster than `sum`, and adds in
     the same order for any shape.

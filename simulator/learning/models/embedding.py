@@ -44,7 +44,7 @@ def embedding(tokens: int, steps: int, width: int, scale: float = 1.0) -> Layer:
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
         from simulator.learning import compiled
 
-        rows = _rows(samples, tokens)
+        rows = _table_indices(samples, tokens)
         is_present = samples >= 0
         table = weights[0].reshape(-1, width)
         outputs = table.take(rows, axis=0)
@@ -89,7 +89,7 @@ def positional_encoding(steps: int, width: int, start: int = 0) -> Layer:
     """
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        added = waves(samples.shape[2], width, start, samples.dtype)
+        added = sinusoids(samples.shape[2], width, start, samples.dtype)
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             return upstream if wanted else None
@@ -100,16 +100,16 @@ def positional_encoding(steps: int, width: int, start: int = 0) -> Layer:
 
 
 @lru_cache(maxsize=64)
-def waves(length: int, width: int, start: int, dtype: np.dtype[Any]) -> Floats:
+def sinusoids(length: int, width: int, start: int, dtype: np.dtype[Any]) -> Floats:
     """Return the sinusoidal positional encoding for a sequence of *length* steps.
 
     The first *start* steps are the source. Positions restart at 0 after them.
     """
     positions = np.arange(length) - np.where(np.arange(length) < start, 0, start)
-    return frozen(wave_table(int(positions.max()) + 1, width)[positions].astype(dtype))
+    return frozen(sinusoid_table(int(positions.max()) + 1, width)[positions].astype(dtype))
 
 
-def wave_table(steps: int, width: int) -> Floats:
+def sinusoid_table(steps: int, width: int) -> Floats:
     """Return the sinusoidal position table, with sines in even and cosines in odd columns."""
     wave = np.arange(width) // 2
     angles = np.arange(steps)[:, None] / 10000 ** (2 * wave / width)
@@ -122,8 +122,8 @@ def scaled(width: int) -> float:
     return 1 / sqrt(width)
 
 
-def _rows(samples: Floats, tokens: int) -> NDArray[np.integer[Any]]:
-    """Return each token's row in the stacked embedding tables of all workers."""
+def _table_indices(samples: Floats, tokens: int) -> NDArray[np.integer[Any]]:
+    """Convert token ids to row indices into the workers' concatenated embedding tables."""
     starts = tokens * np.arange(len(samples)).reshape(-1, *[1] * (samples.ndim - 1))
     rows: NDArray[np.integer[Any]] = np.maximum(samples, 0) + starts
     return rows

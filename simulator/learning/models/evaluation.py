@@ -32,8 +32,8 @@ def loss_gradient(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Floats
     >>> means.round(3), (slopes + 0).tolist()
     (array([0.693]), [[[[0.5, -0.5], [0.0, 0.0]]]])
     """
-    rows, wanted = _in_rows(outputs, targets)
-    wanted, there = _filled(wanted, outputs.ndim)
+    rows, wanted = _merge_time_axis(outputs, targets)
+    wanted, there = _fill_missing(wanted, outputs.ndim)
     values, slopes = loss.slopes(rows, wanted)
     if there is None:
         count = values.shape[1]
@@ -48,8 +48,8 @@ def loss_gradient(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Floats
 
 def evaluate(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Counts, Counts, Counts]:
     """Return each worker's total loss, number of correct predictions and number of targets."""
-    rows, wanted = _in_rows(outputs, targets)
-    wanted, there = _filled(wanted, outputs.ndim)
+    rows, wanted = _merge_time_axis(outputs, targets)
+    wanted, there = _fill_missing(wanted, outputs.ndim)
     values, right = loss.values(rows, wanted), hits(rows, wanted)
     if there is None:
         counts = np.full(len(rows), rows.shape[1])
@@ -58,7 +58,7 @@ def evaluate(loss: Loss, outputs: Floats, targets: Targets) -> tuple[Counts, Cou
     return losses, (right * there).sum(axis=1), there.sum(axis=1)
 
 
-def _in_rows(outputs: Floats, targets: Targets) -> tuple[Floats, Targets]:
+def _merge_time_axis(outputs: Floats, targets: Targets) -> tuple[Floats, Targets]:
     """Merge the time axis of outputs and targets into the batch axis."""
     if outputs.ndim == 3:
         return outputs, targets
@@ -70,7 +70,7 @@ def _in_rows(outputs: Floats, targets: Targets) -> tuple[Floats, Targets]:
     )
 
 
-def _filled(targets: Targets, axes: int) -> tuple[Targets, NDArray[np.bool_] | None]:
+def _fill_missing(targets: Targets, axes: int) -> tuple[Targets, NDArray[np.bool_] | None]:
     """Replace missing targets with 0 and return a validity mask (None if none are missing).
 
     Among per-step regression targets, nan marks a missing one.

@@ -113,8 +113,8 @@ class TorchModel:
         self.dimension: int = self._arrays[-1][1].place.stop
         self.bytes = 4 * self.dimension
         with self._seeded(0):
-            self._kept = self._kept_bytes()
-            self.layers = tuple(self._parts())
+            self._kept = self._saved_activation_bytes()
+            self.layers = tuple(self._describe_layers())
         self.forward_flops = sum(layer.flops for layer in self.layers)
         self.statistics = np.empty(0, np.float32)
         self._module.to(self._on.place)
@@ -197,7 +197,7 @@ class TorchModel:
         )
 
     def footprint(self, batch: int) -> float:
-        """Return the per-worker memory estimate that determines how many workers are batched.
+        """Estimate the memory per worker, which limits how many workers are computed at once.
 
         The estimate is scaled so that a chunk of workers takes `AT_ONCE` bytes instead of `CACHE`.
         """
@@ -232,7 +232,7 @@ class TorchModel:
             _NUMPY.set_state(numpy_state)
 
     def _is_random(self) -> bool:
-        """Return whether a training pass samples from a global random generator."""
+        """Return whether a forward pass in training mode uses a global random number generator."""
 
         def states() -> tuple[object, ...]:
             _, key, *position = _NUMPY.get_state()
@@ -273,8 +273,8 @@ class TorchModel:
         flat = outputs.reshape(-1, outputs.shape[-1])
         return functional.cross_entropy(flat, targets.reshape(-1), ignore_index=-1)
 
-    def _kept_bytes(self) -> float:
-        """Measure the activation memory per sample that autograd saves, in bytes."""
+    def _saved_activation_bytes(self) -> float:
+        """Measure the bytes per sample that autograd saves for the backward pass."""
         sizes = dict[int, int]()
 
         def keep(tensor: Any) -> Any:
@@ -351,7 +351,7 @@ class TorchModel:
         dtype = np.float32 if array.dtype.kind == 'f' else np.int64
         return self._on.tensor(array.astype(dtype, copy=False))
 
-    def _parts(self) -> Iterator[Part]:
+    def _describe_layers(self) -> Iterator[Part]:
         layers: dict[str, dict[str, Array]] = {
             name.rpartition('.')[0]: {} for name, _ in self._module.named_parameters()
         }

@@ -1,4 +1,4 @@
-"""Replace groups of layers with fused kernels where these are faster than NumPy."""
+"""Layer fusion: replace groups of NumPy layers with faster compiled kernels."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from simulator.learning.models.recorded import Recorded
 if TYPE_CHECKING:
     from simulator.learning.kernels.convolution import DirectConvolution
 
-__all__ = ['MLP_BATCH_SIZES', 'fused', 'mlp_sizes']
+__all__ = ['MLP_BATCH_SIZES', 'fuse_layers', 'mlp_sizes']
 
 MONOTONE = frozenset({'relu', 'leaky_relu', 'elu', 'tanh', 'sigmoid'})
 """Activations that commute with max pooling, so they can run on the smaller, pooled array."""
@@ -36,7 +36,7 @@ MLP_BATCH_SIZES = range(6, 129)
 
 
 def mlp_sizes(chain: Sequence[Layer]) -> tuple[int, ...]:
-    """Return the layer sizes of a ReLU MLP that the fused kernel supports, or an empty tuple.
+    """Return the layer sizes if the fused ReLU MLP kernel supports *chain*, or else ``()``.
 
     Examples
     --------
@@ -56,8 +56,8 @@ def mlp_sizes(chain: Sequence[Layer]) -> tuple[int, ...]:
     return sizes if matching and parameters in MLP_PARAMETERS else ()
 
 
-def fused(chain: Sequence[Layer]) -> list[Layer]:
-    """Return the layers with convolutions replaced by a compiled kernel where that is faster.
+def fuse_layers(chain: Sequence[Layer]) -> list[Layer]:
+    """Replace convolution layers with compiled kernels when they are faster than NumPy.
 
     Names, weights and costs are unchanged. A pooling layer that is fused into its convolution
     becomes the identity. Fusion depends only on the layers, not on the batch or the workers.
@@ -71,10 +71,12 @@ def fused(chain: Sequence[Layer]) -> list[Layer]:
         pooling = _max_pooling(chain, index)
         if pooling is not None and size <= MAX_WEIGHTS_POOLED:
             pool = chain[pooling]
-            layers[index] = _direct([layer, pool], options, _options(pool, 'pool')['size'])
+            layers[index] = _fused_convolution(
+                [layer, pool], options, _options(pool, 'pool')['size']
+            )
             layers[pooling] = pool._replace(forward=reshape(pool.outputs, pool.outputs).forward)
         elif size <= MAX_WEIGHTS_UNPOOLED:
-            layers[index] = _direct([layer], options, 1)
+            layers[index] = _fused_convolution([layer], options, 1)
     return layers
 
 
@@ -102,7 +104,9 @@ def _max_pooling(chain: Sequence[Layer], convolution: int) -> int | None:
     return None
 
 
-def _direct(layers: Sequence[Layer], options: Mapping[str, Any], pool_size: int) -> Layer:
+def _fused_convolution(
+    layers: Sequence[Layer], options: Mapping[str, Any], pool_size: int
+) -> Layer:
     """Return a layer that runs a convolution and optional max pooling in one compiled kernel."""
     reference = sequence(layers)
 

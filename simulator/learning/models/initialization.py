@@ -55,7 +55,7 @@ def variance(name: Initialization, fans: Fans) -> float:
     return 2 / fans.inputs if name.startswith('he') else 2 / (fans.inputs + fans.outputs)
 
 
-def drawing(name: Initialization, fans: Fans) -> Draw:
+def weight_initializer(name: Initialization, fans: Fans) -> Draw:
     """Return the weight initializer ``(rng, shape) -> weights`` for the named scheme.
 
     A uniform distribution on [-a, a] has variance a^2/3, so a is chosen to match the normal one.
@@ -74,7 +74,7 @@ def biases(name: Initialization, fans: Fans) -> Draw:
 
     Biases start at zero, except with ``torch``, which initializes them like the weights.
     """
-    return drawing(name, fans) if name == 'torch' else zeros
+    return weight_initializer(name, fans) if name == 'torch' else zeros
 
 
 def zeros(rng: np.random.Generator, shape: tuple[int, ...]) -> Floats:

@@ -156,7 +156,7 @@ def flatten(inputs: Shape) -> Layer:
 
 
 class Share(NamedTuple):
-    """One sublayer's slices of the weights, noise and statistics of a sequential layer."""
+    """Slices that select one sublayer's weights, noise and statistics in a sequential layer."""
 
     weights: slice
     noise: slice
@@ -212,7 +212,7 @@ def sequence(layers: Sequence[Layer], name: str = 'sequence') -> Layer:
 
 
 def shares(layers: Sequence[Layer]) -> list[Share]:
-    """Return the slices of the combined weights, noise and statistics that each layer uses."""
+    """Return the slices that select each layer's weights, noise and running statistics."""
     slices, weight, draw, statistic = [], 0, 0, 0
     for layer in layers:
         ends = weight + len(layer.weights), draw + layer.noise, statistic + len(layer.statistics)

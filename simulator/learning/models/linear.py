@@ -9,7 +9,7 @@ from simulator.learning.models.initialization import Initialization
 from simulator.learning.models.layer import flatten
 from simulator.learning.models.losses import LossName, head
 from simulator.learning.models.network import Network
-from simulator.learning.task import Task, check_plain
+from simulator.learning.task import Task, check_non_sequential
 
 
 def linear(
@@ -37,7 +37,7 @@ def linear(
     >>> model.dimension, model.forward_flops
     (650, 1280.0)
     """
-    check_plain('linear', task)
+    check_non_sequential('linear', task)
     end = head(loss, task)
     chain = [flatten(task.inputs), dense(prod(task.inputs), end.units, init)]
     return Network(chain, end.loss)

@@ -46,14 +46,14 @@ def places(outputs: Floats, labels: Targets) -> NDArray[np.intp]:
     return np.arange(0, outputs.size, outputs.shape[-1]).reshape(labels.shape) + labels
 
 
-def goals(outputs: Floats, targets: Targets) -> Floats:
+def dense_targets(outputs: Floats, targets: Targets) -> Floats:
     """Convert class labels to one-hot vectors, and leave regression targets unchanged.
 
     For a single output, the target is 1 for the second of two classes.
 
     Examples
     --------
-    >>> goals(np.zeros((1, 2, 3)), np.array([[2, 0]])).tolist()
+    >>> dense_targets(np.zeros((1, 2, 3)), np.array([[2, 0]])).tolist()
     [[[0.0, 0.0, 1.0], [1.0, 0.0, 0.0]]]
     """
     if not are_labels(targets):
@@ -120,12 +120,12 @@ def _over_units(values: Floats) -> Floats:
 
 
 def _squared_error_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
-    errors = outputs - goals(outputs, targets)
+    errors = outputs - dense_targets(outputs, targets)
     return _over_units(errors * errors) / 2, errors
 
 
 def _binary_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
-    one_hot = goals(outputs, targets)
+    one_hot = dense_targets(outputs, targets)
     # log(1 + exp(x)) without overflow
     softplus = np.maximum(outputs, 0) + np.log1p(np.exp(-np.abs(outputs)))
     return _over_units(softplus - one_hot * outputs), logistic(outputs) - one_hot
@@ -133,7 +133,7 @@ def _binary_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
 
 def _perceptron_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
     fired = (outputs >= 0).astype(outputs.dtype)
-    errors = fired - goals(outputs, targets)
+    errors = fired - dense_targets(outputs, targets)
     return _over_units(errors * outputs), errors
 
 
@@ -177,7 +177,7 @@ def name_of(loss: Loss, units: int) -> str:
 
 
 class Head(NamedTuple):
-    """The number of outputs of a model, and its loss."""
+    """A model's output size and loss function."""
 
     units: int
     loss: Loss

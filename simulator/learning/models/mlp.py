@@ -9,13 +9,13 @@ from annotated_types import Gt, Le
 
 from simulator.aliases import accepts_aliases
 from simulator.learning.models.activations import ActivationName
-from simulator.learning.models.blocks import Style, Units, feed_forward
+from simulator.learning.models.blocks import LayerOptions, Units, feed_forward
 from simulator.learning.models.initialization import Initialization
 from simulator.learning.models.layer import flatten
 from simulator.learning.models.losses import LossName, head
 from simulator.learning.models.network import Network
 from simulator.learning.models.normalization import Share
-from simulator.learning.task import Task, check_plain
+from simulator.learning.task import Task, check_non_sequential
 
 
 @accepts_aliases
@@ -69,8 +69,8 @@ def mlp(
     >>> len(mlp(Task((8, 8), 10), hidden=[32], layers=10).layers)
     22
     """
-    check_plain('mlp', task)
+    check_non_sequential('mlp', task)
     end = head(loss, task)
-    style = Style(activation, init, batch_norm, dropout)
+    style = LayerOptions(activation, init, batch_norm, dropout)
     chain = feed_forward(prod(task.inputs), hidden * layers, end.units, style)
     return Network([flatten(task.inputs), *chain], end.loss)

@@ -12,7 +12,7 @@ from simulator.learning.arrays import Floats
 
 
 class Array(NamedTuple):
-    """The position and shape of one parameter array in the flat vector."""
+    """The position and shape of one array in the flat parameter vector."""
 
     place: slice
     shape: tuple[int, ...]
@@ -229,5 +229,5 @@ class Model(Protocol):
         ...
 
     def footprint(self, batch: int) -> float:
-        """Estimate the memory in bytes that one worker uses for a gradient on *batch* samples."""
+        """Estimate the bytes that one worker needs to compute a gradient on *batch* samples."""
         ...

@@ -14,7 +14,7 @@ from simulator.errors import DataError
 from simulator.learning.arrays import DIVERGENCE, Floats, chunks, reuse_freed_memory
 from simulator.learning.models.activations import ACTIVATIONS
 from simulator.learning.models.evaluation import evaluate, loss_gradient
-from simulator.learning.models.fusion import MLP_BATCH_SIZES, fused, mlp_sizes
+from simulator.learning.models.fusion import MLP_BATCH_SIZES, fuse_layers, mlp_sizes
 from simulator.learning.models.layer import Context, Layer, Views, Weight, sequence
 from simulator.learning.models.losses import CROSS_ENTROPY, Loss, are_labels, name_of
 from simulator.learning.models.model import Array, Evaluation, Gradients, Part
@@ -70,9 +70,9 @@ class Network:
         self.loss = loss
         self.loss_name = name_of(loss, chain[-1].outputs[-1])
         self.training_loss = loss
-        self.layers = tuple(_parts(chain))
+        self.layers = tuple(_describe_layers(chain))
         self.chain = tuple(chain)
-        self._body = sequence(fused(chain))
+        self._body = sequence(fuse_layers(chain))
         # The MLP kernel would bypass the methods that a subclass overrides.
         self._mlp = mlp_sizes(chain) if type(self) is Network else ()
         self._weights = list(_places(self._body.weights))
@@ -103,7 +103,7 @@ class Network:
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
         """Run the forward pass for each worker's parameters and inputs."""
-        parameters = _rows(parameters)
+        parameters = _contiguous_rows(parameters)
         running = self._running(len(parameters), statistics)
         return self._predict(parameters, _samples(parameters, inputs), running)
 
@@ -112,14 +112,14 @@ class Network:
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Iterator[tuple[str, Floats]]:
         """Yield the name and output of each activation layer."""
-        stack = _rows(parameters[None])
+        stack = _contiguous_rows(parameters[None])
         weights = iter(_views(stack, self._weights))
         running = iter(_views(self._running(1, statistics), self._statistics))
         signal: Floats = _samples(stack, inputs[None])
         for layer, part in zip(self.chain, self.layers, strict=True):
             layer_weights = list(islice(weights, len(layer.weights)))
             layer_statistics = list(islice(running, len(layer.statistics)))
-            context = Context(False, statistics=layer_statistics, present=present(inputs[None]))
+            context = Context(False, statistics=layer_statistics, present=token_mask(inputs[None]))
             signal = layer.forward(layer_weights, signal, context)[0]
             if layer.name in ACTIVATIONS:
                 yield part.name, signal[0]
@@ -138,7 +138,7 @@ class Network:
                 f'noise: Expected {self.noise} random numbers per sample in training, found '
                 f'{0 if noise is None else noise.shape[-1]}.'
             )
-        parameters = _rows(parameters)
+        parameters = _contiguous_rows(parameters)
         inputs = _samples(parameters, inputs)
         workers, dtype = len(parameters), parameters.dtype
         result = Gradients(
@@ -161,7 +161,7 @@ class Network:
         statistics: Floats | None = None,
     ) -> Evaluation:
         """Return the loss and accuracy of one or more parameter vectors."""
-        stack = _rows(parameters.reshape(-1, self.dimension))
+        stack = _contiguous_rows(parameters.reshape(-1, self.dimension))
         running = self._running(len(stack), statistics)
         inputs = _samples(stack, inputs)
         totals = np.zeros((3, len(stack)))
@@ -204,7 +204,7 @@ class Network:
 
     def _predict(self, parameters: Floats, samples: NDArray[Any], running: Floats) -> Floats:
         statistics = _views(running, self._statistics)
-        context = Context(training=False, statistics=statistics, present=present(samples))
+        context = Context(training=False, statistics=statistics, present=token_mask(samples))
         return self._body.forward(_views(parameters, self._weights), samples, context)[0]
 
     def _fill(
@@ -222,7 +222,7 @@ class Network:
             result.losses[...] = backpropagate(*operands, out=result.gradients)
             return
         statistics = _views(result.statistics, self._statistics)
-        context = Context(True, noise, statistics, present(samples))
+        context = Context(True, noise, statistics, token_mask(samples))
         outputs, vjp = self._body.forward(_views(parameters, self._weights), samples, context)
         result.losses[...], upstream = loss_gradient(self.training_loss, outputs, targets)
         vjp(upstream, _views(result.gradients, self._weights), False)
@@ -258,7 +258,7 @@ def _size(weights: Sequence[Weight]) -> int:
     return sum(prod(weight.shape) for weight in weights)
 
 
-def _parts(chain: Sequence[Layer]) -> Iterator[Part]:
+def _describe_layers(chain: Sequence[Layer]) -> Iterator[Part]:
     start = 0
     for number, layer in enumerate(chain, start=1):
         names = [weight.name for weight in layer.weights]
@@ -278,7 +278,7 @@ def _views(stack: Floats, places: Sequence[Array]) -> Views:
     return [stack[:, place].reshape(len(stack), *shape) for place, shape in places]
 
 
-def _rows(parameters: Floats) -> Floats:
+def _contiguous_rows(parameters: Floats) -> Floats:
     # strided rows would bypass BLAS and round differently
     if parameters.strides[-1] == parameters.itemsize:
         return parameters
@@ -291,7 +291,7 @@ def _samples(parameters: Floats, inputs: NDArray[Any]) -> NDArray[Any]:
     return np.ascontiguousarray(inputs, dtype)
 
 
-def present(samples: NDArray[Any]) -> NDArray[np.bool_] | None:
+def token_mask(samples: NDArray[Any]) -> NDArray[np.bool_] | None:
     """Return a mask of the non-padding tokens, or None if there is no padding."""
     if samples.dtype.kind not in 'iu' or not (samples < 0).any():
         return None

@@ -122,7 +122,7 @@ class Ngram:
                 f'{MAX_PARAMETERS:,}. Reduce `n` or the vocabulary size.'
             )
         self._steps = task.steps
-        self.layers = tuple(self._parts(task.steps))
+        self.layers = tuple(self._describe_layers(task.steps))
         self.bytes = 4 * self.dimension
         self.forward_flops = sum(layer.flops for layer in self.layers)
         self.noise = 0
@@ -142,8 +142,8 @@ class Ngram:
         """
         probabilities = np.full((*inputs.shape, self.tokens), 1 / self.tokens, parameters.dtype)
         for order in range(1, self.n + 1):
-            contexts, complete = contexts_of(inputs, order, self.tokens)
-            counts = self._rows(parameters, contexts, order)
+            contexts, complete = encode_contexts(inputs, order, self.tokens)
+            counts = self._lookup_counts(parameters, contexts, order)
             totals = counts.sum(axis=-1, keepdims=True)
             # written so that nan counts propagate to the output
             observed = ~(totals <= 0) & complete[..., None]
@@ -167,7 +167,7 @@ class Ngram:
         targets: Tokens,
         noise: Floats | None = None,
     ) -> Gradients:
-        """Return each worker's cross-entropy, and its negated n-gram counts as the gradient."""
+        """Return each worker's cross-entropy and pseudo-gradient (its negated n-gram counts)."""
         if noise is not None and noise.shape[-1]:
             raise ValueError('noise: The n-gram model is deterministic and does not accept noise.')
         losses = np.empty(len(parameters), parameters.dtype)
@@ -186,7 +186,7 @@ class Ngram:
         table = np.zeros((len(inputs), self.dimension))
         starts = self.dimension * np.arange(len(inputs))[:, None, None]
         for order in range(1, self.n + 1):
-            contexts, whole = contexts_of(inputs, order, self.tokens)
+            contexts, whole = encode_contexts(inputs, order, self.tokens)
             places = starts + self._start(order) + contexts * self.tokens + targets
             np.add.at(table.reshape(-1), places[whole & (targets >= 0)], 1.0)
         return table
@@ -217,14 +217,14 @@ class Ngram:
         """Return the fraction of n-grams that were not seen in training, for each n-gram order."""
         fractions = []
         for order in range(1, self.n + 1):
-            contexts, complete = contexts_of(inputs, order, self.tokens)
+            contexts, complete = encode_contexts(inputs, order, self.tokens)
             valid = complete & (targets >= 0)
             indices = self._start(order) + (contexts * self.tokens + targets)[valid]
             fractions.append(float((parameters[indices] <= 0).mean()))
         return fractions
 
     def footprint(self, batch: int) -> float:
-        """Estimate the memory in bytes that one worker uses for a gradient on *batch* samples."""
+        """Estimate the bytes that one worker needs to compute a gradient on *batch* samples."""
         counts: float = 16.0 * self.dimension
         return counts + self._output_bytes(batch * self._steps)
 
@@ -235,7 +235,7 @@ class Ngram:
         start: int = self.layers[order - 1].place.start
         return start
 
-    def _rows(self, parameters: Floats, contexts: Tokens, order: int) -> Floats:
+    def _lookup_counts(self, parameters: Floats, contexts: Tokens, order: int) -> Floats:
         """Look up the next-token counts for each context, clipped at zero."""
         place, _ = self.layers[order - 1].arrays['counts']
         tables = parameters[:, place].reshape(len(parameters), -1, self.tokens)
@@ -253,7 +253,7 @@ class Ngram:
         probabilities: Floats = (counts + types * shorter) / (totals + types)
         return probabilities
 
-    def _parts(self, steps: int) -> Iterator[Part]:
+    def _describe_layers(self, steps: int) -> Iterator[Part]:
         start = 0
         for order in range(1, self.n + 1):
             stop = start + self.tokens**order
@@ -289,7 +289,7 @@ n-gram counts. Use `sgd` with `lr` set to the number of workers.
         )
 
 
-def contexts_of(
+def encode_contexts(
     inputs: Tokens, order: int, tokens: int
 ) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
     """Encode the n-gram context at each position as one integer.
@@ -312,7 +312,7 @@ def contexts_of(
 
     Examples
     --------
-    >>> contexts_of(np.array([2, 1, 0]), 3, 10)
+    >>> encode_contexts(np.array([2, 1, 0]), 3, 10)
     (array([ 0, 21, 10]), array([False,  True,  True]))
     """
     whole, number = inputs >= 0, np.zeros(inputs.shape, np.int64)

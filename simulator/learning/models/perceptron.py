@@ -11,7 +11,7 @@ from simulator.learning.models.initialization import Initialization
 from simulator.learning.models.layer import flatten
 from simulator.learning.models.losses import BINARY_CROSS_ENTROPY, PERCEPTRON
 from simulator.learning.models.network import Network
-from simulator.learning.task import Task, check_plain
+from simulator.learning.task import Task, check_non_sequential
 
 
 def perceptron(
@@ -55,7 +55,7 @@ def perceptron(
     >>> perceptron(Task((4,), 2)).dimension, perceptron(Task((4,), 3)).dimension
     (5, 15)
     """
-    check_plain('perceptron', task)
+    check_non_sequential('perceptron', task)
     if not task.labels:
         raise DataError(
             'perceptron: This model requires class labels. Use `linear` or `mlp` for regression.'

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from simulator.errors import DataError
-from simulator.learning.models.cnn import cnn, unflattened
+from simulator.learning.models.cnn import cnn, unflatten_shape
 from simulator.learning.models.convolution import Padding
 from simulator.learning.models.mlp import mlp
 from simulator.learning.models.network import Network
-from simulator.learning.task import Task, check_channels_last, check_plain
+from simulator.learning.task import Task, check_channels_last, check_non_sequential
 from simulator.notices import warn
 
 __all__ = ['fedavg_cnn', 'fedavg_mlp', 'lenet']
@@ -36,7 +36,7 @@ def lenet(task: Task) -> Network:
     """
     _check_images('lenet', task)
     padding: Padding = 'valid'
-    if min(unflattened(task.inputs)[:2]) < LENET_MIN_SIDE:
+    if min(unflatten_shape(task.inputs)[:2]) < LENET_MIN_SIDE:
         padding = 'same'
         warn('lenet: The images are smaller than 16x16, so the convolutions use `same` padding.')
     return cnn(
@@ -57,7 +57,7 @@ def fedavg_mlp(task: Task) -> Network:
     >>> fedavg_mlp(Task((28, 28), 10)).dimension
     199210
     """
-    check_plain('fedavg_mlp', task)
+    check_non_sequential('fedavg_mlp', task)
     return mlp(task, hidden=[200, 200], init='torch')
 
 
@@ -82,8 +82,8 @@ def fedavg_cnn(task: Task) -> Network:
 
 
 def _check_images(name: str, task: Task) -> None:
-    check_plain(name, task)
-    shape = unflattened(task.inputs)
+    check_non_sequential(name, task)
+    shape = unflatten_shape(task.inputs)
     if len(shape) not in (2, 3) or min(shape[:2]) < 4:
         raise DataError(
             f'{name}: Expected images of at least 4x4 pixels, found samples of shape '

@@ -16,7 +16,7 @@ Made = TypeVar('Made')
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """A layer's function, tagged with the name and arguments of the layer's constructor.
+    """A forward function, tagged with the name and arguments of its layer's constructor.
 
     Attributes
     ----------

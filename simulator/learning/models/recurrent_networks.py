@@ -15,7 +15,7 @@ from simulator.learning.models.activations import ACTIVATION_ALIASES
 from simulator.learning.models.blocks import Units
 from simulator.learning.models.dense import dense
 from simulator.learning.models.embedding import embedding
-from simulator.learning.models.initialization import Draw, Fans, Initialization, drawing
+from simulator.learning.models.initialization import Draw, Fans, Initialization, weight_initializer
 from simulator.learning.models.layer import Layer, Shape, Weight, reshape
 from simulator.learning.models.losses import LossName, head
 from simulator.learning.models.network import Network
@@ -238,7 +238,7 @@ def sequence_inputs(name: str, task: Task, width: int) -> list[Layer]:
             f'{name}: Expected sequences, found samples of shape {task.inputs}. Use `mlp`, or '
             'a dataset with samples of shape (steps, features).'
         )
-    return [] if len(task.inputs) == 2 else [_rows(task.inputs)]
+    return [] if len(task.inputs) == 2 else [_rows_as_steps(task.inputs)]
 
 
 def embedded_inputs(name: str, task: Task, width: int | None) -> list[Layer]:
@@ -301,12 +301,12 @@ def _stack(
             'Set `arrangement: one_network`.'
         )
     for units in hidden:
-        draw = drawing(init, Fans(inputs, units))
+        draw = weight_initializer(init, Fans(inputs, units))
         if pairs:
             layer = encoder_decoder(cell, task.source, steps - task.source, inputs, units, draw)
         else:
             layer = recurrent(cell, steps, inputs, units, draw)
-        yield _as_torch(layer, units) if init == 'torch' else layer
+        yield _with_torch_init(layer, units) if init == 'torch' else layer
         if dropout_rate:
             yield dropout((steps, units), dropout_rate)
         inputs = units
@@ -314,15 +314,15 @@ def _stack(
 
 def _recurrent_initializer(init: Initialization) -> Callable[[int, int], Draw]:
     # each gate has a separate matrix
-    return lambda inputs, _: drawing(init, Fans(inputs, inputs))
+    return lambda inputs, _: weight_initializer(init, Fans(inputs, inputs))
 
 
-def _as_torch(layer: Layer, units: int) -> Layer:
+def _with_torch_init(layer: Layer, units: int) -> Layer:
     """Return *layer* with PyTorch's default initialization for recurrent layers.
 
     PyTorch has two biases per gate. Each bias here is initialized as their sum.
     """
-    draw = drawing('torch', Fans(units, units))
+    draw = weight_initializer('torch', Fans(units, units))
     apart = any(array.name.endswith('reset_bias') for array in layer.weights)
 
     def drawn(weight: Weight) -> Weight:
@@ -341,7 +341,7 @@ def _as_torch(layer: Layer, units: int) -> Layer:
     return layer._replace(weights=tuple(map(drawn, layer.weights)))
 
 
-def _rows(shape: Shape) -> Layer:
+def _rows_as_steps(shape: Shape) -> Layer:
     height, width, *depth = shape
     for size in depth:
         width *= size

@@ -1,4 +1,4 @@
-"""Descriptions of how tensor parallelism can split a layer."""
+"""Tensor-parallel sharding specifications for layers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class UnitWise(NamedTuple):
 
 
 class Product(NamedTuple):
-    """A linear layer with a weight matrix of shape (inputs, units), followed by a bias."""
+    """A linear layer with a bias and a weight matrix of shape (inputs, units)."""
 
     inputs: int
     units: int
@@ -38,7 +38,7 @@ class Heads(NamedTuple):
 
 
 class Composite(NamedTuple):
-    """A layer made of sublayers that tensor parallelism splits individually.
+    """A composite layer whose sublayers are sharded individually under tensor parallelism.
 
     Operations before and after the sublayers are not split.
 

@@ -41,7 +41,7 @@ def _count(module: Any, layers: Sequence[str], inputs: Any) -> dict[str, int]:
     from torch.utils.flop_counter import FlopCounterMode
 
     counter = FlopCounterMode(display=False, custom_mapping=_missing_formulas(torch))
-    ledger = _Ledger(layers, counter.get_total_flops)
+    ledger = _FlopHooks(layers, counter.get_total_flops)
     with ExitStack() as stack:
         for name, submodule in module.named_modules():
             stack.enter_context(submodule.register_forward_pre_hook(partial(ledger.enter, name)))
@@ -56,7 +56,7 @@ def _count(module: Any, layers: Sequence[str], inputs: Any) -> dict[str, int]:
     return ledger.flops
 
 
-class _Ledger:
+class _FlopHooks:
     """Forward hooks that attribute FLOPs to the layer that is currently running."""
 
     def __init__(self, layers: Collection[str], total: Callable[[], int]):
@@ -94,7 +94,7 @@ def _unfused_recurrence(torch: Any) -> Iterator[None]:
 
 
 def _missing_formulas(torch: Any) -> dict[Any, Callable[..., int]]:
-    """Return FLOP formulas for the products that PyTorch's counter ignores."""
+    """Return FLOP formulas for the operators that PyTorch's FLOP counter does not cover."""
     formulas: dict[str, Callable[..., int]] = {
         '_scaled_dot_product_flash_attention_for_cpu': _attention,
         '_trilinear': _bilinear,

@@ -154,7 +154,7 @@ class _Plan(NamedTuple):
         return residual(layer, norm, self.norm, region, self.steps)._replace(name=name)
 
     def feed_forward_layer(self, region: Region) -> Layer:
-        """Return the feed-forward layer of a block."""
+        """Return the feed-forward sublayer of a transformer block."""
         between = (self.feed_forward,)
         inner = [
             dense(self.width, self.feed_forward, self.init),
@@ -162,18 +162,18 @@ class _Plan(NamedTuple):
             dense(self.feed_forward, self.width, self.init),
         ]
         steps = region.last - region.first
-        layer = each_step(sequence(_named(inner), 'feed_forward'), steps)
+        layer = each_step(sequence(_prefix_weight_names(inner), 'feed_forward'), steps)
         return self.with_residual(layer, region._replace(sees_source=False))
 
     def self_attention_layer(self, region: Region, *, causal: bool) -> Layer:
-        """Return the self-attention layer of a block."""
+        """Return the self-attention sublayer of a transformer block."""
         steps = region.last - region.first
         return self.with_residual(
             attention(steps, self.width, self.heads, causal, self.init), region
         )
 
     def cross_attention_layer(self, region: Region) -> Layer:
-        """Return the cross-attention layer of a block."""
+        """Return the cross-attention sublayer of a transformer block."""
         steps = region.last - region.first
         layer = cross_attention(region.first, steps, self.width, self.heads, self.init)
         return self.with_residual(layer, region._replace(sees_source=True))
@@ -222,7 +222,7 @@ def _body(plan: _Plan, form: Form, blocks: int, source: int) -> Iterator[Layer]:
     yield from plan.final_norm(second)
 
 
-def _named(layers: list[Layer]) -> list[Layer]:
+def _prefix_weight_names(layers: list[Layer]) -> list[Layer]:
     """Prefix the weight names of a feed-forward block with ``hidden`` and ``output``."""
     first, curve, second = layers
     parts = []

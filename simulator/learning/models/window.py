@@ -11,7 +11,7 @@ from simulator.aliases import accepts_aliases
 from simulator.errors import DataError
 from simulator.learning.arrays import Floats
 from simulator.learning.models.activations import ActivationName
-from simulator.learning.models.blocks import Style, Units, feed_forward
+from simulator.learning.models.blocks import LayerOptions, Units, feed_forward
 from simulator.learning.models.initialization import Initialization
 from simulator.learning.models.layer import Layer, fixed, sequence
 from simulator.learning.models.losses import LossName, head
@@ -86,7 +86,7 @@ def window_mlp(
     if task.steps < steps:
         chain.append(last_steps(steps - task.steps, task.steps, window * width))
     end = head(loss, task)
-    style = Style(activation, init, batch_norm=False, dropout=0.0)
+    style = LayerOptions(activation, init, batch_norm=False, dropout=0.0)
     layers = list(feed_forward(window * width, hidden, end.units, style))
     numbered = [_numbered(layer, place) for place, layer in enumerate(layers, start=1)]
     chain.append(each_step(sequence(numbered, 'perceptron'), task.steps))

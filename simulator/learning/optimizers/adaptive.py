@@ -1,4 +1,4 @@
-"""Adaptive optimizers, which scale each parameter's step by the size of its past gradients."""
+"""Adaptive optimizers, which derive per-parameter learning rates from past gradients."""
 
 from __future__ import annotations
 

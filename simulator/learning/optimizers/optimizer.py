@@ -82,7 +82,7 @@ def watched(call: Callable[[], Any]) -> Any:
 
 
 def learning_rate(rate: float, factor: float | Floats, parameters: Floats) -> Floats:
-    """Return the learning rate of one step, in the parameters' dtype."""
+    """Return the learning rate times the schedule's *factor*, in the parameters' dtype."""
     if isinstance(factor, float):  # the common case
         return _constant(rate * factor, parameters.dtype)
     return np.asarray(np.multiply(rate, factor, dtype=np.float64), parameters.dtype)

@@ -1,4 +1,4 @@
-"""Partitions that ignore the labels."""
+"""Partitioners that ignore class labels."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from simulator.learning.arrays import frozen
 from simulator.learning.partitions.common import (
     Labels,
     Shards,
-    check_enough,
+    check_sample_count,
     equal_owners,
     rounded_counts,
     shards_of_owners,
@@ -33,7 +33,7 @@ def iid(rng: np.random.Generator, labels: Labels, workers: int) -> Shards:
     >>> [len(part) for part in parts]
     [3, 2]
     """
-    check_enough(labels, workers)
+    check_sample_count(labels, workers)
     owners = np.empty(len(labels), np.intp)
     owners[rng.permutation(len(labels))] = equal_owners(len(labels), workers)
     return shards_of_owners(owners, workers)
@@ -52,14 +52,14 @@ def shared(_rng: np.random.Generator, labels: Labels, workers: int) -> Shards:
     >>> [part.tolist() for part in shared(np.random.default_rng(0), np.zeros(3), 2)]
     [[0, 1, 2], [0, 1, 2]]
     """
-    check_enough(labels, workers)
+    check_sample_count(labels, workers)
     return [frozen(np.arange(len(labels)))] * workers
 
 
 def quantity(
     rng: np.random.Generator, labels: Labels, workers: int, *, alpha: Annotated[float, Gt(0)]
 ) -> Shards:
-    """Quantity skew: IID parts whose sizes follow a Dirichlet distribution.
+    """Quantity skew: IID shards whose sizes follow a Dirichlet distribution.
 
     Every worker gets at least one sample.
 
@@ -79,7 +79,7 @@ def quantity(
     >>> [len(part) for part in parts]
     [1, 41, 54, 4]
     """
-    check_enough(labels, workers)
+    check_sample_count(labels, workers)
     first, rest = np.split(rng.permutation(len(labels)), [workers])
     counts = rounded_counts(rng.dirichlet(np.full(workers, alpha)), len(rest))
     owners = np.empty(len(labels), np.intp)

@@ -1,4 +1,4 @@
-"""Feature skew: workers hold the same classes, but their inputs are altered differently."""
+"""Feature skew: workers have the same label distribution but different input distributions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from simulator.catalogue import Properties
 from simulator.errors import DataError
 from simulator.learning.arrays import frozen
-from simulator.learning.augmentation import warped
+from simulator.learning.augmentation import warp_images
 from simulator.learning.data import Dataset, Samples
 from simulator.learning.partitions.basic import iid
 from simulator.learning.partitions.common import Indices, Labels, Shards
@@ -74,7 +74,7 @@ class SkewedShards(Shards):
             workers = owners[start : start + rows]
             if self.radians.any():
                 scales, shifts = np.ones(len(block)), np.zeros((len(block), 2))
-                block[...] = warped(block, self.radians[workers], scales, shifts)
+                block[...] = warp_images(block, self.radians[workers], scales, shifts)
             if self.noise.any():
                 std = self.noise[workers].reshape(-1, *[1] * (block.ndim - 1))
                 block += std * rng.standard_normal(block.shape, np.float32)
@@ -97,7 +97,7 @@ def feature_skew(
     noise: Annotated[float, Ge(0), Le(1e6)] = 0.0,
     rotation: Annotated[float, Ge(0), Le(360)] = 0.0,
 ) -> Shards:
-    """Feature skew: split the samples IID, then add different noise or rotation per worker.
+    """Feature skew: split the samples IID, then apply worker-specific noise or rotation.
 
     Worker i of n gets the fraction i / (n - 1) of the noise and of the rotation. Samples are
     altered once, before training. The test set becomes a mixture of all workers' distributions.

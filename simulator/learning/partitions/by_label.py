@@ -1,4 +1,4 @@
-"""Label skew in which each worker holds only a few classes."""
+"""Label-skew partitioners that give each worker only a few classes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from simulator.learning.partitions.common import (
     Indices,
     Labels,
     Shards,
-    check_enough,
+    check_sample_count,
     class_members,
     equal_counts,
     equal_owners,
@@ -55,7 +55,7 @@ def shards(
     [[0, 0], [1, 1], [2, 2], [3, 3]]
     """
     count = workers * per_worker
-    check_enough(labels, count)
+    check_sample_count(labels, count)
     ordered = np.concatenate(class_members('shards', labels))
     shard_owners = np.argsort(rng.permutation(count)) // per_worker
     owners = np.empty(len(labels), np.intp)
@@ -98,13 +98,13 @@ def labels_per_worker(
     >>> [len(set(labels[part])) for part in parts]
     [2, 2, 2]
     """
-    check_enough(labels, workers)
+    check_sample_count(labels, workers)
     classes = class_members('labels_per_worker', labels)
     minimum = -(-len(classes) // workers)
     if not minimum <= k <= len(classes):
         raise DataError(
-            f'labels_per_worker: `k` must be between {minimum} and {len(classes)} for '
-            f'{workers} workers to cover all {len(classes)} classes, found {k}.'
+            f'labels_per_worker: `k` must be between {minimum} and {len(classes)}, found {k}. '
+            f'The {workers} workers must together cover all {len(classes)} classes.'
         )
     chosen = _choose_classes(rng, workers, len(classes), k)
     owners = np.empty(len(labels), np.intp)
@@ -112,8 +112,9 @@ def labels_per_worker(
         holders = np.flatnonzero((chosen == index).any(axis=1))
         if len(holders) > len(members):
             raise DataError(
-                f'labels_per_worker: Class {labels[members[0]]} has only {len(members)} '
-                f'samples for {len(holders)} workers. Use fewer workers or reduce `k`.'
+                f'labels_per_worker: Class {labels[members[0]]} is assigned to {len(holders)} '
+                f'workers but has only {len(members)} samples. Use fewer workers or reduce '
+                '`k`.'
             )
         owners[rng.permutation(members)] = holders[equal_owners(len(members), len(holders))]
     return shards_of_owners(owners, workers)
@@ -167,7 +168,7 @@ def gamma_similarity(
     >>> [labels[part].tolist() for part in parts]
     [[0, 0, 0, 0], [1, 1, 1, 1]]
     """
-    check_enough(labels, workers)
+    check_sample_count(labels, workers)
     class_members('gamma_similarity', labels)
     groups = groups or workers
     if groups > workers:

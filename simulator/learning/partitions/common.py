@@ -1,4 +1,4 @@
-"""Types, checks and index arithmetic that all partitions use."""
+"""Types, validation and indexing helpers shared by the partitioners."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ Shards = list[Indices]
 """The sample indices of each worker, in ascending order."""
 
 
-def check_enough(labels: Labels, parts: int) -> None:
-    """Check that there are at least as many samples as parts."""
+def check_sample_count(labels: Labels, parts: int) -> None:
+    """Check that there are enough samples for *parts* non-empty shards."""
     if len(labels) < parts:
         raise DataError(
-            f'partition: {len(labels)} training samples cannot be split into {parts} parts. '
-            'Use fewer workers or more data.'
+            f'partition: {len(labels)} training samples cannot be split into {parts} '
+            'non-empty shards. Use fewer workers or more data.'
         )
 
 

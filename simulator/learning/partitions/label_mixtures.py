@@ -14,7 +14,7 @@ from simulator.learning.partitions.common import (
     Indices,
     Labels,
     Shards,
-    check_enough,
+    check_sample_count,
     class_members,
     equal_counts,
     rounded_counts,
@@ -93,7 +93,7 @@ def dirichlet(
     [30, 30, 30]
     """
     _check_sizes(min_size=min_size, equal_sizes=equal_sizes, self_balancing=self_balancing)
-    check_enough(labels, workers)
+    check_sample_count(labels, workers)
     classes = class_members('dirichlet', labels)
     if equal_sizes:
         return shards_of_owners(_equal_size_owners(rng, classes, workers, alpha), workers)
@@ -140,7 +140,7 @@ def _split_classes(
 
 
 def _fill_undersized(rng: np.random.Generator, owners: Indices, workers: int, minimum: int) -> int:
-    """Move samples from the largest workers to those with fewer than *minimum* samples.
+    """Move samples from the largest shards until every worker has at least *minimum* samples.
 
     *owners* is modified in place. Return the number of samples that were moved.
     """

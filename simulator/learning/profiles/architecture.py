@@ -54,7 +54,7 @@ class Architecture:
 
     @property
     def flops_per_token(self) -> float:
-        """The model FLOPs per token of a forward and backward pass, as used to compute MFU.
+        """The FLOPs per token for one forward and backward pass, as used to compute MFU.
 
         Recomputation is not counted.
         """

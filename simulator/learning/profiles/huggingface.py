@@ -50,7 +50,7 @@ _FAMILIES: dict[str, dict[str, bool]] = {
 def huggingface(
     *, path: InputFile, seq_length: Size | None = None, precision: Precision | None = None
 ) -> Profile:
-    """Read a dense decoder-only language model from its Hugging Face `config.json`.
+    """Build the cost profile of a dense decoder-only model from its Hugging Face `config.json`.
 
     Parameters
     ----------
@@ -112,8 +112,9 @@ def _language_model(path: str) -> Mapping[str, Any]:
         )
     if (experts := _integer(path, config, _EXPERTS, minimum=0) or 0) > 1:
         raise DataError(
-            f'{path}: The file describes a mixture of {experts} experts, but only dense '
-            'models are supported. Describe a dense approximation with `transformer`.'
+            f'{path}: The file describes a mixture-of-experts model with {experts} experts, '
+            'but only dense models are supported. Use the `transformer` profile to '
+            'approximate it with a dense model.'
         )
     return dict(config)
 

@@ -27,7 +27,7 @@ def size(
     precision: Precision = 'float32',
     profile: Annotated[Choice, PROFILES] | None = None,
 ) -> Profile:
-    """Describe a model by its parameter and FLOP counts only.
+    """Build a cost profile from only a parameter count and a FLOP count.
 
     These totals are enough when every device holds the whole model. Splitting a model and
     estimating its activation memory require its layers. In a scenario, the name `size` may be
@@ -54,7 +54,7 @@ def size(
 def mlp(
     *, inputs: Size, hidden: list[Size], outputs: Size, precision: Precision = 'float32'
 ) -> Profile:
-    """Describe a multi-layer perceptron of any size.
+    """Build the cost profile of a multi-layer perceptron from its layer widths.
 
     Parameters
     ----------
@@ -72,10 +72,10 @@ def mlp(
     >>> mlp(inputs=784, hidden=[512, 512], outputs=10).parameters
     669706
     """
-    return Profile(tuple(_chain([inputs, *hidden, outputs])), inputs, precision)
+    return Profile(tuple(_mlp_layers([inputs, *hidden, outputs])), inputs, precision)
 
 
-def _published(
+def _preset(
     doc: str, source: str, layers: Callable[[], Sequence[LayerProfile]]
 ) -> Callable[..., Profile]:
     """Return a function that builds the cost profile of a published vision model."""
@@ -98,7 +98,7 @@ def _published(
 
 
 def _convolution(maps: int, units: int, kernel: int, size: int, *, norm: bool = False) -> Operator:
-    """Return the cost of a convolution whose output has *size* x *size* pixels.
+    """Return the cost of a convolution with an output resolution of *size* x *size*.
 
     With *norm*, batch normalization replaces the bias.
     """
@@ -111,7 +111,7 @@ def _convolution(maps: int, units: int, kernel: int, size: int, *, norm: bool = 
     )
 
 
-def _chain(units: Sequence[int]) -> Iterator[LayerProfile]:
+def _mlp_layers(units: Sequence[int]) -> Iterator[LayerProfile]:
     """Yield the profiles of an MLP's dense layers, with an activation after each hidden layer."""
     for number, (inputs, outputs) in enumerate(pairwise(units), start=1):
         linear = Operator(
@@ -139,7 +139,7 @@ def _alexnet() -> Iterator[LayerProfile]:
     pooled = [64 * 27**2, 192 * 13**2, 384 * 13**2, 256 * 13**2, 256 * 6**2]
     for number, (shape, left) in enumerate(zip([*sizes, (256, 256, 3, 13)], pooled, strict=True)):
         yield _stage(f'convolution {number + 1}', [_convolution(*shape)], left)
-    yield from _chain([256 * 6 * 6, 4096, 4096, 1000])
+    yield from _mlp_layers([256 * 6 * 6, 4096, 4096, 1000])
 
 
 def _vgg16() -> Iterator[LayerProfile]:
@@ -150,7 +150,7 @@ def _vgg16() -> Iterator[LayerProfile]:
         first = _convolution(maps, units, 3, 2 * size)
         yield _stage(f'block {number + 1}', [first, *rest], units * size**2)
         maps = units
-    yield from _chain([512 * 7 * 7, 4096, 4096, 1000])
+    yield from _mlp_layers([512 * 7 * 7, 4096, 4096, 1000])
 
 
 def _resnet(blocks: Sequence[int]) -> Iterator[LayerProfile]:
@@ -161,7 +161,7 @@ def _resnet(blocks: Sequence[int]) -> Iterator[LayerProfile]:
         operators = list(_bottlenecks(maps, inner, count, size, first=depth == 0))
         maps = 4 * inner
         yield _stage(f'stage {depth + 1}', operators, maps * size**2 if depth < 3 else maps)
-    yield from _chain([maps, 1000])
+    yield from _mlp_layers([maps, 1000])
 
 
 def _bottlenecks(
@@ -182,20 +182,20 @@ def _vit(width: int, blocks: int, patch: int) -> Iterator[LayerProfile]:
     heads = 16 if width > 768 else 12
     shape = Shape(width, heads, heads, 4 * width, 1 + patches, biased=True)
     elements = shape.tokens * width
-    projection = Shape(width, heads, heads, 0, patches, biased=True).product(pixels, width)
+    projection = Shape(width, heads, heads, 0, patches, biased=True).linear(pixels, width)
     positions = Operator('whole', ((2 + patches, width),), outputs=elements, kept=elements)
     yield _stage('patches', [projection._replace(kept=0), positions], elements)
     yield from shape.blocks(blocks)
-    [classifier] = _chain([width, 1000])  # applied to the class token only
+    [classifier] = _mlp_layers([width, 1000])  # applied to the class token only
     yield _stage('output', [shape.norm(), *classifier.operators], 1000)
 
 
-alexnet = _published(
+alexnet = _preset(
     'AlexNet (single-column variant): five convolutions and three dense layers',
     'Krizhevsky, "One weird trick for parallelizing convolutional neural networks", 2014.',
     lambda: list(_alexnet()),
 )
-vgg16 = _published(
+vgg16 = _preset(
     'VGG-16: five blocks of convolutions and three dense layers',
     'Simonyan & Zisserman, "Very Deep Convolutional Networks for Large-Scale Image Recognition", '
     'ICLR 2015.',
@@ -205,14 +205,14 @@ vgg16 = _published(
 _RESNET = 'He, Zhang, Ren & Sun, "Deep Residual Learning for Image Recognition", CVPR 2016.'
 _RESNET_IS = 'stem, four stages of bottleneck blocks, and the classifier'
 
-resnet50 = _published(f'ResNet-50: {_RESNET_IS}', _RESNET, lambda: list(_resnet([3, 4, 6, 3])))
-resnet152 = _published(f'ResNet-152: {_RESNET_IS}', _RESNET, lambda: list(_resnet([3, 8, 36, 3])))
+resnet50 = _preset(f'ResNet-50: {_RESNET_IS}', _RESNET, lambda: list(_resnet([3, 4, 6, 3])))
+resnet152 = _preset(f'ResNet-152: {_RESNET_IS}', _RESNET, lambda: list(_resnet([3, 8, 36, 3])))
 
 _VIT = (
     'Dosovitskiy et al., "An Image is Worth 16x16 Words: Transformers for Image Recognition at '
     'Scale", ICLR 2021.'
 )
 
-vit_base = _published('Vision Transformer ViT-B/16', _VIT, lambda: list(_vit(768, 12, 16)))
-vit_large = _published('Vision Transformer ViT-L/16', _VIT, lambda: list(_vit(1024, 24, 16)))
-vit_huge = _published('Vision Transformer ViT-H/14', _VIT, lambda: list(_vit(1280, 32, 14)))
+vit_base = _preset('Vision Transformer ViT-B/16', _VIT, lambda: list(_vit(768, 12, 16)))
+vit_large = _preset('Vision Transformer ViT-L/16', _VIT, lambda: list(_vit(1024, 24, 16)))
+vit_huge = _preset('Vision Transformer ViT-H/14', _VIT, lambda: list(_vit(1280, 32, 14)))

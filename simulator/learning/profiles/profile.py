@@ -24,7 +24,7 @@ Kind = Literal['whole', 'unit_wise', 'product', 'heads', 'embedding', 'logits', 
 
 
 class Operator(NamedTuple):
-    """The cost of one operation in a layer, and how tensor parallelism can split it.
+    """The cost and tensor-parallel sharding of one operation in a layer.
 
     All sizes are per sample.
 
@@ -64,11 +64,11 @@ class Operator(NamedTuple):
 
     @property
     def weights(self) -> int:
-        """The parameter count, without the bias."""
+        """The number of parameters, excluding biases."""
         return sum(map(prod, self.arrays))
 
     def times(self, count: int) -> Operator:
-        """Return a copy with its FLOPs and activation sizes multiplied by *count*."""
+        """Return a copy of this operator with its FLOPs and activation sizes scaled by *count*."""
         if count == 1:
             return self
         sizes = {
@@ -80,7 +80,9 @@ class Operator(NamedTuple):
 
 @dataclass(frozen=True)
 class LayerProfile:
-    """The cost of one layer, the smallest unit of pipeline stages and gradient buckets.
+    """The cost profile of one layer.
+
+    Pipeline stages and gradient buckets consist of whole layers.
 
     Attributes
     ----------
@@ -175,7 +177,7 @@ class Profile:
 
 
 def profile_of(model: Model, inputs: Sequence[int]) -> Profile:
-    """Return the profile of a trainable model, given the shape of a sample.
+    """Return the cost profile of a trainable model for a given input shape.
 
     Examples
     --------
@@ -228,7 +230,7 @@ def _operators(layer: Layer) -> Iterator[Operator]:
 
 
 def _composite_operators(layer: Layer, composite: Composite) -> Iterator[Operator]:
-    """Yield the operators of a composite layer's sublayers and of the operations around them."""
+    """Yield a composite layer's operators, including those before and after its sublayers."""
     inner = [op.times(composite.times) for part in composite.layers for op in _operators(part)]
     inner[-1] = inner[-1]._replace(kept=0)  # the enclosing layer stores this output
     yield Operator('whole', flops=composite.before)

@@ -1,4 +1,4 @@
-"""Approximate the layers of a large model by scaling up those of a small model."""
+"""Approximate a large model's per-layer costs by scaling up the profile of a small model."""
 
 from __future__ import annotations
 

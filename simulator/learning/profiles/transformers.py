@@ -48,7 +48,7 @@ class Shape:
         size, arrays = self.tokens * self.width, ((self.width,),) * (1 + self.biased)
         return Operator('whole', arrays, inputs=size, outputs=size, kept=size)
 
-    def product(self, inputs: int, units: int, count: int = 1) -> Operator:
+    def linear(self, inputs: int, units: int, count: int = 1) -> Operator:
         """Return the cost of applying *count* linear layers to each token."""
         arrays = ((inputs, units),) * count
         outputs = self.tokens * units
@@ -93,9 +93,9 @@ class Shape:
             self.norm(),
             self.attention(),
             self.norm(),
-            self.product(self.width, self.hidden, 1 + self.gated),
+            self.linear(self.width, self.hidden, 1 + self.gated),
             between._replace(kept=between.outputs),
-            self.product(self.hidden, self.width),
+            self.linear(self.hidden, self.width),
         )
         return LayerProfile(name, operators, self.tokens * self.width)
 
@@ -120,7 +120,7 @@ def transformer(
     learned_positions: bool = False,
     precision: Precision = 'bfloat16',
 ) -> Profile:
-    """Describe a decoder-only language model of any size by its architecture.
+    """Build the cost profile of a decoder-only language model from its architecture.
 
     Attention scores are recomputed in the backward pass instead of stored (FlashAttention).
 
@@ -167,10 +167,13 @@ def transformer(
     (226624, ['embeddings', 'block 1', 'block 2', 'output'])
     """
     groups = num_kv_heads or num_heads
-    if hidden_size % num_heads or num_heads % groups:
+    if hidden_size % num_heads:
         raise ValueError(
-            f'`hidden_size` ({hidden_size}) must be a multiple of `num_heads` ({num_heads}), '
-            f'which must be a multiple of `num_kv_heads` ({groups}).'
+            f'`hidden_size` ({hidden_size}) must be a multiple of `num_heads` ({num_heads}).'
+        )
+    if num_heads % groups:
+        raise ValueError(
+            f'`num_heads` ({num_heads}) must be a multiple of `num_kv_heads` ({groups}).'
         )
     hidden = ffn_size or 4 * hidden_size
     shape = Shape(hidden_size, num_heads, groups, hidden, seq_length, gated, biases)
@@ -210,7 +213,7 @@ def transformer(
     return Profile(layers, seq_length, precision, architecture=architecture)
 
 
-def _language(
+def _language_preset(
     name: str, source: str, sequence: int, precision: Precision, **shape: Any
 ) -> Callable[..., Profile]:
     """Return a function that builds the cost profile of a published language model."""
@@ -241,13 +244,13 @@ def _language(
 def _gpt2(size: str, num_layers: int, hidden_size: int, num_heads: int) -> Callable[..., Profile]:
     source = 'Radford et al., "Language Models are Unsupervised Multitask Learners", 2019.'
     shape = {'num_layers': num_layers, 'hidden_size': hidden_size, 'num_heads': num_heads, **_GPT}
-    return _language(f'GPT-2, {size}', source, 1024, 'float32', **shape)
+    return _language_preset(f'GPT-2, {size}', source, 1024, 'float32', **shape)
 
 
 def _gpt3(size: str, num_layers: int, hidden_size: int, num_heads: int) -> Callable[..., Profile]:
     source = 'Brown et al., "Language Models are Few-Shot Learners", NeurIPS 2020.'
     shape = {'num_layers': num_layers, 'hidden_size': hidden_size, 'num_heads': num_heads, **_GPT}
-    return _language(f'GPT-3, {size}', source, 2048, 'float16', **shape)
+    return _language_preset(f'GPT-3, {size}', source, 2048, 'float16', **shape)
 
 
 def _llama(
@@ -268,7 +271,7 @@ def _llama(
     if groups is not None:
         shape['num_kv_heads'] = groups
         name, source = 'Llama 2', 'Llama 2: Open Foundation and Fine-Tuned Chat Models", 2023.'
-    return _language(
+    return _language_preset(
         f'{name}, {size}',
         f'Touvron et al., "{source}',
         2048 if groups is None else 4096,
@@ -282,7 +285,7 @@ def _llama(
 def _llama3(
     size: str, num_layers: int, hidden_size: int, num_heads: int, ffn_size: int
 ) -> Callable[..., Profile]:
-    return _language(
+    return _language_preset(
         f'Llama 3, {size}',
         'Grattafiori et al., "The Llama 3 Herd of Models", 2024.',
         8192,
@@ -325,7 +328,7 @@ def _bert(name: str, width: int, blocks: int) -> Callable[..., Profile]:
         words = Operator('embedding', ((30_522, width),), rows=30_522, outputs=numbers)
         positions = Operator('whole', ((tokens, width), (2, width)))  # and segments
         first = LayerProfile('embeddings', (words, positions, shape.norm()), numbers)
-        pooler = LayerProfile('pooler', (shape.product(width, width),), numbers)
+        pooler = LayerProfile('pooler', (shape.linear(width, width),), numbers)
         return Profile((first, *shape.blocks(blocks), pooler), tokens, precision)
 
     entry.__doc__ = f"""{name}: {blocks} encoder blocks and a pooler, with 512 tokens per sample.

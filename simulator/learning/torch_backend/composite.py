@@ -63,7 +63,7 @@ def on_region(*, layer: Layer, region: Region, **_: object) -> Forward:
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         before, inside, after = _cut(inputs, region)
-        return _joined(before, inner(weights, inside, Context(context.training)), after)
+        return _concat_steps(before, inner(weights, inside, Context(context.training)), after)
 
     return forward
 
@@ -77,11 +77,11 @@ def residual(*, layer: Layer, norm: Layer, order: Order, region: Region, **_: ob
         before, inside, after = _cut(inputs, region)
         norm_weights, rest = weights[split:], Context(context.training)
         normalized = normed(norm_weights, inside, rest) if order == 'before' else inside
-        shown = _joined(before[:, :, visible], normalized)
+        shown = _concat_steps(before[:, :, visible], normalized)
         present = None if context.present is None else context.present[:, :, visible]
         outputs = inside + inner(weights[:split], shown, context._replace(present=present))
         outputs = normed(norm_weights, outputs, rest) if order == 'after' else outputs
-        return _joined(before, outputs, after)
+        return _concat_steps(before, outputs, after)
 
     return forward
 
@@ -91,7 +91,7 @@ def _cut(inputs: Tensor, region: Region) -> Sequence[Tensor]:
     return cuts
 
 
-def _joined(*parts: Tensor) -> Tensor:
+def _concat_steps(*parts: Tensor) -> Tensor:
     """Concatenate along the time axis, without a copy if only one part is non-empty."""
     import torch
 

@@ -12,7 +12,7 @@ import numpy as np
 
 from simulator.learning.models.activations import LEAK, LEAKS, ActivationName
 from simulator.learning.models.convolution import Padding, Pooling, axis
-from simulator.learning.models.embedding import waves
+from simulator.learning.models.embedding import sinusoids
 from simulator.learning.models.layer import Context, Shape
 from simulator.learning.models.normalization import EPSILON
 from simulator.learning.torch_backend.device import Tensor
@@ -128,7 +128,7 @@ def positional_encoding(*, width: int, start: int, **_: object) -> Forward:
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         return inputs + inputs.new_tensor(
-            waves(inputs.shape[2], width, start, np.dtype(np.float64))
+            sinusoids(inputs.shape[2], width, start, np.dtype(np.float64))
         )
 
     return forward

@@ -15,7 +15,7 @@ from simulator.learning.models.evaluation import loss_gradient
 from simulator.learning.models.foreign import TorchModel
 from simulator.learning.models.layer import Context, sequence
 from simulator.learning.models.model import Array
-from simulator.learning.models.network import Network, present
+from simulator.learning.models.network import Network, token_mask
 from simulator.learning.torch_backend.composite import translated
 from simulator.learning.torch_backend.device import AT_ONCE, Device, Tensor
 
@@ -67,7 +67,7 @@ class TorchNetwork(Network):
         self.concurrent = not self._on.is_gpu
 
     def footprint(self, batch: int) -> float:
-        """Return the per-worker memory estimate that determines how many workers are batched.
+        """Estimate the memory per worker, which limits how many workers are computed at once.
 
         On a GPU, it is scaled so that a chunk of workers takes `AT_ONCE` bytes instead of `CACHE`.
         """
@@ -100,7 +100,7 @@ class TorchNetwork(Network):
         torch.from_numpy(result.gradients).copy_(gradients)
 
     def _run_forward(self, parameters: Tensor, samples: NDArray[Any], context: Context) -> Tensor:
-        mask = present(samples)
+        mask = token_mask(samples)
         if mask is not None:
             context = context._replace(present=self._on.tensor(mask))
         return self._forward(_views(parameters, self._weights), self._on.tensor(samples), context)

@@ -111,7 +111,7 @@ def recurrent(*, cell: Cell, units: int, **_: object) -> Forward:
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         start = _zero_states(cell, inputs, units)
-        return _unrolled(step, weights, inputs, start, context.present)[0]
+        return _unroll(step, weights, inputs, start, context.present)[0]
 
     return forward
 
@@ -128,8 +128,8 @@ def encoder_decoder(*, cell: Cell, source: int, units: int, **_: object) -> Forw
         early, late = (None, None) if present is None else present.tensor_split([source], 2)
         read, target = inputs.tensor_split([source], 2)
         start = _zero_states(cell, inputs, units)
-        first, encoder_states = _unrolled(step, weights[:split], read, start, early)
-        second, _ = _unrolled(step, weights[split:], target, encoder_states, late)
+        first, encoder_states = _unroll(step, weights[:split], read, start, early)
+        second, _ = _unroll(step, weights[split:], target, encoder_states, late)
         return torch.cat([first, second], 2)
 
     return forward
@@ -139,7 +139,7 @@ def _zero_states(cell: Cell, inputs: Tensor, units: int) -> States:
     return [inputs.new_zeros(*inputs.shape[:2], units)] * cell.remembers
 
 
-def _unrolled(
+def _unroll(
     step: Step, weights: Views, inputs: Tensor, states: States, present: Tensor | None
 ) -> tuple[Tensor, States]:
     """Unroll a cell over time, and return the hidden state at each step and the final states."""

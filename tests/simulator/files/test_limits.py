@@ -110,4 +110,4 @@ def test_an_array_header_that_overstates_its_size_is_rejected(tmp_path):
     np.lib.format.write_array_header_1_0(header, claim)
     with zipfile.ZipFile(tmp_path / 'a.npz', 'w') as archive:
         archive.writestr('inputs.npy', header.getvalue())
-    assert rejected('npz', tmp_path / 'a.npz', 'shorter than its shape') < 10**7
+    assert rejected('npz', tmp_path / 'a.npz', 'too short for an array of shape') < 10**7

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from simulator.errors import DataError
 from simulator.learning import Learning
-from simulator.learning.augmentation import Augmentation, augmented, warped
+from simulator.learning.augmentation import Augmentation, augmented, warp_images
 from simulator.learning.data.drawn import blobs
 from simulator.learning.data.shipped import digits
 from simulator.learning.models.linear import linear
@@ -22,7 +22,7 @@ def draw_image(shape=(1, 7, 5), seed=0):
 @given(down=st.integers(-6, 6), across=st.integers(-4, 4))
 def test_whole_pixels_are_moved_as_they_are(down, across):
     image = draw_image()
-    moved = warped(image, 0 * ONE, ONE, np.array([[down, across]]))[0]
+    moved = warp_images(image, 0 * ONE, ONE, np.array([[down, across]]))[0]
     room = np.zeros((19, 13), np.float32)
     room[6 + down : 13 + down, 4 + across : 9 + across] = image[0]
     assert (moved == room[6:13, 4:9]).all()
@@ -31,7 +31,7 @@ def test_whole_pixels_are_moved_as_they_are(down, across):
 @pytest.mark.parametrize(('quarters', 'shape'), [(1, (1, 6, 6)), (2, (1, 7, 5)), (3, (1, 5, 5, 2))])
 def test_a_right_angle_turns_an_image_like_its_array(quarters, shape):
     image = draw_image(shape)
-    turned = warped(image, quarters * np.pi / 2 * ONE, ONE, np.zeros((1, 2)))
+    turned = warp_images(image, quarters * np.pi / 2 * ONE, ONE, np.zeros((1, 2)))
     assert turned[0] == pytest.approx(np.rot90(image[0], quarters), abs=1e-5)
 
 
@@ -40,7 +40,7 @@ def test_a_right_angle_turns_an_image_like_its_array(quarters, shape):
 def test_resizing_keeps_an_even_brightness_and_its_middle(scale):
     image = np.zeros((1, 41, 41), np.float32)
     image[0, 15:26, 15:26] = 1
-    mass = warped(image, 0 * ONE, scale * ONE, np.zeros((1, 2)))[0]
+    mass = warp_images(image, 0 * ONE, scale * ONE, np.zeros((1, 2)))[0]
     assert mass.sum() == pytest.approx(121 * scale**2, rel=0.12)
     rows = np.arange(41)
     assert (mass.sum(axis=1) * rows).sum() / mass.sum() == pytest.approx(20, abs=1e-3)

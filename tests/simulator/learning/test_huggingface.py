@@ -56,7 +56,7 @@ def test_options_take_precedence_over_the_file(read):
 @pytest.mark.parametrize(
     ('change', 'message'),
     [
-        ({'num_local_experts': 8}, 'mixture of 8 experts'),
+        ({'num_local_experts': 8}, 'mixture-of-experts model with 8 experts'),
         ({'is_encoder_decoder': True}, 'only decoder-only'),
         ({'hidden_size': None}, "'hidden_size' is missing"),
         ({'hidden_size': '4k'}, "`hidden_size` must be a positive integer, found '4k'"),

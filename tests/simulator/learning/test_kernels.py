@@ -17,7 +17,7 @@ from simulator.learning.kernels import mlp as mlp_kernels
 from simulator.learning.kernels import updates
 from simulator.learning.models.cnn import cnn
 from simulator.learning.models.convolution import convolution, pool
-from simulator.learning.models.fusion import fused
+from simulator.learning.models.fusion import fuse_layers
 from simulator.learning.models.layer import Context, sequence
 from simulator.learning.models.linear import linear
 from simulator.learning.models.mlp import mlp
@@ -186,7 +186,9 @@ def test_a_compiled_update_has_the_bits_of_numpy_on_its_slices(options):
 
 def identity_with_pooling(pixels):
     """Return output and input gradient of a fused 1x1 identity convolution on a 2x2 image."""
-    chain = fused([convolution((2, 2, 1), 1, 1, 1, 'same', 'zeros'), pool((2, 2, 1), 2, 'max')])
+    chain = fuse_layers(
+        [convolution((2, 2, 1), 1, 1, 1, 'same', 'zeros'), pool((2, 2, 1), 2, 'max')]
+    )
     weights = [np.ones((1, 1, 1, 1, 1), np.float32), np.zeros((1, 1), np.float32)]
     image = np.array(pixels, np.float32).reshape(1, 1, 2, 2, 1)
     output, vjp = sequence(chain).forward(weights, image, Context(training=True))

@@ -192,7 +192,7 @@ def test_each_worker_holds_exactly_k_labels(workers, k):
     [
         (4, 2, '`k` must be between 3 and 10'),
         (4, 11, '`k` must be between 3 and 10'),
-        (900, 2, 'has only 100 samples for'),
+        (900, 2, 'workers but has only 100 samples'),
     ],
 )
 def test_k_labels_must_fit_the_data(workers, k, message):

@@ -85,7 +85,7 @@ def residual(layer: Layer, norm: Layer, order: Order, region: Region, steps: int
                 below = late + past
             return _put_back(upstream, below, early, region)
 
-        return _put(samples, outputs, span), vjp
+        return _replace_steps(samples, outputs, span), vjp
 
     width = norm.outputs[-1]
     return layer._replace(
@@ -99,7 +99,7 @@ def residual(layer: Layer, norm: Layer, order: Order, region: Region, steps: int
 
 
 class _InnerPass:
-    """One forward and backward pass through the layer inside a residual connection.
+    """One forward and backward pass through the sublayer of a residual block.
 
     A cross-attention layer also receives the source steps that precede its region.
     """
@@ -135,8 +135,8 @@ def _slice_context(context: Context, visible: slice) -> Context:
     return context if present is None else context._replace(present=present[:, :, visible])
 
 
-def _put(samples: Floats, outputs: Floats, span: slice) -> Floats:
-    """Return *samples* with the time steps in *span* replaced by *outputs*."""
+def _replace_steps(samples: Floats, outputs: Floats, span: slice) -> Floats:
+    """Return the input sequences with the time steps in *span* replaced by *outputs*."""
     if outputs.shape == samples.shape:
         return outputs
     signal = samples.copy()
@@ -164,8 +164,8 @@ def on_region(layer: Layer, region: Region, steps: int) -> Layer:
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             below = _required(back(upstream[:, :, span], gradients, True))
-            return _put(upstream, below, span)
+            return _replace_steps(upstream, below, span)
 
-        return _put(samples, outputs, span), vjp
+        return _replace_steps(samples, outputs, span), vjp
 
     return layer._replace(outputs=(steps, layer.outputs[-1]), forward=forward)

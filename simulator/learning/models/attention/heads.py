@@ -11,7 +11,13 @@ from numpy.typing import NDArray
 
 from simulator.learning.arrays import Floats
 from simulator.learning.models.dense import summed
-from simulator.learning.models.initialization import Draw, Fans, Initialization, drawing, zeros
+from simulator.learning.models.initialization import (
+    Draw,
+    Fans,
+    Initialization,
+    weight_initializer,
+    zeros,
+)
 from simulator.learning.models.layer import Context, Layer, Views, Vjp, Weight
 from simulator.learning.models.recorded import recorded
 from simulator.learning.models.splits import Heads
@@ -47,13 +53,13 @@ def attention(steps: int, width: int, heads: int, causal: bool, init: Initializa
         inner = np.matmul(rows, weights[0])
         inner += weights[1][:, None]
         inner = inner.reshape(workers, batch, length, 3, heads, -1)
-        queries, keys, values = _parts(inner)
+        queries, keys, values = _split_qkv(inner)
         attention_weights = AttentionWeights.of(queries, keys, values, causal, context.present)
         outputs, out_vjp = _project_output(attention_weights.attended, weights[2:])
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             below = np.empty_like(inner)
-            attention_weights.back(out_vjp(upstream, gradients[2:]), *_parts(below))
+            attention_weights.back(out_vjp(upstream, gradients[2:]), *_split_qkv(below))
             return _projection_backward(below, rows, weights[0], gradients, samples, wanted)
 
         return outputs, vjp
@@ -74,7 +80,7 @@ def attention(steps: int, width: int, heads: int, causal: bool, init: Initializa
 
 @recorded('forward')
 def cross_attention(source: int, steps: int, width: int, heads: int, init: Initialization) -> Layer:
-    """Return a cross-attention layer from the target steps to the source steps.
+    """Return a cross-attention layer in which the target sequence attends to the source.
 
     Its input holds both, (source + steps, width); its output is the target's, (steps, width).
 
@@ -99,14 +105,14 @@ def cross_attention(source: int, steps: int, width: int, heads: int, init: Initi
             workers, batch, source, 2, heads, -1
         )
         present = None if context.present is None else context.present[:, :, :source]
-        keys, values = _parts(pairs)
+        keys, values = _split_qkv(pairs)
         attention_weights = AttentionWeights.of(queries, keys, values, False, present)
         outputs, out_vjp = _project_output(attention_weights.attended, weights[4:])
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             by_queries, by_pairs = np.empty_like(queries), np.empty_like(pairs)
             above = out_vjp(upstream, gradients[4:])
-            attention_weights.back(above, by_queries, *_parts(by_pairs))
+            attention_weights.back(above, by_queries, *_split_qkv(by_pairs))
             late = _projection_backward(by_queries, rows, weights[0], gradients, target, wanted)
             early = _projection_backward(
                 by_pairs, source_rows, weights[2], gradients[2:], memory, wanted
@@ -132,7 +138,7 @@ def cross_attention(source: int, steps: int, width: int, heads: int, init: Initi
 
 @recorded('forward')
 def global_attention(source: int, steps: int, width: int, draw: Draw) -> Layer:
-    """Return Luong attention, which appends a context vector to each target step.
+    """Return a Luong attention layer, which appends a context vector to each decoder state.
 
     Its input holds the source S and the target, (source + steps, width). For each target step h, it
     outputs h and softmax(h A S^T / sqrt(width)) S, (steps, 2 * width). Only A is learned.
@@ -235,7 +241,7 @@ class AttentionWeights(NamedTuple):
         np.matmul(slopes, self.queries, out=keys.swapaxes(2, 3))
 
 
-def _parts(inner: Floats) -> tuple[Floats, ...]:
+def _split_qkv(inner: Floats) -> tuple[Floats, ...]:
     """Split a packed projection into views of its queries, keys and values.
 
     *inner* has shape (W, B, steps, parts, heads, units).
@@ -279,9 +285,9 @@ def _projection_backward(
 
 def _linear(name: str, width: int, parts: int, init: Initialization) -> tuple[Weight, Weight]:
     # the query, key, value and output projections are initialized separately
-    draw = drawing(init, Fans(width, width))
+    draw = weight_initializer(init, Fans(width, width))
     if init == 'torch' and name != 'output':  # PyTorch initializes the three as one matrix
-        draw = drawing('glorot_uniform', Fans(width, 3 * width))
+        draw = weight_initializer('glorot_uniform', Fans(width, 3 * width))
     units = parts * width
     return Weight(name, (width, units), draw), Weight(f'{name}_bias', (units,), zeros)
 

@@ -112,14 +112,16 @@ def sigmoid_of_tanh(gates: Floats) -> None:
     gates /= 2
 
 
-def keep_absent(present: Present, step: int, states: Floats) -> None:
-    """Carry the previous state through a time step that is padding."""
+def carry_padded_state(present: Present, step: int, states: Floats) -> None:
+    """Copy the previous hidden state forward for sequences that are padded at *step*."""
     if present is not None:
         is_present = present[:, step]
         states[:, step + 1] = np.where(is_present, states[:, step + 1], states[:, step])
 
 
-def part_absent(present: Present, step: int, upstream: Floats) -> tuple[Floats, Floats | None]:
+def split_padded_gradient(
+    present: Present, step: int, upstream: Floats
+) -> tuple[Floats, Floats | None]:
     """Split one time step's gradient between the unpadded and the padded sequences.
 
     The second part is None if there is no padding.
@@ -130,12 +132,12 @@ def part_absent(present: Present, step: int, upstream: Floats) -> tuple[Floats, 
     return upstream * is_present, upstream * ~is_present
 
 
-def plus(below: Floats, past: Floats | None) -> Floats:
-    """Add the gradient that bypassed a padded time step, if there is one."""
-    return below if past is None else below + past
+def add_skipped(gradient: Floats, skipped: Floats | None) -> Floats:
+    """Add *skipped*, the gradient that bypasses padded time steps, unless it is None."""
+    return gradient if skipped is None else gradient + skipped
 
 
-def by_units(steps: Floats) -> Floats:
+def merge_time_batch(steps: Floats) -> Floats:
     """Merge the time and batch axes of an array.
 
     The shape changes from (W, T, units, B) to (W, units, T * B).
@@ -144,7 +146,7 @@ def by_units(steps: Floats) -> Floats:
     return np.ascontiguousarray(steps.swapaxes(1, 2)).reshape(workers, units, -1)
 
 
-def product(left: Floats, right: Floats, out: Floats | None = None) -> Floats:
+def matmul_transposed(left: Floats, right: Floats, out: Floats | None = None) -> Floats:
     """Return ``left @ right.T`` for each worker.
 
     *left* has shape (W, a, n) and *right* has shape (W, b, n).

@@ -15,13 +15,13 @@ from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
     Unrolled,
-    by_units,
-    keep_absent,
-    part_absent,
-    plus,
-    product,
+    add_skipped,
+    carry_padded_state,
+    matmul_transposed,
+    merge_time_batch,
     room,
     sigmoid,
+    split_padded_gradient,
 )
 
 Form = Literal['coupled', 'common']
@@ -70,7 +70,7 @@ def _coupled(incoming: Floats, weights: Views, start: Views, present: Present) -
     kept = _Steps(incoming, states, np.empty_like(states[:, 1:]))
     states[:, 0] = start[0]
     for step in range(incoming.shape[1]):
-        gates, candidate = _parts(incoming[:, step], units)
+        gates, candidate = _split_gates(incoming[:, step], units)
         gates += np.matmul(gating.swapaxes(1, 2), states[:, step])
         sigmoid(gates)
         np.multiply(gates[:, units:], states[:, step], out=kept.met[:, step])
@@ -83,20 +83,24 @@ def _coupled(incoming: Floats, weights: Views, start: Views, present: Present) -
         below = final[0].copy()
         for step in range(incoming.shape[1] - 1, -1, -1):
             below += upstream[:, step]
-            into, past = part_absent(present, step, below)
-            above, candidate = _parts(slopes[:, step], units)
-            _unmix(kept, step, into, slopes)
+            into, past = split_padded_gradient(present, step, below)
+            above, candidate = _split_gates(slopes[:, step], units)
+            _state_update_back(kept, step, into, slopes)
             by_met = np.matmul(proposing, candidate)
             np.multiply(by_met, states[:, step], out=above[:, units:])
             gates = incoming[:, step, : 2 * units]
             above *= gates * (1 - gates)
             below = np.matmul(gating, above)
             below += into * gates[:, :units] + by_met * gates[:, units:]
-            below = plus(below, past)
-        seen = by_units(slopes)
+            below = add_skipped(below, past)
+        seen = merge_time_batch(slopes)
         matrix_gradient = gradients[0]
-        matrix_gradient[..., : 2 * units] = product(by_units(states[:, :-1]), seen[:, : 2 * units])
-        matrix_gradient[..., 2 * units :] = product(by_units(kept.met), seen[:, 2 * units :])
+        matrix_gradient[..., : 2 * units] = matmul_transposed(
+            merge_time_batch(states[:, :-1]), seen[:, : 2 * units]
+        )
+        matrix_gradient[..., 2 * units :] = matmul_transposed(
+            merge_time_batch(kept.met), seen[:, 2 * units :]
+        )
         return slopes, [below]
 
     return Unrolled(states[:, 1:], [states[:, -1]], back)
@@ -108,7 +112,7 @@ def _common(incoming: Floats, weights: Views, start: Views, present: Present) ->
     kept = _Steps(incoming, states, np.empty_like(states[:, 1:]))
     states[:, 0] = start[0]
     for step in range(incoming.shape[1]):
-        gates, candidate = _parts(incoming[:, step], units)
+        gates, candidate = _split_gates(incoming[:, step], units)
         sums = np.matmul(matrix.swapaxes(1, 2), states[:, step])
         gates += sums[:, : 2 * units]
         sigmoid(gates)
@@ -122,45 +126,45 @@ def _common(incoming: Floats, weights: Views, start: Views, present: Present) ->
         below = final[0].copy()
         for step in range(incoming.shape[1] - 1, -1, -1):
             below += upstream[:, step]
-            into, past = part_absent(present, step, below)
-            above, candidate = _parts(slopes[:, step], units)
-            _unmix(kept, step, into, slopes)
+            into, past = split_padded_gradient(present, step, below)
+            above, candidate = _split_gates(slopes[:, step], units)
+            _state_update_back(kept, step, into, slopes)
             np.multiply(candidate, kept.met[:, step], out=above[:, units:])
             gates = incoming[:, step, : 2 * units]
             above *= gates * (1 - gates)
             inner[:, step, : 2 * units] = above
             np.multiply(candidate, gates[:, units:], out=inner[:, step, 2 * units :])
             below = np.matmul(matrix, inner[:, step])
-            below = plus(below + into * gates[:, :units], past)
-        seen = by_units(inner)
-        product(by_units(states[:, :-1]), seen, gradients[0])
+            below = add_skipped(below + into * gates[:, :units], past)
+        seen = merge_time_batch(inner)
+        matmul_transposed(merge_time_batch(states[:, :-1]), seen, gradients[0])
         gradients[1][...] = seen[:, 2 * units :].sum(axis=2)
         return slopes, [below]
 
     return Unrolled(states[:, 1:], [states[:, -1]], back)
 
 
-def _parts(rows: Floats, units: int) -> tuple[Floats, Floats]:
+def _split_gates(rows: Floats, units: int) -> tuple[Floats, Floats]:
     """Split one time step's GRU activations into views of the gates and the candidate state."""
     return rows[:, : 2 * units], rows[:, 2 * units :]
 
 
 def _mix(kept: _Steps, step: int, present: Present) -> None:
     units = kept.states.shape[2]
-    gates, candidate = _parts(kept.gates[:, step], units)
+    gates, candidate = _split_gates(kept.gates[:, step], units)
     forget, before = gates[:, :units], kept.states[:, step]
     # f c + (1 - f) c~
     kept.states[:, step + 1] = candidate + forget * (before - candidate)
-    keep_absent(present, step, kept.states)
+    carry_padded_state(present, step, kept.states)
 
 
-def _unmix(kept: _Steps, step: int, into: Floats, slopes: Floats) -> None:
+def _state_update_back(kept: _Steps, step: int, into: Floats, slopes: Floats) -> None:
     """Backpropagate through the GRU state update to the update gate and the candidate.
 
     The gradients refer to the gate's output and to the candidate's pre-activation.
     """
     units = kept.states.shape[2]
-    gates, candidate = _parts(kept.gates[:, step], units)
-    above, below = _parts(slopes[:, step], units)
+    gates, candidate = _split_gates(kept.gates[:, step], units)
+    above, below = _split_gates(slopes[:, step], units)
     np.multiply(into, kept.states[:, step] - candidate, out=above[:, :units])
     np.multiply(into * (1 - gates[:, :units]), 1 - candidate * candidate, out=below)

@@ -14,8 +14,8 @@ from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
     Unrolled,
-    by_units,
-    product,
+    matmul_transposed,
+    merge_time_batch,
 )
 
 if TYPE_CHECKING:
@@ -142,8 +142,8 @@ class _Run:
         """
         above = np.ascontiguousarray(upstream.transpose(0, 2, 3, 1))
         slopes, start = self._back(above, final, gradients[2:])
-        seen = by_units(slopes)
-        product(by_units(self._inputs), seen, gradients[0])
+        seen = merge_time_batch(slopes)
+        matmul_transposed(merge_time_batch(self._inputs), seen, gradients[0])
         gradients[1][...] = seen.sum(axis=2)
         if not wanted:
             return None, start

@@ -15,13 +15,13 @@ from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
     Unrolled,
-    by_units,
-    keep_absent,
-    part_absent,
-    plus,
-    product,
+    add_skipped,
+    carry_padded_state,
+    matmul_transposed,
+    merge_time_batch,
     room,
     sigmoid_of_tanh,
+    split_padded_gradient,
 )
 
 
@@ -73,16 +73,16 @@ def _unroll(incoming: Floats, weights: Views, start: Views, present: Present) ->
         memory[:, step + 1] += gates.input * gates.candidate
         np.tanh(memory[:, step + 1], out=activated[:, step])
         np.multiply(gates.output, activated[:, step], out=states[:, step + 1])
-        keep_absent(present, step, states)
-        keep_absent(present, step, memory)
+        carry_padded_state(present, step, states)
+        carry_padded_state(present, step, memory)
 
     def back(upstream: Floats, final: Views, gradients: Views) -> tuple[Floats, list[Floats]]:
         slopes = np.empty_like(incoming)
         by_state, by_memory = (gradient.copy() for gradient in final)
         for step in range(incoming.shape[1] - 1, -1, -1):
             by_state += upstream[:, step]
-            into, past = part_absent(present, step, by_state)
-            kept, skipped = part_absent(present, step, by_memory)
+            into, past = split_padded_gradient(present, step, by_state)
+            kept, skipped = split_padded_gradient(present, step, by_memory)
             gates = _gates(incoming[:, step], units)
             kept += into * gates.output * (1 - activated[:, step] * activated[:, step])
             above = _gates(slopes[:, step], units)
@@ -91,9 +91,9 @@ def _unroll(incoming: Floats, weights: Views, start: Views, present: Present) ->
             np.multiply(into, activated[:, step], out=above.output)
             np.multiply(kept, gates.input, out=above.candidate)
             _activation_vjp(slopes[:, step], incoming[:, step], units)
-            by_memory = plus(kept * gates.forget, skipped)
-            by_state = plus(np.matmul(matrix, slopes[:, step]), past)
-        product(by_units(states[:, :-1]), by_units(slopes), gradients[0])
+            by_memory = add_skipped(kept * gates.forget, skipped)
+            by_state = add_skipped(np.matmul(matrix, slopes[:, step]), past)
+        matmul_transposed(merge_time_batch(states[:, :-1]), merge_time_batch(slopes), gradients[0])
         return slopes, [by_state, by_memory]
 
     return Unrolled(states[:, 1:], [states[:, -1], memory[:, -1]], back)

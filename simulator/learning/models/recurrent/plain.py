@@ -16,12 +16,12 @@ from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
     Unrolled,
-    by_units,
-    keep_absent,
-    part_absent,
-    plus,
-    product,
+    add_skipped,
+    carry_padded_state,
+    matmul_transposed,
+    merge_time_batch,
     room,
+    split_padded_gradient,
 )
 
 
@@ -47,17 +47,19 @@ def rnn_cell(activation: ActivationName, draw: Callable[[int, int], Draw]) -> Ce
             sums = incoming[:, step]
             sums += np.matmul(matrix.swapaxes(1, 2), states[:, step])
             incoming[:, step] = states[:, step + 1] = curve.value(sums)
-            keep_absent(present, step, states)
+            carry_padded_state(present, step, states)
 
         def back(upstream: Floats, final: Views, gradients: Views) -> tuple[Floats, list[Floats]]:
             slopes = np.empty_like(incoming)
             below = final[0].copy()
             for step in range(incoming.shape[1] - 1, -1, -1):
                 below += upstream[:, step]
-                into, past = part_absent(present, step, below)
+                into, past = split_padded_gradient(present, step, below)
                 np.multiply(into, curve.slope(incoming[:, step]), out=slopes[:, step])
-                below = plus(np.matmul(matrix, slopes[:, step]), past)
-            product(by_units(states[:, :-1]), by_units(slopes), gradients[0])
+                below = add_skipped(np.matmul(matrix, slopes[:, step]), past)
+            matmul_transposed(
+                merge_time_batch(states[:, :-1]), merge_time_batch(slopes), gradients[0]
+            )
             return slopes, [below]
 
         return Unrolled(states[:, 1:], [states[:, -1]], back)

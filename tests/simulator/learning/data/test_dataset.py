@@ -57,7 +57,7 @@ def test_seconds_since_1970_and_huge_numbers_are_standardized_before_they_are_ro
             LABELS,
             'inputs of sample 3 contain NaN or infinite',
         ),
-        (INPUTS * 1e40, LABELS, r'values as large as 5\.3e\+41, which overflows float32'),
+        (INPUTS * 1e40, LABELS, r'value of magnitude 5\.3e\+41, which overflows float32'),
         (INPUTS, LABELS * 0, 'at least two classes'),
         (INPUTS, LABELS + 1, r'be numbered 0, 1, \.\.\., found \[1 2 3\]\.'),
         (INPUTS, LABELS * 2, r'found \[0 2 4\]'),

@@ -57,7 +57,7 @@ def test_idx_files_may_hold_real_numbers(write):
     [
         (b'\x89PNG and so on', 'the number of axes, found 89 50 4e 47.'),
         (b'', 'number of axes, found an empty file'),
-        (as_idx(INPUTS)[:9], 'truncated inside its header'),
+        (as_idx(INPUTS)[:9], 'IDX header is truncated'),
         (as_idx(INPUTS)[:-1], 'header declares 240 bytes of data, but the file contains 239'),
         (gzip.compress(as_idx(INPUTS), mtime=0)[:-9], 'gzip file is corrupt'),
         (as_idx(INPUTS[:19]), 'found 19 inputs and 20 targets.'),
@@ -100,7 +100,7 @@ def test_real_targets_are_values(archive, shape):
             {'inputs': INPUTS, 'targets': np.where(LABELS, np.inf, 0.0)},
             'targets of sample 1 contain NaN',
         ),
-        ({'inputs': INPUTS, 'targets': np.arange(20)}, '20 different integer targets. Set `kind'),
+        ({'inputs': INPUTS, 'targets': np.arange(20)}, '20 distinct integer targets. Set `kind'),
         (
             {'x_train': INPUTS, 'y_train': LABELS, 'x_test': INPUTS, 'y_test': LABELS + 1},
             r'classes \[2\] do not occur in the training',

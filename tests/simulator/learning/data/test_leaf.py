@@ -60,7 +60,7 @@ def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, mon
         ({'a': {'x': [[1]], 'y': [1, 2]}}, "User 'a' has 1 inputs .* but 2 targets"),
         ({'a': {'x': [[1]], 'y': [1]}, 'b': {'x': [[1, 2]], 'y': [1]}}, 'sample shapes differ'),
         ([], 'Expected a `user_data` object'),
-        ({}, 'sample shapes differ'),
+        ({}, 'contains no samples'),
     ],
 )
 def test_what_is_no_file_of_leaf_is_refused(write, users, said):

@@ -86,7 +86,7 @@ def test_a_wave_may_be_asked_for_by_its_frequency_and_phase():
         ([[0, 1, 5]], 'between 0 and 4, found 5 in sequence 0'),
         ([[0, 1, 2], [0, -2, 1]], 'found -2 in sequence 1'),
         ([[0, -1, 2]], 'has a gap'),
-        ([[-1, -1, -1]], 'is empty'),
+        ([[-1, -1, -1]], 'contains only padding'),
         (np.empty((0, 3), int), 'set contains no sequences'),
     ],
 )

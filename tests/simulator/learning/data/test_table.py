@@ -133,7 +133,7 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
         ('', {}, 'Expected a header and at least one row'),
         ('a,a,kind\n1,2,3\n', {}, r"The column 'a' appears 2 times"),
         (b'kind\n\xe9\n\xc3\xa9', {}, r'table.csv:2: Cannot decode byte 5 \(0xe9\)\. Save'),
-        (HEADER + ROWS.replace('cat', 'dog'), {}, 'At least two different targets'),
+        (HEADER + ROWS.replace('cat', 'dog'), {}, 'at least two distinct target values'),
         (
             'x,kind\n' + ''.join(f't{n},{n % 2}\n' for n in range(200)),
             {},

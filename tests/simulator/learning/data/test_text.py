@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from simulator.errors import DataError
-from simulator.learning.data.corpus import MASK, tokens_of, vocabulary_of
+from simulator.learning.data.corpus import MASK, build_vocabulary, tokens_of
 from simulator.learning.data.splits import with_validation
 from simulator.learning.data.text import text, unknown
 
@@ -56,7 +56,7 @@ def test_rare_tokens_are_unknown(fable):
 
 
 def test_ties_in_frequency_go_by_name():
-    assert vocabulary_of('bbaac', 5)[2:] == ('a', 'b', 'c')
+    assert build_vocabulary('bbaac', 5)[2:] == ('a', 'b', 'c')
 
 
 def test_copies_of_a_masked_window_are_for_training_or_for_validation(tmp_path):

@@ -99,5 +99,5 @@ def test_what_is_no_image_is_refused():
 
 
 def test_windows_that_do_not_fit_are_refused():
-    with pytest.raises(DataError, match='window of size 2 does not fit into 1 pixels'):
+    with pytest.raises(DataError, match=r'window size \(2\) exceeds the input size \(1\)'):
         cnn(Task((8, 8), 10), maps=[4, 4, 4], padding='valid')

@@ -2,7 +2,7 @@ import numpy as np
 import pytest
 
 from simulator.learning.models.cnn import cnn
-from simulator.learning.models.initialization import Fans, drawing
+from simulator.learning.models.initialization import Fans, weight_initializer
 from simulator.learning.models.mlp import mlp
 from simulator.learning.models.recurrent_networks import gru, lstm
 from simulator.learning.models.transformer import transformer
@@ -23,7 +23,7 @@ FANS = Fans(200, 50)
     ],
 )
 def test_weights_have_the_published_variance(name, variance):
-    weights = drawing(name, FANS)(np.random.default_rng(0), (400, 500))
+    weights = weight_initializer(name, FANS)(np.random.default_rng(0), (400, 500))
     assert weights.shape == (400, 500)
     assert weights.mean() == pytest.approx(0, abs=1e-3)
     assert weights.var() == pytest.approx(variance, rel=0.02)
@@ -34,7 +34,7 @@ def test_weights_have_the_published_variance(name, variance):
     [('he_uniform', 2 / 200), ('glorot_uniform', 2 / 250), ('torch', 1 / 600)],
 )
 def test_uniform_weights_fill_their_interval_and_no_more(name, variance):
-    weights = drawing(name, FANS)(np.random.default_rng(0), (400, 500))
+    weights = weight_initializer(name, FANS)(np.random.default_rng(0), (400, 500))
     edge = (3 * variance) ** 0.5
     assert 0.999 * edge < np.abs(weights).max() <= edge
 

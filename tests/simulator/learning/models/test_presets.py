@@ -3,7 +3,7 @@ import pytest
 
 from simulator.errors import DataError
 from simulator.learning.models import Task
-from simulator.learning.models.fusion import fused, mlp_sizes
+from simulator.learning.models.fusion import fuse_layers, mlp_sizes
 from simulator.notices import collect_warnings
 from simulator.registry import MODELS
 
@@ -26,7 +26,7 @@ def test_size_and_initialization_match_pytorch(name):
 @pytest.mark.parametrize('name', ['lenet', 'fedavg_cnn'])
 def test_convolutions_use_the_compiled_kernel(name):
     chain = MODELS[name](MNIST).chain
-    pairs = zip(chain, fused(chain), strict=True)
+    pairs = zip(chain, fuse_layers(chain), strict=True)
     replaced = [layer.name for layer, fast in pairs if fast.forward is not layer.forward]
     assert replaced == ['convolution', 'max_pool'] * 2
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from simulator.learning.models.embedding import embedding, positional_encoding, wave_table
+from simulator.learning.models.embedding import embedding, positional_encoding, sinusoid_table
 from simulator.learning.models.evaluation import evaluate, loss_gradient
 from simulator.learning.models.layer import Context
 from simulator.learning.models.losses import CROSS_ENTROPY, SQUARED_ERROR
@@ -44,11 +44,11 @@ def test_the_average_leaves_out_what_is_not_there():
 def test_positions_begin_anew_after_a_source():
     layer, zeros = positional_encoding(5, 4, start=2), np.zeros((1, 1, 5, 4))
     found = layer.forward((), zeros, Context(True))[0][0, 0]
-    assert (found == wave_table(3, 4)[[0, 1, 0, 1, 2]]).all()
+    assert (found == sinusoid_table(3, 4)[[0, 1, 0, 1, 2]]).all()
 
 
 def test_waves_turn_by_the_same_angle_from_step_to_step():
-    table = wave_table(20, 6)
+    table = sinusoid_table(20, 6)
     for pair in range(3):
         sine, cosine = table[:, 2 * pair], table[:, 2 * pair + 1]
         angle = 10000 ** (-2 * pair / 6)

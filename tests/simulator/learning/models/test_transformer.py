@@ -189,10 +189,10 @@ def test_a_block_agrees_with_torch():
     )
     waves = model.layers  # the same table for both, tested by itself
     del waves
-    from simulator.learning.models.embedding import wave_table
+    from simulator.learning.models.embedding import sinusoid_table
 
     mask = torch.nn.Transformer.generate_square_subsequent_mask(6, dtype=torch.float64)
-    signal = vectors[torch.tensor(tokens)] + torch.tensor(wave_table(6, 8))
+    signal = vectors[torch.tensor(tokens)] + torch.tensor(sinusoid_table(6, 8))
     answers = block(signal, src_mask=mask) @ out + bias
     loss = torch.nn.functional.cross_entropy(answers.flatten(0, 1), torch.tensor(targets).flatten())
     loss.backward()
