@@ -12,7 +12,16 @@ from simulator.errors import QuantityError, TopologyError
 from simulator.files import is_missing, is_quantity
 from simulator.units import Bytes, BytesPerSecond, FlopsPerSecond, Seconds, parse_quantity
 
-__all__ = ['EDGE', 'NODE', 'is_gap', 'number', 'quantities', 'refuse_typos', 'sources', 'unused']
+__all__ = [
+    'EDGE',
+    'NODE',
+    'is_missing_value',
+    'number',
+    'quantities',
+    'refuse_typos',
+    'sources',
+    'unused',
+]
 
 NODE = {'speed': FlopsPerSecond, 'reduce': BytesPerSecond, 'memory': Bytes}
 """Host attributes, in flop/s, bytes per second and bytes."""
@@ -43,17 +52,17 @@ def quantities(place: str, given: Mapping[str, Any], known: Mapping[str, Any]) -
     refuse_typos(place, given, known)
     values = {}
     for name, unit in known.items():
-        if not is_gap(given.get(name)):
+        if not is_missing_value(given.get(name)):
             values[name] = _quantity(place, name, given[name], unit)
             continue
         for foreign in _FOREIGN.get(name, ()):
-            if not is_gap(given.get(foreign)):
+            if not is_missing_value(given.get(foreign)):
                 values[name] = _quantity(place, foreign, given[foreign], None) / 8
                 break
     return values
 
 
-def is_gap(value: Any) -> bool:
+def is_missing_value(value: Any) -> bool:
     """Return whether an attribute value is missing.
 
     NaN counts as invalid rather than missing.

@@ -84,7 +84,7 @@ def fat_tree(
 
 
 def _half_ports(hosts: int, ports: int | None) -> int:
-    """Return half the number of ports per switch, k/2, for a fat tree with *hosts* hosts.
+    """Return k/2, where k is the number of ports per switch in a fat tree.
 
     If *ports* is None, this is the smallest value for which the capacity 2 (k/2)^3 is sufficient.
     """

@@ -1,4 +1,4 @@
-"""Directly linked hosts without switches: line, ring and complete graph."""
+"""Switchless topologies: line, ring and complete graph."""
 
 from __future__ import annotations
 

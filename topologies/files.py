@@ -20,7 +20,7 @@ from simulator.units import InputFile
 from topologies.attributes import (
     EDGE,
     NODE,
-    is_gap,
+    is_missing_value,
     number,
     quantities,
     refuse_typos,
@@ -110,13 +110,13 @@ def file(
     check_size(path, nodes=len(raw.nodes), edges=len(raw.edges))
     labels = _labels(path, raw)
     switch_names = _switches(path, raw, switches)
-    raw = _connected(path, raw, labels, keep_largest=largest_component)
+    raw = _ensure_connected(path, raw, labels, keep_largest=largest_component)
     nodes = _nodes(path, raw, switch_names, labels)
     _assign_roles(path, list(nodes.values()), workers, servers)
-    graph, numbers = _numbered(nodes)
+    graph, numbers = _indexed_graph(nodes)
     _add_links(path, graph, raw, numbers)
     if raw.routes is not None:
-        graph.graph['routes'] = _renumbered(*raw.routes, [numbers[name] for name in raw.nodes])
+        graph.graph['routes'] = _relabel_routes(*raw.routes, [numbers[name] for name in raw.nodes])
     if raw.profiles:
         graph.graph['profiles'] = [
             profile._replace(nodes=tuple(numbers[name] for name in profile.nodes))
@@ -125,7 +125,7 @@ def file(
     _record_sources(graph, raw)
     if route_factor is not None:
         _estimate_latencies(graph, route_factor)
-    _report_gaps(path, graph, raw, latency_expected=route_factor is not None)
+    _warn_missing_attributes(path, graph, raw, latency_expected=route_factor is not None)
     if not all({'x', 'y'} <= set(node) for node in graph.nodes.values()):
         hosts = hosts_of(graph)  # on a circle around the switches
         on_circle(graph, hosts, radius=2.0)
@@ -175,7 +175,7 @@ def _switches(path: str, raw: RawGraph, requested: Sequence[str] | None) -> set[
     return switches
 
 
-def _connected(
+def _ensure_connected(
     path: str, raw: RawGraph, labels: Mapping[Hashable, str], *, keep_largest: bool
 ) -> RawGraph:
     """Check that the edges are valid and that the graph is connected.
@@ -225,7 +225,7 @@ def _nodes(
         node = {
             key: attributes[key]
             for key in ('kind', 'role', 'group')
-            if not is_gap(attributes.get(key))
+            if not is_missing_value(attributes.get(key))
         }
         node.setdefault('kind', 'switch' if name in switches else 'host')
         _check_choice(place, 'kind', node['kind'], ('host', 'switch'))
@@ -236,7 +236,7 @@ def _nodes(
         if 'group' in node:
             node['group'] = number(place, 'group', node['group'], int)
         for key, foreign in _COORDINATES.items():
-            if not is_gap(coordinate := attributes.get(key, attributes.get(foreign))):
+            if not is_missing_value(coordinate := attributes.get(key, attributes.get(foreign))):
                 node[key] = number(place, key, coordinate)
         nodes[name] = node | quantities(place, attributes, NODE) | {'label': labels[name]}
     return nodes
@@ -282,8 +282,8 @@ def _assign_roles(
         )
 
 
-def _numbered(nodes: dict[Hashable, dict[str, Any]]) -> tuple[Graph, dict[Hashable, int]]:
-    """Create an edgeless graph with numbered nodes, and a mapping from names to numbers.
+def _indexed_graph(nodes: dict[Hashable, dict[str, Any]]) -> tuple[Graph, dict[Hashable, int]]:
+    """Create an edgeless graph with integer node ids, and a mapping from names to ids.
 
     The order is workers, servers, other hosts, then switches.
     """
@@ -336,10 +336,10 @@ def _merged(parallel: list[dict[str, float]]) -> dict[str, float]:
     return merged | ({'latency': min(delays)} if delays else {})
 
 
-def _renumbered(
+def _relabel_routes(
     offsets: NDArray[np.int64], nodes: NDArray[np.int64], numbers: Sequence[int]
 ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Convert fixed routes to the graph's node numbers, sorted by source and target."""
+    """Relabel fixed routes with the graph's node ids, and sort them by source and target."""
     nodes = np.asarray(numbers, np.int64)[nodes]
     order = np.lexsort((nodes[offsets[1:] - 1], nodes[offsets[:-1]]))
     lengths = np.diff(offsets)[order]
@@ -376,7 +376,9 @@ def _record_sources(graph: Graph, raw: RawGraph) -> None:
         graph.graph['merged'] = f'The {len(links)} edges in the file form {plural(merged, "link")}.'
 
 
-def _report_gaps(path: str, graph: Graph, raw: RawGraph, *, latency_expected: bool) -> None:
+def _warn_missing_attributes(
+    path: str, graph: Graph, raw: RawGraph, *, latency_expected: bool
+) -> None:
     """Warn about links and hosts that lack an expected attribute, such as bandwidth."""
     links = [link for *_, link in graph.edges(data=True)]
     hosts = [graph.nodes[host] for host in hosts_of(graph)]

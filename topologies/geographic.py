@@ -83,7 +83,7 @@ def wide_area(
     places = CITIES | {
         name: (north, east) for spec in custom for name, (north, east) in spec.items()
     }
-    names = _names(chosen, places, server_city, workers, servers)
+    names = _occupied_cities(chosen, places, server_city, workers, servers)
     hosts = workers + servers
     edges = hosts + len(names) * (len(names) - 1) // 2
     graph = with_hosts(
@@ -125,7 +125,7 @@ def great_circle(one: tuple[float, float], two: tuple[float, float]) -> float:
     return 2 * EARTH_RADIUS * asin(min(1.0, sqrt(across)))
 
 
-def _names(
+def _occupied_cities(
     cities: list[str],
     places: Mapping[str, tuple[float, float]],
     server_city: str | None,

@@ -1,4 +1,4 @@
-"""Hosts on grids: mesh, torus, hypercube."""
+"""Grid topologies: mesh, torus and hypercube."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ def _sides(name: str, hosts: int, dimensions: int, shape: list[int] | None) -> l
 def _grid(
     name: str, workers: int, servers: int, sides: list[int], degree: int | None = None
 ) -> Graph:
-    """Create a graph of unconnected hosts with drawing positions on a grid.
+    """Create an edgeless graph of hosts, with plot coordinates on a grid.
 
     Dimensions beyond the second are drawn in oblique projection.
     """

@@ -24,7 +24,7 @@ _UNITS = {'s': 1.0, 'ms': 1e-3, 'us': 1e-6}
 
 @dataclass(frozen=True)
 class Matrix:
-    """A latency matrix, stored as a table with the row and column index of each host.
+    """A latency matrix read from a table file, with each host's row and column index.
 
     Attributes
     ----------
@@ -43,7 +43,10 @@ class Matrix:
     def seconds(
         self, hosts: int, unit: str | None, *, estimate_missing: bool, keep_zeros: bool
     ) -> Floats:
-        """Return the latencies in seconds between the first *hosts* hosts, estimating any gaps."""
+        """Return the latency matrix in seconds, estimating any missing values.
+
+        Only the first *hosts* rows and columns are used.
+        """
         values = np.array([[self._value(i, j, unit) for j in range(hosts)] for i in range(hosts)])
         empty = np.isnan(values)
         triangle = np.tri(hosts, k=-1, dtype=bool)
@@ -208,8 +211,8 @@ def _match_names(table: Table) -> Matrix:
 def _check_names(table: Table, names: list[str]) -> None:
     if '' in names:
         raise TopologyError(
-            f'{table.path}: The name of host number {names.index("") + 1} is empty. Specify a '
-            'name for every host.'
+            f'{table.path}: Host {names.index("") + 1} has an empty name. Specify a name for '
+            'every host.'
         )
     if repeated := [name for name, count in Counter(names).items() if count > 1]:
         raise TopologyError(

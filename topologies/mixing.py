@@ -19,7 +19,7 @@ _MAX_HOSTS = 4096  # the matrices are dense
 
 
 def host_graph(graph: Graph, hosts: Sequence[int] | None = None) -> Graph:
-    """Return the graph that connects hosts linked directly or only through switches.
+    """Return a host-only graph in which hosts are adjacent if linked directly or via switches.
 
     Parameters
     ----------

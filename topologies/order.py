@@ -78,8 +78,8 @@ def cycle_of_cycles(sides: Sequence[int]) -> list[int]:
     fast = len(inner)
     if slow % 2 and (fast % 2 == 0 or fast > slow):
         # swap the roles: the inner ring varies slowly and the first side quickly
-        return [along * fast + inner[place] for place, along in _wind(fast, slow)]
-    return [along * fast + inner[place] for along, place in _wind(slow, fast)]
+        return [along * fast + inner[place] for place, along in _torus_cycle_2d(fast, slow)]
+    return [along * fast + inner[place] for along, place in _torus_cycle_2d(slow, fast)]
 
 
 def cycle_of_paths(sides: Sequence[int]) -> list[int]:
@@ -94,13 +94,13 @@ def cycle_of_paths(sides: Sequence[int]) -> list[int]:
     slow, inner = sides[0], _snake(sides[1:])
     fast = len(inner)
     if slow % 2 == 0 and fast > 1:
-        return [along * fast + inner[place] for along, place in _comb(slow, fast)]
+        return [along * fast + inner[place] for along, place in _mesh_cycle_2d(slow, fast)]
     if fast % 2 == 0 and slow > 1:
-        return [along * fast + inner[place] for place, along in _comb(fast, slow)]
+        return [along * fast + inner[place] for place, along in _mesh_cycle_2d(fast, slow)]
     return _snake(sides)
 
 
-def _wind(slow: int, fast: int) -> list[tuple[int, int]]:
+def _torus_cycle_2d(slow: int, fast: int) -> list[tuple[int, int]]:
     """Return a Hamiltonian cycle of a 2D torus.
 
     The torus consists of *slow* rings of *fast* positions each, which are traversed one after
@@ -117,7 +117,7 @@ def _wind(slow: int, fast: int) -> list[tuple[int, int]]:
     return path
 
 
-def _comb(slow: int, fast: int) -> list[tuple[int, int]]:
+def _mesh_cycle_2d(slow: int, fast: int) -> list[tuple[int, int]]:
     """Return a Hamiltonian cycle of a 2D mesh with an even number of rows.
 
     The cycle sweeps back and forth over all columns but the first, then returns along the first.
@@ -160,14 +160,14 @@ def _widest_ring(
         for (host, other), rate in rates.items():
             if rate >= widths[middle]:
                 near[host].append(other)
-        if ring := _ring_through(near):
+        if ring := _find_hamiltonian_cycle(near):
             best_ring, low = ring, middle + 1
         else:
             high = middle
     return best_ring
 
 
-def _ring_through(near: Mapping[int, Sequence[int]]) -> list[int] | None:
+def _find_hamiltonian_cycle(near: Mapping[int, Sequence[int]]) -> list[int] | None:
     """Return a Hamiltonian cycle, or None if a bounded search finds none.
 
     The search prefers the neighbor with the fewest unvisited neighbors (Warnsdorff's rule).
@@ -199,7 +199,7 @@ def _rate(bandwidths: Mapping[tuple[int, int], float], one: int, other: int) -> 
 def _depth_first(
     graph: Graph, start: int, bandwidths: Mapping[tuple[int, int], float]
 ) -> list[int]:
-    """Return all nodes in the order of a depth-first walk.
+    """Return all nodes in depth-first order.
 
     The walk prefers the same group, then fast links between hosts, then low node numbers.
     """

@@ -31,7 +31,7 @@ class Percentiles(NamedTuple):
     high: float
 
     def transform(self, normal: NDArray[np.float64], median: float) -> NDArray[np.float64]:
-        """Transform standard normal samples to match these percentiles, rescaled to *median*.
+        """Map standard normal samples to the measured distribution, rescaled to the given median.
 
         The result follows a log-normal distribution with a different spread on each side of the
         median. Values are clipped to the 1st and 99th percentiles, because the data do not cover

@@ -1,4 +1,4 @@
-"""Random graph topologies, sampled with a given random number generator."""
+"""Random graph topologies: regular, expander, Erdos-Renyi and small-world."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def random_regular(
     {3}
     """
     _check_degree('random_regular', workers + servers, degree)
-    return _connected(
+    return _sample_connected(
         'random_regular',
         workers,
         servers,
@@ -123,7 +123,7 @@ def expander(
     """
     _check_degree('expander', workers + servers, degree)
     max_eigenvalue = (1 + slack) * 2 * sqrt(degree - 1)
-    return _connected(
+    return _sample_connected(
         'expander',
         workers,
         servers,
@@ -178,7 +178,9 @@ def erdos_renyi(
     p = min(1.0, 2 * log(max(2, hosts)) / hosts) if probability is None else probability
     check_size('erdos_renyi', nodes=hosts, edges=int(p * hosts * (hosts - 1) / 2))
     hint = f' Increase `probability` from {p:.3g} to well above ln(n)/n = {log(hosts) / hosts:.3g}.'
-    return _connected('erdos_renyi', workers, servers, lambda n: _gilbert(rng, n, p), hint=hint)
+    return _sample_connected(
+        'erdos_renyi', workers, servers, lambda n: _gilbert(rng, n, p), hint=hint
+    )
 
 
 @accepts_aliases
@@ -239,7 +241,7 @@ def small_world(
             return np.empty((0, 2), np.int64)
         return _pairs(nx.watts_strogatz_graph(n, neighbors, rewiring, seed=rng))
 
-    return _connected('small_world', workers, servers, draw, hint=' Increase `neighbors`.')
+    return _sample_connected('small_world', workers, servers, draw, hint=' Increase `neighbors`.')
 
 
 def _check_degree(name: str, hosts: int, degree: int) -> None:
@@ -251,7 +253,7 @@ def _check_degree(name: str, hosts: int, degree: int) -> None:
         )
 
 
-def _connected(
+def _sample_connected(
     name: str,
     workers: int,
     servers: int,

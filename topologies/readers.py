@@ -263,7 +263,7 @@ def _edge_list(path: str) -> RawGraph:
 
 
 def _check_edge_count(table: Table) -> None:
-    """Check the graph size limits on an edge list before converting its rows."""
+    """Check that an edge list is within the node and edge limits before parsing its rows."""
     graphs.check_size(table.path, nodes=0, edges=len(table))
     for position, (name, aliases) in enumerate(EDGE_COLUMNS.items()):
         index = table.find(name, *aliases) if table.header_line else position
@@ -297,7 +297,7 @@ def _quantity_columns(table: Table, records: list[dict[str, str]]) -> dict[str, 
 
 
 def _quantity_by_unit(table: Table, column: str, cells: list[str]) -> str:
-    """Infer whether an unnamed column holds bandwidths or latencies, based on the unit used."""
+    """Infer from its unit whether an unnamed column holds bandwidths or latencies."""
     first = next((cell for cell in cells if not is_missing(cell)), '')
     for name in ('bandwidth', 'latency'):
         try:

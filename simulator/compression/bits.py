@@ -16,7 +16,7 @@ _POWERS = 3 ** np.arange(_TRITS)
 
 
 def width(choices: int) -> int:
-    """Return the number of bits needed to distinguish *choices* values.
+    """Return the number of bits needed to encode an integer in the range [0, choices).
 
     Examples
     --------
@@ -59,7 +59,7 @@ def pack(numbers: Integers, choices: int) -> bytes:
 
 
 def unpack(data: bytes, count: int, choices: int) -> NDArray[np.int64]:
-    """Unpack *count* numbers from the output of `pack`.
+    """Unpack *count* integers from bytes produced by `pack`.
 
     Examples
     --------

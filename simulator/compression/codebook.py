@@ -116,7 +116,7 @@ def float4(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256) -> Compres
         scales = _float32_or_nan(np.abs(rows).max(axis=1, keepdims=True))
         parts = np.abs(rows) / np.where(scales > 0, scales, 1)
         codes = np.searchsorted(between, parts, side='right') % 8  # NaN sorts last
-        return Coded(_signed(codes, rows, 8, len(numbers)), scales)
+        return Coded(_add_sign_bits(codes, rows, 8, len(numbers)), scales)
 
     def error(d: int) -> float:
         # An entry's error is at most a third of it, or 1/128 of the largest entry.
@@ -159,7 +159,8 @@ def two_bit(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 4096) -> Compr
         above = sizes > _mean(sizes, is_real)
         scales = [_mean(sizes, is_real & ~above), _mean(sizes, is_real & above)]
         return Coded(
-            _signed(above, rows, 2, len(numbers)), _float32_or_nan(np.concatenate(scales, axis=1))
+            _add_sign_bits(above, rows, 2, len(numbers)),
+            _float32_or_nan(np.concatenate(scales, axis=1)),
         )
 
     def error(d: int) -> float:
@@ -170,8 +171,8 @@ def two_bit(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 4096) -> Compr
     return quantizer(form, content, passes=6, promises=Promises(unbiased=False, error=error))
 
 
-def _signed(codes: NDArray[Any], rows: Rows, half: int, count: int) -> NDArray[Any]:
-    """Add the sign bit to each code, and return the codes as a flat vector."""
+def _add_sign_bits(codes: NDArray[Any], rows: Rows, half: int, count: int) -> NDArray[Any]:
+    """Combine magnitude codes with their sign bits, and flatten the result."""
     signed: NDArray[Any] = (codes + half * np.signbit(rows)).astype(np.uint8)
     return signed.reshape(-1)[:count]
 

@@ -43,7 +43,7 @@ def coded(
     unbiased: bool = False,
     error: Callable[[int], float] | None = None,
 ) -> Compressor:
-    """Return a compressor that transmits the bytes produced by *encode*.
+    """Build a compressor from custom `encode` and `decode` functions.
 
     Parameters
     ----------

@@ -66,7 +66,7 @@ def composed(
         raise CompressionError(f'compression[{number}]: {text}')
     result: Compressor | None = None
     for choice in choices:
-        built = choice(*_context(choice, result, shapes, workers))
+        built = choice(*_positional_arguments(choice, result, shapes, workers))
         wraps = _stage(choice) == 'wrapper'
         result = built if wraps or result is None else chained(result, built)
     return result or identity()
@@ -136,11 +136,12 @@ def chained(first: Compressor, second: Compressor) -> Compressor:
     >>> packet.vector.tolist(), packet.bytes
     ([4.0, -4.0, 0.0, 0.0], 10)
     """
-    if not isinstance(first.form, Choosing) or second.form is None:
+    if not isinstance(first.form, Choosing):
         raise CompressionError(
-            'chained: The first compressor must be a sparsifier or low-rank method, and the '
-            'second must define a wire format (`form`).'
+            'chained: The first compressor must be a sparsifier or a low-rank method.'
         )
+    if second.form is None:
+        raise CompressionError('chained: The second compressor must define a wire format (`form`).')
     chosen, written = first.form, first.form.holding(second.form)
 
     def init(d: int) -> State:
@@ -204,18 +205,15 @@ def _stage(choice: Choice[CompressorProperties]) -> str:
 def _feedback_problems(
     choice: Choice[CompressorProperties], before: Sequence[Choice[CompressorProperties]]
 ) -> Iterator[str]:
-    """Yield an error message for each preceding compressor that cannot use error feedback."""
+    """Yield an error message if error feedback cannot be applied to the preceding compressors."""
     if not before:
-        yield (
-            f'{choice.name} requires a compressor whose error it can feed back. Add a '
-            'compressor such as top_k before it.'
-        )
+        yield (f'{choice.name} must follow a compressor. Add a compressor such as top_k before it.')
     for stage in before:
         if reason := stage.properties.unfit(**stage.options):
             yield f'{choice.name} cannot be combined with {stage.name}: {reason}'
 
 
-def _context(
+def _positional_arguments(
     choice: Choice, inner: Compressor | None, shapes: Shapes | None, workers: int
 ) -> Iterator[Any]:
     """Yield the arguments to pass for a compressor's positional parameters."""

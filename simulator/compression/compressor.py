@@ -56,15 +56,15 @@ class Form(Protocol):
         ...
 
     def encode(self, content: Any, d: int) -> bytes:
-        """Serialize *content* to bytes."""
+        """Serialize a packet's payload to bytes."""
         ...
 
     def decode(self, data: bytes, d: int) -> Any:
-        """Deserialize the content from bytes."""
+        """Deserialize a packet's payload from bytes."""
         ...
 
     def vector(self, content: Any, d: int) -> Vector:
-        """Reconstruct the vector of dimension *d* from *content*."""
+        """Reconstruct a vector of dimension *d* from a packet's payload."""
         ...
 
 
@@ -205,7 +205,7 @@ def decode(data: bytes, form: Form, d: int) -> Vector:
 
 
 def contraction(compressor: Compressor, dimension: int) -> tuple[float, float | None]:
-    """Return the factor that scales a compressor to a contraction, and the contraction's delta.
+    """Return the scale factor that makes a compressor contractive, and the resulting delta.
 
     In expectation, ||x - factor C(x)||^2 <= (1 - delta) ||x||^2. An unbiased C with variance omega
     ||x||^2 is scaled by 1 / (1 + omega) [1]_. Delta is None if there is no guarantee.

@@ -1,4 +1,4 @@
-"""The Elias encoding of QSGD, which transmits only the nonzero entries."""
+"""Elias coding for QSGD, which transmits only the nonzero entries."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def read_omega(bits: Iterator[int]) -> int:
 
 
 def _gaps_and_counts(counts: NDArray[np.integer]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return the gaps between the nonzero quantization levels, and their values.
+    """Return the index gaps between nonzero entries, and the quantization level of each entry.
 
     A final gap points past the end of the vector.
     """

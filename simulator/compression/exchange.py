@@ -140,9 +140,12 @@ def all_send_their_own(columns: Columns) -> bool:
 
 
 def _check(columns: Columns, packets: Sequence[Packet]) -> None:
-    if len(packets) != columns.ranks or len({len(packet.vector) for packet in packets}) != 1:
+    if len(packets) != columns.ranks:
         raise CompressionError(
-            f'Expected one packet per rank, all of the same dimension, found {len(packets)} '
-            f'packets for {columns.ranks} ranks with dimensions '
-            f'{sorted({len(packet.vector) for packet in packets})}.'
+            f'Expected one packet per rank, found {len(packets)} packets for {columns.ranks} ranks.'
+        )
+    dimensions = {len(packet.vector) for packet in packets}
+    if len(dimensions) != 1:
+        raise CompressionError(
+            f'All packets must have the same dimension, found {sorted(dimensions)}.'
         )

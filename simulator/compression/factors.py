@@ -45,7 +45,7 @@ class Piece(NamedTuple):
 
 
 class Factored(NamedTuple):
-    """The values of a low-rank packet, concatenated over all parameter arrays.
+    """The payload of a low-rank packet, concatenated over all parameter arrays.
 
     Each array contributes its left and right factors, or its entries if it is not compressed.
     """
@@ -88,7 +88,7 @@ class Factors:
 
     @property
     def phases(self) -> tuple[int, int]:
-        """The payload sizes of PowerSGD's two all-reduces, as numbers of values.
+        """The number of values sent in each of PowerSGD's two all-reduces.
 
         The first carries the left factors and the uncompressed arrays. The second carries the right
         factors, which are computed from the orthonormalized sum of the left ones. By linearity, the

@@ -80,7 +80,7 @@ class Floats:
         return self.itemsize * kept
 
     def content(self, numbers: Vector) -> NDArray[Any]:
-        """Round float32 values to this format, to nearest with ties to even.
+        """Cast float32 values to this float format, rounding to nearest with ties to even.
 
         Half-precision values are returned as uint16 bit patterns. Values out of range become
         infinite, as in hardware.

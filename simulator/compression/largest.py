@@ -68,9 +68,9 @@ def largest_in_chunks(vector: Vector, chunk: int, count: int) -> Indices:
 def _estimate_threshold(vector: Vector, count: int) -> np.uint32:
     """Estimate a magnitude threshold that selects slightly more than *count* entries.
 
-    The threshold is returned as the bit pattern of a float32, as in `_bits`.
+    The threshold is returned as the bit pattern of a float32, as in `_magnitude_bits`.
     """
-    sample = _bits(vector[::_STRIDE])
+    sample = _magnitude_bits(vector[::_STRIDE])
     expected = count / _STRIDE
     rank = min(int(expected + 4 * expected**0.5 + 8), len(sample))
     sample.partition(len(sample) - rank)
@@ -80,12 +80,14 @@ def _estimate_threshold(vector: Vector, count: int) -> np.uint32:
 def _above(vector: Vector, threshold: np.uint32) -> Indices:
     """Return the indices of the entries whose magnitude is at least *threshold*."""
     starts = range(0, len(vector), _BLOCK)
-    indices = [np.flatnonzero(_bits(vector[s : s + _BLOCK]) >= threshold) + s for s in starts]
+    indices = [
+        np.flatnonzero(_magnitude_bits(vector[s : s + _BLOCK]) >= threshold) + s for s in starts
+    ]
     return np.concatenate(indices)
 
 
 def _largest_per_row(vectors: Vector, count: int) -> list[Indices]:
-    bits = _bits(vectors)
+    bits = _magnitude_bits(vectors)
     rows, width = bits.shape
     thresholds = np.partition(bits, width - count, axis=1)[:, width - count]
     selected = np.flatnonzero(bits >= thresholds[:, None])
@@ -98,8 +100,8 @@ def _largest_per_row(vectors: Vector, count: int) -> list[Indices]:
     ]
 
 
-def _bits(vector: Vector) -> NDArray[np.uint32]:
-    """Return the bit patterns of the magnitudes as unsigned integers.
+def _magnitude_bits(vector: Vector) -> NDArray[np.uint32]:
+    """Return the absolute values of a float32 vector, reinterpreted as uint32.
 
     They have the same order as the magnitudes, with NaN above inf, and are faster to partition.
     """

@@ -103,7 +103,7 @@ def chunks_of(count: int, chunk: int | None) -> int:
 
 
 def chunked(numbers: NDArray[Any], chunk: int | None) -> NDArray[Any]:
-    """Reshape *numbers* to one row per chunk, padding the last row with zeros.
+    """Reshape a flat array to one row per chunk, padding the last row with zeros.
 
     The result is a view if no padding is needed.
     """

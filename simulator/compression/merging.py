@@ -77,7 +77,7 @@ class _Transfers(NamedTuple):
 
 
 class Merging:
-    """Simulator of an all-reduce that tracks each rank's partial sum of each chunk.
+    """All-reduce simulator that tracks the partial sums per rank and chunk.
 
     Parameters
     ----------

@@ -23,7 +23,7 @@ _MAX_FOOTER_ROWS = 10
 
 
 class Layout(NamedTuple):
-    """The layout of a table.
+    """The separator, column count and header of a table file, and where its data starts.
 
     Attributes
     ----------
@@ -61,7 +61,7 @@ def parse_body(text: str, layout: Layout) -> tuple[list[Any], list[int]]:
     """
     import pyarrow as pa
 
-    rows = _without_footer(_without_interruptions(_data_rows(text, layout), layout), layout)
+    rows = _without_footer(_drop_comments_and_headers(_data_rows(text, layout), layout), layout)
     for cells, line in rows:
         if len(cells) != layout.width and not filled_width(cells) <= layout.width < len(cells):
             reference = 'the header' if layout.header else 'the first row'
@@ -97,7 +97,7 @@ def _data_rows(text: str, layout: Layout) -> list[Row]:
     return rows
 
 
-def _without_interruptions(rows: list[Row], layout: Layout) -> list[Row]:
+def _drop_comments_and_headers(rows: list[Row], layout: Layout) -> list[Row]:
     """Drop comment lines and the repeated headers of concatenated files."""
     kept = []
     comments = []

@@ -125,7 +125,7 @@ def _names_any(cells: Sequence[str], expected: Collection[str]) -> bool:
 
 
 def count_title_rows(rows: Sequence[Row], expected: Collection[str]) -> int:
-    """Return how many of the first rows are titles or comments above the table."""
+    """Return the number of title and comment rows that precede the table."""
     widths = Counter(filled_width(row.cells) for row in rows)
     width = max(widths, key=lambda candidate: (candidate > 1, widths[candidate], candidate))
     words = {name for name in expected if not is_number(name)}

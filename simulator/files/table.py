@@ -199,7 +199,7 @@ class Table:
         return [dict(zip(names, cells, strict=True)) for cells in self.rows]
 
     def plain(self, cell: str) -> str:
-        """Rewrite a numeric cell with a decimal point, preserving its unit."""
+        """Normalize a numeric cell to use "." as its decimal separator, preserving its unit."""
         return with_decimal_point(cell, self.decimal)
 
 
@@ -332,7 +332,7 @@ def _layout(
     header: bool | None,
     optional_corner: bool,
 ) -> Layout:
-    """Return the start position, column count and column names of the table."""
+    """Infer a table's layout from its first rows: header, column count and first data line."""
     if not sample:
         raise refused(f'{path}: The file is empty. Expected a header and at least one row.')
     titles = count_title_rows(sample, expected)

@@ -38,7 +38,7 @@ NARROWEST = 1024
 
 
 def column_blocks(rows: int, columns: int, itemsize: int) -> Iterator[slice]:
-    """Split the columns into slices such that a block of all rows fits in the cache.
+    """Yield column slices that split a matrix into cache-sized blocks.
 
     Examples
     --------

@@ -63,7 +63,7 @@ def variance_to_norm(honest: Vectors) -> float:
 
 
 class Closeness(NamedTuple):
-    """Statistics that compare an aggregate F with the honest vectors.
+    """Statistics that compare the output F of an aggregation rule with the honest vectors.
 
     All of them are sums over coordinates, so the statistics of a vector's slices sum to those of
     the whole vector.
@@ -145,7 +145,7 @@ class Closeness(NamedTuple):
 
     @property
     def variance_to_norm(self) -> float:
-        """The variance-to-norm ratio of the honest vectors (see `variance_to_norm`)."""
+        """The ratio of the honest vectors' variance to the squared norm of their expectation."""
         if self.honest < 2:
             return float('nan')
         square = self.mean - self.variance / self.honest

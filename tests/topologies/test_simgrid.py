@@ -183,7 +183,7 @@ def test_a_cluster_zone_is_built_from_cabinets_and_host_links(read):
 
 
 def test_a_large_platform_is_reduced_to_the_workers(read):
-    with pytest.raises(TopologyError, match=r'at most 1,024 hosts .* Set `workers`'):
+    with pytest.raises(TopologyError, match=r'at most 1,024 hosts .* Set `workers: N`'):
         read(cluster(2000))
     assert len(read(cluster(2000), workers=2)) == 6
 

@@ -34,7 +34,7 @@ class StarZone(Zone):
 
 
 class _Structured(Zone):
-    """Base class of clusters with a torus, fat-tree or dragonfly topology.
+    """Base class for clusters with a torus, fat-tree or dragonfly topology.
 
     Links are created when a route first crosses them.
     """
@@ -64,7 +64,7 @@ class _Structured(Zone):
         raise NotImplementedError
 
     def segments(self, source: str, target: str) -> list[Segment]:
-        """Return the route between two members of the cluster.
+        """Return the route between two hosts or routers in the cluster.
 
         As in SimGrid, the route to or from the cluster's router crosses no link.
         """
@@ -78,7 +78,7 @@ class _Structured(Zone):
         return [Segment(source, (), target)]
 
     def cross(self, key: tuple[Hashable, ...], *, down: bool, cables: int = 1) -> int:
-        """Return the route hop that traverses a link, creating the link on first use."""
+        """Return the hop (link and direction) for *key*, creating the link on first use."""
         if key not in self._numbers:
             self._numbers[key] = self._platform.add_link(
                 self.element, f'{self.name} {key}', cables * self._bandwidth, self._latency,
@@ -218,7 +218,7 @@ _TOPOLOGIES = {'TORUS': _Torus, 'FAT_TREE': _FatTree, 'DRAGONFLY': _Dragonfly}
 
 
 def add_cluster(platform: Platform, element: Element, parent: Zone) -> None:
-    """Add a ``<cluster>`` as a zone with its hosts and its router."""
+    """Add a ``<cluster>`` element to the platform as a zone containing hosts and a router."""
     name = element['id']
     hosts = _host_names(platform, element)
     topology = element.get('topology', 'FLAT').upper()
@@ -286,7 +286,7 @@ def _limit(element: Element) -> float:
 
 
 def _host_names(platform: Platform, element: Element) -> dict[str, int]:
-    """Expand a `radical` attribute such as ``0-3,7`` into host names and their numbers."""
+    """Expand a `radical` attribute such as ``0-3,7`` into a mapping from host name to number."""
     numbers: list[int] = []
     for part in element['radical'].split(','):
         match = re.fullmatch(r'\s*(\d{1,9})\s*(?:-\s*(\d{1,9})\s*)?', part)

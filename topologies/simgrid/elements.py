@@ -1,4 +1,4 @@
-"""The XML elements of a SimGrid platform, and SimGrid's units."""
+"""Parse the XML elements and unit strings in SimGrid platform files."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class Element:
         )
 
     def speed(self) -> float:
-        """Return a host's speed in its initial power state."""
+        """Return a host's compute speed in its initial power state, in flop/s."""
         speeds = (self.get('power') or self['speed']).split(',')
         state = self.get('pstate', '0')
         whole = re.fullmatch(r'(\d{1,9})(\.0*)?', state)

@@ -60,7 +60,7 @@ def platform_graph(path: str, platform: Platform, used_hosts: int | None) -> Raw
         for link in links
     ]
     peaks = [_peak(platform, link) for link in links]
-    edges += _joints(path, list(nodes), peaks, sequence)
+    edges += _connecting_edges(path, list(nodes), peaks, sequence)
     return RawGraph(nodes, edges, routes=(offsets, sequence), profiles=profiles)
 
 
@@ -72,7 +72,7 @@ def _routed_hosts(path: str, platform: Platform, used: int | None) -> list[str]:
     if len(hosts) > MAX_ROUTED_HOSTS:
         raise TopologyError(
             f'{path}: A run can use at most {MAX_ROUTED_HOSTS:,} hosts of a SimGrid platform, '
-            f'found {len(hosts):,}. Set `workers` to use only the first hosts.'
+            f'found {len(hosts):,}. Set `workers: N` to use only N worker hosts.'
         )
     return hosts
 
@@ -90,7 +90,7 @@ def _all_routes(path: str, platform: Platform, hosts: list[str]) -> list[Hops]:
     if stride * sum(map(len, sample)) > MAX_HOPS:
         raise TopologyError(
             f'{path}: The routes between {len(hosts):,} hosts cross more than {MAX_HOPS:,} '
-            'links in total. Set `workers` to use fewer hosts.'
+            'links in total. Set `workers: N` to use only N worker hosts.'
         )
     if stride == 1:
         return sample
@@ -145,8 +145,8 @@ def _with_private_fatpipes(path: str, platform: Platform, routes: list[Hops]) ->
             if 2 * len(copies) > MAX_NODES:
                 raise TopologyError(
                     f'{path}: Too many routes have a FATPIPE link as their bottleneck, and '
-                    'each of them requires its own copy of the link. Set `workers` to use '
-                    'fewer hosts.'
+                    'each of them requires its own copy of the link. Set `workers: N` to use '
+                    'only N worker hosts.'
                 )
             name = f'{link.name} (route {route})' if is_private else link.name
             bandwidth = link.bandwidth * (1 if is_private else len(routes))
@@ -175,8 +175,10 @@ def _node_sequences(hosts: int, lengths: Integers, hops: Integers) -> tuple[Inte
     return offsets, nodes
 
 
-def _joints(path: str, names: list[Hashable], peaks: list[float], nodes: Integers) -> list[RawEdge]:
-    """Create the zero-latency edges that join consecutive links and hosts along the routes.
+def _connecting_edges(
+    path: str, names: list[Hashable], peaks: list[float], nodes: Integers
+) -> list[RawEdge]:
+    """Create zero-latency edges between consecutive links and hosts on each route.
 
     Their bandwidth is high enough that they are never the bottleneck.
     """

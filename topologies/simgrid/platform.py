@@ -41,14 +41,14 @@ def read_platform(path: str) -> Platform:
     """Read a platform file."""
     root = read_elements(path)
     ignored = Counter[str]()
-    _screen(root, ignored)
+    _check_supported(root, ignored)
     if ignored:
         listing = ', '.join(f'{count} <{tag}>' for tag, count in sorted(ignored.items()))
         warn(f'{Path(path).name}: Ignored these elements: {listing}.')
     return _Builder(Path(path).parent).build(root)
 
 
-def _screen(element: Element, ignored: Counter[str]) -> None:
+def _check_supported(element: Element, ignored: Counter[str]) -> None:
     """Reject unsupported SimGrid features, and count the ignored elements."""
     for child in element.children:
         if child.tag in _IGNORED:
@@ -60,7 +60,7 @@ def _screen(element: Element, ignored: Counter[str]) -> None:
                     f'{_NOT_MODELED[word]} are not modeled. Remove this <{child.tag}>, or '
                     'describe the platform with hosts and wired links only.'
                 )
-        _screen(child, ignored)
+        _check_supported(child, ignored)
 
 
 class _Builder:
@@ -224,7 +224,10 @@ class _Builder:
         return name
 
     def _gateway(self, element: Element, member: str, attribute: str) -> str:
-        """Return the host or router at which a route enters or leaves a member of its zone."""
+        """Return the gateway through which a route enters or leaves a child zone.
+
+        If *member* is a host or router, it is its own gateway.
+        """
         zones = self._platform.zones
         if member not in zones:
             return member

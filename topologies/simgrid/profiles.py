@@ -1,4 +1,4 @@
-"""SimGrid profiles: how a speed, a bandwidth or an on/off state changes over time."""
+"""SimGrid profiles: time series of compute speed, bandwidth or on/off state."""
 
 from __future__ import annotations
 
@@ -85,7 +85,9 @@ def parse_profile(place: str, text: str, quantity: str, period: float = 0.0) -> 
         else:
             events.append((_number(where, words[0]), _number(where, words[1], quantity)))
             if len(events) > 1 and events[-1][0] < events[-2][0]:
-                raise TopologyError(f'{where}: Times must not decrease. Sort the lines by time.')
+                raise TopologyError(
+                    f'{where}: Timestamps must be non-decreasing. Sort the lines by time.'
+                )
     last = events[-1][0] if events else 0.0
     if 0 < period < last and delay is None:
         delay = period

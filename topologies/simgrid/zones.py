@@ -1,4 +1,4 @@
-"""SimGrid's hierarchical routing: links, zones, and the route between any two points.
+"""SimGrid's hierarchical routing: links, zones, and routes between hosts or routers.
 
 A route is a tuple of hops. Hop ``2 * k`` crosses link k upward, and ``2 * k + 1`` downward. Links
 that share their bandwidth between both directions are always crossed upward.
@@ -33,7 +33,7 @@ class Link(NamedTuple):
 
 
 class Segment(NamedTuple):
-    """A route between two members of a zone.
+    """A route between two hosts, routers or child zones within one zone.
 
     Attributes
     ----------
@@ -49,7 +49,7 @@ class Segment(NamedTuple):
 
 @dataclass(eq=False)
 class Zone:
-    """A SimGrid network zone that has no routes.
+    """Base class for SimGrid network zones, with no routing of its own.
 
     Subclasses implement routing between the members of a zone: hosts, routers and other zones.
     """
@@ -59,7 +59,7 @@ class Zone:
     gateway: str = ''
 
     def segments(self, source: str, target: str) -> list[Segment]:
-        """Return the route segments that lead from one member of the zone to another."""
+        """Return the route segments between two hosts, routers or child zones in this zone."""
         raise self.element.error(
             f'No route from {source} to {target} is declared. Add a route between them.'
         )
@@ -96,7 +96,7 @@ class TableZone(Zone):
         return segments[::-1]
 
     def _predecessors(self, source: str) -> dict[str, str]:
-        """Return each member's predecessor on a shortest path from *source*.
+        """Return the shortest-path tree from *source* as a mapping from node to predecessor.
 
         This is Dijkstra's algorithm. Ties go to the route that is found first.
         """
@@ -152,7 +152,7 @@ class Platform:
     def add_link(
         self, element: Element, name: str, bandwidth: float, latency: float, policy: str
     ) -> int:
-        """Register a link and return its number."""
+        """Register a link and return its index."""
         policy = policy.upper().replace('FULLDUPLEX', 'SPLITDUPLEX')
         if policy not in _POLICIES:
             raise element.error(

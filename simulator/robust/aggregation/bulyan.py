@@ -28,7 +28,7 @@ Nearest = Callable[[Indices], int]
 """Function that finds which of the remaining rows is closest to their aggregate."""
 
 
-def _picks(vectors: Vectors, *, f: int, over: Inner = 'krum') -> Indices:
+def _select_vectors(vectors: Vectors, *, f: int, over: Inner = 'krum') -> Indices:
     """Select n - 2f vectors by applying the inner rule repeatedly to the remaining vectors."""
     nearest_of = _NEAREST[over](vectors, f)
     remaining = np.arange(len(vectors))
@@ -94,7 +94,7 @@ def _flops(n: int, d: int, *, f: int, over: Inner = 'krum') -> float:
     return pair_flops(n, d) + picks * inner + sorting_flops(picks, d)
 
 
-@rule(needs=Needs(4, 3), flops=_flops, constant=bulyan_constant, selects=_picks)
+@rule(needs=Needs(4, 3), flops=_flops, constant=bulyan_constant, selects=_select_vectors)
 def bulyan(
     vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)], over: Inner = 'krum'
 ) -> Vector:

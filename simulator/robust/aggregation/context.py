@@ -80,7 +80,7 @@ class Context:
         return self.rng
 
     def require(self, field: str, rule: str) -> Any:
-        """Return the value of *field*, raising an error for *rule* if it is not available."""
+        """Return a context field that *rule* requires, or raise an error if it is not set."""
         value = getattr(self, field)
         if value is None:
             raise ScenarioError(

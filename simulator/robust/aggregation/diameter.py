@@ -29,7 +29,7 @@ BITS = 52
 
 
 def least_diameter(distances: Matrix, keep: int) -> list[int]:
-    """Return the sorted indices of the *keep* vectors that have the smallest diameter.
+    """Return the sorted indices of the minimum-diameter subset of *keep* vectors.
 
     Parameters
     ----------
@@ -67,7 +67,7 @@ def _members(mask: int) -> Iterator[int]:
         mask &= mask - 1
 
 
-def _busiest(graph: Graph, alive: int) -> tuple[int, int]:
+def _branch_vertex(graph: Graph, alive: int) -> tuple[int, int]:
     """Choose the vertex to branch on in the vertex cover search, and return it with its degree.
 
     This is the vertex of highest degree. If the graph has a leaf, return the leaf's neighbor and
@@ -89,7 +89,7 @@ def _coverable(graph: Graph, alive: int, budget: int) -> bool:
 
     Only the vertices in the bit mask *alive* are considered.
     """
-    vertex, degree = _busiest(graph, alive)
+    vertex, degree = _branch_vertex(graph, alive)
     if degree == 0:
         return True
     if budget <= 0:
@@ -127,7 +127,7 @@ class _SubsetSearch:
         self._search((1 << n) - 1, 0, budget, row_sums, sum(row_sums) // 2)
 
     def _search(self, alive: int, fixed: int, budget: int, sums: list[int], cost: int) -> None:
-        """Recursively search for the best way to remove *budget* more vertices.
+        """Recursively search for the lowest-cost set of *budget* additional vertices to remove.
 
         The vertices in the bit mask *fixed* must stay. *sums* holds each vertex's total cost to the
         remaining vertices.
@@ -141,7 +141,7 @@ class _SubsetSearch:
         best = sorted(gains.values(), reverse=True)[:budget]
         if len(best) < budget or 0 <= self._least <= cost - sum(best):
             return
-        vertex, degree = self._busiest(alive)
+        vertex, degree = self._branch_vertex(alive)
         if budget == 0:
             if degree == 0:
                 self.kept, self._least = alive, cost
@@ -164,7 +164,7 @@ class _SubsetSearch:
             sums = [total - own for total, own in zip(sums, row, strict=True)]
         self._search(alive & ~removed, fixed, budget - removed.bit_count(), sums, cost)
 
-    def _busiest(self, alive: int) -> tuple[int, int]:
+    def _branch_vertex(self, alive: int) -> tuple[int, int]:
         degrees = {v: (self._graph[v] & alive).bit_count() for v in _members(alive)}
         vertex = max(degrees, key=degrees.__getitem__)
         return vertex, degrees[vertex]

@@ -51,7 +51,7 @@ def squared_distances(vectors: Vectors) -> Matrix:
            [25.,  0., 18.],
            [ 1., 18.,  0.]])
     """
-    center = _median_norm(vectors)
+    center = _median_norm_index(vectors)
     distances = _distances_centered_on(vectors, center)
     spread = _row_medians(distances)
     best = int(np.argmin(spread))
@@ -75,7 +75,7 @@ def distances_to(vectors: Vectors, point: Vector) -> Vector:
 
 
 def coordinates(vectors: Vectors) -> Matrix:
-    """Embed the vectors in at most n dimensions, preserving their distances.
+    """Embed n vectors in at most n dimensions, preserving their pairwise distances.
 
     Anything that depends only on distances, such as a geometric median or the eigenvalues of a
     covariance, can then be computed at a cost independent of d.
@@ -86,7 +86,7 @@ def coordinates(vectors: Vectors) -> Matrix:
     """
     n, d = vectors.shape
     if d <= n:
-        return np.asarray(vectors - vectors[_median_norm(vectors)].astype(np.float64))
+        return np.asarray(vectors - vectors[_median_norm_index(vectors)].astype(np.float64))
     distances = squared_distances(vectors)
     center = int(np.argmin(_row_medians(distances)))
     to_center = distances[center]
@@ -111,7 +111,7 @@ def _row_medians(distances: Matrix) -> Vector:
     return np.asarray(np.partition(distances, middle, axis=1)[:, middle])
 
 
-def _median_norm(vectors: Vectors) -> int:
+def _median_norm_index(vectors: Vectors) -> int:
     """Return the index of the vector whose norm is approximately the median.
 
     The norms are estimated from evenly spaced coordinates.
@@ -122,7 +122,7 @@ def _median_norm(vectors: Vectors) -> int:
 
 
 def _shifted_blocks(vectors: Vectors, origin: Vector) -> Iterator[Vectors]:
-    """Yield *vectors* - *origin* in blocks of columns, reusing one buffer."""
+    """Subtract *origin* from the vectors and yield column blocks, reusing one buffer."""
     buffer: Vectors | None = None
     for part in column_blocks(len(vectors), vectors.shape[1], vectors.itemsize):
         if buffer is None:

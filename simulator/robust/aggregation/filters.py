@@ -19,7 +19,7 @@ __all__ = ['caf', 'dnc']
 
 
 def _caf_flops(n: int, d: int, *, f: int) -> float:
-    """Return the FLOP count of CAF: pairwise distances, eigendecompositions and a mean."""
+    """Return the FLOP count for CAF: pairwise distances, eigendecompositions and a mean."""
     return pair_flops(n, d) + 10.0 * n**3 * (2 * f + 1) + 2.0 * n * d
 
 
@@ -78,7 +78,7 @@ def _top_direction(points: Matrix, weights: Vector) -> tuple[float, Vector]:
     return float(values[-1]), np.asarray((centered @ axes[:, -1]) ** 2)
 
 
-def _kept(
+def _dnc_inliers(
     vectors: Vectors,
     context: Context,
     *,
@@ -122,7 +122,7 @@ def _dnc_problems(
 
 
 def _dnc_flops(n: int, d: int, *, iterations: int = 1, sample: int = 10_000, **_: Any) -> float:
-    """Return the FLOP count of DnC: an eigendecomposition per iteration and a final mean."""
+    """Return the FLOP count for DnC: one eigendecomposition per iteration and a final mean."""
     per_iteration = pair_flops(n, min(sample, d)) + 10.0 * n**3
     return iterations * per_iteration + n * d
 
@@ -133,7 +133,7 @@ def _dnc_flops(n: int, d: int, *, iterations: int = 1, sample: int = 10_000, **_
     # Coordinates are sampled, and a Byzantine vector among the inliers may remain.
     promises=Promises(returns_unanimous=False),
     problems=_dnc_problems,
-    selects=_kept,
+    selects=_dnc_inliers,
 )
 def dnc(
     vectors: Vectors,

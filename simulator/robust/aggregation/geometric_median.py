@@ -153,15 +153,15 @@ def _minimize(points: Matrix, mass: Vector, start: Vector, gap: float) -> Vector
         weiszfeld = pull * (1 - held / length) / nearness.sum()
         newton = np.linalg.solve(_hessian(units, nearness), pull)
         steps = [newton, newton / 4, weiszfeld]
-        changes = [_change(points - point, mass, step) for step in steps]
+        changes = [_objective_change(points - point, mass, step) for step in steps]
         if min(changes) >= 0:  # only rounding error remains
             break
         point = point + steps[changes.index(min(changes))]
     return point
 
 
-def _change(offsets: Matrix, mass: Vector, step: Vector) -> float:
-    """Return the change in the weighted sum of distances that *step* causes.
+def _objective_change(offsets: Matrix, mass: Vector, step: Vector) -> float:
+    """Return the change in the weighted sum of distances when the iterate moves by *step*.
 
     The computation stays accurate if some points are very far away.
     """

@@ -70,7 +70,7 @@ def krum_order(distances: Matrix, neighbours: int) -> Indices:
     return order_of(krum_scores(distances, neighbours), distances)
 
 
-def best_scored(vectors: Vectors, *, f: int, keep: int | None = None) -> Indices:
+def select_by_krum_score(vectors: Vectors, *, f: int, keep: int | None = None) -> Indices:
     """Return the indices of the *keep* vectors with the lowest Krum scores, lowest first."""
     neighbors = len(vectors) - f - 2
     order = krum_order(squared_distances(vectors), neighbors)
@@ -93,7 +93,7 @@ def _multi_krum_constant(n: int, *, f: int, keep: int | None = None) -> float | 
     needs=KRUM,
     flops=pair_flops,
     constant=krum_constant,
-    selects=lambda vectors, *, f: best_scored(vectors, f=f, keep=1),
+    selects=lambda vectors, *, f: select_by_krum_score(vectors, f=f, keep=1),
 )
 def krum(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
     """Krum: select the vector with the smallest sum of squared distances to its neighbors.
@@ -133,7 +133,7 @@ def krum(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vect
     flops=pair_flops,
     constant=_multi_krum_constant,
     problems=_keep_fits,
-    selects=best_scored,
+    selects=select_by_krum_score,
 )
 def multi_krum(
     vectors: Vectors,

@@ -1,4 +1,4 @@
-"""The arithmetic mean, which is the non-robust baseline among the aggregation rules."""
+"""The arithmetic mean, the non-robust baseline aggregation rule."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def combined(weights: Vector, vectors: Vectors) -> Vectors:
 
 
 def average(vectors: Vectors, chosen: Indices) -> Vector:
-    """Return the mean of the chosen rows without copying them.
+    """Return the mean of the selected vectors without copying them.
 
     Examples
     --------

@@ -63,7 +63,7 @@ def by_rank(
 
 @lru_cache(maxsize=64)
 def comparisons(n: int, groups: tuple[int, ...]) -> tuple[Comparison, ...]:
-    """Return the comparators of a sorting network that sorts n values only partially.
+    """Return the comparators of a partial sorting network for n values.
 
     *groups* assigns a group to each rank, and the order within a group is arbitrary. The network is
     Batcher's odd-even merge sort without the comparisons that only permute one group.

@@ -1,4 +1,4 @@
-"""Rules that compare each update with the server's own update on trusted root data."""
+"""Rules that compare each update with the server's own update on a trusted root dataset."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _flops(n: int, d: int, **_: Any) -> float:
 
 
 def _reference(vectors: Vectors, context: Context, name: str) -> tuple[Vector, float]:
-    """Return the server's update on root data, and its norm.
+    """Return the reference update that the server computed on its root dataset, and its norm.
 
     The update of a diverged model is replaced by zeros.
     """
@@ -50,7 +50,7 @@ def _weighted_mean(vectors: Vectors, weights: Vector, factors: Vector | float = 
 
 @rule(needs=ONE_HONEST, flops=_flops, promises=PROMISES, uses=('server_update',), on_updates=True)
 def fltrust(vectors: Vectors, context: Context) -> Outcome:
-    """FLTrust: weight each update by its cosine similarity to the server's update on root data.
+    """FLTrust: weight each update by its cosine similarity to a trusted server update.
 
     With the server's update g0, the trust score of g_i is s_i = max(0, cos(g_i, g0)). The result
     is sum_i s_i g_i |g0| / |g_i| / sum_i s_i, or zeros if all scores are 0. Updates with a score of
@@ -81,7 +81,7 @@ def aflguard(
     threshold: Annotated[float, Gt(0)] = 1.5,
     server_update_every: Annotated[int, Ge(1)] = 1,
 ) -> Outcome:
-    """AFLGuard: accept an update only if it is close to the server's update on root data.
+    """AFLGuard: accept an update only if it is close to a trusted server update.
 
     An update g is accepted if |g - g0| <= threshold |g0|. The rule is designed for `sync: asp`,
     where it sees one update at a time. Given several, it averages those it accepts. If it accepts
@@ -118,7 +118,7 @@ def zeno_pp(
     epsilon: Annotated[float, Ge(0)] = 0.0,
     server_update_every: Annotated[int, Ge(1)] = 1,
 ) -> Outcome:
-    """Zeno++: accept an update only if it is estimated to decrease the loss on root data.
+    """Zeno++: accept an update only if it is estimated to reduce the loss on the root dataset.
 
     An update g is rescaled to the norm of the server's update v, and accepted if
     <v, g> - penalty |g|^2 >= -epsilon. This is the paper's test divided by the learning rate. The

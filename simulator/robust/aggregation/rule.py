@@ -39,7 +39,7 @@ class Needs(NamedTuple):
     least: int
 
     def tolerance(self, n: int) -> int:
-        """Return the largest f that satisfies the condition for n vectors, or -1 if none does."""
+        """Return the maximum f that n vectors can tolerate, or -1 if n is too small for f = 0."""
         return max((n - self.least) // self.per_f, -1)
 
     def __str__(self) -> str:
@@ -130,7 +130,7 @@ class Rule:
         return self.outcome(vectors, context, **options).selected
 
     def tolerance(self, n: int, **_: Any) -> int:
-        """Return the number of Byzantine vectors among n that the rule tolerates."""
+        """Return the maximum number of Byzantine vectors that the rule tolerates among n inputs."""
         return self.needs.tolerance(n) if self.needs else 0
 
     def check(self, n: int, **options: Any) -> Iterator[str]:

@@ -21,7 +21,7 @@ PROMISES = Promises(translation_equivariant=False, returns_unanimous=False)
 
 
 def _signguard_flops(n: int, d: int, *, fraction: float = 0.1, **_: Any) -> float:
-    """Return the FLOP count of the norms, the sign counts and a weighted sum."""
+    """Return the FLOP count for SignGuard: norms, sign counts and a weighted sum."""
     return (4.0 + 2.0 * fraction) * n * d
 
 

@@ -1,4 +1,4 @@
-"""Norms, cosine similarities and clipped means that several aggregation rules use."""
+"""Norm, cosine similarity and clipping helpers shared by aggregation rules."""
 
 from __future__ import annotations
 
@@ -57,9 +57,9 @@ def clip_factors(norms: Vector, radius: float) -> Vector:
 
 
 def clipped_mean(vectors: Vectors, norms: Vector, radius: float, chosen: Indices) -> Vector:
-    """Clip the chosen rows to *radius* and return their mean.
+    """Clip the selected vectors to L2 norm *radius* and return their mean.
 
-    The result is zeros if no row is chosen.
+    The result is a zero vector if no vector is selected.
     """
     weights = np.zeros(len(vectors))
     weights[chosen] = clip_factors(norms[chosen], radius) / max(len(chosen), 1)

@@ -35,7 +35,7 @@ def _size_problems(n: int, *, f: int) -> Iterator[str]:
     elif comb(n, f) > MAX_SUBSETS:
         largest = max(k for k in range(f) if comb(n, k) <= MAX_SUBSETS)
         yield (
-            f'smea searches at most {MAX_SUBSETS:,} subsets, but n={n} and f={f} give '
+            f'smea searches at most {MAX_SUBSETS:,} subsets, but n={n} and f={f} would require '
             f'{comb(n, f):,}. Use f <= {largest}, {remedy}'
         )
 
@@ -47,15 +47,15 @@ def _flops(n: int, d: int, *, f: int) -> float:
 
 @lru_cache(maxsize=4)
 def _subsets(n: int, f: int) -> NDArray[np.bool_]:
-    """Return one membership mask per subset of n - f vectors."""
+    """Enumerate all subsets of n - f vectors as Boolean masks, one row per subset."""
     dropped = np.array([*combinations(range(n), f)], np.intp)
     masks = np.ones((len(dropped), n), bool)
     np.put_along_axis(masks, dropped, values=False, axis=1)
     return masks
 
 
-def _tightest(vectors: Vectors, *, f: int) -> Indices:
-    """Return the indices of the n - f vectors whose covariance has the smallest top eigenvalue.
+def _best_subset(vectors: Vectors, *, f: int) -> Indices:
+    """Select the subset of n - f vectors that minimizes the top covariance eigenvalue.
 
     A subset's variance along any direction is a lower bound of its top eigenvalue. The search
     solves the most promising subsets first, and uses their eigenvectors to rule out the others.
@@ -106,7 +106,7 @@ def _largest_scatter(projections: Matrix, masks: NDArray[np.bool_]) -> Vector:
     return np.asarray(scatter.max(axis=0))
 
 
-@rule(needs=Needs(2, 1), flops=_flops, problems=_size_problems, selects=_tightest)
+@rule(needs=Needs(2, 1), flops=_flops, problems=_size_problems, selects=_best_subset)
 def smea(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
     """SMEA: average the n - f vectors whose covariance has the smallest top eigenvalue.
 

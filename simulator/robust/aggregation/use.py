@@ -126,7 +126,7 @@ def option_of(choice: RuleChoice, name: str) -> Any:
 
 
 def tolerance(choice: RuleChoice, n: int) -> int | None:
-    """Return the number of Byzantine vectors among n that a rule tolerates.
+    """Return the maximum number of Byzantine vectors that a rule tolerates among n inputs.
 
     The result is None if a plug-in does not declare its tolerance.
     """
@@ -184,7 +184,7 @@ def promised(choice: RuleChoice, n: int, byzantine: int = 0) -> dict[str, Any]:
 
 
 def _needs(choice: RuleChoice) -> str:
-    """Format the conditions on n and f of a rule and of the rules it wraps."""
+    """Format the requirements of a rule and its inner rules, such as ``n >= 2f + 3``."""
     inside: Any = choice.options.get('rule')
     own = [choice.properties.needs]
     inner = [f'{inside.name}: {_needs(inside)}'] if isinstance(inside, Choice) else []

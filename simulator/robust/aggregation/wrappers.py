@@ -28,7 +28,7 @@ def nearest_neighbor_mixing(
     f: Annotated[int, Ge(0)],
     rule: Annotated[Choice, RULES],
 ) -> Outcome:
-    """Replace each vector by the mean of its n - f nearest vectors, then aggregate (NNM).
+    """Replace each vector with the mean of its n - f nearest vectors, then aggregate (NNM).
 
     A vector counts as its own neighbor. Mixing reduces the variance of the honest vectors, which
     makes rules such as the median robust on non-IID data.

@@ -137,8 +137,8 @@ class View:
         """Return the global model, or raise an error if it is not available."""
         if self.model is None:
             raise ScenarioError(
-                'This attack requires the global model, which the algorithm does not provide '
-                'to it. Use a server, gossip, or an all-reduce with a robust rule. A custom '
+                'This attack requires the global model, but the algorithm does not provide it. '
+                'Use a server, gossip, or an all-reduce with a robust rule. A custom '
                 'attack must declare `AttackProperties(needs_model=True)`.'
             )
         return self.model
@@ -153,7 +153,7 @@ class View:
         return np.asarray(self.rule(self.received(sent)))
 
     def received(self, sent: Vector) -> Vectors:
-        """Return the n vectors that the receiver gets if all Byzantine nodes send *sent*."""
+        """Return a receiver's n input vectors if every Byzantine node sends the given vector."""
         byzantine = np.broadcast_to(np.asarray(sent, self.own.dtype), self.own.shape)
         return np.concatenate([self.others, byzantine])
 

@@ -9,7 +9,12 @@ from annotated_types import Ge, Gt, Le, Lt
 
 from simulator.robust.arrays import Vectors
 from simulator.robust.attacks.attack import Shard, View, attack
-from simulator.robust.attacks.poison import backdoor, stamped, trigger_fits, with_trigger
+from simulator.robust.attacks.poison import (
+    backdoor,
+    backdoor_test_set,
+    trigger_errors,
+    with_trigger,
+)
 
 __all__ = ['dba', 'model_replacement', 'neurotoxin']
 
@@ -22,7 +27,13 @@ def _poisoned(samples: Shard, rng: np.random.Generator, **options: Any) -> Shard
     return backdoor(samples, rng, **trigger)  # type: ignore[no-any-return]
 
 
-@attack(knows='own', needs_model=True, poisons=_poisoned, measures=stamped, fits=trigger_fits)
+@attack(
+    knows='own',
+    needs_model=True,
+    poisons=_poisoned,
+    measures=backdoor_test_set,
+    fits=trigger_errors,
+)
 def model_replacement(
     view: View,
     *,
@@ -64,7 +75,7 @@ def model_replacement(
     return np.asarray(view.origin + gamma * (view.own - view.origin))
 
 
-@attack(needs_model=True, poisons=_poisoned, measures=stamped, fits=trigger_fits)
+@attack(needs_model=True, poisons=_poisoned, measures=backdoor_test_set, fits=trigger_errors)
 def neurotoxin(
     view: View,
     *,
@@ -109,7 +120,7 @@ def neurotoxin(
     return np.asarray(view.origin + updates)
 
 
-@attack(knows='own', acts_on='data', measures=stamped, fits=trigger_fits)
+@attack(knows='own', acts_on='data', measures=backdoor_test_set, fits=trigger_errors)
 def dba(
     samples: Shard,
     rng: np.random.Generator,

@@ -23,7 +23,7 @@ def mimic(
     warmup: Annotated[int, Ge(1), Alias(was='warm_up')] = 10,
     victim: Annotated[int, Ge(0), Alias('worker')] | None = None,
 ) -> Vector:
-    """Mimic: copy the vector of one honest node to give that node excess weight.
+    """Mimic: copy one honest node's vector so that it is overrepresented in the aggregate.
 
     The attack is harmful on non-IID data. During a warm-up, Oja's rule estimates the direction z of
     largest variance of the honest vectors. The victim is the node i with the largest |sum over

@@ -14,7 +14,14 @@ from numpy.typing import NDArray
 from simulator.aliases import Alias, accepts_aliases
 from simulator.robust.attacks.attack import Shard, attack
 
-__all__ = ['backdoor', 'label_flip', 'stamped', 'trigger_fits', 'triggered', 'with_trigger']
+__all__ = [
+    'backdoor',
+    'backdoor_test_set',
+    'label_flip',
+    'trigger_errors',
+    'triggered',
+    'with_trigger',
+]
 
 
 def _class_problems(classes: int, **named: int | None) -> Iterator[str]:
@@ -23,7 +30,7 @@ def _class_problems(classes: int, **named: int | None) -> Iterator[str]:
             yield f'`{name}` must be a class from 0 to {classes - 1}, found {label}.'
 
 
-def _flip_fits(
+def _label_flip_errors(
     shape: tuple[int, ...],
     classes: int | None,
     *,
@@ -36,7 +43,7 @@ def _flip_fits(
         yield from _class_problems(classes, source=source, target=target)
 
 
-def trigger_fits(
+def trigger_errors(
     shape: tuple[int, ...], classes: int | None, *, target: int = 0, features: int = 4, **_: Any
 ) -> Iterator[str]:
     """Yield an error message for each incompatibility between a trigger and a dataset."""
@@ -51,7 +58,7 @@ def trigger_fits(
         )
 
 
-def flipped(
+def label_flip_test_set(
     samples: Shard, *, source: int | None = None, target: int | None = None
 ) -> Shard | None:
     """Build the test set that measures the success rate of a targeted label-flipping attack.
@@ -69,7 +76,7 @@ def flipped(
     )
 
 
-def stamped(
+def backdoor_test_set(
     samples: Shard, *, target: int = 0, features: int = 4, value: float = 1.0, **_: Any
 ) -> Shard:
     """Build the test set that measures the success rate of a backdoor attack.
@@ -85,13 +92,19 @@ def stamped(
     )
 
 
-def _valid_flip(*, source: int | None = None, target: int | None = None) -> None:
+def _check_flip_options(*, source: int | None = None, target: int | None = None) -> None:
     """Check that `source` and `target` are either both set or both omitted."""
     if (source is None) != (target is None):
         raise ValueError('`source` and `target` must be set together. Specify both or neither.')
 
 
-@attack(knows='own', acts_on='data', measures=flipped, fits=_flip_fits, valid=_valid_flip)
+@attack(
+    knows='own',
+    acts_on='data',
+    measures=label_flip_test_set,
+    fits=_label_flip_errors,
+    valid=_check_flip_options,
+)
 def label_flip(
     samples: Shard,
     rng: np.random.Generator,
@@ -136,7 +149,7 @@ def label_flip(
     return replace(samples, targets=relabeled.astype(samples.targets.dtype))
 
 
-@attack(knows='own', acts_on='data', measures=stamped, fits=trigger_fits)
+@attack(knows='own', acts_on='data', measures=backdoor_test_set, fits=trigger_errors)
 @accepts_aliases
 def backdoor(
     samples: Shard,

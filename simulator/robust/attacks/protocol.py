@@ -22,7 +22,7 @@ __all__ = ['HONEST', 'Timing', 'delay', 'equivocate', 'flood', 'rush', 'withhold
 
 @dataclass(frozen=True)
 class Timing:
-    """Description of how a node's message timing deviates from the protocol.
+    """A Byzantine node's deviations from normal message timing.
 
     Attributes
     ----------

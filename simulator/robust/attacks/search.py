@@ -16,7 +16,7 @@ POWERS = sorted((2.0**k for k in range(-4, 5)), key=lambda x: abs(np.log(x)))
 
 
 def most_harmful(view: View, origin: Vector, direction: Vector, evaluations: int) -> Vector:
-    """Return the point along *direction* from *origin* that shifts the aggregate the most.
+    """Run a line search from *origin* along *direction* to maximize the aggregate's shift.
 
     The objective is the aggregate's displacement from the honest mean along the direction, not its
     distance: Krum returns a single vector, which is always far from the mean.

@@ -80,7 +80,7 @@ def _against_krum(view: View) -> Vector:
 
 
 def _max_lambda(view: View) -> float:
-    """Return the upper bound from Fang et al. on the size of a perturbation that Krum selects."""
+    """Return Fang et al.'s upper bound on the perturbation size lambda when attacking Krum."""
     distances = np.sqrt(squared_distances(view.honest))
     neighbors = max(1, view.n - view.f - 2)
     nearest = np.sort(distances, axis=1)[:, 1 : neighbors + 1].sum(axis=1)

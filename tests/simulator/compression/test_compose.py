@@ -69,7 +69,7 @@ def test_costs_add_up():
         (['top_k', 'random_k'], 1, 'both select the entries to send.'),
         (['sign', 'int8'], 1, 'both quantize the values'),
         (['sign', 'error_feedback', 'error_feedback'], 2, 'both apply error feedback'),
-        (['error_feedback'], 0, 'whose error it can feed back'),
+        (['error_feedback'], 0, 'must follow a compressor'),
         (['dgc', 'error_feedback'], 1, 'dgc: DGC already accumulates its own'),
         (['random_k', 'error_feedback'], 1, 'Set `scaled: false`'),
         (['terngrad', 'error_feedback'], 1, 'Use sign, int8, or qsgd'),

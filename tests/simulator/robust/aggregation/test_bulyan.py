@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from simulator.robust.aggregation.brute import brute
-from simulator.robust.aggregation.bulyan import _picks, bulyan
+from simulator.robust.aggregation.bulyan import _select_vectors, bulyan
 from simulator.robust.aggregation.coordinatewise import median
 from simulator.robust.aggregation.geometric_median import geometric_median
 
@@ -54,7 +54,7 @@ def slow_bulyan(vectors, f, inner):
 def test_it_does_what_the_definition_says(over, f, more, seed):
     vectors = np.random.default_rng(seed).standard_normal((4 * f + 3 + more, 6))
     picked, result = slow_bulyan(vectors, f, INNER[over])
-    assert sorted(_picks(vectors, f=f, over=over)) == sorted(picked)
+    assert sorted(_select_vectors(vectors, f=f, over=over)) == sorted(picked)
     assert bulyan(vectors, f=f, over=over) == pytest.approx(result)
 
 
