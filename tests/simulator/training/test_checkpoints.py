@@ -120,7 +120,7 @@ def test_a_worker_with_peers_copies_their_state_instead(run, trace):
     [
         ({'checkpoint': {'save': '1 s'}}, '`every: auto` requires a failure rate'),
         ({'checkpoint': {'save': '1 s', 'every': '1 epoch'}}, 'Expected `auto`'),
-        ({'faults': [{'node_failures': {'mtbf': '1 h'}}]}, 'both `mtbf` and `repair`'),
+        ({'faults': [{'node_failures': {'mtbf': '1 h'}}]}, '`repair` are both required'),
     ],
 )
 def test_incomplete_settings_are_rejected(run, sections, message):
