@@ -16,7 +16,7 @@ _shadowing['unshadow_script']()
 
 def _require_own_packages() -> None:
     for package in ('simulator', 'topologies'):  # `analysis` is checked where it is needed
-        _shadowing['require_own'](package)
+        _shadowing['require_unshadowed'](package)
 
 
 if TYPE_CHECKING:

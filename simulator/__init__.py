@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from simulator.compatibility.imports import keep_old_names
 from simulator.numba_cache import ensure_cache_folder
-from simulator.shadowing import require_own, unshadow_script
+from simulator.shadowing import require_unshadowed, unshadow_script
 
 if TYPE_CHECKING:
     from simulator.api import Results, load, run
@@ -27,7 +27,7 @@ _HOMES = {
 def __getattr__(name: str) -> object:
     if name not in _HOMES:
         raise AttributeError(f'module {__name__!r} has no attribute {name!r}')
-    require_own('topologies')
+    require_unshadowed('topologies')
     return getattr(import_module(_HOMES[name]), name)
 
 

@@ -178,9 +178,10 @@ class Spellings:
         return renamed
 
     def standardize(self, data: Mapping[str, Any]) -> dict[str, Any]:
-        """Replace aliases with standard keys, and merge per-element keys into their lists.
+        """Return a copy of *data* with standard keys, merging options that set one list element.
 
-        For example, `beta1` and `beta2` set the two elements of one list-valued option.
+        For example, `beta1` and `beta2` are merged into one option whose value is a two-element
+        list.
         """
         renamed = self.rename(data)
         for part, (key, index) in self.parts.items():

@@ -21,7 +21,7 @@ from simulator.scenario import RunSpec, Scenario, load_text
 from simulator.scenario import load as read_scenario
 from simulator.scenario.checks import check
 from simulator.scenario.spec import to_yaml
-from simulator.shadowing import require_own
+from simulator.shadowing import require_unshadowed
 from simulator.traces import NEWER_VERSION
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class Results:
     @property
     def runs(self) -> tuple[Run, ...]:
         """The finished runs. Their tables are read from disk on first use."""
-        require_own('analysis')
+        require_unshadowed('analysis')
         from analysis.load import read_run
 
         return tuple(read_run(folder) for folder in self.folders if folder not in self.failed)
@@ -63,7 +63,7 @@ class Results:
 
         The leading columns are the variant, the keys listed under `vary`, and the seed.
         """
-        require_own('analysis')
+        require_unshadowed('analysis')
         from analysis.totals import totals
 
         return totals(self.runs)
@@ -74,7 +74,7 @@ class Results:
         The columns are `variant`, the varied keys and `seed`, followed by `seconds`, `rounds`,
         `epochs` and metrics such as `test_accuracy`.
         """
-        require_own('analysis')
+        require_unshadowed('analysis')
         from analysis.metrics import curve
 
         return self._joined([(run, curve(run)) for run in self.runs])
@@ -100,7 +100,7 @@ class Results:
             A metric, as in the scenario key `compare.by`. The comparison's `table` then has only
             this metric, with the best variant first.
         """
-        require_own('analysis')
+        require_unshadowed('analysis')
         from analysis.compare import compare
 
         return compare(list(self.folders), by=by)
@@ -123,7 +123,7 @@ class Results:
         ax : matplotlib.axes.Axes, optional
             The axes to draw on; by default those of a new figure.
         """
-        require_own('analysis')
+        require_unshadowed('analysis')
         import matplotlib.pyplot as plt
 
         from analysis.figures import learning
@@ -136,8 +136,11 @@ class Results:
         return learning(plt.figure().gca() if ax is None else ax, group(runs), x=x, y=y)
 
     def report(self, path: str | Path) -> Path:
-        """Write a report and return its path. The suffix selects .html, .md, .tex or .pdf."""
-        require_own('analysis')
+        """Generate a report and return its path.
+
+        The file extension selects the format: .html, .md, .tex or .pdf.
+        """
+        require_unshadowed('analysis')
         from analysis.report import format_of, write
 
         file = Path(path)
@@ -161,7 +164,7 @@ class Results:
         ax : matplotlib.axes.Axes, optional
             The axes to draw on; by default those of a new figure.
         """
-        require_own('analysis')
+        require_unshadowed('analysis')
         import matplotlib.pyplot as plt
         import pandas as pd
 
@@ -176,13 +179,15 @@ class Results:
         for key in (rows, columns):
             if not any(key in values for _, values in settings):
                 valid = ', '.join(dict.fromkeys(name for _, values in settings for name in values))
-                raise BosphorusError(f'heat_map: {key!r} is not a varied key. Valid keys: {valid}.')
+                raise BosphorusError(
+                    f'heat_map: {key!r} is not listed under `vary`. Valid keys: {valid}.'
+                )
         # an option of one algorithm does not exist in variants that use another
         matching = [(run, values) for run, values in settings if {rows, columns} <= values.keys()]
         if not matching:
             raise BosphorusError(
-                f'heat_map: No run has a value for both {rows!r} and {columns!r}. Choose keys '
-                'that are varied in the same variant.'
+                f'heat_map: No run has a value for both {rows!r} and {columns!r}. Choose two '
+                'keys that are swept together in at least one variant.'
             )
         plotted, varied = zip(*matching, strict=True)
         sides = {key: called(key, [values[key] for values in varied]) for key in (rows, columns)}
@@ -275,9 +280,10 @@ def run(
     out : str or Path
         The results folder.
     jobs : int or 'auto'
-        Number of runs to execute in parallel. ``'auto'`` uses all available cores when the sweep is
-        long enough to benefit. Unless it is 1, a script must guard its top-level code with
-        ``if __name__ == '__main__':``. Functions defined in a notebook always use one process.
+        Number of runs to execute in parallel. ``'auto'`` runs short sweeps in one process and
+        parallelizes longer ones, using as many processes as the CPU cores and free memory allow.
+        Unless *jobs* is 1, a script must guard its top-level code with ``if __name__ ==
+        '__main__':``. Runs that use functions defined in a notebook always execute in one process.
     on : str, optional
         The address of a Dask scheduler to use instead of local processes.
     plugins : sequence of str, Path or function
@@ -427,10 +433,10 @@ def load(folder: str | Path, **options: Any) -> Results:
         return read_scenario(path, **options)  # type: ignore[return-value]
     if options:
         raise TypeError(
-            f'load() accepts additional arguments ({", ".join(options)}) only for a scenario '
-            'file, not for a results folder.'
+            f'load() got unexpected keyword arguments ({", ".join(options)}). They are '
+            'supported only when loading a scenario file, not a results folder.'
         )
-    require_own('analysis')
+    require_unshadowed('analysis')
     from analysis.groups import superseded
     from analysis.load import load as read
 

@@ -1,4 +1,4 @@
-"""Verify the files of a run against the sizes and hashes in its manifest."""
+"""Verify a run's files against the sizes and hashes in its manifest."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _TOP_LEVEL_FILES = ('scenario.yaml', 'summary.json', 'model.npz')
 
 
 def checksums(folder: Path) -> dict[str, dict[str, Any]]:
-    """Return the size and SHA-256 hash of each file of a run, except the manifest.
+    """Return the size and SHA-256 hash of each file in a run folder, except the manifest.
 
     Examples
     --------
@@ -43,7 +43,7 @@ def checksum(file: Path) -> dict[str, Any]:
 def damages(
     folder: Path, sums: Sums, table: str | None = None, *, contents: bool = False
 ) -> Iterator[str]:
-    """Yield a message for each missing, truncated, modified or unexpected file of a run.
+    """Yield an error message for each missing, truncated, modified or unexpected file in a run.
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""Define the metrics by which variants are compared, and choose the default metric.
+"""Define the metrics used to compare variants, and choose the default metric.
 
 Both the planner (`bosphorus check` prints the metric before anything runs) and the analysis use
 this module.
@@ -60,7 +60,7 @@ MeasureName = Literal[
 
 
 class Measure(NamedTuple):
-    """A metric by which runs are compared.
+    """A metric used to compare runs.
 
     Attributes
     ----------
@@ -288,7 +288,9 @@ SAME_MODEL: Final = frozenset({'all_reduce', 'diloco', 'sparse_loco', 'demo'})
 
 
 def is_measured(by: str, kind: str) -> bool:
-    """Return whether runs of the training algorithm named *kind* record the metric named *by*.
+    """Return whether a training algorithm records a given metric.
+
+    *by* is the name of the metric, and *kind* is the name of the algorithm.
 
     Examples
     --------
@@ -302,7 +304,7 @@ def is_measured(by: str, kind: str) -> bool:
 
 
 class Default(NamedTuple):
-    """The default comparison metric of a scenario, with the reason why it was chosen."""
+    """A scenario's default comparison metric and the reason it was chosen."""
 
     by: str
     why: str

@@ -1,4 +1,4 @@
-"""Warn the user about dropped data, assumptions and questionable settings.
+"""Collect user-facing warnings, for example about dropped data or questionable settings.
 
 Components call `warn`. Warnings issued while a scenario is loaded and validated are printed by
 ``check`` and ``run`` before any run starts. Warnings issued while a run is built and executed are

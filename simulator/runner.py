@@ -98,7 +98,7 @@ def _attempt(
     progress: Callable[[Progress], None] | None,
     findings: Findings,
 ) -> dict[str, Any]:
-    """Execute a scenario once and return its summary.
+    """Make one attempt at simulating a scenario, and return the run summary.
 
     *findings* holds what earlier attempts detected about the training algorithm.
     """
@@ -118,7 +118,7 @@ def _attempt(
         experiment.findings = findings
         learns = learning is not None and not scenario.timing_only
         if learning is not None and learns:
-            note_start(folder, scenario, learning)
+            note_initial_checkpoint(folder, scenario, learning)
             data = {learning.data.name: learning.data.sha256}
             model, commonest = account(learning.model), learning.data.commonest
             note(folder, data=data, commonest=commonest, model=model)
@@ -197,9 +197,9 @@ def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
     share = parameters[learning.model.layers[0].place].sum() / (scoreboard.samples * tokens)
     if 2 * share < 1:
         yield (
-            'Training scaled the n-gram counts by a factor below 0.5, which strengthens the '
-            'smoothing. To get unscaled counts, use `sgd` with the learning rate set to the '
-            'number of workers.'
+            'The trained n-gram counts are less than half of the true counts, so smoothing '
+            'has a stronger effect than intended. To get the true counts, use `sgd` with the '
+            'learning rate set to the number of workers.'
         )
 
 
@@ -348,15 +348,15 @@ def build_experiment(
         deployment=deployment,
     )
     if learning is not None:
-        observe_success(experiment, learning)
+        track_attack_success(experiment, learning)
     if learning is not None and scenario.evaluate.also:
         rng = Seeds(scenario.seed).stream('probe')
-        observe(scoreboard, Probe(learning, scenario.evaluate.also, rng))
+        track_extra_metrics(scoreboard, Probe(learning, scenario.evaluate.also, rng))
     return experiment
 
 
-def observe_success(experiment: Experiment, learning: Learning) -> None:
-    """Set up the recording of each targeted attack's success rate at every evaluation."""
+def track_attack_success(experiment: Experiment, learning: Learning) -> None:
+    """Register callbacks that record each targeted attack's success rate at every evaluation."""
     attacks = [
         attack for nodes in experiment.adversary.by_role.values() for attack in nodes.on('data')
     ]
@@ -371,8 +371,8 @@ def observe_success(experiment: Experiment, learning: Learning) -> None:
         board.observers.append(record)
 
 
-def observe(scoreboard: Scoreboard, probe: Probe) -> None:
-    """Set up the recording of the `evaluate.also` metrics at every evaluation."""
+def track_extra_metrics(scoreboard: Scoreboard, probe: Probe) -> None:
+    """Register a callback that records the `evaluate.also` metrics at every evaluation."""
 
     def record() -> None:
         if scoreboard.parameters is not None:
@@ -406,8 +406,8 @@ def _byzantine_summary(experiment: Experiment) -> dict[str, Any]:
     return {'byzantine': nodes} if nodes else {}
 
 
-def note_start(folder: Path, scenario: Scenario, learning: Learning) -> None:
-    """Record the initial checkpoint, and the layers loaded from it, in the manifest."""
+def note_initial_checkpoint(folder: Path, scenario: Scenario, learning: Learning) -> None:
+    """Record in the manifest which checkpoint, and which of its layers, initialized the model."""
     section = scenario.learning
     if section is not None and section.start is not None:
         file = kept_model(Path(section.start), scenario.seed)

@@ -118,7 +118,7 @@ class WatchedSeeds(Seeds):
         self._fresh: list[np.random.Generator] = []
 
     def stream(self, purpose: str, **places: SupportsIndex | str) -> np.random.Generator:
-        """Return a generator like `Seeds.stream`, and track whether it is used."""
+        """Return a new random generator (see `Seeds.stream`) and track whether it is used."""
         rng = super().stream(purpose, **places)
         if not self._drawn and purpose not in self._besides:
             count = len(self._fresh)
@@ -129,7 +129,7 @@ class WatchedSeeds(Seeds):
 
     @property
     def drawn(self) -> bool:
-        """Whether any tracked stream has produced a random number."""
+        """Whether any random number has been drawn from the tracked streams."""
         self._look()
         return self._drawn
 

@@ -11,13 +11,19 @@ from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 
-__all__ = ['PACKAGES', 'child_path', 'import_own', 'require_own', 'unshadow_script']
+__all__ = [
+    'PACKAGES',
+    'child_path',
+    'import_from_installation',
+    'require_unshadowed',
+    'unshadow_script',
+]
 
 PACKAGES = ('simulator', 'topologies', 'analysis')
 _ROOT = Path(__file__).resolve().parents[1]
 
 
-def import_own(package: str) -> None:
+def import_from_installation(package: str) -> None:
     """Import a Bosphorus package from the installation folder, ignoring `sys.path`."""
     spec = PathFinder.find_spec(package, [str(_ROOT)])
     if package not in sys.modules and spec is not None and spec.loader is not None:
@@ -30,10 +36,10 @@ def unshadow_script() -> None:
     for main in ('__main__', '__mp_main__'):  # the latter in processes started by multiprocessing
         script = getattr(sys.modules.get(main), '__file__', None)
         if script and Path(script).stem in PACKAGES:
-            import_own(Path(script).stem)
+            import_from_installation(Path(script).stem)
 
 
-def require_own(package: str) -> None:
+def require_unshadowed(package: str) -> None:
     """Check that no user file shadows the Bosphorus package *package*, without importing it.
 
     Raises

@@ -26,7 +26,7 @@ def home() -> Path:
 
 
 def shipped() -> dict[str, Path]:
-    """Return the paths of the built-in scenarios by name, such as ``'gossip/graphs'``."""
+    """Return a dict that maps built-in scenario names, such as ``'gossip/graphs'``, to paths."""
     folder = home()
     files = {file.relative_to(folder): file for file in folder.rglob('*.yaml')}
     order = sorted(files, key=lambda file: (len(file.parts), file))
@@ -34,7 +34,7 @@ def shipped() -> dict[str, Path]:
 
 
 def full_name(name: str) -> str:
-    """Resolve the name of a built-in scenario to its full name, including the folder.
+    """Expand a built-in scenario's short name to its full `folder/name` form.
 
     Raises
     ------

@@ -1,4 +1,4 @@
-"""Write CSV files that spreadsheets cannot misinterpret as formulas.
+"""Write CSV files, escaping cells that a spreadsheet would evaluate as formulas.
 
 Spreadsheets evaluate a cell that starts with `=`, `+`, `-` or `@` as a formula. Such text gets a
 leading apostrophe. Numbers, including negative ones, are written unchanged.

@@ -12,7 +12,7 @@ import click
 
 from simulator import __version__
 from simulator.errors import BosphorusError
-from simulator.shadowing import import_own, require_own
+from simulator.shadowing import import_from_installation, require_unshadowed
 from simulator.tracebacks import interruption
 
 __all__ = ['COMMANDS', 'main']
@@ -74,9 +74,9 @@ class Commands(click.Group):
 
 
 def _check_shadowing() -> None:
-    import_own('analysis')  # workers never import it, so shadowing is harmless
+    import_from_installation('analysis')  # workers never import it, so shadowing is harmless
     try:
-        require_own('topologies')
+        require_unshadowed('topologies')
     except ImportError as error:
         raise BosphorusError(str(error)) from None
 

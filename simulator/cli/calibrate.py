@@ -41,29 +41,33 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
 @click.option(
     '--out',
     type=click.Path(dir_okay=False, path_type=Path),
-    help='Write the profile to this YAML file.',
+    help='Save the fitted profile to this YAML file.',
 )
 @click.option(
     '--predict',
     'plans',
     type=FILE,
-    help='Use the fitted profile to predict each configuration in this CSV table.',
+    help=(
+        'Predict the performance of each configuration in this CSV file, using the fitted profile.'
+    ),
 )
 @click.option(
     '--json',
     'as_json',
     is_flag=True,
-    help='Print the prediction errors and the predictions as JSON.',
+    help='Print the predictions and the error statistics as JSON.',
 )
 @click.option(
-    '--gpus', type=click.IntRange(2), help='Number of GPUs, for an nccl-tests log without a header.'
+    '--gpus',
+    type=click.IntRange(2),
+    help='Total number of GPUs. Required if an nccl-tests log does not list its ranks.',
 )
 @click.option(
     '--gpus-per-node',
     type=click.IntRange(1, 1024),
     help=(
-        'Number of GPUs per node, if the file does not specify it. Defaults to 8 for tables '
-        'of training runs.'
+        'Number of GPUs per node, if the input file does not specify it. Defaults to 8 for '
+        'training measurements.'
     ),
 )
 @click.option(
@@ -85,7 +89,7 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
     '--intra-node-bandwidth',
     metavar='RATE',
     callback=_rate,
-    help=("Nominal intra-node bandwidth per GPU. Defaults to the GPU's NVLink or PCIe bandwidth."),
+    help="Nominal intra-node bandwidth per GPU. Defaults to the GPU's NVLink or PCIe bandwidth.",
 )
 def calibrate(
     files: tuple[str, ...],
@@ -95,11 +99,13 @@ def calibrate(
     system: str | None,
     **cluster: Any,
 ) -> None:
-    """Fit a device profile to measurements.
+    """Fit a device profile to measurements from real hardware.
 
-    Each MEASURED file is a CSV table of step times, memory use or collective times, or an
-    nccl-tests log. All files must come from the same cluster and software stack. The command
-    prints cross-validated errors. Use the profile as `cluster.device: {profile: FILE}`.
+    Each MEASURED file is either an nccl-tests log or a CSV file of step times, memory usage or
+    collective times. All files must come from the same cluster and software stack. The command
+    prints the profile's cross-validated prediction error.
+
+    To use the profile in a scenario, save it with --out and set `cluster.device: {profile: FILE}`.
     """
     from simulator.calibration import calibrate as calibration
     from simulator.calibration.tables import Overrides
@@ -151,8 +157,9 @@ def _predictions(rows: Sequence[Row], result: Calibration) -> list[dict[str, Any
             predictions.append(predict_training(row, profile)._asdict())
         elif result.bandwidths is None:
             raise DataError(
-                '--predict: Predicting collective times requires measurements of '
-                'collectives. Add them to the input files.'
+                '--predict: Cannot predict collective times because the input files contain '
+                'no measurements of collective operations. Add such measurements, for '
+                'example an nccl-tests log.'
             )
         else:
             seconds = predict_collective(row, profile, result.bandwidths)

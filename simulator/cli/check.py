@@ -38,13 +38,14 @@ def check(
 ) -> None:
     """Validate and summarize scenarios, or test a plug-in.
 
-    All errors in a scenario are reported at once, with file, line and column (exit code 2). For a
-    valid scenario, the command prints its runs with their predicted traffic and time, the
-    differences between variants, the cluster, the data, and the size and cost of each model.
-    Datasets are never downloaded.
+    For a scenario, the command reports all errors at once, each with its file, line and column, and
+    exits with code 2. If the scenario is valid, the command lists the runs with their predicted
+    traffic and time. It also shows how the variants differ and summarizes the cluster, dataset and
+    models. Datasets are never downloaded.
 
-    For a plug-in (FILE.py), the command runs the contract tests for each component and then uses
-    the component in short runs. Use --set to set its options, as in --set my_rule.f=2.
+    For a plug-in (FILE.py), the command runs the contract tests on each component and then tries
+    the component in short simulations. To test a component with different options, pass --set
+    NAME.OPTION=VALUE, as in --set my_rule.f=2.
     """
     import json
 
@@ -220,7 +221,7 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
 
 
 def _show_exchanges(specs: Sequence[RunSpec]) -> None:
-    """Print how each variant with a compressed all-reduce exchanges its vectors."""
+    """Print the compressors and `exchange` mode of each variant that uses compressed all-reduce."""
     from simulator.cli.tables import show_table
 
     rows: dict[tuple[str, ...], None] = {}
@@ -244,7 +245,7 @@ def _show_warnings(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) 
 
 
 def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> Default:
-    """Return the metric by which the report will compare the runs, and why it was chosen."""
+    """Return the metric that the report will use to compare runs, and why it was chosen."""
     from simulator.measures import Default, default_measure
     from simulator.scenario.known import scored_by
 
@@ -257,7 +258,7 @@ def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any
 
 
 def _comparison(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> str:
-    """Describe the report's comparison metric in one line."""
+    """Return a one-line description of the metric used to compare runs."""
     from simulator.measures import SEEDS, measure_of, target_of
 
     by, why = _comparison_metric(specs, runs)
@@ -270,7 +271,7 @@ def _comparison(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> 
 
 
 def _models(runs: Sequence[dict[str, Any]]) -> list[list[str]]:
-    """Return the rows of the model table, with one row per distinct model."""
+    """Return one table row per distinct model, with its parameter count, size, FLOPs and layers."""
     from simulator.cli.readings import distinct
     from simulator.units import FlopCount, format_bytes, format_quantity
 

@@ -1,4 +1,4 @@
-"""`bosphorus run --dry-run`: list the planned runs with their estimated time and disk space."""
+"""`bosphorus run --dry-run`: list the planned runs with their estimated runtime and disk usage."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MAX_SHOWN = 40
 
 
 def trials_of(loaded: Sequence[Sequence[RunSpec]]) -> list[tuple[int, float]]:
-    """Return the number and length of the hyperparameter search trials in all scenarios.
+    """Return the hyperparameter search budget (trial counts and lengths) for all scenarios.
 
     Each item describes one rung of successive halving, as a tuple (number of trials, trial length
     as a fraction of a full run).
@@ -39,7 +39,7 @@ def show_plan(
     as_json: bool,
     trials: Sequence[tuple[int, float]] = (),
 ) -> None:
-    """Print the runs of a sweep with their estimated time and disk space.
+    """Print the planned runs with their estimated runtime and disk usage.
 
     Nothing is stored. Finished runs are excluded from the estimates. For the others, one run per
     configuration is started and stopped after a second or two. The time of a search trial is the

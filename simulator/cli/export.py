@@ -1,4 +1,4 @@
-"""`bosphorus export`: convert runs to the formats of other tools."""
+"""`bosphorus export`: export runs for use in other tools."""
 
 from __future__ import annotations
 
@@ -25,36 +25,36 @@ FILE = click.Path(dir_okay=False, path_type=Path)
     '--timeline',
     metavar='FILE',
     type=FILE,
-    help='Write a JSON trace for Perfetto or chrome://tracing.',
+    help='Write a JSON trace that can be opened in Perfetto or chrome://tracing.',
 )
 @click.option(
     '--csv',
     'tables',
     metavar='DIR',
     type=click.Path(file_okay=False, path_type=Path),
-    help='Write all trace tables as CSV files to this folder.',
+    help='Write each trace table to a CSV file in this folder.',
 )
 @click.option(
     '--weights',
     metavar='FILE',
     type=FILE,
-    help='Write the final model weights as a safetensors file.',
+    help='Write the final model weights to a safetensors file.',
 )
 @click.option(
     '--gif',
     'animation',
     metavar='FILE',
     type=FILE,
-    help='Write an animation of the first round, with the variants side by side.',
+    help='Write an animated GIF of the first round, showing the variants side by side.',
 )
 @click.option(
     '--since',
     metavar='TIME',
     default='0 s',
-    help='Simulated time at which the timeline or animation starts, such as 10ms.',
+    help='Start the timeline or animation at this simulated time, such as 10ms.',
 )
 @click.option(
-    '--until', metavar='TIME', help='Simulated time at which the timeline or animation ends.'
+    '--until', metavar='TIME', help='End the timeline or animation at this simulated time.'
 )
 def export(
     folders: tuple[Path, ...],
@@ -65,10 +65,11 @@ def export(
     since: str,
     until: str | None,
 ) -> None:
-    """Export runs as a timeline, CSV, model weights or an animation.
+    """Export runs as a timeline, CSV files, model weights or a GIF.
 
-    RUN is a run folder, or a folder that contains runs. --timeline and --weights need exactly one
-    run. --csv writes one subfolder per run if there are several. --gif shows up to four variants.
+    RUN is a run folder, or a folder that contains runs. --timeline and --weights require exactly
+    one run. With multiple runs, --csv writes one subfolder per run. --gif shows up to four
+    variants.
     """
     from analysis.export import write_tables, write_timeline
 

@@ -27,7 +27,9 @@ __all__ = ['list_entries']
     '--out',
     metavar='DIR',
     type=click.Path(file_okay=False, path_type=Path),
-    help='With --format md: write one page per category, and an index, to this folder.',
+    help=(
+        'Write an index and one Markdown page per category to this folder. Requires --format md.'
+    ),
 )
 def list_entries(
     kind: str | None,
@@ -37,13 +39,13 @@ def list_entries(
     form: str,
     out: Path | None,
 ) -> None:
-    """List components and scenario keys, or search them.
+    """List or search the available components and scenario keys.
 
     \b
-    bosphorus list                   all categories of components
-    bosphorus list optimizers        the components of a category
-    bosphorus list optimizers adam   one component, with its options
-    bosphorus list learning          the keys of a section (`scenario` for the top level)
+    bosphorus list                   list all components by category
+    bosphorus list optimizers        list the components in one category
+    bosphorus list optimizers adam   show one component and its options
+    bosphorus list learning          list a section's keys (`scenario` for the top level)
     bosphorus list WORD              search names, aliases and descriptions
     """  # noqa: D301 - click reads the backspace character
     from simulator.registry.plugins import plugged

@@ -23,7 +23,7 @@ def categories() -> dict[str, list[str]]:
 
 
 def components(category: str) -> dict[str, Record]:
-    """Return the description of each component of a category, by name."""
+    """Return a dict that maps each component name in *category* to its description."""
     catalogue = CATALOGUES[category]
     return {name: described(catalogue, name) for name in catalogue}
 

@@ -1,4 +1,4 @@
-"""Convert NumPy-style docstrings to Markdown that reads the same on GitHub and in MkDocs."""
+"""Convert NumPy-style docstrings to Markdown that renders the same on GitHub and in MkDocs."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def _escape(text: str) -> str:
 
 
 def prose(text: str) -> str:
-    """Convert paragraphs, lists, indented blocks and doctests to Markdown."""
+    """Convert docstring text (paragraphs, lists, indented blocks and doctests) to Markdown."""
     blocks = re.split(r'\n\s*\n(?=\S)', text.strip('\n'))
     return join(part for block in blocks for part in _blocks(block))
 

@@ -42,8 +42,8 @@ _YAML_KEYWORDS = {'true', 'false', 'null'}
 def new(kind: str, name: str, folder: Path) -> None:
     """Create a custom component from a template.
 
-    Writes a working plug-in, NAME.py, and a scenario that uses it, NAME.yaml, to DIR (by default
-    the current folder).
+    The command writes two files to DIR, which defaults to the current folder: a working plug-in
+    (NAME.py) and a scenario that uses it (NAME.yaml).
 
     KIND is one of: algorithm, protocol, clock, rule, attack, compressor, collective, model,
     module (a PyTorch model), optimizer, data, partition, topology, straggler, fault.
@@ -71,7 +71,7 @@ def new(kind: str, name: str, folder: Path) -> None:
 
 
 def _template(kind: str, name: str) -> str:
-    """Validate *name* and return the template's path relative to the built-in scenarios.
+    """Validate *name* and return the template path, relative to the built-in scenario folder.
 
     Raises
     ------

@@ -21,8 +21,11 @@ with_sets = click.option(
     'sets',
     multiple=True,
     metavar='KEY=VALUE',
-    help='Override a scenario key in every run, as in stop.rounds=10. Can be repeated.',
+    help='Override a scenario setting for all runs, as in --set stop.rounds=10. Can be repeated.',
 )
 with_seed = click.option(
-    '--seed', type=click.IntRange(min=0), metavar='N', help='Random seed; short for --set seed=N.'
+    '--seed',
+    type=click.IntRange(min=0),
+    metavar='N',
+    help='Random seed. Shorthand for --set seed=N.',
 )

@@ -36,7 +36,7 @@ COLUMNS = {
     default=10,
     show_default=True,
     metavar='N',
-    help='Number of plans to list.',
+    help='Number of plans to show.',
 )
 @click.option('--json', 'as_json', is_flag=True, help='Print the ranking as JSON.')
 def plan(
@@ -44,9 +44,10 @@ def plan(
 ) -> None:
     """Find the fastest parallelism plans that fit in GPU memory.
 
-    The keys that the scenario sets under `parallelism` stay fixed, and the others are searched.
-    Plans are ranked by tokens per second, ignoring stragglers, faults and the traffic between
-    workers. `variants` and `vary` are not applied.
+    Any `parallelism` keys that are set in the scenario stay fixed, and the command searches over
+    the remaining keys. Plans are ranked by throughput in tokens per second. The ranking does not
+    account for stragglers, faults or traffic between workers. The `variants` and `vary` sections
+    are ignored.
     """
     import json
 

@@ -1,4 +1,4 @@
-"""Print the cluster, dataset and variant tables of `bosphorus check`."""
+"""Print the cluster, dataset and variant tables for `bosphorus check`."""
 
 from __future__ import annotations
 
@@ -20,10 +20,11 @@ MAX_CLASSES = 4
 
 
 def distinct(runs: Runs, key: str) -> list[tuple[str, dict[str, Any]]]:
-    """Return the distinct clusters, datasets or models of *runs*, as selected by *key*.
+    """Return the distinct cluster, dataset or model descriptions in *runs*.
 
-    Each item is a pair (variant name, value), where the variant is the first that has the value.
-    Runs that differ only in their seed are represented by the first of them.
+    *key* is ``'cluster'``, ``'data'`` or ``'model'``. Each item is a pair (variant name,
+    description), where the variant is the first with that description. Runs that differ only in
+    their seed are represented by the first of them.
     """
     values: dict[str, tuple[str, dict[str, Any]]] = {}
     for run, *_ in _cases(runs, key):
@@ -110,7 +111,7 @@ def show_data(runs: Runs) -> None:
 
 
 def show_differences(specs: Sequence[RunSpec]) -> None:
-    """Print the settings in which the variants differ."""
+    """Print the settings that differ between variants."""
     variants = differing(specs)
     if len(variants) < 2:
         return
@@ -146,7 +147,7 @@ def flow(value: Any) -> str:
 def _show(
     runs: Runs, key: str, cells: Callable[[Mapping[str, Any]], dict[str, str]], title: str
 ) -> None:
-    """Print a table of the distinct clusters or datasets in *runs*, followed by their notes.
+    """Print a table of the distinct clusters or datasets in *runs*, with any notes below it.
 
     *key* is ``'cluster'`` or ``'data'``, and *cells* formats one row.
     """

@@ -1,4 +1,4 @@
-"""`bosphorus report`: write a report of stored runs."""
+"""`bosphorus report`: generate a report from saved runs."""
 
 from __future__ import annotations
 
@@ -21,21 +21,29 @@ FILE = click.Path(dir_okay=False, path_type=Path)
 @click.option(
     '--out',
     type=FILE,
-    help='Output file. Default: report.html in RUNS_DIR, or in the current folder if '
-    'several are given.',
+    help=(
+        'Output file. Defaults to report.html in RUNS_DIR, or in the current folder if you '
+        'pass more than one RUNS_DIR.'
+    ),
 )
 @click.option(
     '--format',
     'form',
     type=click.Choice(['html', 'md', 'tex', 'pdf']),
-    help='Output format. Default: from the extension of --out, or html.',
+    help=(
+        'Output format. By default, it is inferred from the --out file extension, falling '
+        'back to html.'
+    ),
 )
 def report(folders: tuple[Path, ...], out: Path | None, form: Format | None) -> None:
-    """Write a report of stored runs.
+    """Generate a report from saved runs.
 
-    RUNS_DIR is a run folder, or a folder that contains runs. Runs from several folders are compared
-    with each other. The report's data is saved as CSV files in a folder next to it, together with
-    the figures for Markdown (SVG) and LaTeX (PDF).
+    RUNS_DIR is a run folder, or a folder that contains runs. Pass multiple folders to compare their
+    runs in one report.
+
+    The underlying data is saved as CSV files in a folder named after the report, such as
+    report-data for report.html. Markdown and LaTeX reports also store their figures in that folder,
+    as SVG and PDF files respectively.
     """
     from analysis.report import format_of, write
 

@@ -1,4 +1,4 @@
-"""`bosphorus run`: run scenarios and write their reports."""
+"""`bosphorus run`: run scenarios and generate their reports."""
 
 from __future__ import annotations
 
@@ -37,7 +37,13 @@ def _parse_jobs(context: click.Context, option: click.Parameter, value: str) -> 
 @click.argument('scenarios', metavar='SCENARIO...', nargs=-1, required=True, type=FILE)
 @with_sets
 @with_seed
-@click.option('--out', type=FILE, default=Path('runs'), show_default=True, help='Results folder.')
+@click.option(
+    '--out',
+    type=FILE,
+    default=Path('runs'),
+    show_default=True,
+    help='Folder in which to save the results.',
+)
 @click.option(
     '--jobs',
     metavar='N|auto',
@@ -47,22 +53,25 @@ def _parse_jobs(context: click.Context, option: click.Parameter, value: str) -> 
     show_envvar=True,
     callback=_parse_jobs,
     help=(
-        "Number of runs to execute in parallel. With 'auto', sweeps that are long enough to "
-        'benefit use all available cores, subject to the available memory.'
+        "Number of runs to execute in parallel. 'auto' runs short sweeps in one process and "
+        'parallelizes longer ones, using as many processes as the CPU cores and free memory '
+        'allow.'
     ),
 )
 @click.option(
     '--on',
     'address',
     metavar='ADDRESS',
-    help='Run on the Dask cluster with this scheduler address, such as tcp://scheduler:8786.',
+    help='Run on a Dask cluster. ADDRESS is the scheduler address, such as tcp://scheduler:8786.',
 )
 @with_plugins
 @click.option(
-    '--dry-run', is_flag=True, help='List the runs with estimated time and disk space, and exit.'
+    '--dry-run',
+    is_flag=True,
+    help='List the planned runs with their estimated runtime and disk usage, then exit.',
 )
-@click.option('--no-report', is_flag=True, help='Do not write a report.')
-@click.option('--json', 'as_json', is_flag=True, help='Print the results as JSON on stdout.')
+@click.option('--no-report', is_flag=True, help='Do not generate a report.')
+@click.option('--json', 'as_json', is_flag=True, help='Print the results to stdout as JSON.')
 def run(
     scenarios: tuple[Path, ...],
     sets: tuple[str, ...],
@@ -75,13 +84,14 @@ def run(
     no_report: bool,
     as_json: bool,
 ) -> None:
-    """Run scenarios and write a report for each.
+    """Run scenarios and generate a report for each.
 
-    SCENARIO is a YAML file, the name of a built-in scenario, or a folder. For a folder, the command
-    runs the scenarios that it contains and those that its README links to, and writes an index page
-    for their reports.
+    SCENARIO is a YAML file, the name of a built-in scenario, or a folder. Given a folder, the
+    command runs every scenario that is in the folder or linked from its README, and creates an
+    index page that links to the reports.
 
-    Finished runs are skipped, so repeating an interrupted command resumes it.
+    Finished runs are skipped, so you can resume an interrupted sweep by running the same command
+    again.
 
     Exit codes: 0 on success, 1 if a run failed, 2 for an invalid command or scenario, 130 if
     interrupted.
@@ -113,7 +123,7 @@ def run(
         if dry_run:
             show_plan(planned, jobs, as_json=as_json, trials=trials_of(loaded))
             return
-        for home in dict.fromkeys(map(_home, planned)):
+        for home in dict.fromkeys(map(_scenario_folder, planned)):
             make_folder(home)
         planner = planner_for(address, plugins)
         execute = partial(
@@ -131,7 +141,7 @@ def run(
     measured = any(outcome.status != 'failed' for outcome in outcomes)
     report = None if no_report or not measured else _write_reports(by_scenario, out, listed)
     if as_json:
-        click.echo(json.dumps(_described(report, outcomes), ensure_ascii=False, allow_nan=False))
+        click.echo(json.dumps(_json_output(report, outcomes), ensure_ascii=False, allow_nan=False))
     else:
         click.echo(report or (out if len(by_scenario) > 1 else next(iter(by_scenario))))
     if any(outcome.status == 'failed' for outcome in outcomes):
@@ -204,7 +214,10 @@ def _load_and_check(
 def _missing_models(
     scenarios: Sequence[Path], loaded: Sequence[list[RunSpec]], out: Path
 ) -> Iterator[Problem]:
-    """Yield an error for each checkpoint that a scenario loads but that will not be available."""
+    """Yield a validation error for each required checkpoint that is missing.
+
+    A checkpoint does not count as missing if one of the *scenarios* will produce it.
+    """
     from simulator.errors import Problem
     from simulator.scenario.starts import to_run_before
 
@@ -217,12 +230,12 @@ def _missing_models(
 def _plan_all(
     planner: Planner, loaded: list[list[RunSpec]], out: Path, installed: Sequence[Plugin]
 ) -> list[Job]:
-    """Return the jobs of all scenarios, without duplicates."""
+    """Create the jobs for all scenarios and remove duplicates."""
     jobs = [job for specs in loaded for job in planner(specs, out, installed)]
     return list({job.folder: job for job in jobs}.values())
 
 
-def _home(job: Job) -> Path:
+def _scenario_folder(job: Job) -> Path:
     """Return the results folder of the scenario that *job* belongs to."""
     return job.folder.parent.parent
 
@@ -230,7 +243,7 @@ def _home(job: Job) -> Path:
 def _by_scenario(outcomes: Sequence[Outcome]) -> dict[Path, list[Outcome]]:
     groups: dict[Path, list[Outcome]] = {}
     for outcome in outcomes:
-        groups.setdefault(_home(outcome.job), []).append(outcome)
+        groups.setdefault(_scenario_folder(outcome.job), []).append(outcome)
     return groups
 
 
@@ -263,8 +276,8 @@ def _write_reports(
     )
 
 
-def _described(report: Path | None, outcomes: Sequence[Outcome]) -> dict[str, Any]:
-    """Return the JSON-serializable results that `--json` prints."""
+def _json_output(report: Path | None, outcomes: Sequence[Outcome]) -> dict[str, Any]:
+    """Build the JSON-serializable output for `--json`."""
     return {
         'report': None if report is None else str(report),
         'runs': [{**outcome.job.described, 'summary': outcome.summary} for outcome in outcomes],

@@ -14,7 +14,7 @@ __all__ = ['scenarios']
 @click.option('--json', 'as_json', is_flag=True, help='Print the list as JSON.')
 @click.pass_context
 def scenarios(context: click.Context, *, as_json: bool) -> None:
-    """List the built-in scenarios, or copy one to edit it.
+    """List the built-in scenarios, or copy one for editing.
 
     Run a built-in scenario by name, as in `bosphorus run quickstart`.
     """
@@ -42,9 +42,10 @@ def scenarios(context: click.Context, *, as_json: bool) -> None:
 @click.argument('name')
 @click.argument('folder', metavar='[DIR]', default='scenarios', type=click.Path(path_type=Path))
 def copy(name: str, folder: Path) -> None:
-    """Copy the built-in scenario NAME to DIR (by default ./scenarios).
+    """Copy the built-in scenario NAME to DIR (default: ./scenarios).
 
-    Also copies the scenario's plug-in, if it has one, and the JSON Schema for editor completion.
+    The command also copies the scenario's plug-in, if it has one, and the JSON Schema that editors
+    use for autocompletion.
     """
     from simulator.errors import BosphorusError
     from simulator.recording.files import make_folder, write_text

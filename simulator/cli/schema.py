@@ -1,4 +1,4 @@
-"""`bosphorus schema`: print the JSON Schema of scenario files."""
+"""`bosphorus schema`: print the JSON Schema for scenario files."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ __all__ = ['schema']
 @click.command()
 @with_plugins
 def schema(plugins: tuple[Path, ...]) -> None:
-    """Print the JSON Schema of scenario files.
+    """Print the JSON Schema for scenario files.
 
-    Editors use it for completion and validation.
-    Save it as scenario.schema.json. If your editor has a YAML language server, start each
-    scenario with this line:
+    Editors use the schema for autocompletion and validation. Save the output as
+    scenario.schema.json. If your editor has a YAML language server, add this line at the top of
+    each scenario file:
 
     \b
     # yaml-language-server: $schema=scenario.schema.json

@@ -14,7 +14,7 @@ MIN_REPORTED_MEMORY = 1e8  # bytes
 
 
 def show_table(heads: Sequence[str], rows: Sequence[Sequence[str]], title: str = '') -> None:
-    """Print a table with the column titles *heads* on stdout."""
+    """Print a table to stdout, with *heads* as its column headers."""
     if sys.stdout.isatty():
         _show_rich(heads, rows, title)
         return

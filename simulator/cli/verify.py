@@ -1,4 +1,4 @@
-"""`bosphorus verify`: check stored runs against their checksums."""
+"""`bosphorus verify`: check saved runs against their checksums."""
 
 from __future__ import annotations
 
@@ -20,13 +20,14 @@ FOLDER = click.Path(exists=True, file_okay=False, path_type=Path)
 @click.command()
 @click.argument('folders', metavar='RUNS...', nargs=-1, required=True, type=FOLDER)
 def verify(folders: tuple[Path, ...]) -> None:
-    """Check stored runs for damaged or missing files.
+    """Check saved runs for damaged or missing files.
 
-    RUNS are run folders, or folders that contain them. Each file is compared with the size and hash
-    in its run's manifest. Runs stored without checksums are checked by reading every file.
+    RUNS are run folders, or folders that contain runs. The size and hash of each file are checked
+    against the run's manifest. If a run was saved without checksums, the command only checks that
+    every file can be read.
 
-    Exit codes: 0 if all finished runs are intact, 1 if some are damaged, 2 if some need a newer
-    version of Bosphorus.
+    Exit codes: 0 if all finished runs are intact, 1 if any run is damaged, 2 if any run requires a
+    newer version of Bosphorus.
     """
     from analysis.load import load
     from simulator.traces import NEWER_VERSION
@@ -34,7 +35,7 @@ def verify(folders: tuple[Path, ...]) -> None:
     loaded = load(folders)
     damaged = set[Path]()
     newer = set[Path]()
-    for folder, reason in _problems(loaded):
+    for folder, reason in _integrity_errors(loaded):
         click.echo(f'{folder}: {reason}')
         (newer if NEWER_VERSION in reason else damaged).add(folder)
     finished = [run for run in loaded.runs if run.finished]
@@ -53,7 +54,7 @@ def verify(folders: tuple[Path, ...]) -> None:
         sys.exit(2)
 
 
-def _problems(loaded: Loaded) -> Iterator[tuple[Path, str]]:
+def _integrity_errors(loaded: Loaded) -> Iterator[tuple[Path, str]]:
     """Yield a (run folder, message) pair for each damaged or unreadable file."""
     from simulator.checksums import damages
     from simulator.traces import TABLES
@@ -64,11 +65,11 @@ def _problems(loaded: Loaded) -> Iterator[tuple[Path, str]]:
     for run in loaded.runs:
         if run.finished:
             sums = run.manifest.get('sums')
-            reasons = damages(run.folder, sums, contents=True) if sums else _unreadable(run)
+            reasons = damages(run.folder, sums, contents=True) if sums else _read_errors(run)
             yield from ((run.folder, reason) for reason in reasons)
 
 
-def _unreadable(run: Run) -> Iterator[str]:
+def _read_errors(run: Run) -> Iterator[str]:
     """Read all files of a run that has no checksums, and yield the read errors."""
     from zipfile import BadZipFile, ZipFile
 
@@ -86,6 +87,6 @@ def _unreadable(run: Run) -> Iterator[str]:
         try:
             with ZipFile(model) as archive:
                 if member := archive.testzip():
-                    yield f'model.npz is damaged. Its member {member} fails the CRC check.'
+                    yield f'model.npz is damaged. The CRC check failed for {member}.'
         except (OSError, BadZipFile) as error:
             yield f'model.npz cannot be read: {error}'

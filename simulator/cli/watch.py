@@ -1,4 +1,4 @@
-"""`bosphorus watch`: write an interactive replay of a run."""
+"""`bosphorus watch`: generate an interactive replay of a run."""
 
 from __future__ import annotations
 
@@ -23,14 +23,17 @@ FOLDER = click.Path(exists=True, file_okay=False, path_type=Path)
 @click.option(
     '--out',
     type=click.Path(dir_okay=False, path_type=Path),
-    help='Output file. Default: watch.html in RUN, or in the current folder if several are given.',
+    help=(
+        'Output file. Defaults to watch.html in RUN, or in the current folder if you pass '
+        'more than one RUN.'
+    ),
 )
 def watch(folders: tuple[Path, ...], out: Path | None) -> None:
-    """Write an HTML page that replays the first rounds of a run.
+    """Generate an HTML replay of the first rounds of a run.
 
     The replay shows when each node computes, sends, waits and attacks. RUN is a run folder, or a
-    folder that contains runs. Variants are shown side by side, each using the run with its lowest
-    seed.
+    folder that contains runs. Variants are shown side by side. If a variant was run with multiple
+    seeds, the replay uses the lowest seed.
     """
     from analysis.player import write
 
@@ -40,7 +43,7 @@ def watch(folders: tuple[Path, ...], out: Path | None) -> None:
 
 
 def watched(folders: Sequence[Path]) -> Sequence[Group]:
-    """Load the runs in *folders* and group them by variant for the replay.
+    """Load the runs to replay from *folders*, grouped by variant.
 
     Raise `RunFolderError` if there are too many variants to show side by side.
     """
@@ -59,7 +62,7 @@ def watched(folders: Sequence[Path]) -> Sequence[Group]:
 
 
 def runs_below(folders: Sequence[Path], purpose: str) -> Sequence[Run]:
-    """Load the runs in *folders*, and print the reason for each folder that is skipped.
+    """Load the runs in *folders*, printing a warning for each folder that is skipped.
 
     Raise `RunFolderError` if there are no runs. Its message includes the verb *purpose*.
     """

@@ -31,9 +31,10 @@ RUN = click.Path(exists=True, path_type=Path)
 )
 @with_plugins
 def words(run: Path, word: tuple[str, ...], count: int, plugins: tuple[Path, ...]) -> None:
-    """Show the nearest neighbors of WORD in the word embeddings learned by RUN.
+    """Show the nearest neighbors of WORD in a run's word embeddings.
 
-    Three words A B C are read as an analogy: A is to B as C is to the result.
+    To solve an analogy, pass three words A B C. The command then completes "A is to B as C is to
+    ...".
     """
     from simulator.learning.vectors import WordVectors
 
@@ -63,9 +64,9 @@ def words(run: Path, word: tuple[str, ...], count: int, plugins: tuple[Path, ...
 )
 @with_plugins
 def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> None:
-    """Continue TEXT with the language model trained by RUN.
+    """Complete TEXT using a run's trained language model.
 
-    Decoding is greedy, and never emits special tokens such as the one for unknown words.
+    Decoding is greedy. Special tokens, such as the unknown-word token, are never generated.
     """
     import numpy as np
 

@@ -84,18 +84,21 @@ def findings(kind: str, choice: Choice) -> Iterator[Finding]:
         return
     yield Finding('ok', RUNS)
     if kind in ('training', 'protocols'):
-        yield from _features(kind, choice)
+        yield from _feature_findings(kind, choice)
 
 
-def _features(kind: str, choice: Choice) -> Iterator[Finding]:
-    """Test a training algorithm with each optional feature, and yield the findings."""
+def _feature_findings(kind: str, choice: Choice) -> Iterator[Finding]:
+    """Test whether a training algorithm supports each feature in `FEATURES`."""
     outcomes = dict(effects(kind, choice))
     acting = [name for name, outcome in outcomes.items() if outcome == ACTS]
     yield Finding('ok', f'The algorithm works with {", ".join(acting)}.')
     for name, outcome in outcomes.items():
         if outcome == IDLE:
             yield Finding(
-                'failed', f'Enabling {name} changes the result.', 'The result did not change.'
+                'failed',
+                f'Enabling {name} changes the result.',
+                'Expected this feature to affect the run, but the time, traffic and '
+                'losses did not change.',
             )
         elif outcome != ACTS:
             if outcome.startswith(UNKNOWN_KEY):

@@ -11,7 +11,16 @@ from simulator.catalogue import Choice
 from simulator.errors import BosphorusError
 from simulator.recording.folder import reason
 
-__all__ = ['Check', 'Contract', 'ContractError', 'due', 'problem_of', 'reproduced', 'same', 'shown']
+__all__ = [
+    'Check',
+    'Contract',
+    'ContractError',
+    'assert_reproducible',
+    'due',
+    'problem_of',
+    'same',
+    'shown',
+]
 
 MAX_SHOWN = 24  # array elements in a message
 
@@ -83,7 +92,7 @@ def same(found: Any, wanted: Any, handed: str, *, within: float = 1e-5) -> None:
     raise ContractError(f'Expected {shown(wanted)}, found {shown(found)}. Input: {handed}.')
 
 
-def reproduced(first: Any, second: Any, source: str, inputs: str = '') -> None:
+def assert_reproducible(first: Any, second: Any, source: str, inputs: str = '') -> None:
     """Check that two calls with the same inputs and seed returned identical arrays.
 
     The error message recommends *source* as the source of randomness, and quotes *inputs*.

@@ -8,7 +8,7 @@ import networkx as nx
 import numpy as np
 
 from simulator.catalogue import Choice
-from simulator.contracts.check import Contract, due, reproduced
+from simulator.contracts.check import Contract, assert_reproducible, due
 from simulator.seeds import Seeds
 
 __all__ = ['LAW', 'STRAGGLER', 'TOPOLOGY']
@@ -39,7 +39,7 @@ def check_node_order(build: Any, _: np.random.Generator) -> None:
 
 
 def check_connected(build: Any, _: np.random.Generator) -> None:
-    """Check that the graph is connected and has no self-loops."""
+    """Check that the topology is connected and has no self-loops."""
     graph = build()
     due(
         not graph.is_directed() and not graph.is_multigraph(),
@@ -57,7 +57,7 @@ def check_connected(build: Any, _: np.random.Generator) -> None:
 
 
 def check_link_attributes(build: Any, _: np.random.Generator) -> None:
-    """Check that edges have only valid link attributes."""
+    """Check that every link in the topology has only valid attributes."""
     valid = {'bandwidth', 'latency', 'scale', 'back', 'intra_node', 'wide_area'}
     for source, target, edge in build().edges(data=True):
         due(
@@ -76,7 +76,7 @@ def check_link_attributes(build: Any, _: np.random.Generator) -> None:
 
 
 def check_positions(build: Any, _: np.random.Generator) -> None:
-    """Check that every node has a distinct position for drawing."""
+    """Check that every node has unique `x` and `y` coordinates for plotting."""
     graph = build()
     unplaced = [
         node for node, attributes in graph.nodes.items() if not {'x', 'y'} <= attributes.keys()
@@ -95,7 +95,7 @@ def check_positions(build: Any, _: np.random.Generator) -> None:
 
 
 def check_deterministic_graph(build: Any, _: np.random.Generator) -> None:
-    """Check that the same arguments produce the same graph."""
+    """Check that the topology is deterministic given the same arguments."""
     one, other = build(), build()
     due(
         list(one.nodes(data=True)) == list(other.nodes(data=True))
@@ -118,7 +118,7 @@ TOPOLOGY = Contract(
 
 
 def check_step_times(choice: Choice, _: np.random.Generator) -> None:
-    """Check that step times are finite and reproducible with the same seeds."""
+    """Check that the straggler model returns finite, reproducible step times."""
     models = [choice(Seeds(3), 4) for _ in range(2)]
     steps = [(device, start, 0.5) for device in range(4) for start in (0.0, 0.7, 1e4)]
     times, repeated = ([model(*step) for step in steps] for model in models)
@@ -129,18 +129,18 @@ def check_step_times(choice: Choice, _: np.random.Generator) -> None:
             'Expected a finite, non-negative step time for (device, start, seconds) = '
             f'{step}, found {time!r}.',
         )
-    reproduced(times, repeated, '`seeds.stream(...)`')
+    assert_reproducible(times, repeated, '`seeds.stream(...)`')
 
 
 STRAGGLER = Contract(lambda choice: choice, lambda _: [check_step_times])
 
 
 def check_samples(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that samples are finite and reproducible with the same random stream."""
+    """Check that the distribution returns finite, reproducible samples."""
     seed = int(rng.integers(99))
     one, other = (choice(np.random.default_rng(seed), 20) for _ in range(2))
     due(np.isfinite(one).all(), f'Expected finite samples, found {one}.')
-    reproduced(one, other, '`rng`')
+    assert_reproducible(one, other, '`rng`')
 
 
 LAW = Contract(lambda choice: choice, lambda _: [check_samples])

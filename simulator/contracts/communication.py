@@ -39,7 +39,7 @@ def walk(
 
 
 def check_round_trip(compressor: Compressor, rng: np.random.Generator) -> None:
-    """Check that the encoded bytes decode to the reported vector and have the reported size."""
+    """Check that encoding and decoding a packet preserves its vector and declared size."""
     form: Any = compressor.form
     for scale in (1.0, 0.0, 1e-30, 1e30):
         vectors = (scale * rng.standard_normal((3, D))).astype(np.float32)
@@ -104,7 +104,7 @@ def check_unbiased(compressor: Compressor, rng: np.random.Generator) -> None:
 
 
 def deviation(packets: Vector) -> Vector:
-    """Return a confidence bound on the error of the sample mean of each vector entry.
+    """Return an elementwise confidence bound on the error of the sample mean of *packets*.
 
     This is the empirical Bernstein bound (Maurer & Pontil). For any distribution, an entry exceeds
     it with a probability of at most one in ten million.
@@ -116,7 +116,7 @@ def deviation(packets: Vector) -> Vector:
 
 
 def _build_compressor(choice: Choice) -> Compressor:
-    """Build a compressor from a single stage.
+    """Build a single-stage compressor for testing.
 
     A wrapper such as error feedback is applied to top-k.
     """
@@ -157,7 +157,7 @@ def check_postcondition(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_step_numbers(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that steps are numbered from 0, without gaps."""
+    """Check that the collective's steps are numbered consecutively from 0."""
     for m in RANKS[1:]:
         steps = sorted(set(choice(Ranks(m)).step.tolist()))
         due(
@@ -167,7 +167,7 @@ def check_step_numbers(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_traffic(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the traffic matches the closed-form prediction."""
+    """Check that the collective's traffic matches its closed-form prediction."""
     for m in RANKS:
         schedule = choice(Ranks(m))
         counted = traffic(schedule, chunk_sizes(1e6, schedule.chunks))

@@ -1,4 +1,4 @@
-"""Contract tests for models, optimizers, datasets and partitions."""
+"""Contract tests for models, optimizers, datasets and partitioners."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.catalogue import Choice
-from simulator.contracts.check import Contract, due, reproduced, same, shown
+from simulator.contracts.check import Contract, assert_reproducible, due, same, shown
 from simulator.errors import BosphorusError
 from simulator.learning import Optimizer, Task
 from simulator.learning.models import Model
@@ -66,7 +66,7 @@ def _build_for_first_task(choice: Choice) -> Tried:
 
 
 def check_initialization(tried: Tried, rng: np.random.Generator) -> None:
-    """Check that initialization is reproducible and has the declared number of parameters."""
+    """Check that `init` is reproducible and returns the declared number of parameters."""
     model, seed = tried.model, int(rng.integers(99))
     initial, repeated = (model.init(np.random.default_rng(seed)) for _ in range(2))
     due(
@@ -74,7 +74,7 @@ def check_initialization(tried: Tried, rng: np.random.Generator) -> None:
         f'`init` must return {model.dimension} float32 values, found {shown(initial)} of type '
         f'{initial.dtype}.',
     )
-    reproduced(initial, repeated, '`rng`')
+    assert_reproducible(initial, repeated, '`rng`')
 
 
 def check_gradient(tried: Tried, rng: np.random.Generator) -> None:
@@ -102,7 +102,7 @@ def check_gradient(tried: Tried, rng: np.random.Generator) -> None:
 
 
 def check_batched(tried: Tried, rng: np.random.Generator) -> None:
-    """Check that batching several workers gives the same gradients as computing each alone."""
+    """Check that gradients are the same whether workers are batched or computed separately."""
     model, task = tried
     inputs, targets = samples(task, 3, 6, rng=rng)
     parameters = np.stack([model.init(rng) for _ in range(3)])
@@ -148,7 +148,7 @@ def _gradients(rng: np.random.Generator) -> Any:
 
 
 def check_descent(optimizer: Optimizer, rng: np.random.Generator) -> None:
-    """Check that the first update moves against the gradient and preserves the dtype."""
+    """Check that the optimizer's first step is a descent step and preserves the dtype."""
     start = np.array([3, -2], np.float32)
     start.setflags(write=False)
     updated, _ = optimizer.update(start, optimizer.init(start), start, 1.0)
@@ -182,7 +182,7 @@ OPTIMIZER = Contract(lambda choice: choice(), lambda _: [check_descent, check_el
 
 
 def check_arrays(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the arrays are finite and have the shapes that the task declares."""
+    """Check that the dataset's inputs are finite and have the shape that its task declares."""
     data = choice(rng)
     for inputs, targets in (data.train, data.test):
         task = data.task
@@ -201,7 +201,7 @@ def check_arrays(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_deterministic_data(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the same random stream gives the same data."""
+    """Check that the dataset is deterministic given the same seed."""
     seed = int(rng.integers(99))
     one, other = (choice(np.random.default_rng(seed)) for _ in range(2))
     due(
@@ -233,7 +233,7 @@ def check_assignment(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_deterministic_partition(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the same random stream gives the same partition."""
+    """Check that the partitioner is deterministic given the same seed."""
     labels, seed = np.arange(300) % 7, int(rng.integers(99))
     one, other = (choice(np.random.default_rng(seed), labels, 5) for _ in range(2))
     for first, second in zip(one, other, strict=True):

@@ -10,7 +10,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.catalogue import Choice
-from simulator.contracts.check import Check, Contract, due, problem_of, reproduced, same, shown
+from simulator.contracts.check import (
+    Check,
+    Contract,
+    assert_reproducible,
+    due,
+    problem_of,
+    same,
+    shown,
+)
 from simulator.registry import RULES
 from simulator.robust.aggregation import (
     Context,
@@ -72,11 +80,11 @@ class Case:
 
     @property
     def honest(self) -> NDArray[Any]:
-        """The honest vectors, which are all but the last f."""
+        """The honest input vectors (all except the last `f`)."""
         return self.vectors[: len(self.vectors) - self.f]
 
     def with_byzantine(self, vectors: NDArray[Any]) -> NDArray[Any]:
-        """Return the honest vectors followed by the Byzantine *vectors*."""
+        """Return the rule's inputs with the Byzantine vectors replaced by *vectors*."""
         return np.concatenate([self.honest, vectors]) if self.f else self.vectors
 
     def __call__(self, vectors: Any, **more: Any) -> NDArray[Any]:
@@ -87,7 +95,7 @@ class Case:
 
 
 def sample_inputs(honest_mean: NDArray[Any], n: int) -> dict[str, Any]:
-    """Return example values for every context field that an aggregation rule can request."""
+    """Return example values for the optional `Context` fields that aggregation rules can use."""
     d = len(honest_mean)
     return {
         'senders': tuple(range(n)),
@@ -106,18 +114,18 @@ def _fits(choice: Choice, n: int, f: int) -> bool:
 
 
 def check_deterministic(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the result is one finite vector, and is reproducible."""
+    """Check that the rule returns one finite vector and is deterministic."""
     case = Case.drawn(choice, rng)
     first, again = case(case.vectors), case(case.vectors)
     due(
         np.isfinite(first).all(),
         f'Expected a finite result, found {shown(first)}. Input: {shown(case.vectors)}.',
     )
-    reproduced(first, again, '`context.rng`', shown(case.vectors))
+    assert_reproducible(first, again, '`context.rng`', shown(case.vectors))
 
 
 def check_permutation(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the order of the vectors does not matter."""
+    """Check that the rule is permutation-invariant."""
     case = Case.drawn(choice, rng)
     mixed = case.vectors[rng.permutation(len(case.vectors))]
     same(
@@ -128,7 +136,7 @@ def check_permutation(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_translation(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that shifting all vectors shifts the result (translation-equivariant)."""
+    """Check that the rule is translation-equivariant."""
     case = Case.drawn(choice, rng)
     shift = 5 * rng.standard_normal(case.vectors.shape[1])
     inputs = f'{shown(case.vectors)}, all shifted by {shown(shift)}'
@@ -136,14 +144,14 @@ def check_translation(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_scale(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that scaling all vectors scales the result (scale-equivariant)."""
+    """Check that the rule is scale-equivariant."""
     case, factor = Case.drawn(choice, rng), rng.choice([1e-6, 0.3, 1e5])
     inputs = f'{shown(case.vectors)}, all multiplied by {factor:g}'
     same(case(case.vectors * factor) / factor, case(case.vectors), inputs)
 
 
 def check_unanimous(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that if all honest vectors are equal, the result is that vector."""
+    """Check that the rule returns the honest vector when all honest inputs are identical."""
     case = Case.drawn(choice, rng)
     d = case.vectors.shape[1]
     case.vectors[:] = vector = rng.standard_normal(d)
@@ -155,7 +163,7 @@ def check_unanimous(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_robustness(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that Byzantine outliers, up to the declared tolerance, barely move the result."""
+    """Check that the output stays near the honest mean when `f` inputs are extreme outliers."""
     case = Case.drawn(choice, rng)
     direction = rng.standard_normal((1, case.vectors.shape[1]))
     vectors = case.with_byzantine(np.repeat(1e8 * direction, case.f, axis=0))
@@ -189,8 +197,8 @@ def _declared(choice: Choice) -> Sequence[Check]:
     ]
 
 
-def _undeclared(choice: Choice) -> Sequence[str]:
-    """Return suggestions for properties that an aggregation rule could declare."""
+def _declaration_hints(choice: Choice) -> Sequence[str]:
+    """Suggest properties that an aggregation rule could declare but does not."""
     declared = promises(choice)
     undeclared = [name for name in PROMISES if not getattr(declared, name)]
     held = [name for name in undeclared if not problem_of(PROMISES[name], choice)]
@@ -213,11 +221,11 @@ def _undeclared(choice: Choice) -> Sequence[str]:
     return notes
 
 
-RULE = Contract(lambda choice: choice, _declared, _undeclared)
+RULE = Contract(lambda choice: choice, _declared, _declaration_hints)
 
 
 def view_of(rng: np.random.Generator, honest: int = 8, byzantine: int = 2, d: int = 12) -> View:
-    """Generate a random `View`, the input of an attack that modifies vectors."""
+    """Generate a random `View` to use as test input for an attack."""
     n = honest + byzantine
     vectors = (1 + rng.standard_normal((n, d))).astype(np.float32)
     vectors.setflags(write=False)
@@ -241,7 +249,7 @@ def check_vectors(choice: Choice, rng: np.random.Generator) -> None:
     view = view_of(rng, int(rng.integers(1, 9)), int(rng.integers(1, 4)), int(rng.integers(1, 20)))
     first, again = sent(choice, _reset(view)), sent(choice, _reset(view))
     inputs = f'honest = {shown(view.honest)}, own = {shown(view.own)}'
-    reproduced(first, again, '`view.draws()`', inputs)
+    assert_reproducible(first, again, '`view.draws()`', inputs)
     due(
         first.shape == view.own.shape,
         f'Expected one vector per Byzantine node, found {shown(first)}. Input: {inputs}.',
@@ -249,7 +257,7 @@ def check_vectors(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_knowledge(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the attack ignores the honest vectors, since it declares `knows='own'`."""
+    """Check that an attack that declares `knows='own'` does not use the honest vectors."""
     view = view_of(rng)
     blind = replace(_reset(view), honest=np.full_like(view.honest, 1e3))
     same(
@@ -267,7 +275,7 @@ def check_without_honest(choice: Choice, rng: np.random.Generator) -> None:
 
 
 def check_rule_access(choice: Choice, rng: np.random.Generator) -> None:
-    """Check that the attack does not call the aggregation rule unless it declares this."""
+    """Check that the attack does not call the aggregation rule without declaring `tries_rule`."""
     calls = list[int]()
 
     def rule(vectors: NDArray[Any]) -> NDArray[Any]:
@@ -297,7 +305,7 @@ def poisons(choice: Choice, rng: np.random.Generator) -> None:
             f'Poisoning must preserve the shape and dtype of the {name}, found {shown(new)} '
             f'of type {new.dtype}. Input: {inputs}.',
         )
-        reproduced(new, getattr(again, name), '`rng`', inputs)
+        assert_reproducible(new, getattr(again, name), '`rng`', inputs)
     is_valid = (poisoned.targets >= 0) & (poisoned.targets < 10)
     due(
         is_valid.all(),

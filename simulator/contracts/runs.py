@@ -1,4 +1,4 @@
-"""Contract tests that use a component in short simulated runs."""
+"""Contract tests that exercise a component in short simulations."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ ACTS, IDLE = 'takes effect', 'changes nothing'
 
 
 def scenario_with(kind: str, choice: Any) -> dict[str, Any]:
-    """Return the base test scenario, modified to use a component.
+    """Build a small test scenario that uses the given component.
 
     *kind* is the component's category, and *choice* is its name and options as plain data.
     """
@@ -130,7 +130,7 @@ def twice(kind: str, choice: Choice) -> None:
 
 
 def effects(kind: str, choice: Choice) -> Iterator[tuple[str, str]]:
-    """Run a training algorithm with each optional feature, and yield (feature, outcome) pairs.
+    """Run a training algorithm with each feature in `FEATURES`, and yield (feature, outcome).
 
     The outcome is `ACTS`, `IDLE`, the reason the feature was rejected, or the warning that the
     algorithm bypasses it.
@@ -177,7 +177,10 @@ def _compared_metrics(summary: Mapping[str, Any]) -> list[Any]:
 
 
 def _reason(error: BosphorusError) -> str:
-    """Return an error's message without the file and line of the generated test scenario."""
+    """Return an error's message without its `file:line` prefix.
+
+    The prefix would point into the generated test scenario, which the user never sees.
+    """
     return error.messages if isinstance(error, ScenarioError) else str(error)
 
 

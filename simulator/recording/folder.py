@@ -1,4 +1,4 @@
-"""Create, lock and finalize the folder of one run.
+"""Create, lock and finalize run folders.
 
 The manifest is authoritative: it is written last, and its status determines whether a run is
 finished. Wall-clock times appear only in `manifest.json` and `summary.json`; all other files of two
@@ -50,7 +50,7 @@ _FILES = ('scenario.yaml', 'manifest.json', 'summary.json', 'model.npz')
 
 
 class RunFolder:
-    """The folder of one run.
+    """The output folder that stores one run's manifest, summary and traces.
 
     Parameters
     ----------
@@ -80,7 +80,7 @@ class RunFolder:
         return status
 
     def result(self, identity: str) -> dict[str, Any] | None:
-        """Return the summary of the finished run in this folder, if its ID equals *identity*.
+        """Return the summary of the finished run in this folder, if it has the given run ID.
 
         Return None if this folder holds another run, or if the run is unfinished or damaged. Only
         file sizes are checked; `bosphorus verify` also checks the contents.
@@ -128,7 +128,7 @@ class RunFolder:
                 writer.end('interrupted')
                 raise
             except BaseException as error:
-                trace = _trace(error)
+                trace = _format_traceback(error)
                 if isinstance(error, MemoryError):
                     clear_frames(error.__traceback__)  # the frames keep the large objects alive
                     collect()
@@ -227,7 +227,7 @@ def reason(error: BaseException) -> str:
     return place_of(error) + described_error(error)
 
 
-def _trace(error: BaseException) -> str | None:
+def _format_traceback(error: BaseException) -> str | None:
     """Return the traceback of the user's code, or the full traceback for a simulator bug."""
     is_expected = isinstance(error, BosphorusError | MemoryError)
     return own_traceback(error) or (None if is_expected else ''.join(format_exception(error)))
@@ -254,7 +254,7 @@ def save_model(folder: Path, **arrays: NDArray[Any]) -> Path:
 
 
 def _initial_manifest(identity: Identity, attempt: int) -> dict[str, Any]:
-    """Return the initial manifest of a run."""
+    """Build the manifest for a run that is about to start."""
     return {
         **dict.fromkeys(MANIFEST),
         **_scenario_fields(identity),
@@ -297,7 +297,7 @@ def _now() -> str:
 
 
 def _clear(path: Path) -> None:
-    """Remove the files of an earlier attempt at the run.
+    """Delete the output files left in a run folder by a previous attempt.
 
     The manifest is removed first, so that it never lists files that are missing.
     """

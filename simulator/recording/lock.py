@@ -21,7 +21,7 @@ _UNSUPPORTED = {errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOTSUP}
 
 @contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Hold the lock on the run in *folder*.
+    """Lock a run folder for the duration of a `with` block.
 
     The operating system releases the lock if the process dies. On file systems without `flock`,
     the lock is a marker file, which a later process on the same host takes over from a dead one.
@@ -73,7 +73,7 @@ def _acquire(path: Path) -> BaseFileLock:
 
 
 def _release_and_remove(lock: BaseFileLock, path: Path) -> None:
-    """Release a native lock and remove its file, without letting two processes hold it.
+    """Release an OS-level file lock and delete the lock file without a race condition.
 
     On POSIX the file must be removed while it is still locked. Windows cannot remove an open
     file, which makes removing it after the release safe there.

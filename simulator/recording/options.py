@@ -102,14 +102,14 @@ class RecordOptions(BaseModel):
     nodes: bool = Field(default=True, description='Record the role and position of each node.')
 
     def wants(self, table: str) -> bool:
-        """Return whether *table* is recorded."""
+        """Return whether recording is enabled for *table*."""
         if table == 'routes' and not self.messages:
             return False
         return bool(getattr(self, table))
 
     @property
     def thinning(self) -> Thinning | None:
-        """The message sampling settings, or None if all or no messages are recorded."""
+        """The message sampling settings, or None if messages are not being sampled."""
         return self.messages if isinstance(self.messages, Thinning) else None
 
 

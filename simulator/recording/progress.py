@@ -1,4 +1,4 @@
-"""Progress reports of a running simulation."""
+"""Progress reports from a running simulation."""
 
 from __future__ import annotations
 

@@ -72,7 +72,10 @@ class Recorder:
         self._due = monotonic() + flush_every
 
     def wants(self, table: str) -> bool:
-        """Return whether *table* is recorded, so that callers can skip building its rows."""
+        """Return whether recording is enabled for *table*.
+
+        Callers use this to avoid building rows that would be discarded.
+        """
         return table in self._writers
 
     @property
@@ -107,7 +110,7 @@ class Recorder:
                 self._tidy('spans')
 
     def extend(self, table: str, columns: Mapping[str, Any]) -> None:
-        """Record many rows of *table*, given as columns.
+        """Append a batch of rows to *table*, passed as one array per column.
 
         Parameters
         ----------
@@ -124,7 +127,7 @@ class Recorder:
             _ = TABLES[table]  # reject an unknown table even if nothing is recorded
             return
         if table == 'messages' and self._thinning is not None:
-            columns = _thinned(columns, self._thinning)
+            columns = _subsample(columns, self._thinning)
         writer.extend(columns)
         self.tick()
 
@@ -147,7 +150,7 @@ class Recorder:
         self._due = monotonic() + self._flush_every
 
     def close(self) -> None:
-        """Write the remaining rows to disk.
+        """Flush any buffered rows to disk.
 
         It is safe to call this more than once.
         """
@@ -165,8 +168,8 @@ class Recorder:
         self.close()
 
 
-def _thinned(columns: Mapping[str, Any], thinning: Thinning) -> dict[str, Any]:
-    """Subsample the rows of the message table according to *thinning*.
+def _subsample(columns: Mapping[str, Any], thinning: Thinning) -> dict[str, Any]:
+    """Subsample the rows of the message table using the given sampling settings.
 
     Scalar columns are unchanged.
     """

@@ -1,4 +1,4 @@
-"""Write one trace table incrementally."""
+"""An incremental Parquet writer for trace tables."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class TableWriter:
         self._keys = tuple(name.removesuffix('_ns') for name in table.names)
 
     def extend(self, given: Mapping[str, Any]) -> None:
-        """Append many rows, given as columns (see `columns_of`)."""
+        """Append a batch of rows, passed as one array per column (see `columns_of`)."""
         self.fold()
         self._extend(given)
 
@@ -127,21 +127,23 @@ class TableWriter:
 
         tail = {name: values[: self._filled] for name, values in self._tail.items()}
         columns = [
-            _texts(values, self._names[name].texts) if name in self._names else _numbers(values)
+            _dictionary_array(values, self._names[name].texts)
+            if name in self._names
+            else _numeric_array(values)
             for name, values in tail.items()
         ]
         return pa.table(columns, schema=self.table.schema)
 
 
-def _numbers(values: NDArray[Any]) -> pa.Array:
-    """Convert a NumPy array to an Arrow array, avoiding the pandas import of `pyarrow.array`."""
+def _numeric_array(values: NDArray[Any]) -> pa.Array:
+    """Convert a NumPy array to an Arrow array without triggering an import of pandas."""
     import pyarrow as pa
 
     buffers = [None, pa.py_buffer(np.ascontiguousarray(values))]
     return pa.Array.from_buffers(pa.from_numpy_dtype(values.dtype), len(values), buffers)
 
 
-def _texts(codes: NDArray[np.int32], texts: list[str]) -> pa.DictionaryArray:
+def _dictionary_array(codes: NDArray[np.int32], texts: list[str]) -> pa.DictionaryArray:
     """Build a dictionary-encoded Arrow array from string codes.
 
     Its dictionary has only the strings that occur in *codes*, in order of appearance. *texts*
@@ -149,7 +151,7 @@ def _texts(codes: NDArray[np.int32], texts: list[str]) -> pa.DictionaryArray:
     """
     import pyarrow as pa
 
-    used = _numbers(codes).dictionary_encode()
+    used = _numeric_array(codes).dictionary_encode()
     names = [texts[code].encode() for code in used.dictionary.to_pylist()]
     ends = np.cumsum([0, *map(len, names)], dtype=np.int32)
     dictionary = pa.StringArray.from_buffers(

@@ -1,4 +1,4 @@
-"""The registries of all built-in components, one per category.
+"""Registries of built-in components, one per category.
 
 A component is a function or a small class anywhere in the simulator, plus one line here that
 locates it: ``'krum': 'simulator.robust.aggregation.krum:krum'``. Its module is imported on first

@@ -1,4 +1,4 @@
-"""The names of the categories of components, such as `distributions`."""
+"""Component category names, such as `distributions`, and their former spellings."""
 
 from __future__ import annotations
 

@@ -88,7 +88,7 @@ def attacked(result: Any, shown: Any, *_: Any) -> str | None:
 
 
 def parts(result: Any, _: Any, labels: Any, workers: int) -> str | None:
-    """Check that a partition returns the sample indices of each worker."""
+    """Check that a partitioner returns one array of sample indices per worker."""
     expected = (
         f'one array of sample indices (0 to {len(labels) - 1}) for each of the {workers} workers'
     )
@@ -98,7 +98,7 @@ def parts(result: Any, _: Any, labels: Any, workers: int) -> str | None:
 
 
 def values(result: Any, _: Any, size: int) -> str | None:
-    """Check that a distribution returns *size* values."""
+    """Check that a distribution returns the requested number of samples."""
     return _shaped(result, (size,), 'an array')
 
 
@@ -127,7 +127,10 @@ def a_graph(result: Any, *_: Any) -> str | None:
 
 
 def an_optimizer(result: Any, *_: Any) -> str | None:
-    """Check that an optimizer has `init` and `update`, and that `update` returns a pair."""
+    """Check that an optimizer has `init` and `update`, and that `update` returns a valid result.
+
+    The result must be a (parameters, state) pair with finite parameters.
+    """
     expected = (
         'an `Optimizer(init, update)` whose `update` returns the next parameters and the next state'
     )
@@ -170,7 +173,7 @@ def _shaped(result: Any, shape: tuple[int, ...], what: str) -> str | None:
 
 
 def not_finite(result: Any, *given: Any) -> str:
-    """Return a phrase that states how many values of *result* are NaN or infinite.
+    """Describe how many values in *result* are NaN or infinite, for use in an error message.
 
     Return '' if all are finite, or if one of the inputs in *given* is itself not finite.
 

@@ -93,7 +93,10 @@ def known_elsewhere(functions: Iterable[Callable[..., Any] | Component]) -> bool
 
 
 def kind_of(function: Callable[..., Any]) -> str:
-    """Return a function's component category, declared or inferred from its first parameter.
+    """Return a function's component category.
+
+    Unless it is declared with `plugin`, the category is inferred from the name of the first
+    parameter.
 
     Raises
     ------

@@ -1,4 +1,4 @@
-"""Registries of datasets, partitions, models, optimizers, schedules and model profiles."""
+"""Registries of datasets, partitioners, models, optimizers, schedules and model profiles."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The built-in component names that plug-ins cannot override.
+"""Reserved names of built-in components, which plug-ins cannot override.
 
 These are the names of release 871748b, and the table never changes. Plug-ins take precedence over
 every name, alias and case variant that is not listed here, so that a new built-in component cannot

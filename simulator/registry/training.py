@@ -1,4 +1,4 @@
-"""Registries of training algorithms and their configurable parts."""
+"""Registries of training algorithms and their subcomponents, such as gossip protocols."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ __all__ = ['Environment', 'plugin_components']
 
 
 class Environment(NamedTuple):
-    """The library versions and plug-in digests of the machine that executes runs.
+    """The library versions and plug-in code hashes on the machine that executes the runs.
 
     It holds only plain data, so that a Dask worker can send it to the client.
 
@@ -39,7 +39,7 @@ class Environment(NamedTuple):
         return cls(numerical_versions().decode(), numerical_versions('torch').decode(), digests)
 
     def renamed(self, files: Mapping[Path, Path]) -> Environment:
-        """Return a copy in which each plug-in path is replaced by its entry in *files*."""
+        """Return a copy with the plug-in paths remapped according to *files*."""
         names = {str(old): str(new) for old, new in files.items()}
         digests = {names.get(source, source): code for source, code in self.plugins.items()}
         return self._replace(plugins=digests)
@@ -59,5 +59,5 @@ class Environment(NamedTuple):
 
 
 def plugin_components(spec: RunSpec) -> set[tuple[str, str]]:
-    """Return the source and the name of each plug-in component that a run uses."""
+    """Return a (source, name) pair for each plug-in component that a run uses."""
     return {(entry.source, entry.name) for entry in entries_used(spec.resolved) if entry.source}

@@ -1,4 +1,4 @@
-"""Estimate the time and disk space of runs by extrapolating from short trial runs."""
+"""Estimate runtime and disk usage by extrapolating from short trial runs."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Estimate(NamedTuple):
     bytes: float | None
 
 
-class Enough(Exception):  # noqa: N818 - not an error
+class TrialTimeout(Exception):  # noqa: N818 - not an error
     """Raised to stop a trial run once it has been timed for long enough."""
 
 
@@ -56,7 +56,7 @@ class Gauge:
 
         Raises
         ------
-        Enough
+        TrialTimeout
             When the time is up.
         """
         now = monotonic()
@@ -64,7 +64,7 @@ class Gauge:
         if self.first is None:
             self.first = self.last  # earlier costs, such as compiling, occur only once
         elif now - self.first[0] > self.patience:
-            raise Enough
+            raise TrialTimeout
 
     def whole(self) -> float | None:
         """Extrapolate the run's duration in seconds, or return None if it made no progress."""
@@ -75,7 +75,7 @@ class Gauge:
 
 
 def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
-    """Start *job* in a temporary folder, and estimate the cost of the whole run.
+    """Run *job* briefly in a temporary folder, and extrapolate its runtime and disk usage.
 
     Raises
     ------
@@ -86,7 +86,7 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
     with tempfile.TemporaryDirectory() as place:
         folder = Path(place) / 'run'
         ended = False
-        with suppress(Enough), one_thread(), RunFolder(folder).writing(job.identity) as run:
+        with suppress(TrialTimeout), one_thread(), RunFolder(folder).writing(job.identity) as run:
             run.finish(execute(job.spec, folder, progress=gauge))
             ended = True
         written = sum(path.stat().st_size for path in folder.rglob('*') if path.is_file())
@@ -97,7 +97,7 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
 
 
 def estimate(jobs: Sequence[Job], execute: Execute, patience: float = 1.5) -> list[Estimate]:
-    """Estimate the time and disk space of each job.
+    """Estimate the runtime and disk usage of each job.
 
     Runs that differ only in their seed share one trial.
 

@@ -63,7 +63,7 @@ class Job:
 
 @dataclass(frozen=True)
 class Outcome:
-    """The result of a job.
+    """The result of a job: its status, summary metrics and error message, if any.
 
     Attributes
     ----------
@@ -97,14 +97,14 @@ class Watcher:
     """
 
     def compiling(self) -> AbstractContextManager[object]:
-        """Return a context manager that is active while the kernel compiles."""
+        """Return a context manager that wraps the JIT compilation of the simulation kernel."""
         return nullcontext()
 
     def parallelized(self, processes: int) -> None:
-        """Handle the sweep's switch from serial execution to a pool of worker processes."""
+        """Handle the event that the sweep switches from serial to parallel execution."""
 
     def started(self, job: Job, attempt: int) -> None:
-        """Handle the start of an attempt to execute *job*.
+        """Handle the event that *job* starts or restarts.
 
         Attempts are counted from 1.
         """
@@ -116,4 +116,4 @@ class Watcher:
         """
 
     def ended(self, outcome: Outcome) -> None:
-        """Handle a run that finished, failed or was skipped."""
+        """Handle the event that a run finishes, fails or is skipped."""

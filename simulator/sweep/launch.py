@@ -36,7 +36,7 @@ def print_warnings(specs: Sequence[RunSpec]) -> None:
 
 
 def planner_for(address: str | None, plugins: Sequence[Path]) -> Planner:
-    """Return the function that assigns IDs and folders to runs.
+    """Return a planner, which assigns IDs and output folders to local or remote runs.
 
     An ID depends on library versions, so runs on the Dask cluster at *address* get IDs from its
     workers' versions. The cluster is queried once, and only if some run is not yet stored under its

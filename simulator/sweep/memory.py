@@ -19,7 +19,7 @@ _INTERVAL = 0.25  # seconds between checks
 
 @contextmanager
 def watched_memory() -> Iterator[None]:
-    """Raise `MemoryError` in the block when memory is nearly exhausted.
+    """Monitor free memory during a `with` block, and raise `MemoryError` if it runs low.
 
     This has no effect in worker processes: the supervisor replaces a killed worker and restarts
     its run while the others continue.
@@ -50,4 +50,4 @@ def watched_memory() -> Iterator[None]:
 
 
 def _exhausted(_signal: int, _frame: FrameType | None) -> None:
-    raise MemoryError(f'Less than {_MIN_FREE_FRACTION:.0%} of the memory is free.')
+    raise MemoryError(f'Less than {_MIN_FREE_FRACTION:.0%} of total memory is free.')

@@ -54,10 +54,10 @@ def perform(
 
 @contextmanager
 def one_thread() -> Iterator[None]:
-    """Limit BLAS and OpenMP to one thread, here and in child processes started in the block.
+    """Limit BLAS and OpenMP to one thread for the duration of a `with` block.
 
-    Otherwise parallel runs compete for cores, and the last bits of a sum depend on the number of
-    threads.
+    The limit also applies to child processes started in the block. Without it, parallel runs
+    compete for cores, and the last bits of a sum depend on the number of threads.
     """
     from threadpoolctl import threadpool_limits
 

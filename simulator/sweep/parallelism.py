@@ -53,7 +53,7 @@ def available_cores() -> int:
 
 
 def process_limit(run_bytes: float) -> int:
-    """Return how many worker processes the cores and the free memory allow.
+    """Return the maximum number of worker processes, given the available cores and memory.
 
     Each process is assumed to need *run_bytes* on top of its libraries, or as much as this process
     has used so far if that is more.
@@ -75,7 +75,7 @@ class Duration(NamedTuple):
 
 
 def useful_processes(runs: int, run: Duration, limit: int) -> int:
-    """Return how many processes to use for a given number of runs of similar duration.
+    """Choose the number of processes for a batch of runs with similar durations.
 
     The result is at most *limit*. It is 1 if more processes would not save enough time.
 
@@ -104,7 +104,7 @@ class _RestartInWorkersError(KeyboardInterrupt):
 
 
 class _Forecast:
-    """A predictor of whether worker processes would speed up a sweep, based on timed runs."""
+    """Uses measured run durations to predict whether parallel execution would speed up a sweep."""
 
     def __init__(self, limit: Callable[[], int]) -> None:
         self._limit = limit
@@ -131,7 +131,7 @@ class _Forecast:
         self.processes = self._processes(waiting, _mean(self._finished))
 
     def observe(self, progress: Progress, waiting: int) -> None:
-        """Handle a progress report, and abort the current run if switching to workers is faster.
+        """Update the forecast, and abort the current run if parallel execution would finish sooner.
 
         The aborted run restarts in a worker process, in parallel with the *waiting* runs.
         """

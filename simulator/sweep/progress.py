@@ -24,7 +24,7 @@ COMPILING = 'compiling the simulator (first run only)'
 
 
 def label(job: Job) -> str:
-    """Return a display label for a run, made of its variant name and its `vary` values.
+    """Return a run's display label, consisting of its variant name and `vary` values.
 
     Examples
     --------
@@ -54,7 +54,7 @@ def watching(console: Console, runs: int, *, as_json: bool = False) -> Iterator[
 
 
 class Lines(Watcher):
-    """A watcher that prints one line per finished run to stderr."""
+    """A plain-text progress display that prints one line to stderr per finished run."""
 
     def __init__(self, *, runs_alone: bool = False) -> None:
         self._runs_alone = runs_alone
@@ -66,7 +66,7 @@ class Lines(Watcher):
         return nullcontext()
 
     def parallelized(self, processes: int) -> None:
-        """Print the number of processes that the sweep has switched to."""
+        """Print a message that the sweep has switched to parallel execution."""
         if not self._runs_alone:
             sys.stderr.write(f'{_switching(processes)}\n')
 
@@ -76,7 +76,7 @@ class Lines(Watcher):
 
 
 class Bars(Watcher):
-    """A watcher that shows one progress bar for the sweep and one per active run."""
+    """A progress display with one bar for the whole sweep and one per active run."""
 
     def __init__(self, console: Console, runs: int) -> None:
         self.shown = Progress(
@@ -96,13 +96,13 @@ class Bars(Watcher):
 
     @contextmanager
     def compiling(self) -> Iterator[None]:
-        """Show a bar while the kernel compiles."""
+        """Show a progress bar while the simulation kernel is being compiled."""
         row = self.shown.add_task(COMPILING, total=None, state='')
         yield
         self.shown.remove_task(row)
 
     def parallelized(self, processes: int) -> None:
-        """Print the number of processes that the sweep has switched to."""
+        """Print a message that the sweep has switched to parallel execution."""
         self.shown.console.print(_switching(processes), highlight=False)
 
     def started(self, job: Job, attempt: int) -> None:
@@ -115,7 +115,7 @@ class Bars(Watcher):
         self._refresh()
 
     def progressed(self, job: Job, progress: RunProgress) -> None:
-        """Update the run's bar."""
+        """Update the run's progress bar."""
         self._tally.shares[job.folder] = progress.share or 0.0
         self.shown.update(
             self._rows[job.folder],
@@ -159,14 +159,14 @@ class Tally:
         self._began = monotonic()
 
     def ended(self, outcome: Outcome) -> None:
-        """Count a run that has ended."""
+        """Update the counters when a run ends."""
         self.shares.pop(outcome.job.folder, None)
         self._done += 1
         self._skipped += outcome.skipped
         self._failed += outcome.status == 'failed'
 
     def text(self) -> str:
-        """Return the counts and the remaining time as one line."""
+        """Format the run counts and the estimated remaining time as a status line."""
         parts = [f'{self._done}/{self._runs}']
         parts += [f'{len(self.shares)} running'] if self.shares else []
         parts += [f'{self._failed} failed'] if self._failed else []
@@ -204,7 +204,7 @@ class Rate:
         self._rate: float | None = None
 
     def of(self, messages: int) -> float:
-        """Update the moving average from the cumulative message count, and return it."""
+        """Update and return the average message rate, given the total number of messages so far."""
         now = monotonic()
         latest = (messages - self._messages) / max(now - self._time, 1e-9)
         self._time, self._messages = now, messages

@@ -19,7 +19,7 @@ from simulator.spreadsheet import csv_text
 from simulator.sweep.job import Outcome
 from simulator.units import Seconds, format_quantity
 
-__all__ = ['FOLDER', 'Trial', 'condition_of', 'rungs_of', 'shortened', 'tuned', 'write_trials']
+__all__ = ['FOLDER', 'Trial', 'rungs_of', 'search_group_of', 'shortened', 'tuned', 'write_trials']
 
 FOLDER = '.search'
 """The subfolder of a scenario's results that holds its trials. Reports do not compare them."""
@@ -33,7 +33,7 @@ Do = Callable[[list[RunSpec]], list[Outcome]]
 
 @dataclass(frozen=True)
 class Trial:
-    """One hyperparameter setting, evaluated in one rung of successive halving.
+    """One hyperparameter configuration, evaluated in one rung of successive halving.
 
     Attributes
     ----------
@@ -65,7 +65,7 @@ class Trial:
 
     @property
     def rank(self) -> tuple[float, float, int]:
-        """The key that sorts trials from best to worst, by objective and then by loss."""
+        """A sort key that orders trials from best to worst, by objective and then by loss."""
         loss = self.loss
         figure = inf if self.figure is None or not isfinite(self.figure) else self.figure
         if _search(self.spec).by in ('final_accuracy', 'worst_accuracy'):
@@ -74,7 +74,7 @@ class Trial:
 
     @property
     def loss(self) -> float | None:
-        """The loss that breaks ties between trials.
+        """The trial's final loss, which is used to break ties.
 
         It is the validation loss if the objective is `worst_accuracy`, and the test loss otherwise.
         """
@@ -83,7 +83,7 @@ class Trial:
 
 
 def tuned(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[Trial]]:
-    """Run the hyperparameter searches of *specs*, and return the tuned runs and all trials.
+    """Run hyperparameter searches, and return the tuned runs and a log of all trials.
 
     Runs that differ only in their seed are tuned together, and with `worst_accuracy` also those
     that differ in their attack. All runs try the same values for the keys they share, and trials
@@ -115,7 +115,7 @@ def tuned(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[Trial]]
 
 
 def rungs_of(specs: Sequence[RunSpec]) -> list[tuple[int, float]]:
-    """Return the number and length of the hyperparameter search trials for *specs*.
+    """Return the hyperparameter search budget (trial counts and lengths) for the given runs.
 
     Each item describes one rung of successive halving, as a tuple (number of trials, trial length
     as a fraction of a full run).
@@ -132,12 +132,12 @@ def _groups(specs: Sequence[RunSpec]) -> dict[str, list[int]]:
     groups: dict[str, list[int]] = {}
     for index, spec in enumerate(specs):
         if spec.search is not None and spec.search.over:
-            key = json.dumps([spec.variant, condition_of(spec)], default=str)
+            key = json.dumps([spec.variant, search_group_of(spec)], default=str)
             groups.setdefault(key, []).append(index)
     return groups
 
 
-def condition_of(spec: RunSpec) -> dict[str, Any]:
+def search_group_of(spec: RunSpec) -> dict[str, Any]:
     """Return the `vary` values that determine which hyperparameter search a run belongs to."""
     if not _is_worst_case(spec):
         return spec.cell
@@ -192,16 +192,18 @@ def _rungs(spec: RunSpec) -> list[tuple[int, float]]:
 
 
 def _evaluate_rung(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
-    """Run the current rung of all searches, and yield the ranked trials of each search."""
-    everything = [case for trials in groups for trial in trials for case in _cases(trial)]
-    outcomes = iter(do([_run_of(trial) for trial in everything]))
+    """Run one successive-halving rung for every search, and yield each search's ranked trials."""
+    everything = [case for trials in groups for trial in trials for case in _per_attack(trial)]
+    outcomes = iter(do([_trial_spec(trial) for trial in everything]))
     for trials in groups:
-        measured = [[_measured(case, next(outcomes)) for case in _cases(trial)] for trial in trials]
+        measured = [
+            [_measured(case, next(outcomes)) for case in _per_attack(trial)] for trial in trials
+        ]
         worst = [max(cases, key=lambda case: case.rank) for cases in measured]
         yield sorted(worst, key=lambda trial: trial.rank)
 
 
-def _cases(trial: Trial) -> list[Trial]:
+def _per_attack(trial: Trial) -> list[Trial]:
     """Expand a trial into one copy per attack that it is evaluated against.
 
     A trial without attacks is returned as a single-item list.
@@ -214,7 +216,7 @@ def _measured(trial: Trial, outcome: Outcome) -> Trial:
     return replace(trial, figure=outcome.summary.get(name), summary=outcome.summary)
 
 
-def _run_of(trial: Trial) -> RunSpec:
+def _trial_spec(trial: Trial) -> RunSpec:
     """Build the shortened run that evaluates a trial's hyperparameters."""
     values = {tuple(split_key(key)): value for key, value in trial.values.items()}
     search = _search(trial.spec)
@@ -226,7 +228,10 @@ def _run_of(trial: Trial) -> RunSpec:
 
 
 def shortened(spec: RunSpec, share: float) -> RunSpec:
-    """Return a copy of a run whose round, step, epoch and time limits are scaled by *share*."""
+    """Return a copy of a run with its stopping limits scaled by the fraction *share*.
+
+    This applies to the limits on rounds, steps, epochs and simulated time.
+    """
     stop = spec.scenario.stop
     values: dict[tuple[str, ...], Any] = {}
     if stop.rounds is not None:
@@ -266,14 +271,14 @@ def _row(trial: Trial) -> dict[str, Any]:
         'share': trial.share,
         **{f'set.{key}': _cell(value) for key, value in trial.values.items()},
         str(_search(trial.spec).by): trial.figure,
-        **_minimized(trial),
+        **_legacy_objective_column(trial),
         'loss': trial.loss,
         'status': summary.get('status'),
         'kept': json.dumps(trial.kept),
     }
 
 
-def _minimized(trial: Trial) -> dict[str, float | None]:
+def _legacy_objective_column(trial: Trial) -> dict[str, float | None]:
     """Return the trial's objective under the column name used by older `search.csv` files.
 
     In release 5acbe13, the column was named after `search.minimize`.

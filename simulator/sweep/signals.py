@@ -23,7 +23,7 @@ def _stop_once(number: int, frame: FrameType | None) -> None:
 
 @contextmanager
 def stoppable() -> Iterator[None]:
-    """Treat SIGTERM like Ctrl-C, so that a sweep stopped by a batch system can be resumed."""
+    """Treat SIGTERM like Ctrl-C, so that a sweep stopped by a job scheduler can be resumed."""
     if threading.current_thread() is not threading.main_thread():
         yield  # only the main thread can set handlers
         return

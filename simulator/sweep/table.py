@@ -18,7 +18,7 @@ PLAN_KEYS = ('step_seconds', 'tokens_per_second', 'mfu', 'peak_memory_bytes', 'g
 
 
 def write_summaries(path: Path, outcomes: Sequence[Outcome]) -> None:
-    """Write a sweep's `summary.csv`, with one row per run in the order of the scenario.
+    """Write a sweep's results to `summary.csv`, with one row per run.
 
     Columns: variant, the varied keys, seed, id, then the keys of `simulator.traces.SUMMARY`, and
     those of `parallelism` if a run has them.
@@ -31,7 +31,7 @@ def write_summaries(path: Path, outcomes: Sequence[Outcome]) -> None:
 
 
 def rows_of(outcomes: Sequence[Outcome]) -> list[dict[str, Any]]:
-    """Return the rows of `summary.csv`, one per outcome, as mappings from column to cell."""
+    """Convert each outcome to a `summary.csv` row, as a dict keyed by column name."""
     return [_row(outcome) for outcome in outcomes]
 
 
@@ -49,7 +49,7 @@ def _row(outcome: Outcome) -> dict[str, Any]:
 
 
 def _cell(value: Any) -> Any:
-    """Return numbers and strings unchanged, and other values as compact JSON."""
+    """Format a value for a CSV cell, encoding lists, dicts and booleans as compact JSON."""
     if isinstance(value, (Mapping, list, tuple, bool)):
         return json.dumps(value, separators=(',', ':'), default=str)
     return value

@@ -13,7 +13,7 @@ from simulator.scenario import RunSpec
 from simulator.scenario.checks import check
 from simulator.sweep.job import Job, Outcome
 from simulator.sweep.plan import Planner, plan
-from simulator.sweep.search import FOLDER, condition_of, tuned, write_trials
+from simulator.sweep.search import FOLDER, search_group_of, tuned, write_trials
 
 __all__ = ['tune']
 
@@ -64,7 +64,7 @@ def tune(
         jobs = [planner([run], home / FOLDER, plugins)[0] for run in runs]
         unique = {job.folder: job for job in jobs}
         log(f'search: {len(unique)} trials')
-        outcomes = {outcome.job.folder: outcome for outcome in _rejected(unique.values())}
+        outcomes = {outcome.job.folder: outcome for outcome in _invalid_trials(unique.values())}
         for outcome in outcomes.values():
             log(outcome.error)
         valid = [job for folder, job in unique.items() if folder not in outcomes]
@@ -76,20 +76,20 @@ def tune(
     changed = [spec for spec in results if spec.tuned]
     for line in dict.fromkeys(map(_describe_choice, changed)):
         log(line)
-    if problems := [problem for spec in changed for problem in _problems(spec)]:
+    if problems := [problem for spec in changed for problem in _validation_errors(spec)]:
         raise ScenarioError(problems)
     return results
 
 
-def _rejected(jobs: Iterable[Job]) -> Iterator[Outcome]:
+def _invalid_trials(jobs: Iterable[Job]) -> Iterator[Outcome]:
     """Yield a failed outcome for each search trial whose settings are invalid."""
     for job in jobs:
-        if message := ' '.join(map(str, _problems(job.spec))):
+        if message := ' '.join(map(str, _validation_errors(job.spec))):
             yield Outcome.failure(job, message)
 
 
-def _problems(spec: RunSpec) -> Iterator[Problem]:
-    """Validate a run with the hyperparameters chosen by the search, and yield its problems.
+def _validation_errors(spec: RunSpec) -> Iterator[Problem]:
+    """Yield the validation errors for a run whose hyperparameters were set by the search.
 
     These values were not known when the scenario was loaded and validated.
     """
@@ -99,7 +99,7 @@ def _problems(spec: RunSpec) -> Iterator[Problem]:
 
 
 def _describe_choice(spec: RunSpec) -> str:
-    varied = [f'{key}={value}' for key, value in condition_of(spec).items()]
+    varied = [f'{key}={value}' for key, value in search_group_of(spec).items()]
     where = f' where {", ".join(varied)}' if varied else ''
     return f'tuned: {spec.variant}: {_format_values(spec.tuned)}{where}'
 

@@ -216,7 +216,9 @@ def test_a_measure_as_a_heat_map(tmp_path):
         progress=False,
     )
     keys = ('training.collective.algorithm', 'training.collective.bytes')
-    with pytest.raises(BosphorusError, match=r"'bytes' is not a varied key\. Valid keys: variant,"):
+    with pytest.raises(
+        BosphorusError, match=r"'bytes' is not listed under `vary`\. Valid keys: variant,"
+    ):
         found.heat_map('variant', 'bytes')
     first, second = (found.heat_map(*keys, by='time_per_call') for _ in range(2))
     assert first.figure is not second.figure

@@ -72,7 +72,7 @@ def _sources() -> Iterator[tuple[str, bytes]]:
 
 
 def packed(files: Mapping[str, bytes]) -> bytes:
-    """Return a zip file whose bytes depend only on the names and contents of *files*.
+    """Build a reproducible zip archive from a mapping of file names to contents.
 
     Examples
     --------
@@ -87,6 +87,6 @@ def packed(files: Mapping[str, bytes]) -> bytes:
 
 
 def unpacked(archive: bytes) -> dict[str, Any]:
-    """Return the contents of a zip file, by file name."""
+    """Read a zip archive into a dict that maps file names to contents."""
     with zipfile.ZipFile(io.BytesIO(archive)) as inside:
         return {name: inside.read(name) for name in inside.namelist()}

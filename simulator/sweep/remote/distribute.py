@@ -66,7 +66,7 @@ def distribute(
     plugins: Sequence[Path] = (),
     patience: float = _TIMEOUT,
 ) -> Generator[Outcome, None, None]:
-    """Execute *jobs* on a Dask cluster, and yield each outcome once its folder is stored.
+    """Execute *jobs* on a Dask cluster, and yield each outcome after saving its files locally.
 
     If a worker dies, its run restarts on another one. A run whose process dies is started up to
     `ATTEMPTS` times. A run fails on a worker whose versions differ from those in the run's id.

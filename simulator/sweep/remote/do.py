@@ -33,9 +33,10 @@ Send = Callable[[dict[str, Any]], None]
 
 
 def main(place: Path | None) -> None:
-    """Execute the job that was unpacked into the folder *place*.
+    """Execute an unpacked job and send its result to the Dask worker.
 
-    If *place* is None, report this worker's library versions and plug-in digests instead.
+    *place* is the folder that contains the job. If it is None, report this worker's library
+    versions and plug-in digests instead.
     """
     threading.Thread(target=_exit_with_parent, daemon=True).start()
     send = _open_channel()

@@ -67,7 +67,7 @@ def run_task(code: tuple[str, bytes], job: bytes | None, key: str, topic: str) -
 
 
 def _run_process(command: list[str], home: Path, log: Path, key: str, topic: str) -> dict[str, Any]:
-    """Run the subprocess, forward its progress, and return its result and output."""
+    """Run *command* in a subprocess, forward its progress, and return its result and output."""
     environment = {**os.environ, 'BOSPHORUS_CODE': str(home), 'PYTHONIOENCODING': 'utf-8'}
     if not _is_installed(home):
         folders = [str(home), os.environ.get('PYTHONPATH', '')]
@@ -132,9 +132,10 @@ def _unpack_code(digest: str, archive: bytes) -> Path:
 
 
 def _is_installed(home: Path) -> bool:
-    """Return whether the worker's installed Bosphorus matches the code unpacked in *home*.
+    """Return whether the Bosphorus installed on this worker matches the code sent by the client.
 
-    Such an installation is preferred because its kernel may already be compiled.
+    *home* is the folder into which the client's code was unpacked. A matching installation is
+    preferred because its kernel may already be compiled.
     """
     interpreter = f'{sys.executable} {os.environ.get("PYTHONPATH")}'
     note = home / f'installed-{hashlib.sha256(interpreter.encode()).hexdigest()[:16]}.txt'

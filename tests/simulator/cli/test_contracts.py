@@ -45,14 +45,12 @@ def test_a_promise_that_does_not_hold_is_told_with_what_was_handed_in(tmp_path):
     found = checked(tmp_path / 'mine.py', RULE)
     assert found.exit_code == 2
     assert 'first (aggregation rule), tested as first\n' in found.stdout
-    assert (
-        '  failed  The order of the vectors does not matter.\n          Expected [' in found.stdout
-    )
-    assert '  ok      Scaling all vectors scales the result' in found.stdout
+    assert '  failed  The rule is permutation-invariant.\n          Expected [' in found.stdout
+    assert '  ok      The rule is scale-equivariant.' in found.stdout
     assert '  ok      A short run completes, and a' in found.stdout
     told = json.loads(checked(tmp_path / 'mine.py', RULE, '--json').stdout)
     outcomes = {each['what']: each['outcome'] for each in told['aggregation.first']['findings']}
-    assert outcomes['The order of the vectors does not matter.'] == 'failed'
+    assert outcomes['The rule is permutation-invariant.'] == 'failed'
 
 
 def test_the_suggested_promises_pass_the_checks(tmp_path):

@@ -355,7 +355,7 @@ def test_exhausted_memory_fails_a_run_with_what_helps(place, monkeypatch):
     result = bosphorus('run', 'learning.yaml', *words)
     assert result.exit_code == 1
     assert (
-        result.stderr.count('failed: Out of memory. Less than 2% of the memory is free. Use') == 2
+        result.stderr.count('failed: Out of memory. Less than 2% of total memory is free. Use') == 2
     )
     assert 'Traceback' not in result.stderr
 

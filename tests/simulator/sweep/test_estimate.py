@@ -9,9 +9,9 @@ from simulator.recording import Identity, Progress
 from simulator.sweep import Job
 from simulator.sweep.estimate import (
     MAX_TRIALS,
-    Enough,
     Estimate,
     Gauge,
+    TrialTimeout,
     estimate,
     total_seconds,
     trial,
@@ -28,7 +28,7 @@ def test_a_pace_is_taken_from_where_the_run_begins(monkeypatch):
     gauge = Gauge(1.5, started=0.0)
     gauge(Progress(share=0.01))
     gauge(Progress(share=0.02))
-    with pytest.raises(Enough):
+    with pytest.raises(TrialTimeout):
         gauge(Progress(share=0.05))
     assert gauge.whole() == pytest.approx(30.0 + 2.0 / 0.04 * 0.99)
 
@@ -36,7 +36,7 @@ def test_a_pace_is_taken_from_where_the_run_begins(monkeypatch):
 def test_a_run_that_says_nothing_of_its_end_is_not_known():
     gauge = Gauge(0.0)
     gauge(Progress())
-    with pytest.raises(Enough):
+    with pytest.raises(TrialTimeout):
         gauge(Progress())
     assert gauge.whole() is None
 
