@@ -67,7 +67,7 @@ class Comparing:
 
     @cached_property
     def figures(self) -> dict[str, Callable[[Run], float]]:
-        """The functions that compute metrics from a run's learning curve, keyed by metric name.
+        """A mapping from metric name to the function that computes that metric for a run.
 
         An example is `area`, the normalized area under the accuracy curve.
         """
@@ -123,7 +123,7 @@ class Comparing:
         The result compares *first* with *second* on the metric named *by*. Its `significant`
         attribute indicates whether the difference is statistically significant.
         """
-        if self._is_figure(by):
+        if self._is_curve_metric(by):
             return contrast(self._values(by, self[first]), self._values(by, self[second]))
         return Criterion(self.groups, by).contrast(self[first], self[second])
 
@@ -141,22 +141,22 @@ class Comparing:
         return probability
 
     def _higher_is_better(self, by: str) -> bool:
-        if self._is_figure(by):
+        if self._is_curve_metric(by):
             return by in HIGHER_IS_BETTER
         return Criterion(self.groups, by).measure.best == 'highest'
 
-    def _is_figure(self, by: str) -> bool:
+    def _is_curve_metric(self, by: str) -> bool:
         """Return whether a metric is computed from learning curves rather than run summaries."""
         by = by.replace('_to_chosen_target', '_to_target')
         return not (by in FIGURES and applies(by, self.groups)) and by in self.figures
 
     def _values(self, by: str, g: Group) -> dict[int, float]:
-        if self._is_figure(by):
+        if self._is_curve_metric(by):
             return g.by_seed(self.figures[by.replace('_to_chosen_target', '_to_target')])
         return Criterion(self.groups, by).values(g)
 
     def _table_measures(self) -> dict[str, str]:
-        """Return the metrics to list in `table`, mapping each name to its name in version 0.1.0."""
+        """Return the metrics shown in `table`, mapped to their names in version 0.1.0."""
         names = {by: FORMER_NAMES.get(by, by) for by in FIGURES if applies(by, self.groups)}
         for name, figure in self.figures.items():
             if name in names.values() or all(isnan(figure(g.first)) for g in self.groups):

@@ -98,11 +98,11 @@ class Design:
     axis_is_key: bool = False
 
     def under(self, condition: int) -> list[Group]:
-        """Return the groups of all variants under one condition."""
+        """Return each variant's group of runs for one experimental condition."""
         return [g for (_, c), g in sorted(self.cells.items()) if c == condition]
 
     def along(self, variant: int) -> list[tuple[float, Group]]:
-        """Return a (swept value, group) pair for each condition under which a variant was run."""
+        """Return one variant's runs across the sweep, as (swept value, group) pairs."""
         places = [c.value for c in self.conditions]
         return [(places[c], g) for (v, c), g in sorted(self.cells.items()) if v == variant]
 
@@ -115,13 +115,13 @@ class Design:
             (c, run) for (v, c), g in sorted(self.cells.items()) if v == variant for run in g.runs
         ]
         if self.worst:
-            pairs = [(c, run) for c, run in pairs if (c, run.seed) in self._met_by_all] or pairs
+            pairs = [(c, run) for c, run in pairs if (c, run.seed) in self._common_runs] or pairs
         runs = dict.fromkeys(run for _, run in pairs)
         return Group(self.variants[variant], tuple(runs), variant)
 
     @cached_property
-    def _met_by_all(self) -> set[tuple[int, int | None]]:
-        """The (condition, seed) pairs that every variant has run."""
+    def _common_runs(self) -> set[tuple[int, int | None]]:
+        """The (condition, seed) pairs for which every variant has a run."""
         by_variant: dict[int, set[tuple[int, int | None]]] = {}
         for (variant, c), g in self.cells.items():
             by_variant.setdefault(variant, set()).update((c, run.seed) for run in g.runs)
@@ -151,7 +151,7 @@ class Design:
         return self.conditions[condition].phrase or self.label(condition)
 
     def at(self, condition: int) -> str:
-        """Format a condition of a sweep as a phrase, such as `a bandwidth of 1 Gb/s`."""
+        """Format a swept value as a noun phrase, such as `a bandwidth of 1 Gb/s`."""
         return self.on(self.label(condition))
 
     def on(self, value: str) -> str:
@@ -334,7 +334,7 @@ def with_rule_names(groups: Sequence[Group]) -> tuple[Group, ...]:
 def _factors(groups: Sequence[Group]) -> dict[str, list[Any]]:
     """Return the settings that differ between *groups*, each with one value per group."""
     varied = [*(key for g in groups for key in g.vary), *changed([g.first for g in groups])]
-    keys = dict.fromkeys(['scenario'] * _differ_otherwise(groups, varied) + ['variant', *varied])
+    keys = dict.fromkeys(['scenario'] * _scenario_is_factor(groups, varied) + ['variant', *varied])
     rows = [{'scenario': g.first.name, 'variant': g.first.variant, **g.vary} for g in groups]
     # for a key that only other groups vary, use this group's configured value
     both = list(zip(rows, groups, strict=True))
@@ -342,7 +342,7 @@ def _factors(groups: Sequence[Group]) -> dict[str, list[Any]]:
     return {key: values for key, values in columns.items() if len(set(map(plain, values))) > 1}
 
 
-def _differ_otherwise(groups: Sequence[Group], varied: Sequence[str]) -> bool:
+def _scenario_is_factor(groups: Sequence[Group], varied: Sequence[str]) -> bool:
     """Return whether the scenario name must be treated as a factor of the experiment.
 
     That is the case if the groups come from several scenarios that differ in more than the *varied*
@@ -365,7 +365,7 @@ def _differ_otherwise(groups: Sequence[Group], varied: Sequence[str]) -> bool:
 def _conditions(
     factors: Mapping[str, list[Any]], baseline_key: str | None, *, worst: bool
 ) -> list[str]:
-    """Return the keys that define conditions (such as bandwidth) rather than variants."""
+    """Return the scenario keys that define experimental conditions rather than variants."""
     numbers = [
         key for key, values in factors.items() if all(_number(key, value) for value in values)
     ]
@@ -387,7 +387,7 @@ def _conditions(
 def _repeat_across_conditions(
     groups: Sequence[Group], factors: Mapping[str, list[Any]], conditions: Sequence[str]
 ) -> tuple[list[Group], dict[str, list[Any]]]:
-    """Repeat a group under every condition if the varied key does not apply to the group.
+    """Reuse a group in all conditions that differ only in settings that do not apply to it.
 
     For example, an attack-free baseline then appears under every attack. Returns the expanded
     groups and their factors.
@@ -422,7 +422,7 @@ def _is_method(key: str) -> bool:
 
 @dataclass(frozen=True)
 class _Combined:
-    """The distinct combinations of settings that form the rows or columns of a design.
+    """The distinct combinations of settings along one axis of the experiment grid.
 
     `names` and `parts` describe each combination. `numbers` holds the index of each group's
     combination.
@@ -486,7 +486,7 @@ def _describe_conditions(
 
 
 def _short_key(key: str) -> str:
-    """Return the last two parts of a dotted key."""
+    """Return the last two components of a dotted key."""
     return '.'.join(key.split('.')[-2:])
 
 
@@ -545,7 +545,7 @@ def _with_numeric_axis(
 
 
 def _number(key: str, setting: Any) -> tuple[float, Kind] | None:
-    """Parse a setting such as `1 Gb/s` into its value in base units and its kind of unit.
+    """Parse a quantity such as `1 Gb/s`, and return its value in base units and its dimension.
 
     Returns None if the value is neither a number nor a quantity.
     """

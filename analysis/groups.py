@@ -76,11 +76,11 @@ class Group:
 
     @property
     def vary(self) -> dict[str, Any]:
-        """The values of the keys under the scenario's `vary`, excluding the seed."""
+        """The group's swept parameter values (from `vary`), excluding the seed."""
         return self.first.vary
 
     def by_seed(self, figure: Callable[[Run], float]) -> dict[int, float]:
-        """Apply the function *figure* to each run, and return the results keyed by seed."""
+        """Compute a metric for each run, and return the results keyed by seed."""
         return {run.seed: figure(run) for run in self.runs}
 
 
@@ -161,7 +161,7 @@ def differences(scenarios: Sequence[Mapping[str, Any]]) -> dict[str, list[Any]]:
 
 
 def changed(runs: Sequence[Run]) -> list[str]:
-    """Return the keys that differ between runs although the scenario does not vary them.
+    """Return the scenario keys whose values differ between runs but are not swept.
 
     Only runs with the same variant and `vary` values are compared. Such differences come from
     command-line overrides or edits to the scenario between commands.
@@ -178,7 +178,7 @@ def changed(runs: Sequence[Run]) -> list[str]:
 
 
 def plain(value: Any) -> str:
-    """Format a setting in scenario syntax, on one line.
+    """Format a scenario value as a single line of YAML-like text.
 
     Examples
     --------
@@ -260,7 +260,7 @@ def _age(run: Run) -> tuple[bool, int, str, str]:
 
 
 def _labels(firsts: Sequence[Run]) -> list[str]:
-    """Return a unique label per group. *firsts* holds the first run of each group."""
+    """Return a unique label for each group, given the first run of each."""
     varied = _without_constant_keys([run.vary for run in firsts])
     names = _without_constant_keys(
         [{'scenario': run.name, 'variant': run.variant} for run in firsts]
@@ -291,7 +291,9 @@ def _label(run: Run, names: Mapping[str, Any], varied: Mapping[str, Any]) -> str
 
 
 def setting(key: str, value: Any) -> str:
-    """Format a setting for use in a label, adding its key unless the value is a name.
+    """Format a scenario key and its value as a short label.
+
+    The key is omitted if the value is a name.
 
     Examples
     --------

@@ -98,13 +98,13 @@ class Run:
 
     @property
     def vary(self) -> dict[str, Any]:
-        """The run's values for the keys under the scenario's `vary`, excluding the seed."""
+        """The run's swept parameter values (from `vary`), excluding the seed."""
         vary = self.manifest['vary'] or {}
         return {key: value for key, value in vary.items() if key != 'seed'}
 
     @property
     def plugins(self) -> dict[str, list[str]]:
-        """A mapping from each plug-in to the names of its components that the run uses."""
+        """The names of the plug-in components used by this run, grouped by plug-in."""
         return dict(self.manifest.get('plugins') or {})
 
     @property
@@ -213,7 +213,7 @@ class Run:
         dataset = self._dataset(table)
         if dataset is None:
             return empty
-        with self._blaming(table):
+        with self._wrap_read_errors(table):
             content = dataset.to_table(columns=columns, filter=where)
             return _frame(content.unify_dictionaries(), table)
 
@@ -229,7 +229,7 @@ class Run:
         dataset = self._dataset(table)
         if dataset is None:
             return
-        with self._blaming(table):
+        with self._wrap_read_errors(table):
             for batch in dataset.to_batches(columns=columns, filter=where):
                 if batch.num_rows:
                     yield _frame(pa.Table.from_batches([batch]), table)
@@ -243,7 +243,7 @@ class Run:
         return _frame(pa.schema(fields).empty_table(), table)
 
     @contextmanager
-    def _blaming(self, table: str) -> Iterator[None]:
+    def _wrap_read_errors(self, table: str) -> Iterator[None]:
         """Convert I/O and Arrow errors raised while reading *table* to `DamagedRunError`."""
         try:
             yield
@@ -281,7 +281,7 @@ class Run:
 
     def _count(self, table: str) -> int:
         dataset = self._dataset(table)
-        with self._blaming(table):
+        with self._wrap_read_errors(table):
             return 0 if dataset is None else int(dataset.count_rows())
 
     def _dataset(self, table: str) -> Any:
@@ -297,7 +297,7 @@ class Run:
         paths = [str(path) for path in traces.part_paths(self.folder, table)]
         if not paths:
             return None
-        with self._blaming(table):
+        with self._wrap_read_errors(table):
             dataset = ds.dataset(paths, format='parquet')
         if missing := set(traces.TABLES[table].names) - set(dataset.schema.names):
             raise DamagedRunError(
@@ -306,7 +306,7 @@ class Run:
             )
         is_outdated = table == 'metrics' and is_first_release(self.manifest)
         if is_outdated and has_averaged_accuracy(self.scenario):
-            with self._blaming(table):
+            with self._wrap_read_errors(table):
                 metrics = migrate_metrics(dataset.to_table().to_pandas())
                 columns = pa.Table.from_pandas(metrics, preserve_index=False)
                 return ds.dataset(columns.cast(traces.TABLES[table].schema))
@@ -345,7 +345,7 @@ class Loaded(NamedTuple):
         return Loaded(runs, (*self.skipped, Skipped(damage.folder, damage.reason)))
 
     def checked(self) -> Loaded:
-        """Check every run's files, and return a copy that lists damaged runs as skipped."""
+        """Validate all run files, and return a copy with damaged runs moved to `skipped`."""
         loaded = self
         for run in self.runs:
             try:
@@ -384,7 +384,7 @@ def load(folders: Sequence[Path] | Path) -> Loaded:
 
 
 def _with_common_keys(runs: Sequence[Run]) -> tuple[Run, ...]:
-    """Normalize the `vary` keys that different runs spell differently to their standard names."""
+    """Rename `vary` keys to their standard names if their spelling differs between runs."""
 
     def standard(run: Run, key: str) -> str:
         return str((run.manifest.get('standard_keys') or {}).get(key) or standard_path(key))
@@ -442,7 +442,7 @@ def _migrated(run: Run) -> Run:
 
 
 def _type_error(manifest: Mapping[str, Any]) -> str:
-    """Return an error message for the first manifest value of the wrong type, or '' if none."""
+    """Check the types of the manifest values, and return the first error message or ''."""
     for key, (kind, expected) in _TYPES.items():
         value = manifest[key]
         if not isinstance(value, kind) or isinstance(value, bool):
@@ -451,7 +451,7 @@ def _type_error(manifest: Mapping[str, Any]) -> str:
 
 
 def _parsed(text: str) -> Any:
-    """Parse a scenario's YAML text, with a cache for the sections that runs of a sweep share."""
+    """Parse a scenario's YAML text, caching each top-level section for reuse across runs."""
     from ruamel.yaml.error import YAMLError
 
     try:

@@ -56,13 +56,13 @@ def _from_summary(key: str, *, worst: float = float('nan')) -> Callable[[Run], f
     return read
 
 
-def _column(run: Run, key: str) -> float:
+def _summary_value(run: Run, key: str) -> float:
     """Return a numeric value from a run's summary, or NaN if it is missing."""
     value = run.summary.get(key)
     return float(value) if isinstance(value, int | float) else float('nan')
 
 
-def goal_of(run: Run) -> Target | None:
+def run_target(run: Run) -> Target | None:
     """Return the target accuracy or loss of a run, or None if it has none."""
     if (loss := run.summary.get('target_loss')) is not None:
         return Target('test_loss', float(loss))
@@ -80,13 +80,13 @@ def _lowest_accuracy(run: Run) -> float:
 
 def _attack_success_rate(run: Run) -> float:
     """Return the attack success rate, or infinity if the run diverged."""
-    rate = _column(run, 'attack_success_rate')
+    rate = _summary_value(run, 'attack_success_rate')
     return np.inf if 'diverged' in run.summary and not isnan(rate) else rate
 
 
 def _to_target(key: str) -> Callable[[Run], float]:
     def figure(run: Run) -> float:
-        if goal_of(run) is None or not run.finished or key not in run.summary:
+        if run_target(run) is None or not run.finished or key not in run.summary:
             return float('nan')
         value = run.summary[key]
         return float('inf') if value is None else float(value)
@@ -113,7 +113,7 @@ def _samples_per_second(run: Run) -> float:
 
 
 def _seconds_of_complete_rounds(run: Run) -> float:
-    """Return a run's simulated time, excluding a final round interrupted by `stop.time`.
+    """Return a run's simulated time, excluding the last round if `stop.time` cut it short.
 
     A remainder longer than an average round is included, because the run stalled there.
     """
@@ -136,7 +136,7 @@ def _collective_metric(figure: Callable[[Run], float]) -> Callable[[Run], float]
 
 
 def _nested_value(run: Run, part: str, key: str) -> float:
-    """Return a value from a nested section of the summary; NaN if it is missing."""
+    """Return a value from a nested section of a run's summary, or NaN if it is missing."""
     figures = run.summary.get(part)
     value = figures.get(key) if isinstance(figures, Mapping) else None
     return float('nan') if value is None else float(value)
@@ -198,11 +198,11 @@ RATIOS: Final = frozenset({
 
 
 def _reader(by: str) -> Callable[[Run], float]:
-    return FIGURES.get(SYNONYMS.get(by, by)) or partial(_column, key=by)
+    return FIGURES.get(SYNONYMS.get(by, by)) or partial(_summary_value, key=by)
 
 
 def applies(by: str, groups: Sequence[Group]) -> bool:
-    """Return whether any of *groups* has a value for the metric *by*."""
+    """Return whether the given metric is available for at least one group."""
     return any(not np.isnan(_reader(by)(group.first)) for group in groups)
 
 
@@ -236,7 +236,7 @@ class Criterion:
         self.by: str = SYNONYMS.get(by, by)
         self.measure: Measure = measure_of(self.by)
         self.under = under
-        self.targets = {goal for g in groups if (goal := goal_of(g.first)) is not None}
+        self.targets = {goal for g in groups if (goal := run_target(g.first)) is not None}
         # if nodes hold different models, accuracy is the mean over the honest nodes
         self.averaged = any('lowest_accuracy' in g.first.summary for g in groups)
         self.unit = _unit(self.by, groups)
@@ -262,7 +262,7 @@ class Criterion:
 
     @property
     def axis_label(self) -> str:
-        """The metric's label for a plot axis, including the unit for throughput."""
+        """The axis label for this metric. It includes a unit only for throughput."""
         return f'{self.title} ({self.unit})' if self.by == 'throughput' else self.title
 
     @property
@@ -272,7 +272,7 @@ class Criterion:
 
     @property
     def arrives(self) -> str:
-        """The verb phrase for a successful run in a report, such as 'converged'."""
+        """The phrase that reports use to describe a successful run, such as 'converged'."""
         to_target = self.by.endswith('_to_target')
         return f'reached {self.target or "the target"}' if to_target else 'converged'
 
@@ -315,7 +315,7 @@ class Criterion:
         return dict(self._values[g.runs])
 
     def drawn(self, g: Group) -> bool:
-        """Return whether the metric is nondeterministic, through the seed or wall-clock time."""
+        """Return whether the metric depends on the random seed or on wall-clock time."""
         if 'wall_second' in self.by:
             return True
         drawn = any(run.manifest.get('drawn', True) for run in g.runs)
@@ -376,7 +376,7 @@ class Criterion:
         return a < b if self.measure.best == 'lowest' else a > b
 
     def is_worse(self, test: Evidence) -> bool:
-        """Return whether a test result shows the first variant doing worse than the second."""
+        """Return whether the first variant in a pairwise test performed worse than the second."""
         return self.better(0.0, test.effect)
 
     def key(self, value: float) -> float:
@@ -426,7 +426,7 @@ class Criterion:
         key = first.runs, second.runs
         if key not in self._tests:
             values = self.values(first), self.values(second)
-            relative = self.relative or (self.by == 'final_loss' and _far_apart(*values))
+            relative = self.relative or (self.by == 'final_loss' and _has_wide_range(*values))
             test = paired_test(
                 *values,
                 relative=relative,
@@ -481,14 +481,14 @@ def _text_task(group: Group) -> str:
     return str((options or {}).get('ask') or '')
 
 
-def _far_apart(*samples: Mapping[int, float]) -> bool:
+def _has_wide_range(*samples: Mapping[int, float]) -> bool:
     """Return whether the positive, finite values span more than three orders of magnitude.
 
     The largest values would then dominate a mean difference, so ratios are compared instead.
 
     Examples
     --------
-    >>> _far_apart({1: 0.3, 2: 0.4}, {1: 2.0, 2: 2.3}), _far_apart({1: 0.3}, {1: 1e20})
+    >>> _has_wide_range({1: 0.3, 2: 0.4}, {1: 2.0, 2: 2.3}), _has_wide_range({1: 0.3}, {1: 1e20})
     (False, True)
     """
     finite = [value for sample in samples for value in sample.values() if 0 < value < np.inf]

@@ -83,7 +83,7 @@ def _accuracies_and_target(run: Run) -> dict[str, Any]:
 
 
 def _at_target(metrics: pd.DataFrame, accuracy: pd.DataFrame, target: Any) -> dict[str, Any]:
-    """Return the time, rounds and bytes at the first evaluation that reached *target*."""
+    """Return the time, round count and traffic needed to reach the target accuracy."""
     if target is None or accuracy.empty:
         return {}
     reached = accuracy[accuracy['value'] >= target]

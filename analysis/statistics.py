@@ -1,4 +1,4 @@
-"""Means, confidence intervals and differences over seeds.
+"""Compute means, confidence intervals and paired differences across random seeds.
 
 All variants share the random streams of a seed: seed 3 slows down the same workers in each of them.
 Variants are therefore compared seed by seed (paired). No interval is computed from fewer than
@@ -219,7 +219,7 @@ def contrast(
 
 
 def standard_deviation(differences: Floats, resolution: float = 0.0) -> float:
-    """Return the sample standard deviation, with a floor that accounts for discrete metrics.
+    """Return the sample standard deviation, bounded below by the metric's quantization noise.
 
     A coarse metric, such as the number of epochs to a target, can differ by exactly one step in
     every seed by chance, and the sample standard deviation is then zero. The difference of two
@@ -229,7 +229,7 @@ def standard_deviation(differences: Floats, resolution: float = 0.0) -> float:
 
 
 def interval(values: ArrayLike, resolution: float = 0.0) -> tuple[float, float]:
-    """Return Student's 95 % confidence interval for the mean of *values*.
+    """Return the 95 % confidence interval for the mean, based on Student's t distribution.
 
     Both bounds are NaN if there are fewer than `SEEDS` values or any value is infinite.
     """
@@ -281,7 +281,7 @@ def student_quantile(freedom: int, level: float = 0.95) -> float:
 
 
 def student_p_value(t: float, freedom: int) -> float:
-    """Return the two-sided p-value of a t statistic with *freedom* degrees of freedom.
+    """Return the two-sided p-value for a t statistic with the given degrees of freedom.
 
     References
     ----------
@@ -327,7 +327,7 @@ def interquartile_mean(values: ArrayLike) -> float:
 def probability_of_improvement(
     first: Mapping[int, float], second: Mapping[int, float], *, highest: bool = True
 ) -> float:
-    """Return the probability that a random run of *first* beats a random run of *second*.
+    """Return the probability that *first* outperforms *second* in a random pair of runs.
 
     Ties count half, including those between two runs that both missed the target.
 

@@ -96,7 +96,10 @@ def quantity(value: float, kind: Kind, digits: int = 3) -> str:
 
 
 def _long_duration(seconds: float) -> tuple[float, str] | None:
-    """Return the unit (size in seconds, name) for a duration, or None if it is under 10 minutes."""
+    """Choose a display unit for a long duration, and return its length in seconds and its name.
+
+    Returns None for durations under 10 minutes.
+    """
     units = ((size, name) for name, size, start in _LONG_DURATIONS if start <= seconds < math.inf)
     return next(units, None)
 
@@ -121,7 +124,7 @@ def column_unit(values: Iterable[float], kind: Kind) -> tuple[float, str] | None
 
 
 def alike(value: float, kind: Kind, texts: Sequence[str]) -> str:
-    """Format *value* using one of the units that appear in the example strings *texts*.
+    """Format *value* in one of the units used by the given example strings.
 
     Examples
     --------
@@ -183,7 +186,7 @@ def _magnitude(value: float) -> int:
 
 
 def unit_of(kind: Kind, most: float) -> tuple[float, str]:
-    """Choose a display unit for values up to *most*, and return its scale factor and name.
+    """Choose a display unit for a given maximum value, and return its scale factor and name.
 
     Examples
     --------
@@ -251,7 +254,7 @@ def share(value: float) -> str:
 
 
 def times(ratio: float) -> str:
-    """Format a ratio such as a speedup, with fewer decimals the larger it is.
+    """Format a ratio such as a speedup, using fewer decimal places for larger values.
 
     Examples
     --------
@@ -313,7 +316,9 @@ def listed(items: Sequence[str], word: str = 'and') -> str:
 
 
 def at_delta(deltas: Sequence[float]) -> str:
-    """Return the phrase that follows an epsilon to state its delta, or '' if *deltas* is empty.
+    """Format differential privacy deltas as a suffix such as ' at δ = 1e-05'.
+
+    Returns '' if *deltas* is empty.
 
     Examples
     --------
@@ -324,7 +329,7 @@ def at_delta(deltas: Sequence[float]) -> str:
 
 
 def kind_of(name: str) -> Kind:
-    """Infer a metric's kind of unit, such as seconds or bytes, from its name.
+    """Infer a metric's dimension, such as time or data size, from its name.
 
     Examples
     --------

@@ -122,12 +122,12 @@ class Crossing(NamedTuple):
 
 
 def evaluate(yardstick: Criterion, groups: Sequence[Group]) -> Verdict:
-    """Rank *groups* under a single condition."""
+    """Rank the variants under a single experimental condition."""
     return _verdicts(yardstick, [groups])[0]
 
 
 def verdicts(yardstick: Criterion, design: Design) -> list[Verdict]:
-    """Rank the variants under each condition, correcting for the number of conditions."""
+    """Rank the variants under each experimental condition, correcting for multiple comparisons."""
     return _verdicts(yardstick, [design.under(place) for place in range(len(design.conditions))])
 
 
@@ -142,7 +142,7 @@ def _verdicts(yardstick: Criterion, cases: Sequence[Sequence[Group]]) -> list[Ve
 
 
 def _winner_p_value(yardstick: Criterion, order: Sequence[Group]) -> float:
-    """Return the p-value of the hypothesis test that the top-ranked variant is the best.
+    """Return the p-value for the claim that the top-ranked variant is the best.
 
     It is the largest two-sided p-value against any other variant, or NaN if nothing could be
     tested. No correction for the number of variants is needed, because the claim requires every one
@@ -216,7 +216,7 @@ def baseline_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int]
 
 
 def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
-    """Test each variant under each condition against itself under the baseline condition."""
+    """Test whether each variant's results change significantly from the baseline condition."""
     if (reference := design.reference) is None:
         return {}
     tests = {
@@ -230,7 +230,10 @@ def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int
 def pair_tests(
     yardstick: Criterion, design: Design
 ) -> dict[tuple[int, int], dict[float, Evidence]]:
-    """Test every pair of variants at every swept value, correcting for all tests together."""
+    """Test every pair of variants at every swept value, correcting for multiple comparisons.
+
+    All of the tests are corrected as one family.
+    """
     lines = [dict(design.along(variant)) for variant in range(len(design.variants))]
     by_pair: dict[tuple[int, int], dict[float, Evidence]] = {
         pair: {} for pair in combinations(range(len(lines)), 2)
@@ -270,7 +273,7 @@ def marked(yardstick: Criterion, design: Design) -> list[Crossing]:
 
 
 def ahead(yardstick: Criterion, design: Design, a: int, b: int) -> list[tuple[float, int]]:
-    """Return which of two variants is significantly better at each swept value.
+    """Determine which of two variants is significantly better at each swept value.
 
     The result is a list of (swept value, variant index) pairs. The index is -1 if neither variant
     is significantly better.
@@ -301,7 +304,7 @@ def _crossings(
 def _locate_crossing(
     yardstick: Criterion, design: Design, pair: tuple[int, int], ends: tuple[float, float]
 ) -> tuple[float, float, float]:
-    """Estimate the crossover point of two variants within *ends*, with a confidence interval."""
+    """Estimate the crossover point of two variants in a given range, with a confidence interval."""
     lines = [{x: g for x, g in design.along(v) if ends[0] <= x <= ends[1]} for v in pair]
     places = sorted(lines[0].keys() & lines[1].keys())
     seeds = set.intersection(
@@ -332,7 +335,7 @@ def _gaps(
 
 
 def _last_zero_crossing(axis: Sequence[float], gaps: NDArray[np.float64]) -> float:
-    """Return the last zero crossing of *gaps*, interpolated linearly, or NaN if there is none."""
+    """Return the last zero crossing of a piecewise linear curve, or NaN if there is none."""
     for k in range(len(axis) - 1, 0, -1):
         before, after = float(gaps[k - 1]), float(gaps[k])
         if before * after <= 0 and before != after:

@@ -1,4 +1,4 @@
-"""Pool runs over attacks to evaluate each variant under its worst-case attack."""
+"""Evaluate each variant under its worst-case attack."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Pooled(NamedTuple):
     attacks: Mapping[Run, str]
 
     def by_attack(self, cell: Group) -> dict[str, Group]:
-        """Split a pooled group into one group per attack."""
+        """Split a group that contains runs of several attacks into one group per attack."""
         runs: dict[str, list[Run]] = {}
         for run in cell.runs:
             runs.setdefault(self.attacks[run], []).append(run)
@@ -84,7 +84,7 @@ def _attack_names(runs: Sequence[Run], keys: Sequence[str]) -> list[str]:
 
 
 def _with_common_attacks(design: Design, attacks: Mapping[Run, str]) -> Design:
-    """Restrict each group to the attacks and seeds that every variant has run.
+    """Keep only the (attack, seed) combinations for which every variant has a run.
 
     This keeps the comparison fair. Variants without an adversary are ignored.
     """

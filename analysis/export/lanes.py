@@ -47,7 +47,7 @@ def lanes(start: Times, end: Times) -> NDArray[np.int64]:
 
 
 def steps(start: Times, end: Times, height: NDArray[np.float64]) -> Iterator[tuple[int, float]]:
-    """Yield the (time, value) points of a step function that sums overlapping intervals.
+    """Yield the sum of overlapping rectangular pulses as (time, value) points.
 
     Each interval adds its *height* while it is active. There is one point per distinct start or end
     time, and the last value is 0.

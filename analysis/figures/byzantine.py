@@ -95,7 +95,7 @@ def directions(ax: Axes, groups: Sequence[Group]) -> Axes:
 
 
 def cells_size(values: NDArray[np.float64]) -> tuple[float, float]:
-    """Return the size, in points, of a figure with one cell per element of *values*."""
+    """Return the width and height, in points, of a heat map of *values*."""
     rows, columns = values.shape
     return max(200.0, 56.0 + _SIDE * columns), max(150.0, 48.0 + _SIDE * rows)
 

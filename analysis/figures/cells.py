@@ -19,7 +19,7 @@ _CORNERS = np.array([(-0.5, -0.5), (0.5, -0.5), (0.5, 0.5), (-0.5, 0.5), (-0.5, 
 
 
 def cells(ax: Axes, levels: ArrayLike, *, size: float = 1.0) -> None:
-    """Draw a grid of cells, colored by the color indices in the 2D array *levels*.
+    """Draw a heat map from a 2D array of color indices.
 
     NaN entries are left blank. *size* is the fraction of its grid square that a cell fills.
     """

@@ -28,7 +28,7 @@ MAX_CLASS_TICKS = 12
 
 
 def accuracy_by_client(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot the final accuracy of the clients, from the worst to the best."""
+    """Plot the final accuracy of each client, in ascending order."""
     for group in groups:
         _quantile_line(ax, group, np.concatenate([client_accuracies(run) for run in group.runs]))
     measure(ax, 'x', 'share', 'clients, worst first')

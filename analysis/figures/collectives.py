@@ -48,7 +48,7 @@ def _arrow(ax: Axes, transfer: Any, row: dict[int, int]) -> None:
 
 
 def steps_drawn(run: Run) -> int:
-    """Return the number of steps of the first collective call that fit in a step diagram.
+    """Return the number of steps to show in the diagram of a run's first collective call.
 
     It is at least 1 if the call has any messages.
     """

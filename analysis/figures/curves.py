@@ -9,7 +9,7 @@ import pandas as pd
 from matplotlib.axes import Axes
 
 from analysis.figures.marks import mark, trace
-from analysis.figures.style import MUTED, literal, look, measure, name_lines, spans_decades
+from analysis.figures.style import MUTED, add_legend, literal, look, measure, spans_decades
 from analysis.groups import Group
 from analysis.metrics import AXES, band, curve
 from analysis.metrics.curves import Axis
@@ -76,7 +76,7 @@ def learning(
     shown = [b for b in bands.values() if len(b)]
     _scales(ax, shown, x, y, log=log)
     if legend:
-        name_lines(ax)
+        add_legend(ax)
     return ax
 
 

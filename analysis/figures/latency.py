@@ -9,7 +9,7 @@ import pandas as pd
 from matplotlib.axes import Axes
 
 from analysis.figures.marks import trace
-from analysis.figures.style import literal, look, measure, name_lines, spans_decades
+from analysis.figures.style import add_legend, literal, look, measure, spans_decades
 from analysis.groups import Group
 from analysis.metrics import PARTS, latency
 
@@ -45,7 +45,7 @@ def latencies(
     ax.set_xlim(left, right)
     measure(ax, 'x', 'seconds', PARTS[part], log=log)
     if legend:
-        name_lines(ax)
+        add_legend(ax)
     return ax
 
 

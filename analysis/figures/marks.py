@@ -54,7 +54,7 @@ def mark(artist: A, *, variant: int | None = None, tip: str = '', kind: str = ''
 
 
 def trace(artist: A, *, variant: int, name: str, at: Sequence[str] = ()) -> A:
-    """Tag *artist* as a variant's data line, so that its points get tooltips.
+    """Enable tooltips for the points on a variant's plotted line.
 
     *at* optionally gives a label for each x position.
     """

@@ -57,7 +57,7 @@ MEMORY_PARTS: Final[Parts] = {
 
 
 def mean_parts(group: Group, key: str) -> dict[str, float]:
-    """Return the components of step time, memory or total time, averaged over a group's runs.
+    """Return a group's mean breakdown of step time, memory or total time.
 
     *key* is `step`, `memory` or `seconds`. Runs without that breakdown are ignored.
     """

@@ -12,10 +12,10 @@ from analysis.figures.marks import mark, trace
 from analysis.figures.style import (
     ACTIVITY_COLOURS,
     INK,
+    add_legend,
     literal,
     look,
     measure,
-    name_lines,
     name_rows,
 )
 from analysis.groups import Group
@@ -71,5 +71,5 @@ def use_curves(ax: Axes, groups: Sequence[Group], *, of: str, legend: bool = Tru
     measure(ax, 'x', 'seconds', 'simulated time')
     measure(ax, 'y', 'share', 'device utilization' if of == 'devices' else 'link utilization')
     if legend:
-        name_lines(ax)
+        add_legend(ax)
     return ax

@@ -38,13 +38,13 @@ __all__ = [
     'USE_COLOURS',
     'VARIANT_COLOURS',
     'Look',
+    'add_legend',
     'beside',
     'fit',
     'font_families',
     'literal',
     'look',
     'measure',
-    'name_lines',
     'name_rows',
     'panel',
     'spans_decades',
@@ -187,7 +187,7 @@ def panel(width: float = 380, height: float = 270) -> tuple[Figure, Axes]:
 
 
 def fit(ax: Axes, margin: float = 4, box: tuple[float, float, float, float] | None = None) -> None:
-    """Resize *ax* so that its labels fit inside the figure with a margin of *margin* points.
+    """Resize *ax* so that its labels stay at least *margin* points inside the figure.
 
     If *box* (left, bottom, right, top, in points) is given, fit into that part of the figure.
 
@@ -245,7 +245,7 @@ def literal(text: str) -> str:
     return text.replace('$', r'\$') if mpl.rcParams['text.parse_math'] else text
 
 
-def name_lines(ax: Axes) -> None:
+def add_legend(ax: Axes) -> None:
     """Add a legend that also lists variants whose names start with an underscore."""
     handles, labels = ax.get_legend_handles_labels()
     hidden = [line for line in ax.lines if line not in handles and 'name' in metadata(line)]

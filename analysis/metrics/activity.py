@@ -99,7 +99,7 @@ def activity_shares(group: Group) -> pd.DataFrame:
 
 
 def spans_until(run: Run, seconds: float) -> pd.DataFrame:
-    """Return the activity spans that start before *seconds*, with their times in seconds."""
+    """Return the device activity spans that start before the given time, in seconds."""
     columns = ['device', 'activity', 'start_ns', 'end_ns']
     spans = run.table('spans', columns, where=pc.field('start_ns') < round(seconds * 1e9))
     spans['start'] = spans.pop('start_ns') / 1e9
@@ -133,7 +133,7 @@ def _in_flight(run: Run) -> Intervals:
 def _idle(
     work: Intervals, wait: Intervals, in_flight: Intervals, devices: pd.Index
 ) -> pd.DataFrame:
-    """Split each device's idle time into communication and waiting, in seconds.
+    """Break down each device's idle time into seconds spent communicating and waiting.
 
     Idle time counts as communication while one of the device's messages is in flight.
     """

@@ -35,13 +35,16 @@ def updates_per_client(run: Run) -> NDArray[np.float64]:
 
 
 def epsilon_of(group: Group) -> float | None:
-    """Return a group's final epsilon, averaged over seeds, or None unless every run reports it."""
+    """Return a group's final privacy budget (epsilon), averaged over seeds.
+
+    Returns None if any run does not report it.
+    """
     epsilons = [run.summary.get('epsilon') for run in group.runs]
     return None if None in epsilons else float(np.mean(np.array(epsilons, dtype=float)))
 
 
 def deltas(groups: Iterable[Group]) -> list[float]:
-    """Return the distinct values of delta at which *groups* report epsilon, in ascending order.
+    """Return the distinct differential privacy deltas used by *groups*, in ascending order.
 
     A custom algorithm that reports epsilon without the `privacy` option has no known delta.
     """

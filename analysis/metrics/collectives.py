@@ -26,7 +26,7 @@ def is_collective(run: Run) -> bool:
 
 
 def call_seconds(run: Run) -> float:
-    """Return the mean simulated time per collective call, in seconds; NaN if none finished."""
+    """Return the mean simulated seconds per collective call, or NaN if no call finished."""
     if 'seconds' in (study := _collective_summary(run)):
         return float('nan') if study['seconds'] is None else float(study['seconds'])
     where = (pc.field('device') == -1) & (pc.field('metric') == 'collective_seconds')
@@ -47,7 +47,7 @@ def ranks(run: Run) -> int:
 
 
 def vector_bytes(run: Run) -> float:
-    """Return the size of each rank's vector in bytes; NaN if it was not recorded."""
+    """Return the size of each rank's vector in bytes, or NaN if it was not recorded."""
     recorded = _collective_summary(run).get('bytes')
     if recorded is not None:
         return float(recorded)

@@ -69,7 +69,7 @@ def critical_path(run: Run, start: float, end: float) -> pd.DataFrame:
     """
     first, last = round(start * 1e9), round(end * 1e9)
     ended = _ended(run, first, last)
-    path = list(_backwards(ended, first, last))[::-1]
+    path = list(_trace_back(ended, first, last))[::-1]
     frame = pd.DataFrame(path, columns=['activity', 'device', 'start', 'end'])
     frame[['start', 'end']] = frame[['start', 'end']] / 1e9
     return frame
@@ -90,7 +90,7 @@ def round_windows(run: Run) -> list[tuple[float, float]]:
 
 
 def critical_shares(group: Group) -> pd.Series[float]:
-    """Return the fraction of the critical path spent on each activity, over sampled rounds.
+    """Return the fraction of the critical path spent on each activity in a sample of rounds.
 
     Returns
     -------
@@ -118,7 +118,10 @@ def _rounds(run: Run) -> int:
 
 
 def _ended(run: Run, first: int, last: int) -> dict[int, _Ended]:
-    """Return the computations and transfers that ended in a time range (ns), keyed by device."""
+    """Return the computations and transfers that ended in a time window, keyed by device.
+
+    The window is (*first*, *last*], in nanoseconds.
+    """
     within = {
         name: (pc.field(name) > first) & (pc.field(name) <= last)
         for name in ('end_ns', 'delivered_ns')
@@ -174,7 +177,7 @@ def _value_ranges(values: NDArray[np.int64]) -> Iterable[tuple[int, int, int]]:
         yield int(values[begin]), begin, end
 
 
-def _backwards(
+def _trace_back(
     ended: dict[int, _Ended], first: int, last: int
 ) -> Iterable[tuple[str, int, int, int]]:
     """Yield the segments of the critical path in reverse chronological order."""

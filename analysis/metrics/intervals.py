@@ -29,13 +29,16 @@ class Intervals(NamedTuple):
 
     @classmethod
     def of(cls, owner: ArrayLike, start: ArrayLike, end: ArrayLike) -> Intervals:
-        """Create intervals from arrays of owners, starts and ends, dropping empty intervals."""
+        """Create intervals from arrays of owner ids, start times and end times.
+
+        An owner id identifies, for example, a device. Empty intervals are dropped.
+        """
         columns = [np.asarray(column, dtype=np.int64) for column in (owner, start, end)]
         lasting = columns[2] > columns[1]
         return cls(*(column[lasting] for column in columns))
 
     def merged(self) -> Intervals:
-        """Merge the overlapping intervals of each owner into disjoint intervals.
+        """Merge overlapping intervals that have the same `owner` id.
 
         Examples
         --------
@@ -55,7 +58,10 @@ class Intervals(NamedTuple):
         return Intervals(owner[first], start[first], reached[last] - shift[last])
 
     def seconds(self, owners: int) -> NDArray[np.float64]:
-        """Return each owner's total duration in seconds, as an array of shape (owners,)."""
+        """Sum the interval durations per `owner` id, in seconds.
+
+        The result has shape (owners,).
+        """
         lasting = (self.end - self.start) / 1e9
         return np.bincount(self.owner, weights=lasting, minlength=owners).astype(float)
 
@@ -81,7 +87,7 @@ def accrued(
     amount: NDArray[np.float64],
     instants: NDArray[np.float64],
 ) -> NDArray[np.float64]:
-    """Return the total amount accumulated by each of the given times.
+    """Return the running total, at the given times, of quantities spread over time intervals.
 
     Parameters
     ----------
@@ -112,7 +118,7 @@ def accrued(
 def _ramps(
     begin: NDArray[np.int64], rate: NDArray[np.float64], instants: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Evaluate a sum of ramp functions at *instants*.
+    """Evaluate a sum of ramp functions at the given times.
 
     Each ramp starts at a time in *begin* and has the corresponding slope in *rate*.
     """

@@ -62,7 +62,7 @@ class Distribution:
 
     @classmethod
     def of(cls, nanoseconds: NDArray[np.int64]) -> Distribution:
-        """Return the distribution of durations given in nanoseconds."""
+        """Build a histogram from an array of durations in nanoseconds."""
         positive = nanoseconds[nanoseconds > 0]
         bins = np.floor(np.log2(positive) * _BINS_PER_OCTAVE).astype(np.int64)
         counts = np.bincount(bins, minlength=_BINS)

@@ -14,7 +14,7 @@ T = TypeVar('T')
 
 
 def once(measure: Callable[[Run], T]) -> Callable[[Run], T]:
-    """Decorate a function of a run so that its result is cached on the run.
+    """Decorate a function that takes a `Run` so that it is evaluated only once per run.
 
     The result is shared between callers, so it must not be modified.
     """

@@ -46,7 +46,7 @@ def efficient(costs: ArrayLike) -> NDArray[np.bool_]:
 
 
 class Cost(NamedTuple):
-    """A group's accuracy, time and bytes, and whether it is Pareto-optimal."""
+    """A group's accuracy, simulated time and traffic, and whether it is Pareto-optimal."""
 
     score: float
     seconds: float

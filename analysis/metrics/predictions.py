@@ -15,7 +15,7 @@ __all__ = ['predictions']
 
 
 def predictions(group: Group) -> pd.DataFrame:
-    """Return a table of a group's predicted quantities and their measured values.
+    """Return a table that compares a group's analytical predictions with its measurements.
 
     The summary's `predicted` holds the predictions by name. The measurement is the summary value of
     the same name, or the one under `measured`.
@@ -26,7 +26,7 @@ def predictions(group: Group) -> pd.DataFrame:
         Index `name`; columns `predicted`, `measured` (means over seeds), `ratio`
         (measured / predicted). Names without a measurement are left out.
     """
-    names = dict.fromkeys(name for run in group.runs for name in _figures(run, 'predicted'))
+    names = dict.fromkeys(name for run in group.runs for name in _section_values(run, 'predicted'))
     rows = {name: _row(group, name) for name in names}
     table = pd.DataFrame.from_dict(rows, orient='index', columns=['predicted', 'measured'])
     table = table.dropna().rename_axis('name')
@@ -38,13 +38,13 @@ def _row(group: Group, name: str) -> tuple[float, float]:
     pairs = [
         (predicted[name], measured[name])
         for run in group.runs
-        if name in (predicted := _figures(run, 'predicted'))
-        and name in (measured := {**_numbers(run.summary), **_figures(run, 'measured')})
+        if name in (predicted := _section_values(run, 'predicted'))
+        and name in (measured := {**_numbers(run.summary), **_section_values(run, 'measured')})
     ]
     return estimate([p for p, _ in pairs]).mean, estimate([m for _, m in pairs]).mean
 
 
-def _figures(run: Run, key: str) -> dict[str, float]:
+def _section_values(run: Run, key: str) -> dict[str, float]:
     figures = run.summary.get(key)
     return _numbers(figures) if isinstance(figures, Mapping) else {}
 

@@ -94,7 +94,7 @@ def membership(run: Run) -> Membership | None:
 
 @once
 def lie_spread(run: Run) -> Spread | None:
-    """Return the error that Byzantine ranks caused in each vector chunk at each rank.
+    """Return the error that an attack caused in a collective's result, per rank and chunk.
 
     Returns None if the run did not record it.
     """

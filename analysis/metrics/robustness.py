@@ -37,7 +37,7 @@ def is_resilience(run: Run) -> bool:
 
 
 def aggregation(run: Run) -> Mapping[str, Any] | None:
-    """Return the run's aggregation rule as `{name: options}`; None if it has none."""
+    """Return the run's aggregation rule as `{name: options}`, or None if it has none."""
     for options in _training(run).values():
         if isinstance(options, Mapping) and 'aggregation' in options:
             return _choice(options['aggregation'] or 'mean')  # a plug-in's default is null
@@ -71,7 +71,9 @@ def byzantine(run: Run) -> int:
 
 
 def voting_byzantine(run: Run) -> int:
-    """Return the number of Byzantine inputs to the aggregation rule, excluding servers.
+    """Return the number of Byzantine inputs to the aggregation rule.
+
+    Byzantine servers are not counted.
 
     If each node aggregates its neighbors' updates, this is the maximum over the nodes.
     """
@@ -136,7 +138,7 @@ def resilience(run: Run, key: str) -> float:
 
 
 class Condition(NamedTuple):
-    """A run's variance-to-norm ratio, compared with the published bound of its rule.
+    """A run's variance-to-norm ratio and the published bound for its aggregation rule.
 
     Attributes
     ----------
@@ -155,7 +157,7 @@ class Condition(NamedTuple):
 
 @once
 def condition(run: Run) -> Condition:
-    """Compare a run's variance-to-norm ratio with the published bound of its rule."""
+    """Check a run's variance-to-norm ratio against its aggregation rule's published bound."""
     ratios, limit = _ratios(run), bound(run)
     if not len(ratios):
         return Condition(float('nan'), limit, float('nan'))

@@ -15,7 +15,7 @@ FIGURES = ['best_seconds', 'trial_seconds']
 
 @once
 def search(run: Run) -> pd.DataFrame:
-    """Return the makespans of the best and the trial placements as a search progresses.
+    """Return the best makespan and the mean trial makespan over the course of a placement search.
 
     Returns
     -------

@@ -47,7 +47,7 @@ def by_device(run: Run, metric: str) -> pd.DataFrame:
 
 
 def nodes_range(run: Run, metric: str = 'test_accuracy') -> tuple[float, float]:
-    """Return the minimum and maximum of a metric's final value over the devices.
+    """Return the minimum and maximum of a metric's final value across devices.
 
     Both are NaN if no device recorded the metric.
     """

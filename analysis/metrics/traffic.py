@@ -16,7 +16,7 @@ __all__ = ['by_link', 'by_node', 'by_pair', 'matrix']
 
 @once
 def by_pair(run: Run) -> pd.DataFrame:
-    """Return bytes and messages between each pair of nodes, from the recorded messages.
+    """Return the total bytes and message count for each (source, target) pair of nodes.
 
     Returns
     -------
@@ -42,7 +42,7 @@ def matrix(run: Run) -> NDArray[np.float64]:
 
 @once
 def by_node(run: Run) -> pd.DataFrame:
-    """Return the bytes each host sent and received.
+    """Return the number of bytes sent and received by each host.
 
     The messages are used if all were recorded. Otherwise the hosts' own links are used, and
     forwarded traffic then counts toward the forwarding host.
@@ -67,7 +67,7 @@ def by_node(run: Run) -> pd.DataFrame:
 
 @once
 def by_link(run: Run) -> pd.DataFrame:
-    """Return the directed links, sorted by bytes carried, descending.
+    """Return traffic statistics for each directed link, in descending order of bytes carried.
 
     Returns
     -------

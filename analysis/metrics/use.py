@@ -62,7 +62,10 @@ def link_use(run: Run) -> pd.DataFrame:
 
 
 def use_over_time(run: Run, of: str) -> pd.DataFrame:
-    """Return utilization over time. *of* is either 'devices' or 'links'."""
+    """Return device or link utilization over time.
+
+    *of* is either 'devices' or 'links'.
+    """
     return {'devices': device_use, 'links': link_use}[of](run)
 
 

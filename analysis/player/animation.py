@@ -215,7 +215,7 @@ class _Stage:
         self.state = ax.text(0.03, 0, '', transform=ax.transAxes, va='top', fontsize=11)
         self.animated = [self.moving, *chain(*self.discs.values()), self.lost, self.state]
         if self.radius > _MIN_LABELED_RADIUS:
-            self.animated.append(ax.add_patch(_numbers(self.places, self.discs, self.radius)))
+            self.animated.append(ax.add_patch(_node_labels(self.places, self.discs, self.radius)))
         for artist in self.animated:
             artist.set_animated(True)
 
@@ -227,7 +227,10 @@ class _Stage:
         lost = np.array(self.shown['messages']['lost'], bool)[active] & (progress > 0.5)
         progress[lost] = 0.5
         places = np.array(
-            [self._place(i, share) for i, share in zip(active.tolist(), progress, strict=True)]
+            [
+                self._message_position(i, share)
+                for i, share in zip(active.tolist(), progress, strict=True)
+            ]
         )
         places = places.reshape(-1, 2)
         colours = self.colours[active]
@@ -250,7 +253,7 @@ class _Stage:
         for artist in self.animated:
             self.ax.draw_artist(artist)
 
-    def _place(self, message: int, progress: float) -> Any:
+    def _message_position(self, message: int, progress: float) -> Any:
         """Return the position of a message that has covered the fraction *progress* of its route.
 
         The position is offset to the right so that messages in opposite directions do not overlap.
@@ -288,7 +291,7 @@ def _disc(place: np.ndarray, radius: float, role: str) -> Patch:
     return Circle(tuple(place), radius)
 
 
-def _numbers(places: np.ndarray, nodes: Iterable[int], radius: float) -> Patch:
+def _node_labels(places: np.ndarray, nodes: Iterable[int], radius: float) -> Patch:
     """Return the node id labels as a single path, which draws faster than separate text objects."""
     shapes = []
     for node in nodes:

@@ -113,7 +113,7 @@ def scene(run: Run, until: int, name: str) -> dict[str, Any]:
             start=np.diff(spans['start_ns'], prepend=0),
             lasting=spans['end_ns'] - spans['start_ns'],
         ),
-        'figures': _figures(run, until),
+        'figures': _status_series(run, until),
         'accuracy': _by_node(run, until, 'test_accuracy'),
         'distance': _by_node(run, until, 'consensus'),
     }
@@ -149,7 +149,7 @@ def tempo(scenes: Sequence[Mapping[str, Any]]) -> tuple[np.ndarray, np.ndarray]:
 
 
 def _time_of_nth_event(run: Run, table: str, column: str, last: int, rows: int) -> int:
-    """Return the time at which a table exceeds *rows* events, or *last* if that is earlier."""
+    """Return the time of the first event after the first *rows* in a table, capped at *last*."""
     begins = run.table(table, [column], where=pc.field(column) < last)[column].to_numpy()
     return int(np.partition(begins, rows)[rows]) if len(begins) > rows else last
 
@@ -206,7 +206,7 @@ def _separate_positions(places: np.ndarray) -> np.ndarray:
 
 
 def _messages(run: Run, until: int) -> pd.DataFrame:
-    """Return the messages sent before *until*, estimating the travel time of lost ones."""
+    """Return the messages sent before *until*, with estimated travel times for lost messages."""
     messages = run.table('messages', where=pc.field('sent_ns') < until)
     messages = messages.sort_values(['sent_ns', 'message', 'attempt'], kind='stable')
     messages['lost'] = messages['delivered_ns'] < 0
@@ -265,11 +265,11 @@ def _columns(**columns: Iterable[Any]) -> dict[str, Any]:
             result['names'][name] = names.tolist()
             result[name] = codes.tolist()
         else:
-            result[name] = _plain(values)
+            result[name] = _compact_numbers(values)
     return result
 
 
-def _plain(values: Iterable[Any]) -> list[Any]:
+def _compact_numbers(values: Iterable[Any]) -> list[Any]:
     """Convert integral values to int and the rest to float, to keep the JSON short."""
     return [int(v) if float(v).is_integer() else float(v) for v in values]
 
@@ -301,7 +301,7 @@ def _links(run: Run) -> list[list[int]]:
 
 
 def _paths(run: Run, messages: pd.DataFrame) -> dict[str, list[int]]:
-    """Return the nodes along the route of each communicating pair that has no direct link."""
+    """Return the node sequence of each multi-hop route that *messages* use."""
     hops = run.table('routes').merge(run.table('links', ['link', 'target']), on='link')
     hops = hops.sort_values(['source', 'target_x', 'hop'], kind='stable')
     sending = set(zip(messages['source'].tolist(), messages['target'].tolist(), strict=True))
@@ -312,7 +312,7 @@ def _paths(run: Run, messages: pd.DataFrame) -> dict[str, list[int]]:
     }
 
 
-def _figures(run: Run, until: int) -> dict[str, list[list[float]]]:
+def _status_series(run: Run, until: int) -> dict[str, list[list[float]]]:
     """Return the time series of loss, accuracy and consensus distance for the status line."""
     records = curve(run)
     records = records[records['seconds'] * 1e9 <= until + 1]
@@ -325,7 +325,7 @@ def _figures(run: Run, until: int) -> dict[str, list[list[float]]]:
 
 
 def _by_node(run: Run, until: int, metric: str) -> dict[str, Any]:
-    """Return the recorded per-node values of *metric* up to the time *until*, as columns."""
+    """Return the time, device and value columns of a per-node metric, up to time *until*."""
     where = (pc.field('metric') == metric) & (pc.field('device') >= 0)
     rows = run.table('metrics', ['time_ns', 'device', 'value'], where=where)
     rows = rows[rows['time_ns'] <= until]

@@ -69,7 +69,7 @@ def write(runs: Sequence[Path], out: Path, *, form: Format = 'html') -> Path:
             '\\. Choose another file name.'
         )
     folders = [Path(folder) for folder in runs]
-    state = _state(folders, out)
+    state = _input_digest(folders, out)
     before = _read(out) if form == 'html' else ''
     if f'name="state" content="{state}"' in before[:2000] and answer_file(out).exists():
         return out
@@ -115,7 +115,7 @@ def code_digest() -> str:
     return digest.hexdigest()[:16]
 
 
-def _state(folders: Sequence[Path], out: Path) -> str:
+def _input_digest(folders: Sequence[Path], out: Path) -> str:
     """Return a hash of the run manifests and the analysis code, to detect outdated reports."""
     digest = hashlib.sha256(code_digest().encode())
     for manifest in sorted(file for folder in folders for file in folder.rglob('manifest.json')):

@@ -84,7 +84,7 @@ def _headings(design: Design) -> list[str]:
 
 
 def accuracy_by_attack(study: WorstCase) -> list[Table]:
-    """Return a table of each aggregation rule's accuracy under each attack and condition."""
+    """Return a table of accuracy by aggregation rule, attack and experimental condition."""
     design = study.design
     by_row: dict[tuple[int, str], list[Cell]] = {}
     for (variant, condition), cell in sorted(design.cells.items()):

@@ -77,7 +77,10 @@ def _algorithm(group: Group) -> tuple[str, Mapping[str, Any]]:
 
 
 def _training_options(groups: Sequence[Group]) -> dict[str, list[Any]]:
-    """Return the options that differ between training algorithms, matched by name."""
+    """Return the training algorithm options whose values differ between *groups*.
+
+    Options of different algorithms are matched by name.
+    """
     options = [_algorithm(group)[1] for group in groups]
     columns = {
         name: [group_options.get(name, NOT_APPLICABLE) for group_options in options]
@@ -107,7 +110,7 @@ def _component(path: str, scenario: Mapping[str, Any]) -> str:
 
 
 def _adversary_keys(path: str, groups: Sequence[Group]) -> Iterator[str]:
-    """Yield the keys that a table shows when entire `adversary` sections differ.
+    """Expand the key of an `adversary` section into the nested keys to list in a table.
 
     These are each role's `attack`, and its `count` and `fraction` if they differ.
     """

@@ -1,4 +1,4 @@
-"""Report tables and figures with per-client results of federated runs."""
+"""Build the per-client tables and figures for reports on federated runs."""
 
 from __future__ import annotations
 

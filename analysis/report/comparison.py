@@ -121,7 +121,10 @@ def _across_conditions(study: Study, tests: Sequence[Evidence]) -> str:
 
 
 def _range(study: Study, tests: Sequence[Evidence]) -> str:
-    """Describe the range of a variant's differences from the baseline, and their significance."""
+    """Describe a variant's smallest and largest difference from the baseline.
+
+    The text also states whether the differences are significant.
+    """
     contrasts = [test.contrast for test in tests]
     if all(contrast.equal for contrast in contrasts):
         return 'no difference'
@@ -175,7 +178,7 @@ def _outcome(study: Study, test: Evidence) -> str:
 
 
 def against_reference(study: Study) -> list[Markup]:
-    """Compare each variant's results at the ends of a sweep with its baseline condition."""
+    """Compare the results at the extremes of a sweep with those at its baseline value."""
     design, yardstick = study.design, study.yardstick
     if (reference := design.reference) is None:
         return []
@@ -188,15 +191,15 @@ def against_reference(study: Study) -> list[Markup]:
         return [_robustness(study, reference, design.ends[0])]
     sentence = Markup('')
     for end in filter(changes.get, design.ends):
-        values = _values_like(study, tests, end, reference)
+        values = _matching_range(study, tests, end, reference)
         opening = f'{yardstick.title} at {design.on(values)}, compared with the baseline of '
         opening = f'; at {values}' if sentence else opening + design.label(reference)
         sentence += say('{}: {}', opening, _listed(changes[end]))
     return [sentence + '.']
 
 
-def _values_like(study: Study, tests: Tests, end: int, reference: int) -> str:
-    """Return a label for the range of swept values that share the result of condition *end*."""
+def _matching_range(study: Study, tests: Tests, end: int, reference: int) -> str:
+    """Format the range of swept values that give the same result as one end of the sweep."""
     changes = _changes(study, tests, end, reference)
     places = range(end, reference, -1 if end else 1)
     matching = [
@@ -252,7 +255,7 @@ def _robustness(study: Study, reference: int, end: int) -> Markup:
     places = range(reference + direction, end + direction, direction)
     variants = [v for v in range(len(design.variants)) if (v, reference) in design.cells]
     limits = {
-        variant: _limit(study, variant, reference, places, ALPHA / len(variants))
+        variant: _tolerated_steps(study, variant, reference, places, ALPHA / len(variants))
         for variant in variants
     }
     by_limit: dict[str, list[Markup]] = {}
@@ -267,14 +270,14 @@ def _robustness(study: Study, reference: int, end: int) -> Markup:
     return say(template, extreme, parameter, share(RETAINED), baseline, _listed(parts))
 
 
-def _limit(
+def _tolerated_steps(
     study: Study, variant: int, reference: int, places: range, alpha: float
 ) -> tuple[int, str]:
-    """Count the consecutive conditions under which a variant retains 90 % of its accuracy.
+    """Count the swept values before a variant's accuracy first falls below 90 % of baseline.
 
-    Returns the count and the label of the last such condition. This is a fixed-sequence test: the
-    conditions in *places* are tested in order until the first failure, so no correction for
-    multiple comparisons is needed.
+    Returns the count and the label of the last value counted. This is a fixed-sequence test: the
+    conditions in *places* are tested in order until one fails, is inconclusive or was not run, so
+    no correction for multiple comparisons is needed.
     """
     design, yardstick = study.design, study.yardstick
     start = design.cells[variant, reference]

@@ -85,7 +85,7 @@ def backdoor_table(study: Study) -> list[Table]:
 
 
 def _with_backdoor(study: Study) -> list[Group]:
-    """Return the groups that ran a backdoor attack.
+    """Return the groups whose runs include a backdoor attack.
 
     `label_flip` also records a success rate, but it is excluded because it has no trigger.
     """

@@ -113,7 +113,7 @@ def _measured(metric: str) -> Callable[[Group], bool]:
     return lambda g: metric in curve(g.first) and int(curve(g.first)[metric].count()) > 1
 
 
-def _has_axis(x: Axis, g: Group) -> bool:
+def _has_x_values(x: Axis, g: Group) -> bool:
     """Return whether a group recorded positive values to plot on the given x axis."""
     return _measured(x)(g) and bool(curve(g.first)[x].max() > 0)
 
@@ -147,7 +147,7 @@ def _gantt(ax: Axes, g: Group) -> Axes:
 
 
 def _timeline_end(g: Group) -> float:
-    """Return the end time of the Gantt chart in seconds, which covers at most three rounds."""
+    """Return the end time, in seconds, for a Gantt chart of at most three rounds."""
     ends = round_ends(g.first)
     return (float(ends.iloc[2]) if len(ends) > 3 else simulated_seconds(g.first)) or 1.0
 
@@ -271,7 +271,7 @@ def answer(study: Study) -> Figure | None:
     drawn = [g for g in groups if metric in curve(g.first)][:LINES] if metric else []
     level = target.value if target is not None and metric == target.figure else None
     for x in _axes(yardstick.by) if drawn else ():
-        if any(_has_axis(x, g) for g in drawn):
+        if any(_has_x_values(x, g) for g in drawn):
             draw = partial(learning, groups=drawn, x=x, y=metric, target=level, legend=False)
             panels.append(Panel(f'answer-{x}', draw, FULL, f'by {AXES[x]}', x))
     if panels:
@@ -345,7 +345,7 @@ def _seed_caption(caption: str, groups: Sequence[Group]) -> str:
 
 
 def _activities(detail: Detail, groups: Sequence[Group]) -> list[Mark]:
-    """Return the legend of the activities that a figure shows."""
+    """Return legend entries for the device activities that appear in a figure."""
     names = detail.legend or {}
     if detail.key == 'gantt':
         shown = {
@@ -391,7 +391,7 @@ def _main_curve(yardstick: Criterion) -> str:
 
 
 def _axes(by: str) -> list[Axis]:
-    """Return the available x axes (time, rounds, bytes), starting with the metric's own unit."""
+    """Return the x-axis choices (time, rounds, bytes), most relevant to the metric first."""
     first = {'bytes_to_target': 'bytes', 'rounds_to_target': 'rounds'}.get(by, 'seconds')
     return sorted(AXES, key=lambda x: x != first)
 

@@ -91,7 +91,7 @@ def _fallback_fonts(pdf: FPDF, report: Content) -> Iterator[str]:
 
 
 def _keep_together(pdf: FPDF, height: float) -> None:
-    """Start a new page unless the current one has *height* points left."""
+    """Start a new page if less than *height* points of vertical space remain."""
     if pdf.will_page_break(height) and pdf.y > MARGIN:
         pdf.add_page()
 

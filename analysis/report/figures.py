@@ -59,7 +59,7 @@ class Mark(NamedTuple):
 
 
 class Panel(NamedTuple):
-    """One plot of a figure.
+    """A subplot of a report figure.
 
     Attributes
     ----------
@@ -141,7 +141,7 @@ def swatch(activity: str) -> Markup:
 
 
 def patch(color: str) -> Markup:
-    """Return a colored rectangle for a legend as SVG."""
+    """Return the SVG markup for a colored legend patch."""
     text = (
         '<svg class="sample" viewBox="0 0 16 12" aria-hidden="true">'
         '<rect width="16" height="12" rx="2" style="fill:var({})"/></svg>'

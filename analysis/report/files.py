@@ -25,7 +25,7 @@ __all__ = ['save']
 
 
 def save(report: Content, out: Path, form: str, *, state: str = '', before: str = '') -> None:
-    """Write a report to *out*, and its data folder next to it."""
+    """Write a report to *out*, and its data files to a sibling folder."""
     out.parent.mkdir(parents=True, exist_ok=True)
     folder = out.with_name(f'{out.stem}-data')
     pictures = Pictures(before)
@@ -92,7 +92,7 @@ def save_pdf(canvas: Canvas, path: Path) -> None:
 
 
 def _save_data(folder: Path, content: Mapping[str, pd.DataFrame]) -> None:
-    """Write *content* to *folder* as CSV files, after removing the files of the previous report."""
+    """Write DataFrames to *folder* as CSV files, replacing the previous report's files."""
     folder.mkdir(parents=True, exist_ok=True)
     for old in [*folder.glob('*.csv'), *folder.glob('*.svg'), *folder.glob('*.pdf')]:
         old.unlink()

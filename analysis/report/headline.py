@@ -15,7 +15,7 @@ from analysis.report.comparison import against_baseline, against_reference
 from analysis.report.privacy import epsilon_sentence, sweeps_epsilon
 from analysis.report.scaling import scaling_sentence
 from analysis.report.study import Study
-from analysis.report.words import MAX_NAMES, bold, capital, say, series, shortlist, support
+from analysis.report.words import MAX_NAMES, bold, capital, format_test, say, series, shortlist
 from analysis.significance import MAX_SEEDS, Evidence
 from analysis.statistics import SAME, SEEDS
 from analysis.text import count, quantity
@@ -50,7 +50,7 @@ def headline(study: Study) -> list[Markup]:
 
 
 def _worst_nodes(study: Study) -> list[Markup]:
-    """Describe the worst honest node's accuracy if the primary metric is a mean over nodes."""
+    """Report the lowest accuracy among honest nodes, if the primary metric averages over nodes."""
     design, yardstick = study.design, study.yardstick
     one_condition = len(design.conditions) == 1 or len(design.ends) == 1
     if yardstick.by != 'final_accuracy' or not yardstick.averaged or not one_condition:
@@ -89,7 +89,7 @@ def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
 
 
 def _single_variant(yardstick: Criterion, group: Group, groups: Sequence[Group]) -> Markup:
-    """Describe the result of a study in which only one variant has a value."""
+    """Describe the result of a study in which only one variant recorded the primary metric."""
     value = yardstick.format_mean(group)
     before = quantity(yardstick.before(group), yardstick.measure.kind)
     sentence = say('{}: {}', yardstick.title, value)
@@ -112,7 +112,7 @@ def _winner(yardstick: Criterion, verdict: Verdict) -> Markup:
         sentence += f': {yardstick.format_mean(first)}'
     if np.isfinite(yardstick.mean(second)):
         sentence += say(', versus {} for {}', yardstick.format_mean(second), bold(second))
-    return say('{}{}.', sentence, support(verdict.tests[second]))
+    return say('{}{}.', sentence, format_test(verdict.tests[second]))
 
 
 def _no_winner(yardstick: Criterion, verdict: Verdict) -> Markup:
@@ -135,12 +135,12 @@ def _no_winner(yardstick: Criterion, verdict: Verdict) -> Markup:
         better = shortlist([_with_value(yardstick, group) for group in verdict.contested])
         sentence = say(template, names[0], yardstick.title, better, 'there is no clear winner')
     elif len(tests) == 1:
-        statistics = support(tests[0], interval=not tests[0].significant)
+        statistics = format_test(tests[0], interval=not tests[0].significant)
         template = '{} did not differ significantly in {}{}.'
         sentence = say(template, series(names), yardstick.title, statistics)
     else:  # the rivals may still differ from each other
         template = '{} was not significantly ahead of {} in {}{}.'
-        statistics = support(tests[0], interval=False)
+        statistics = format_test(tests[0], interval=False)
         sentence = say(template, names[0], shortlist(names[1:]), yardstick.title, statistics)
     if beaten:
         random = any(verdict.behind[group].drawn for group in verdict.beaten)
@@ -211,7 +211,7 @@ def _along_axis(study: Study) -> list[Markup]:
         parts.append(say('{}{}', name, _range(design, lead)))
     omitted = len(ranges) - len(shown)
     between = f' (the winner changes {omitted} more times in between)' if omitted else ''
-    undecided = any(verdict.winner is None for verdict in _contests(study))
+    undecided = any(verdict.winner is None for verdict in _rankings(study))
     return [say('{}{}{}.', series(parts), between, ELSEWHERE * undecided)]
 
 
@@ -234,7 +234,7 @@ def _trend(study: Study) -> Markup:
     return sentence + '.'
 
 
-def _contests(study: Study) -> list[Verdict]:
+def _rankings(study: Study) -> list[Verdict]:
     """Return the variant rankings, skipping conditions with fewer than two variants."""
     return [verdict for verdict in verdicts(study.yardstick, study.design) if verdict.tests]
 
@@ -281,7 +281,7 @@ def _undecided(study: Study) -> Markup:
         return say('All variants had the same {}.', title)
     where = f'at any {study.design.axis_noun}' if study.design.axis else 'under any condition'
     template = 'No variant was significantly ahead of all others in {} {}.{}'
-    return say(template, title, where, _more_seeds(_contests(study)))
+    return say(template, title, where, _more_seeds(_rankings(study)))
 
 
 def _best_means(study: Study) -> Markup:
@@ -319,7 +319,7 @@ def _best_mean(yardstick: Criterion, groups: Sequence[Group]) -> Group | None:
 
 
 def _describe_conditions(design: Design, conditions: Sequence[int]) -> str:
-    """Format a subset of the conditions as a phrase, such as `in 3 of 8 conditions`."""
+    """Describe where a result holds, with a phrase such as `in 3 of 8 conditions`."""
     if len(conditions) == 1:
         return design.where(conditions[0])
     if len(conditions) < len(design.conditions):
@@ -328,7 +328,7 @@ def _describe_conditions(design: Design, conditions: Sequence[int]) -> str:
 
 
 def _tests_against_best(study: Study) -> list[Evidence]:
-    return [test for verdict in _contests(study) for test in verdict.tests.values()]
+    return [test for verdict in _rankings(study) for test in verdict.tests.values()]
 
 
 def _all_equal(study: Study) -> bool:
@@ -337,7 +337,7 @@ def _all_equal(study: Study) -> bool:
 
 
 def _by_condition(study: Study) -> list[Markup]:
-    """Describe which variant is best under each non-numeric condition.
+    """Describe which variant is best for each value of a categorical parameter.
 
     If there is only one variant, its best condition is described instead.
     """
@@ -365,5 +365,5 @@ def _by_condition(study: Study) -> list[Markup]:
         parts.append(say('{}{} {} {}', names, tied, yardstick.wins, where))
     if len(parts) > MAX_NAMES:
         parts[MAX_NAMES:] = [Markup('the table shows the other winners')]
-    undecided = sum(map(len, won.values())) < len(_contests(study))
+    undecided = sum(map(len, won.values())) < len(_rankings(study))
     return [say('{}{}.', Markup('; ').join(parts), ELSEWHERE * undecided)]

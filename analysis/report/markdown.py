@@ -46,9 +46,9 @@ _LIGATURE: Final = re.compile(r"([-,'])(?=\1)")
 
 
 def fragments(sentence: Any) -> Iterator[tuple[str, str]]:
-    """Split an HTML sentence into (kind, unescaped text) pairs.
+    """Tokenize an HTML sentence into (token type, unescaped text) pairs.
 
-    The kinds are `text`, `code`, and the tags `<b>` and `</b>`, which have no text. A plain string
+    The types are `text`, `code`, and the tags `<b>` and `</b>`, which have no text. A plain string
     is treated as text without markup.
 
     Examples
@@ -102,7 +102,7 @@ def cell(text: Any) -> str:
 
 
 def markdown(sentence: Any) -> str:
-    r"""Escape a sentence that starts a line of Markdown.
+    r"""Escape text for use at the start of a Markdown line.
 
     Examples
     --------
@@ -132,7 +132,7 @@ def _code_block(text: str) -> str:
 
 
 def latex(sentence: Any) -> str:
-    r"""Escape a sentence, or any text, for LaTeX.
+    r"""Escape text for LaTeX, converting any bold and code markup.
 
     Examples
     --------
@@ -144,7 +144,7 @@ def latex(sentence: Any) -> str:
 
 
 def _latex_code(text: str) -> str:
-    """Return *text* in a typewriter font, allowing line breaks between the parts of a key."""
+    """Format *text* as LaTeX inline code, allowing line breaks after dots and slashes."""
     parts = map(_latex_literal, re.split(r'(?<=[./])(?=[A-Za-z])', text))
     return r'\texttt{' + r'\allowbreak{}'.join(parts) + '}'
 

@@ -27,13 +27,16 @@ MAX_ITEMS: Final = 6
 
 
 def notes(study: Study) -> list[Markup]:
-    """Return the caveats that apply to a study, followed by the warnings of its runs."""
+    """Return a study's caveats, followed by the warnings that its runs recorded."""
     caveats = [note for check in NOTES if (note := check(study)) is not None]
     return [*caveats, *_warnings(study)]
 
 
 def _warnings(study: Study) -> list[Markup]:
-    """Return each distinct warning of the runs, naming its variants unless it applies to all."""
+    """Return the warnings recorded by a study's runs, without duplicates.
+
+    A warning that does not apply to all variants lists the affected variants.
+    """
     by_text = defaultdict[str, dict[Group, None]](dict)
     for group in study.groups:
         for run in group.runs:
@@ -48,7 +51,10 @@ def _warnings(study: Study) -> list[Markup]:
 
 
 def _variant_names(study: Study, groups: Sequence[Group]) -> Markup:
-    """List *groups* by name, using only the variant's name if all of its groups are included."""
+    """Format the names of *groups* as a list for use in a sentence.
+
+    If all groups of a variant are included, they are replaced by the variant's name.
+    """
     incomplete = {group.first.variant for group in study.groups if group not in groups}
     names = dict.fromkeys(
         group.label if group.first.variant in incomplete else group.first.variant or group.label
@@ -58,7 +64,7 @@ def _variant_names(study: Study, groups: Sequence[Group]) -> Markup:
 
 
 def proxy_notice(study: Study) -> Markup:
-    """Return a notice that the runs simulate a large model's costs without training it.
+    """Return a notice that a large model's costs were simulated but the model was not trained.
 
     Returns '' if no run sets `learning.simulate_as`.
     """
@@ -88,7 +94,7 @@ def proxy_notice(study: Study) -> Markup:
 
 def _trained_model(group: Group) -> str:
     size = (group.first.manifest.get('model') or {}).get('parameters')
-    return f'a proxy model with {_parameters(size)}' if size else 'a small proxy model'
+    return f'a proxy model with {_format_model_size(size)}' if size else 'a small proxy model'
 
 
 def _simulated_model(group: Group) -> str:
@@ -98,12 +104,14 @@ def _simulated_model(group: Group) -> str:
     size = profile.get('parameters') or options.get('parameters')
     if name == 'size':
         return (
-            f'a model with {_parameters(size)}' if size else 'a model with a different FLOP count'
+            f'a model with {_format_model_size(size)}'
+            if size
+            else 'a model with a different FLOP count'
         )
-    return f'{name} with {_parameters(size)}' if size else name
+    return f'{name} with {_format_model_size(size)}' if size else name
 
 
-def _parameters(size: Any) -> str:
+def _format_model_size(size: Any) -> str:
     """Format a model size as text, such as `1.3 billion parameters`."""
     if isinstance(size, str):
         return f'{size} parameters'
@@ -156,7 +164,7 @@ def _f_too_small(study: Study) -> Markup | None:
 
 
 def _overflowed(study: Study) -> Markup | None:
-    """Warn about values that overflowed the half-precision format they were sent in."""
+    """Warn if any values overflowed when sent or reduced in half precision."""
     overflows = {g: [run.summary.get('overflows') or {} for run in g.runs] for g in study.groups}
     counts = {g: sum(sum(run.values()) for run in runs) for g, runs in overflows.items()}
     if not any(counts.values()):
@@ -196,7 +204,7 @@ def _learned_nothing(study: Study) -> Markup | None:
 
 def _unequal_samples(study: Study) -> Markup | None:
     """Warn if the compared variants processed different numbers of samples."""
-    by, cases = study.yardstick.by, _cases(study)
+    by, cases = study.yardstick.by, _compared_groups(study)
     if by == 'time_per_round' and not all(map(even, cases)):
         return message(
             'The variants process different numbers of samples per round. To compare equal work, '
@@ -212,7 +220,7 @@ def _unequal_samples(study: Study) -> Markup | None:
     return say('The models were trained on different numbers of samples ({}{}).', span, where)
 
 
-def _cases(study: Study) -> list[list[Group]]:
+def _compared_groups(study: Study) -> list[list[Group]]:
     """Return the groups that the report compares directly, as one list per condition.
 
     All groups form a single list if there is a baseline condition or only one variant.

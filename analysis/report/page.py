@@ -144,7 +144,7 @@ def frames(report: Content) -> dict[str, pd.DataFrame]:
 
 
 def render(report: Content, form: str, out: Path, **more: Any) -> str:
-    """Render a report in the format *form*, with links relative to *out*."""
+    """Render a report in the given format, with links relative to the output file."""
     here, study = out.resolve().parent, report.study
 
     def folder(run: Run) -> str:

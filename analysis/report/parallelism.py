@@ -1,4 +1,4 @@
-"""Report figures for runs that use the `parallelism` section."""
+"""Build the report figures for runs that use the `parallelism` section."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _FIGURES = (
 
 
 def plan_figures(study: Study) -> Iterator[Figure]:
-    """Yield the breakdowns of step time, GPU memory and goodput that the runs recorded."""
+    """Yield figures that break down step time, GPU memory and goodput, where recorded."""
     for key, title, caption, draw, parts in _FIGURES:
         groups = [group for group in study.examples if mean_parts(group, key)]
         if not groups:

@@ -21,7 +21,9 @@ MAX_BUDGETS: Final = 6
 
 
 def sweeps_epsilon(study: Study) -> bool:
-    """Return whether a study compares final accuracy along a privacy option that changes epsilon.
+    """Return whether a study measures final accuracy as a function of the privacy budget.
+
+    This requires a swept privacy option that changes epsilon.
 
     Such a report leads with accuracy against epsilon, provided that there is only one delta.
     """
@@ -36,7 +38,10 @@ def sweeps_epsilon(study: Study) -> bool:
 
 
 def _budgets(study: Study, variant: int) -> list[tuple[float, str]]:
-    """Return a variant's (epsilon, formatted accuracy) pairs, or [] if epsilon does not vary."""
+    """Return (epsilon, formatted accuracy) pairs for a variant.
+
+    The list is empty if epsilon does not vary.
+    """
     pairs = [
         (epsilon, study.yardstick.format_mean(group))
         for _, group in study.design.along(variant)
@@ -46,7 +51,10 @@ def _budgets(study: Study, variant: int) -> list[tuple[float, str]]:
 
 
 def epsilon_sentence(study: Study) -> Markup:
-    """Describe the accuracy at each epsilon, for a study that satisfies `sweeps_epsilon`."""
+    """Describe the accuracy at each privacy budget (epsilon).
+
+    The study must satisfy `sweeps_epsilon`.
+    """
     names = study.design.variants
     parts = []
     for variant, name in enumerate(names):
@@ -64,7 +72,9 @@ def epsilon_sentence(study: Study) -> Markup:
 
 
 def epsilon_figure(study: Study, *, main: bool = False) -> Figure | None:
-    """Return the figure of accuracy against epsilon, or None if fewer than two groups have both.
+    """Return a figure of accuracy versus the privacy budget (epsilon).
+
+    Returns None if fewer than two groups report both values.
 
     The *main* figure of a report also shows the groups that report no epsilon.
     """

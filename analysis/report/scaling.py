@@ -17,7 +17,10 @@ __all__ = ['Point', 'scaling_curves', 'scaling_sentence']
 
 
 class Point(NamedTuple):
-    """A point on a scaling curve, with speedup and efficiency relative to the fewest workers."""
+    """A point on a scaling curve.
+
+    Speedup and efficiency are relative to the smallest worker count.
+    """
 
     group: Group
     workers: int
@@ -48,7 +51,7 @@ def scaling_curves(study: Study) -> dict[str, list[Point]]:
 
 
 def _curve_name(study: Study, group: Group) -> str:
-    """Return the name of a group's scaling curve, which omits the cluster size."""
+    """Return the label for a group's scaling curve, omitting the cluster size."""
     design = study.design
     if len(design.conditions) > 1 and design.axis:
         return design.variants[group.index]

@@ -1,4 +1,4 @@
-"""Draw a report's panels for separate image files, with their titles and legends inside."""
+"""Draw report panels as standalone images, each with its own title and legend."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SYMBOL_WIDTH: Final = 46.0
 
 
 def standalone(figure: Figure, subplot: Panel) -> Canvas:
-    """Draw one panel of *figure* below its title and the figure's legend.
+    """Draw one panel of *figure* as a standalone image with a title and legend on top.
 
     Call this inside the `styled` context.
     """

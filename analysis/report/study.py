@@ -24,7 +24,7 @@ SHOWN = 6
 
 @dataclass(frozen=True, eq=False)
 class Study:
-    """The runs that one report covers.
+    """The set of runs covered by a report.
 
     Attributes
     ----------
@@ -145,7 +145,9 @@ class Study:
 
     @cached_property
     def compared(self) -> list[Group]:
-        """One group per variant, pooled over the conditions in a worst-case evaluation.
+        """The groups to rank against each other, one per variant.
+
+        A worst-case evaluation pools each variant's runs from all conditions.
 
         Empty if there are several conditions that are evaluated separately.
         """
@@ -156,7 +158,7 @@ class Study:
 
     @cached_property
     def examples(self) -> list[Group]:
-        """The groups shown in the detail figures, limited to `SHOWN` variants."""
+        """The groups shown in the detail figures (at most `SHOWN` variants)."""
         return [g for g in self.representatives if g not in self.left_out]
 
     @cached_property

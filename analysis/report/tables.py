@@ -243,7 +243,7 @@ def crossings(study: Study) -> list[Table]:
 def _without_crossing(
     yardstick: Criterion, names: tuple[str, str], tests: Sequence[Evidence]
 ) -> str:
-    """Describe which of two variants is ahead when they have no crossover point in a sweep."""
+    """Describe which of two variants is better in a sweep that has no crossover point."""
     if decided := [test for test in tests if test.significant]:
         where = f'at {len(decided)} of {len(tests)} values'
         leader = names[yardstick.is_worse(decided[0])]

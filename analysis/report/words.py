@@ -20,11 +20,11 @@ __all__ = [
     'by_how_much',
     'capital',
     'evidence',
+    'format_test',
     'message',
     'say',
     'series',
     'shortlist',
-    'support',
 ]
 
 MAX_NAMES: Final = 4
@@ -35,7 +35,7 @@ _CODE = re.compile(r'(?<!`)`([^`\n]+)`(?!`)')
 
 
 def say(text: str, *values: object) -> Markup:
-    """Format *text* with *values*, escaping those that are not already markup.
+    """Fill in a sentence template, HTML-escaping any values that are not `Markup`.
 
     Examples
     --------
@@ -122,7 +122,7 @@ def by_how_much(contrast: Contrast) -> str:
     return f'{times(value)} times as much'
 
 
-def support(test: Evidence, *, interval: bool = True) -> str:
+def format_test(test: Evidence, *, interval: bool = True) -> str:
     """Format the statistics of a significance test as a parenthetical remark.
 
     Returns '' if the results are deterministic. Pass ``interval=False`` if the test was corrected

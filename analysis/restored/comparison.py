@@ -31,7 +31,7 @@ class Probability(float):
 
     @property
     def value(self) -> float:
-        """The probability as a plain number."""
+        """The probability as a built-in `float`."""
         return float(self)
 
 

@@ -109,7 +109,7 @@ def link_traffic(ax: Axes, g: Group, *, most: int = 10) -> Axes:
 
 
 def prediction_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
-    """Plot each measured value as a multiple of its closed-form prediction."""
+    """Plot the ratio of each measured value to its closed-form prediction."""
     names: list[str] = []
     for group in groups:
         for name, ratio in predictions(group)['ratio'].items():

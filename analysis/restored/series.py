@@ -63,7 +63,7 @@ def arrange(groups: Sequence[Group]) -> tuple[Series, ...]:
 
 
 def _number(value: Any) -> tuple[float, Kind] | None:
-    """Parse a setting such as `1 MB` into its value in SI units and its kind of unit.
+    """Parse a quantity such as `1 MB`, and return its value in SI units and its dimension.
 
     Returns None if the setting is neither a number nor a quantity.
     """

@@ -49,7 +49,10 @@ class Target:
 
 
 class Reach(NamedTuple):
-    """The time, rounds and bytes at which a run first met its target, or NaN if it never did."""
+    """The time, round count and traffic that a run needed to reach its target.
+
+    The values are NaN if the target was never reached.
+    """
 
     seconds: float
     rounds: float
@@ -57,7 +60,7 @@ class Reach(NamedTuple):
 
 
 def reach(run: Run, target: Target) -> Reach:
-    """Return the time, rounds and bytes at the first evaluation that met *target*."""
+    """Return the time, round count and traffic that a run needed to first reach *target*."""
     records = curve(run)
     if target.metric not in records or not (met := target.met(records[target.metric])).any():
         return Reach(np.nan, np.nan, np.nan)
@@ -66,7 +69,7 @@ def reach(run: Run, target: Target) -> Reach:
 
 
 def best(run: Run, metric: str) -> float:
-    """Return the best value of *metric* during a run; NaN if it was not recorded."""
+    """Return the best value of *metric* during a run, or NaN if it was not recorded."""
     records = curve(run)
     if metric not in records:
         return float('nan')
@@ -74,7 +77,7 @@ def best(run: Run, metric: str) -> float:
 
 
 def levels(groups: Sequence[Group], most: int = 5) -> list[float]:
-    """Return round accuracy thresholds that are suitable as targets.
+    """Return round-number accuracy thresholds to use as targets.
 
     The result holds up to *most* of the highest thresholds that some variant reached in all its
     runs.
@@ -84,7 +87,7 @@ def levels(groups: Sequence[Group], most: int = 5) -> list[float]:
 
 
 def choose_target(groups: Sequence[Group]) -> Target | None:
-    """Return the scenario's target, or derive one from the learning curves if it has none.
+    """Return the scenario's target accuracy or loss, or derive a target from the learning curves.
 
     The chosen accuracy is the largest multiple of 0.05 that every run exceeded by 0.02, ignoring
     variants more than 0.1 behind the best. The chosen perplexity or loss is the lowest that every
