@@ -139,7 +139,7 @@ class DirectConvolution:
         return self._unpadded(images)
 
     def _unpadded(self, images: Buffer) -> Buffer:
-        """Return a view of padded, flattened images that excludes the padding.
+        """Unflatten padded images and return a view without the padding.
 
         *images* has shape (W, B, size), and the view (W, B, height, width, channels).
         """

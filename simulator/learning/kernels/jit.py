@@ -1,4 +1,4 @@
-"""Decorators that compile kernels, and the aligned buffers that kernels work on."""
+"""JIT decorators and aligned buffer allocation for the compiled kernels."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def subroutine(function: Function) -> Function:
 
 
 def aligned(*shape: int, zeroed: bool = False) -> Buffer:
-    """Return a float32 array that starts on a cache line.
+    """Allocate a float32 array that is aligned to a cache line.
 
     Examples
     --------

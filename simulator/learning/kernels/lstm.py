@@ -143,7 +143,7 @@ def _rows(array: Floats) -> Floats:
 
 
 def _tables(batch: int, stride: int, depth: int) -> tuple[Offsets, Offsets]:
-    """Return the row and column offsets with which `multiply` reads a row-major matrix.
+    """Return the row and column offset tables for passing a row-major matrix to `multiply`.
 
     The `SPARE_ROWS` extra rows repeat the last row.
     """

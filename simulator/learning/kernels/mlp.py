@@ -141,7 +141,7 @@ def _backpropagate(
 
 @inner
 def _cross_entropy(logits: Pointer, classes: int, labels: Offsets, slopes: Pointer) -> float:
-    """Return the mean cross-entropy of the logits, and write its gradient to *slopes*.
+    """Return the mean cross-entropy loss, and write the gradient of the logits to *slopes*.
 
     The logits have shape (classes, batch).
     """

@@ -87,7 +87,7 @@ def emit_fma(builder: Any, *operands: Any) -> Any:
 
 
 def _on_vectors(count: int, emit: Callable[..., Any]) -> Any:
-    """Define an intrinsic that takes *count* SIMD vectors and broadcasts scalar arguments."""
+    """Define a SIMD intrinsic with *count* operands, broadcasting any scalar operands."""
 
     def define(*kinds: Any) -> Any:
         def generate(context: Any, builder: Any, signature: Any, values: Any) -> Any:
@@ -128,7 +128,7 @@ def at(_: Any, source: Any, offset: Any) -> Any:
 
 @instruction
 def load(_: Any, pointer: Any, offset: Any) -> Any:
-    """Return the vector that starts *offset* elements past *pointer*."""
+    """Load a SIMD vector from *offset* elements past *pointer*."""
 
     def generate(context: Any, builder: Any, signature: Any, values: Any) -> Any:
         return emit_load(builder, builder.gep(values[0], [values[1]]))
