@@ -27,7 +27,7 @@ _BATCH = 1024  # routes per compiled call, so that Ctrl-C is noticed between cal
 
 
 class RouteTable:
-    """A cache of the routes between devices, which are computed on demand.
+    """A table that computes routes between devices on demand and caches them.
 
     Parameters
     ----------
@@ -66,7 +66,7 @@ class RouteTable:
         self._used = 0
         self._expected: dict[tuple[int, int], int] = {}
         self._pairs: NDArray[np.int64] = np.empty(0, np.int64)
-        self._enlarge(64)
+        self._rehash(64)
         self._arcs = _arcs(network)
         self._trees, self._searches = np.zeros((2, network.nodes), TREE), np.zeros(2, SEARCH)
         self._trees['distance'], self._trees['place'] = paths.FAR, NONE
@@ -127,16 +127,16 @@ class RouteTable:
             )  # fmt: skip
             if done == len(source):
                 break
-            self._enlarge(4 * len(self._keys))
+            self._rehash(4 * len(self._keys))
         if self.count > old:
-            self._find(np.arange(old, self.count))
+            self._compute_routes(np.arange(old, self.count))
         if self._expected and (routes < old).any():
             asked = set(routes.tolist())
             self._expected = {k: n for k, n in self._expected.items() if n not in asked}
         return routes
 
     def search_cost(self, source: NDArray[np.int64], target: NDArray[np.int64]) -> float:
-        """Estimate how many links a route search between these devices would visit.
+        """Estimate the number of links visited when routing the given (source, target) pairs.
 
         The estimate comes from a fixed sample of the pairs, and adds no route to the table.
         """
@@ -193,21 +193,21 @@ class RouteTable:
             'link': self.path[np.repeat(routes['first'], hops) + hop],
         }
 
-    def _find(self, numbers: NDArray[np.int64]) -> None:
+    def _compute_routes(self, numbers: NDArray[np.int64]) -> None:
         """Compute the routes with the given IDs.
 
         Routes that share a shortest-path tree are computed together.
         """
         network = self.network
-        self.routes = _lengthened(self.routes, self.count)
+        self.routes = _grow_array(self.routes, self.count)
         asked = numbers
         if network.fixed is not None:
-            numbers = self._take(network.fixed, numbers)
+            numbers = self._fill_fixed_routes(network.fixed, numbers)
         source = self._pairs[numbers] // network.nodes
         order = numbers[np.argsort(self._root[source], kind='stable')]
         roots = self._root[self._pairs[order] // network.nodes]
         while len(order):
-            self.path = _lengthened(self.path, self._used + network.nodes)
+            self.path = _grow_array(self.path, self._used + network.nodes)
             batch = order[: np.searchsorted(roots, roots[:_BATCH][-1], side='right')]
             done, self._used = self._trace(self._pairs, batch, self.path, self._used, self.routes)
             if not done:
@@ -238,7 +238,9 @@ class RouteTable:
         )  # fmt: skip
         return done, used
 
-    def _take(self, fixed: FixedRoutes, numbers: NDArray[np.int64]) -> NDArray[np.int64]:
+    def _fill_fixed_routes(
+        self, fixed: FixedRoutes, numbers: NDArray[np.int64]
+    ) -> NDArray[np.int64]:
         """Fill in the routes that the topology specifies explicitly.
 
         Returns the IDs of the routes that still require a search.
@@ -252,7 +254,7 @@ class RouteTable:
         links = fixed.links[np.arange(hops.sum()) + np.repeat(fixed.first[place] - begin, hops)]
         rows = np.repeat(np.arange(len(fixed_numbers)), hops)
         end = self._used + len(links)
-        self.path = _lengthened(self.path, end)
+        self.path = _grow_array(self.path, end)
         self.path[self._used : end] = links
         source, target = np.divmod(keys[is_fixed], self.network.nodes)
         latency = np.bincount(rows, self.network.latency[links], len(fixed_numbers))
@@ -268,7 +270,7 @@ class RouteTable:
         others: NDArray[np.int64] = numbers[~is_fixed]
         return others
 
-    def _enlarge(self, size: int) -> None:
+    def _rehash(self, size: int) -> None:
         """Rebuild the hash table that maps device pairs to route IDs, with *size* slots."""
         pairs = np.empty(size // 2, np.int64)
         pairs[: self.count] = self._pairs[: self.count]
@@ -279,7 +281,7 @@ class RouteTable:
 
 
 def _arcs(network: Network) -> NDArray[Any]:
-    """Build the adjacency list for the route search: links and their lengths, by source node.
+    """Build the adjacency list for the route search, with links grouped by source node.
 
     Lengths are integers, so that ties do not depend on the order of summation. A length is the
     latency, in picoseconds unless the total would overflow, plus a small cost per hop that breaks
@@ -297,7 +299,7 @@ def _arcs(network: Network) -> NDArray[Any]:
     return arcs
 
 
-def _lengthened(array: NDArray[Any], size: int) -> NDArray[Any]:
+def _grow_array(array: NDArray[Any], size: int) -> NDArray[Any]:
     """Grow *array* to hold at least *size* entries, copying it only if it is too short."""
     if size <= len(array):
         return array

@@ -79,7 +79,7 @@ def topological_order(first: Integers, after: Integers) -> Integers:
 def upward(
     order: Integers, first: Integers, after: Integers, cost: Floats, edge_cost: Floats
 ) -> tuple[Floats, Integers]:
-    """Compute the longest path from each node to an exit node of the graph.
+    """Compute the length of the longest path from each node to a sink node.
 
     A path's length includes the cost of its first node.
 

@@ -73,7 +73,7 @@ def enqueue(w, s):
 
 
 @inner
-def proceed(w, s, rate):
+def set_compute_rate(w, s, rate):
     """Set the speed of the computation in slot *s*, and schedule its completion."""
     slot = slots_of(w)[s]
     slot.since = w.now
@@ -96,7 +96,7 @@ def choose(w):
             device.running = s
             slots[s].phase = RUNNING
             cargo_of(w)[s].started = w.now
-            proceed(w, s, device.rate)
+            set_compute_rate(w, s, device.rate)
         d = np.int64(device.next)
     w.choosing = NONE
 
@@ -108,13 +108,13 @@ def leave(w, s):
     d = np.int64(cargo.place)
     device = devices_of(w)[d]
     device.busy += w.now - cargo.started
-    note_span(w, s, d, ZERO, cargo.started)
+    record_span(w, s, d, ZERO, cargo.started)
     device.running = NONE
     offer(w, d)
 
 
 @inner
-def note_span(w, s, device, reduce, start):
+def record_span(w, s, device, reduce, start):
     """Append a computation or reduction to the span trace, if tracing is enabled."""
     if w.trace_spans:
         cargo = cargo_of(w)[s]
@@ -140,4 +140,4 @@ def change_rate(w, d, rate):
         cancel(w, s)
         done = slots[s].rate * (w.now - slots[s].since)
         slots[s].remaining = max(slots[s].remaining - done, 0.0)
-        proceed(w, s, rate)
+        set_compute_rate(w, s, rate)

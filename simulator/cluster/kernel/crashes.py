@@ -14,7 +14,7 @@ from simulator.cluster.kernel.arrays import (
     tasks_of,
     world_at,
 )
-from simulator.cluster.kernel.computations import meld, note_span, offer
+from simulator.cluster.kernel.computations import meld, offer, record_span
 from simulator.cluster.kernel.events import cancel, is_early, look_ahead
 from simulator.cluster.kernel.fair import carried, remove_flow
 from simulator.cluster.kernel.tasks import (
@@ -62,7 +62,7 @@ def discard(w, s):
             device.running = NONE
             device.busy += w.now - cargo.started
             if w.now > cargo.started:
-                note_span(w, s, np.int64(cargo.place), ZERO, cargo.started)
+                record_span(w, s, np.int64(cargo.place), ZERO, cargo.started)
         finish(w, s, TASK_GONE)
         return
     if phase not in (READY, RESENDING, REDUCING):  # these have no unrecorded attempt
@@ -72,7 +72,7 @@ def discard(w, s):
 
 
 @inner
-def queue_again(w):
+def rebuild_queues(w):
     """Rebuild the queue of each device after queued computations have been canceled."""
     devices = devices_of(w)
     slots = slots_of(w)
@@ -89,7 +89,7 @@ def queue_again(w):
 
 
 @inner
-def concerns(w, kind, place, device, messages):
+def is_affected(w, kind, place, device, messages):
     """Return whether a task is affected by a crash of *device*.
 
     The device's computations are affected. If *messages* is true, so are transfers to and from it.
@@ -110,9 +110,9 @@ def withdraw(w, place, device, messages):
     if place < 0:
         cargo = cargo_of(w)[~place]
         # the caller discards its slot
-        return concerns(w, cargo.kind, cargo.place, device, messages)
+        return is_affected(w, cargo.kind, cargo.place, device, messages)
     task = tasks_of(w)[place]
-    if not concerns(w, task.kind, task.place, device, messages):
+    if not is_affected(w, task.kind, task.place, device, messages):
         return False
     if task.watch:
         wake(w, task.number, TASK_GONE if task.kind == COMPUTATION else TASK_LOST)
@@ -136,11 +136,13 @@ def wipe(world, now, device, messages):
         if not withdraw(w, ready[k].what, device, messages):
             make_ready(w, ready[k].key, ready[k].what)
     for s in range(w.fresh_slot):
-        if slots[s].phase != NONE and concerns(w, cargo[s].kind, cargo[s].place, device, messages):
+        if slots[s].phase != NONE and is_affected(
+            w, cargo[s].kind, cargo[s].place, device, messages
+        ):
             discard(w, s)
     if messages:
         devices_of(w)[device].reduce_free = now
-    queue_again(w)
+    rebuild_queues(w)
     retire(w)
     look_ahead(w)
     return ZERO
@@ -175,7 +177,7 @@ def abandon(world, now, first_task, tasks_end, first_gate, gates_end):
             gate.waits = -1
             w.watched -= gate.watch
         gate.watch = 0
-    queue_again(w)
+    rebuild_queues(w)
     retire(w)
     look_ahead(w)
     return ZERO

@@ -27,7 +27,7 @@ from simulator.cluster.kernel.arrays import (
     work_of,
     world_at,
 )
-from simulator.cluster.kernel.computations import change_rate, choose, enqueue, leave, note_span
+from simulator.cluster.kernel.computations import change_rate, choose, enqueue, leave, record_span
 from simulator.cluster.kernel.events import (
     cancel,
     collect,
@@ -37,7 +37,7 @@ from simulator.cluster.kernel.events import (
     schedule,
 )
 from simulator.cluster.kernel.fair import carried, drain, refill, remove_flow, touch
-from simulator.cluster.kernel.fifo import serve, serve_again
+from simulator.cluster.kernel.fifo import reschedule_queue, serve
 from simulator.cluster.kernel.order import arrange
 from simulator.cluster.kernel.tasks import (
     finish,
@@ -48,7 +48,7 @@ from simulator.cluster.kernel.tasks import (
     take_ready,
     take_slot,
 )
-from simulator.cluster.kernel.transfers import account, arrive, begin, holds_back, lose
+from simulator.cluster.kernel.transfers import account, arrive, begin, lose, must_defer_retry
 from simulator.cluster.kernel.words import (
     ARRIVING,
     DOWN,
@@ -101,7 +101,7 @@ def start_ready(w):
 
 
 @inner
-def happen(w, s):
+def process_event(w, s):
     """Process the next event of the task in slot *s*, according to the task's phase."""
     slot = slots_of(w)[s]
     phase = slot.phase
@@ -117,7 +117,7 @@ def happen(w, s):
         account(w, s)
         arrive(w, s)
     elif phase == RESENDING:
-        if holds_back(w, s):
+        if must_defer_retry(w, s):
             slot.since = w.now
         else:
             begin(w, s)
@@ -125,7 +125,7 @@ def happen(w, s):
         lose(w, s)
     elif phase == REDUCING:
         target = np.int64(routes_of(w)[cargo_of(w)[s].place].target)
-        note_span(w, s, target, ONE, slot.since)
+        record_span(w, s, target, ONE, slot.since)
         finish(w, s, TASK_DONE)
     elif phase == RUNNING:
         leave(w, s)
@@ -149,7 +149,7 @@ def run_instant(w):
     for k in range(count):
         if count > CACHED and k + AHEAD < count:
             prefetch_links(w, work[k + AHEAD].what)
-        happen(w, work[k].what)
+        process_event(w, work[k].what)
 
 
 @inner
@@ -177,7 +177,7 @@ def take_woken(w):
 
 @entry
 def advance(world, until):
-    """Advance the simulation to time *until*, or until an event that Python waits for.
+    """Advance the simulation to time *until*, stopping early if a watched event occurs.
 
     Events at exactly *until* are included. If exactly one watched task finished or gate opened,
     returns its number. Otherwise returns minus the number of wakeups (see `woken`), IDLE (no
@@ -247,9 +247,9 @@ def submit(world, now, kind, place, size, tag, step, priority, flags):
 
 @entry
 def open_gate(world, now, gate):
-    """Mark one dependency of *gate* as complete.
+    """Decrement the dependency counter *gate*.
 
-    If it was the last one, the tasks that wait on the gate are released.
+    If the counter reaches zero, the tasks that wait on it are released.
     """
     w = world_at(world)
     gates = gates_of(w)
@@ -291,7 +291,7 @@ def set_bandwidth(world, now, link, bandwidth):
     w.now = now
     links[link].bandwidth = bandwidth
     if w.sharing == FIFO:
-        serve_again(w, link)
+        reschedule_queue(w, link)
     elif links[link].flows > 0:
         touch(w, link)
     look_ahead(w)
@@ -331,7 +331,7 @@ def resume(world, now):
     w.now = now
     for s in range(w.fresh_slot):
         slot = slots[s]
-        if slot.phase == RESENDING and slot.bucket == NONE and not holds_back(w, s):
+        if slot.phase == RESENDING and slot.bucket == NONE and not must_defer_retry(w, s):
             probes = np.ceil((now - slot.since) / w.max_timeout)
             schedule(w, s, max(now, slot.since + probes * w.max_timeout))
     look_ahead(w)

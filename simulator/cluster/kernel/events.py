@@ -12,7 +12,7 @@ from simulator.cluster.kernel.arrays import (
     slots_of,
     work_of,
 )
-from simulator.cluster.kernel.order import arrange_tasks
+from simulator.cluster.kernel.order import sort_by_task_id
 from simulator.cluster.kernel.words import INFINITY, NONE, ZERO, inner
 
 LARGE_BUCKET = 2048
@@ -20,7 +20,7 @@ LARGE_BUCKET = 2048
 
 @inner
 def settle(w, place, b):
-    """Move event bucket *b* up from heap position *place* until the heap order is restored."""
+    """Sift event bucket *b* up the heap, starting at position *place*."""
     buckets = buckets_of(w)
     heap = heap_of(w)
     time = buckets[b].time
@@ -166,7 +166,7 @@ def gather(w, b, work, count):
 
 @inner
 def collect(w):
-    """Pop all events at the current time from the event queue, and return their number.
+    """Pop all events at the current time from the event queue, and return the event count.
 
     The events are stored in the array `work`, sorted by task ID.
     """
@@ -178,7 +178,7 @@ def collect(w):
         b = np.int64(heap[0])
         count = gather(w, b, work, count)
         remove(w, b)
-    arrange_tasks(w, work, count)
+    sort_by_task_id(w, work, count)
     return count
 
 

@@ -104,8 +104,8 @@ def carried(w, s):
 
 
 @inner
-def sink(heap, place, size, link, share):
-    """Sift *link* with the key *share* down the min-heap, starting at position *place*."""
+def sift_down(heap, place, size, link, share):
+    """Sift *link* down the min-heap from position *place*, using its fair share as the key."""
     while True:
         child = 2 * place + 1
         if child >= size:
@@ -122,8 +122,8 @@ def sink(heap, place, size, link, share):
 
 
 @inner
-def unstamped_flows(w, link, stamp):
-    """Collect the flows on *link* that have not been visited yet, and return their number.
+def collect_unvisited_flows(w, link, stamp):
+    """Collect the unvisited flows on *link*, and return the flow count.
 
     A flow counts as visited if it is marked with *stamp*. The collected flows are marked and stored
     in `work`.
@@ -147,7 +147,7 @@ def unstamped_flows(w, link, stamp):
 
 @inner
 def component(w, link):
-    """Find all links that are connected to *link* through shared flows, and return their number.
+    """Collect the links connected to *link* through shared flows, and return the link count.
 
     The links are stored in `bottlenecks`.
     """
@@ -162,7 +162,7 @@ def component(w, link):
     count, searched = ONE, ZERO
     # In dense traffic, a small fraction of the flows already reaches every busy link.
     while searched < count < w.carrying:
-        for k in range(unstamped_flows(w, listed[searched].link, epoch)):
+        for k in range(collect_unvisited_flows(w, listed[searched].link, epoch)):
             slot = slots[flows[k].what]
             for h in range(slot.path, slot.path + slot.hops):
                 other = path[h]
@@ -191,7 +191,7 @@ def start_filling(w, count):
         residual.flows = link.flows
         heap[k].share = link.bandwidth / max(link.flows, 1)
     for k in range(count // 2 - 1, -1, -1):
-        sink(heap, k, count, heap[k].link, heap[k].share)
+        sift_down(heap, k, count, heap[k].link, heap[k].share)
 
 
 @inner
@@ -208,7 +208,7 @@ def freeze(w, link, rate, earliest, finishing, connected):
     path = path_of(w)
     pending = spare_of(w)
     now, tolerance = w.now, w.tolerance
-    count = unstamped_flows(w, link, -w.epoch)
+    count = collect_unvisited_flows(w, link, -w.epoch)
     for k in range(count):  # thousands of flows do not fit in the cache: overlap the cache misses
         prefetch(slots, flows[k].what)
     for k in range(count):
@@ -258,14 +258,14 @@ def fill(w, count, connected):
         if residuals[link].flows > 0.0:
             share = max(residuals[link].bandwidth, 0.0) / residuals[link].flows
             if share > heap[0].share * (1.0 + SAME):  # keys are lower bounds: shares only grow
-                sink(heap, ZERO, count, link, share)
+                sift_down(heap, ZERO, count, link, share)
                 continue
             # Shares that differ only by rounding must be equal, or lockstep rounds drift apart.
             level = share if share > level * (1.0 + SAME) else level
             flows += np.int64(residuals[link].flows)
             earliest, finishing = freeze(w, link, level, earliest, finishing, connected)
         count -= 1
-        sink(heap, ZERO, count, heap[count].link, heap[count].share)
+        sift_down(heap, ZERO, count, heap[count].link, heap[count].share)
     slots = slots_of(w)
     pending = spare_of(w)
     for k in range(finishing):
@@ -277,9 +277,9 @@ def fill(w, count, connected):
 
 @inner
 def all_touched(w):
-    """Check whether every link that carries flows has changed.
+    """Return the number of busy links if all of them have changed, and 0 otherwise.
 
-    If so, stores these links in `bottlenecks` and returns their number. Otherwise returns 0.
+    A link is busy if it carries flows. If all have changed, they are stored in `bottlenecks`.
     """
     links = links_of(w)
     listed = bottlenecks_of(w)
@@ -295,8 +295,8 @@ def all_touched(w):
 
 
 @inner
-def all_busy(w):
-    """Collect all links that carry flows, and return their number.
+def collect_busy_links(w):
+    """Collect all links that carry flows, and return the link count.
 
     The links are stored in `bottlenecks`.
     """
@@ -331,7 +331,7 @@ def refill(w):
     links = links_of(w)
     w.epoch += 1
     if w.dense_refills > 0:
-        count = all_busy(w)
+        count = collect_busy_links(w)
         w.dense_refills = w.dense_refills - 1 if count > 0 else 0
         if w.dense_refills > 0:
             fill(w, count, ONE)

@@ -58,7 +58,7 @@ def serve(w, s, arrived):
 
 
 @inner
-def serve_again(w, link):
+def reschedule_queue(w, link):
     """Reschedule the messages queued at *link* after its bandwidth has changed."""
     slots = slots_of(w)
     queued = queued_of(w)

@@ -39,7 +39,7 @@ def count_gates(step, source, target, last):
 
 @inner
 def new_gate(w):
-    """Allocate a gate with no dependencies or dependents."""
+    """Allocate a new dependency counter (gate) with no dependencies or dependents."""
     gates = gates_of(w)
     gate = gates[w.gates & (len(gates) - 1)]
     gate.waits = 0
@@ -51,7 +51,7 @@ def new_gate(w):
 
 @inner
 def place(w, first):
-    """Allocate the list of dependents for each newly created gate.
+    """Allocate the list of dependents for each newly created dependency counter (gate).
 
     The new gates are those from *first* on, and the lists are stored in the ring buffer `opens`.
     """
@@ -65,7 +65,7 @@ def place(w, first):
 
 @inner
 def hold(w, gate, what):
-    """Make a task or another gate depend on *gate*.
+    """Add a task or another gate to the dependents of the dependency counter *gate*.
 
     *what* is the task, or the other gate encoded as ~gate.
     """
@@ -100,7 +100,10 @@ def new_task(w, kind, place_, size, tag, step, reliable):
 
 @inner
 def enter_steps(w, step, source, target, ranks):
-    """Create one gate per rank and step, and count its dependencies and dependents."""
+    """Create one dependency counter (gate) per rank and step.
+
+    Also counts the dependencies and dependents of each gate.
+    """
     gates = gates_of(w)
     mask = len(gates) - 1
     for k in range(len(step)):
@@ -177,7 +180,7 @@ def lay_schedule(
 
 @entry
 def chain(world, now, exits, entries):
-    """Make each rank run one batch of schedule steps after another batch.
+    """Link two batches of schedule steps so that each rank runs them in sequence.
 
     Each rank's exit gate of the first batch opens its entry gate of the second. If the exit gate is
     already open, the rank enters immediately.
@@ -199,7 +202,7 @@ def chain(world, now, exits, entries):
 
 @entry
 def lay_graph(world, kind, places, size, priority, tag, step, watch, before, after, reliable):
-    """Load a task graph into the kernel, and return the ID of its entry gate.
+    """Load a task graph into the kernel, and return the ID of the gate that starts it.
 
     Task after[e] waits for task before[e]. The gate after the entry gate is the watched exit gate,
     which opens when all tasks are done.
@@ -239,7 +242,7 @@ def lay_graph(world, kind, places, size, priority, tag, step, watch, before, aft
 
 @inner
 def join_ends(w, first, source, drain):
-    """Connect the first and last tasks of a graph to its entry and exit gates.
+    """Connect a task graph's source and sink tasks to its entry and exit gates.
 
     Tasks without inputs are counted as dependents of the entry gate. Tasks without dependents
     signal the exit gate.

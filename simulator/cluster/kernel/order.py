@@ -47,7 +47,7 @@ def arrange(w, pairs, count):
 
 
 @inner
-def arrange_tasks(w, pairs, count):
+def sort_by_task_id(w, pairs, count):
     """Sort the first *count* entries of *pairs* by task ID, which must be unique.
 
     The tasks of one launch usually have nearly consecutive numbers and can be placed directly.

@@ -28,7 +28,7 @@ def mixed(key):
 
 @inner
 def find(keys, key):
-    """Return the index of *key* in a hash table, or of the empty cell where it belongs."""
+    """Return the hash table index of *key*, or the index where it would be inserted."""
     mask = len(keys) - 1
     place = mixed(key) & mask
     while keys[place] != NONE and keys[place] != key:
@@ -141,8 +141,8 @@ def expand(tree, search, opposite, is_backward, first, arcs):
 
 
 @inner
-def meet(forward, backward, searches, target, first, arcs):
-    """Run bidirectional Dijkstra search to *target*, and return the shortest route length.
+def bidirectional_search(forward, backward, searches, target, first, arcs):
+    """Run a bidirectional Dijkstra search, and return the shortest distance to *target*.
 
     The search continues until it covers all shortest routes.
     """
@@ -165,7 +165,7 @@ def meet(forward, backward, searches, target, first, arcs):
 
 
 @inner
-def routes_over(arc, distance, length, forward, backward):
+def count_routes_via(arc, distance, length, forward, backward):
     """Count the shortest routes to a node that pass through one particular neighbor.
 
     The neighbor is ``arc.node``, and *distance* is the node's distance from the source.
@@ -188,7 +188,7 @@ def count_routes(forward, backward, settled, target, length, first, arcs):
         node, routes = backward[place].heap, 0.0
         distance = length - backward[node].distance
         for k in range(first[node], first[node + 1]):
-            routes += routes_over(arcs[k], distance, length, forward, backward)
+            routes += count_routes_via(arcs[k], distance, length, forward, backward)
         backward[node].routes = routes
     return routes
 
@@ -204,7 +204,7 @@ def trace(forward, backward, node, chosen, length, first, arcs, path, end):
     while distance:
         taken = first[node] if backward[node].place == SETTLED else forward[node].arc
         for k in range(taken, first[node + 1]):
-            routes = routes_over(arcs[k], distance, length, forward, backward)
+            routes = count_routes_via(arcs[k], distance, length, forward, backward)
             if routes > 0:
                 taken = k
                 if chosen < routes:
@@ -236,7 +236,7 @@ def trace_pairs(
             restart(forward, searches[0], root)
             searches[0].work = searches[1].work = 0
         if source != target:
-            length = meet(forward, backward, searches, target, first, arcs)
+            length = bidirectional_search(forward, backward, searches, target, first, arcs)
             if length == FAR or used + nodes > len(path):
                 return done, used
             ties = count_routes(forward, backward, searches[1].settled, target, length, first, arcs)

@@ -14,7 +14,7 @@ from simulator.cluster.kernel.arrays import (
     tasks_of,
     woken_of,
 )
-from simulator.cluster.kernel.order import arrange_tasks
+from simulator.cluster.kernel.order import sort_by_task_id
 from simulator.cluster.kernel.words import (
     DONE,
     GATE_OPEN,
@@ -105,13 +105,13 @@ def take_ready(w):
         place = after
     count = w.ready
     w.ready = 0
-    arrange_tasks(w, ready_of(w), count)
+    sort_by_task_id(w, ready_of(w), count)
     return count
 
 
 @inner
 def wake(w, key, why):
-    """Queue a notification that a task or gate that Python waits for has finished or failed."""
+    """Queue a notification that a watched task has ended or a watched gate has opened."""
     woken = woken_of(w)
     woken[w.woken].key = key
     woken[w.woken].what = why
@@ -157,7 +157,7 @@ def signal(w, gate):
 
 @inner
 def retire(w):
-    """Reclaim the ring buffer space of tasks that have started and gates that have opened."""
+    """Free the ring buffer entries of started tasks and opened gates (dependency counters)."""
     tasks = tasks_of(w)
     gates = gates_of(w)
     while w.oldest_laid < w.laid and tasks[w.oldest_laid & (len(tasks) - 1)].kind == DONE:
@@ -185,7 +185,7 @@ def finish(w, s, outcome):
 
 
 @inner
-def chance(w, task, attempt, salt):
+def hash_uniform(w, task, attempt, salt):
     """Return a pseudorandom number in [0, 1) that is a hash of the arguments and the seed."""
     z = w.seed ^ (np.uint64(task) * np.uint64(0x9E3779B97F4A7C15))
     z ^= (np.uint64(attempt) << np.uint64(8) | np.uint64(salt)) * np.uint64(0xD1B54A32D192ED03)
@@ -199,5 +199,5 @@ def chance(w, task, attempt, salt):
 def jitter(w, s):
     """Sample the extra latency (jitter) of the current transmission attempt in slot *s*."""
     quantiles = quantiles_of(w)
-    draw = chance(w, slots_of(w)[s].task, np.int64(cargo_of(w)[s].attempt), ONE)
+    draw = hash_uniform(w, slots_of(w)[s].task, np.int64(cargo_of(w)[s].attempt), ONE)
     return quantiles[np.int64(draw * len(quantiles))]

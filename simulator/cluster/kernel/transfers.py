@@ -16,7 +16,7 @@ from simulator.cluster.kernel.arrays import (
 )
 from simulator.cluster.kernel.events import round_up, schedule
 from simulator.cluster.kernel.fifo import serve
-from simulator.cluster.kernel.tasks import chance, finish, jitter
+from simulator.cluster.kernel.tasks import finish, hash_uniform, jitter
 from simulator.cluster.kernel.words import (
     ARRIVING,
     DOWN,
@@ -58,7 +58,7 @@ def must_wait(w, slot):
 
 
 @inner
-def narrowest(w, slot):
+def bottleneck_bandwidth(w, slot):
     """Return the bottleneck bandwidth of the transfer's route."""
     links = links_of(w)
     path = path_of(w)
@@ -94,7 +94,7 @@ def begin(w, s):
         if flows:
             due = round_up(due, w.tolerance)
         elif w.sharing == UNSHARED:
-            due += slot.remaining / narrowest(w, slot)
+            due += slot.remaining / bottleneck_bandwidth(w, slot)
         schedule(w, s, due)
 
 
@@ -158,7 +158,7 @@ def backoff(w, cargo):
 
 
 @inner
-def holds_back(w, s):
+def must_defer_retry(w, s):
     """Return whether the retransmission in slot *s* must wait for an outage to end.
 
     Once the timeout has reached its cap, the sender probes a failed route at that interval. Probes
@@ -169,7 +169,7 @@ def holds_back(w, s):
 
 
 @inner
-def lucky(w, s):
+def survives_loss(w, s):
     """Sample whether this transmission attempt survives random loss on every link of its route."""
     if not w.lossy:
         return True
@@ -179,7 +179,7 @@ def lucky(w, s):
     kept = 1.0
     for h in range(slot.path, slot.path + slot.hops):
         kept *= 1.0 - links[path[h]].loss
-    return chance(w, slot.task, np.int64(cargo_of(w)[s].attempt), ZERO) < kept
+    return hash_uniform(w, slot.task, np.int64(cargo_of(w)[s].attempt), ZERO) < kept
 
 
 @inner
@@ -191,7 +191,7 @@ def arrive(w, s):
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
     w.bytes += cargo.size  # includes attempts that are lost and resent
-    if not lucky(w, s):
+    if not survives_loss(w, s):
         lose(w, s)
         return
     note(w, s, w.now)

@@ -1,4 +1,4 @@
-"""Constants and compilation decorators of the kernel."""
+"""Constants and numba compilation decorators for the kernel."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def piece(function: Callable[..., Any]) -> Any:
 
 @lru_cache
 def _stamp() -> str:
-    """Return a hash of all source files of the kernel."""
+    """Return a hash of the kernel's source files."""
     here = Path(__file__).parent
     files = [*sorted(here.glob('*.py')), here.with_name('state.py')]
     return hashlib.sha256(b''.join(file.read_bytes() for file in files)).hexdigest()
