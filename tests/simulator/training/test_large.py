@@ -9,7 +9,7 @@ import pytest
 LIMIT = 8 * 2**30
 
 RUN = """
-import json, resource, sys
+import json, sys
 from pathlib import Path
 from simulator.runner import execute
 from simulator.recording import Identity, RunFolder
@@ -19,7 +19,8 @@ from simulator.scenario import load
 folder = Path(sys.argv[2])
 with RunFolder(folder).writing(Identity('0' * 12, 'large', 'base', {}, 0, spec.yaml)) as run:
     summary = run.finish(execute(spec, folder))
-peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+# ru_maxrss would include the peak of the test process that started this one.
+peak = next(int(l.split()[1]) for l in open('/proc/self/status') if l.startswith('VmHWM')) * 1024
 print(json.dumps({'peak': peak, **summary}))
 """
 
@@ -33,6 +34,7 @@ record: {messages: false, spans: false}
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(sys.platform != 'linux', reason='reads the peak memory from /proc')
 @pytest.mark.parametrize('sharing', ['fair', 'fifo'])
 @pytest.mark.parametrize('stream', ['true', 'false'])
 def test_a_ring_of_4096_fits_and_takes_the_time_of_the_closed_form(tmp_path, sharing, stream):
