@@ -94,7 +94,7 @@ class Contrast(NamedTuple):
 
     @property
     def neutral(self) -> float:
-        """The value that means no difference: 1 for a ratio, otherwise 0."""
+        """The null value of the comparison: 1 for a ratio, otherwise 0."""
         return 1.0 if self.relative else 0.0
 
     @property

@@ -70,7 +70,7 @@ def bus_bandwidth(run: Run) -> float:
 
 
 def first_call(run: Run) -> pd.DataFrame:
-    """Return the delivered messages of the first collective call, with times in seconds."""
+    """Return the messages delivered during the first collective call, with times in seconds."""
     columns = ['source', 'target', 'bytes', 'step', 'collective', 'started_ns', 'delivered_ns']
     where = (pc.field('collective') == _first_id(run)) & _DELIVERED
     messages = run.table('messages', columns, where=where)

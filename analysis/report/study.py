@@ -175,7 +175,7 @@ class Study:
 
     @property
     def under_which(self) -> str:
-        """A caption that states which condition the detail figures show.
+        """A caption that names the sweep setting shown in the per-run plots.
 
         It is '' if the study has only one condition.
         """

@@ -135,7 +135,7 @@ class Shape:
         return alias.was if alias and alias.was else key
 
     def rename(self, data: Mapping[str, Any]) -> dict[str, Any]:
-        """Return *data* with each aliased key renamed to its standard spelling.
+        """Return *data* with each alias replaced by its canonical key.
 
         See `Spellings.rename` for details.
         """

@@ -43,8 +43,8 @@ def check(
     traffic and time. It also shows how the variants differ and summarizes the cluster, dataset and
     models. Datasets are never downloaded.
 
-    For a plug-in (FILE.py), the command runs the contract tests on each component and then tries
-    the component in short simulations. To test a component with different options, pass --set
+    For a plug-in (FILE.py), the command runs the contract tests and a few short simulations
+    for each component. To test a component with different options, pass --set
     NAME.OPTION=VALUE, as in --set my_rule.f=2.
     """
     import json

@@ -45,8 +45,9 @@ def plan(
     """Find the fastest parallelism plans that fit in GPU memory.
 
     Any `parallelism` keys that are set in the scenario stay fixed, and the command searches over
-    the remaining keys. Plans are ranked by throughput in tokens per second. The ranking does not
-    account for stragglers, faults or traffic between workers. The `variants` and `vary` sections
+    the remaining keys. Plans are ranked by throughput in tokens per second. The ranking includes
+    communication among the GPUs that share a plan. It excludes stragglers, faults and the
+    synchronization between separate GPU groups, as in DiLoCo. The `variants` and `vary` sections
     are ignored.
     """
     import json

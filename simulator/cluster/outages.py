@@ -174,6 +174,9 @@ def check_times(
     if until is None:
         return
     if at is None:
-        raise ValueError('`until` requires `at`. Remove `until`, or use `at` instead of `up`.')
+        raise ValueError(
+            '`until` (the end time) requires `at` (the start time) and cannot be combined with '
+            '`up` and `down`. Remove `until`, or replace `up` and `down` with `at`.'
+        )
     if until <= at:
         raise ValueError(f'`until` must be later than `at` ({at:g} s), found {until:g} s.')

@@ -25,7 +25,7 @@ Integers = NDArray[np.int32]
 def predict_all_to_all(
     ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
 ) -> Prediction:
-    """Predict the time and traffic of an all-to-all all-reduce.
+    """Predict the time and traffic of an all-reduce built from all-to-all exchanges.
 
     The time is alpha + (m-1) n beta, and each rank sends (m-1) n bytes.
 

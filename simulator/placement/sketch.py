@@ -216,7 +216,7 @@ class Sketch:
         )
 
     def _kinds(self, rng: np.random.Generator, fractions: Mapping[str, float]) -> list[str]:
-        """Sample the device kind that each operation requires.
+        """Randomly assign a required device type to each operation.
 
         All operations in a colocation group get the same kind.
         """

@@ -243,7 +243,7 @@ def _builtin_name(function: Callable[..., Any], registry: Catalogue[Any] | None)
 
 
 def _kind(function: Callable[..., Any], registry: Catalogue[Any] | None) -> str:
-    """Infer a function's component category from its scenario key, or else its signature."""
+    """Infer a function's category from its scenario key, falling back to its signature."""
     allowed = [
         kind
         for candidate in _registries(registry)

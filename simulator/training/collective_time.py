@@ -26,7 +26,7 @@ MAX_SEARCHED = 2**25  # limit on links traversed to find a prediction's routes (
 
 
 class Step(NamedTuple):
-    """One communication step of a collective, with its number of repetitions."""
+    """One communication step of a collective, and its repeat count."""
 
     repeats: float
     rows: Integers  # source device, target device, chunks and reduce flag: shape (4, transfers)

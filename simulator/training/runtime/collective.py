@@ -143,7 +143,7 @@ class Collectives:
     def broadcast(
         self, node: NodeState, vector: Vector | None, group: Peers, source: int | None = None
     ) -> Steps:
-        """Run a broadcast on *node*, and return the vector of the source member."""
+        """Run a broadcast on *node*, and return the source rank's vector."""
         members = self._members(node, group)
         root = members[0] if source is None else int(source)
         if root not in members:

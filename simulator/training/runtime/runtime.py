@@ -316,9 +316,10 @@ class Runtime:
         return self._results()
 
     def _replay_without_relays(self) -> None:
-        """Restart the run if relay-only servers were mistakenly included in evaluation.
+        """Restart the run to exclude servers that never update their model from evaluation.
 
-        This happens with edge servers whose role the algorithm does not declare.
+        Edge servers only forward updates, but are evaluated like any other server if the algorithm
+        does not declare their role. This becomes apparent only after training has started.
         """
         if self.usage.is_declared or self.programs.roles or self.evaluator.is_sharded:
             return

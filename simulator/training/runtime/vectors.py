@@ -355,7 +355,10 @@ def trained_statistics(models: Sequence[Vector]) -> Floats | None:
 
 
 def statistics_of(vectors: Sequence[Vector]) -> list[Statistics]:
-    """Return each vector's running statistics, or an empty list if any vector lacks them."""
+    """Return the batch-norm running statistics attached to each vector.
+
+    The result is empty if any vector has none.
+    """
     if vectors[0].statistics is None:
         return []
     carried = [vector.statistics for vector in vectors if vector.statistics]

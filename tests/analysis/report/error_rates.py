@@ -33,6 +33,7 @@ class FakeRun:
     finished: bool = False  # so that no table is read
     summary: dict[str, Any] = field(default_factory=dict)
     scenario: dict[str, Any] = field(default_factory=dict)
+    vary: dict[str, Any] = field(default_factory=dict)
 
 
 def study_of(values, by='time_to_target', **design):

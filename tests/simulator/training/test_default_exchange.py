@@ -156,7 +156,7 @@ def test_demo_divides_each_frequency_by_its_senders(run):
     ],
 )
 def test_a_mean_over_senders_that_does_not_apply_is_reported(run, training):
-    with pytest.warns(UserWarning, match='`sparse_average` has no effect'):
+    with pytest.warns(UserWarning, match=r'\.sparse_average` has no effect'):
         run(scenario(training, workers=2, rounds=1))
 
 

@@ -124,7 +124,8 @@ training: {model_parallel: {placement: heft}}
 
 def test_check_rejects_a_placement_that_does_not_fit(tmp_path):
     message = str(checked(tmp_path, LLAMA).exception)
-    assert "Operation 'block 32/forward' requires 3.558 GB" in message
+    assert "Operation 'block 32/forward' does not fit" in message
+    assert 'requires 3.558 GB' in message
     assert 'share requires 29.12 GB' in message
 
 
@@ -140,7 +141,9 @@ def test_check_rejects_an_operation_graph_that_does_not_fit(tmp_path, method):
 cluster: {{topology: {{star: {{workers: 2}}}}, device: {{memory: 200 MB}}}}
 training: {{placement: {{graph: {{layered: {{levels: 4, width: 4}}}}, method: {method}}}}}
 """
-    assert 'another placement method or add memory' in str(checked(tmp_path, text).exception)
+    assert 'another placement method or increase the device memory' in str(
+        checked(tmp_path, text).exception
+    )
     assert checked(tmp_path, text, '--set', 'cluster.device.memory=10 GB').exit_code == 0
 
 

@@ -43,7 +43,7 @@ class ForwardingAttacks:
     def corrupted_means(
         self, members: Sequence[NodeState], schedule: Schedule, start: int
     ) -> Callable[..., Floats]:
-        """Return a function that computes each rank's result of an attacked all-reduce.
+        """Return a function that computes each rank's all-reduce output under attack.
 
         The function takes ``(count, template, *vectors)``, with one vector per rank, and returns an
         array of shape (m, d). *count* is the number of vectors in the sum, and *start* is their
