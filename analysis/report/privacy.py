@@ -17,15 +17,14 @@ from analysis.text import at_delta, number
 __all__ = ['epsilon_figure', 'epsilon_sentence', 'sweeps_epsilon']
 
 MAX_BUDGETS: Final = 6
-"""Number of epsilons that the headline lists. Of a longer sweep, it gives the two extremes."""
+"""Maximum number of epsilons in the headline. A longer sweep shows its smallest and largest."""
 
 
 def sweeps_epsilon(study: Study) -> bool:
     """Return whether a study measures final accuracy as a function of the privacy budget.
 
-    This requires a swept privacy option that changes epsilon.
-
-    Such a report leads with accuracy against epsilon, provided that there is only one delta.
+    The study must vary a privacy option that changes epsilon, and use a single delta. Its report
+    then leads with accuracy against epsilon.
     """
     design = study.design
     return (

@@ -1,7 +1,6 @@
-"""Reading results: totals of many runs, and the report of many messages.
+"""Benchmark loading the totals of many runs, and reporting on runs with many messages.
 
-Told in seconds and in bytes, for a reader waits for them: seconds of the processor, which are those
-of the clock where nothing else is at work.
+Results are in CPU seconds, which equal wall-clock seconds on an idle machine, and in bytes.
 """
 
 from __future__ import annotations
