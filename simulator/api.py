@@ -316,7 +316,7 @@ def run(
     """
     from simulator.recording.files import make_folder
     from simulator.registry.plugins import plugged
-    from simulator.scenario.python_values import Converter
+    from simulator.scenario.reading.python_values import Converter
     from simulator.sweep import write_summaries
     from simulator.sweep.launch import planner_for, print_warnings, run_jobs
     from simulator.sweep.tune import tune

@@ -32,16 +32,17 @@ from simulator.recording import Progress, Recorder
 from simulator.recording.folder import note, save_model
 from simulator.recording.identity import file_digest
 from simulator.registry.due import not_finite
-from simulator.scenario.adversary import adversary_of, workers_without_data
-from simulator.scenario.formulas import formulas
-from simulator.scenario.ineffective import warn_of_ineffective_settings
-from simulator.scenario.kept import kept_model
-from simulator.scenario.known import World, grouped, held_by, predicted, shards_of
-from simulator.scenario.learning_setup import learning_of, regularization_of, scale_of
+from simulator.scenario.build.adversary import adversary_of, workers_without_data
+from simulator.scenario.build.cluster import devices_of, graph_of, link_settings_of, network_of
+from simulator.scenario.build.formulas import formulas
+from simulator.scenario.build.initial_model import start_from
+from simulator.scenario.build.learning import learning_of, regularization_of, scale_of
+from simulator.scenario.build.model_files import kept_model
+from simulator.scenario.build.predictions import held_by, predicted
+from simulator.scenario.build.setup import World, grouped, shards_of
+from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
 from simulator.scenario.schema import Learning as LearningSection
 from simulator.scenario.schema import Scenario
-from simulator.scenario.starts import start_from
-from simulator.scenario.world import devices_of, graph_of, link_settings_of, network_of
 from simulator.seeds import Seeds, WatchedSeeds
 from simulator.traces import TABLES
 from simulator.training import Experiment, RunInfo, Scoreboard

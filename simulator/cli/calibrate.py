@@ -111,7 +111,7 @@ def calibrate(
     from simulator.calibration.tables import Overrides
     from simulator.notices import collect_warnings
     from simulator.recording.files import write_text
-    from simulator.scenario.profile_file import format_profile
+    from simulator.scenario.sections.profile_file import format_profile
 
     overrides = Overrides(**cluster)
     _check_out(out, [*files, *([plans] if plans else [])])

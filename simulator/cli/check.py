@@ -53,7 +53,7 @@ def check(
     from simulator.learning.data.downloads import without_downloads
     from simulator.memory import rare_collections
     from simulator.registry.plugins import plugged
-    from simulator.scenario.known import reusing_worlds
+    from simulator.scenario.build.setup import reusing_worlds
 
     plugin_files = [file for file in files if file.suffix == '.py']
     scenarios = [file for file in files if file not in plugin_files]
@@ -90,7 +90,7 @@ def _load_all(
     """
     from simulator.errors import Problem, ScenarioError
     from simulator.scenario import load
-    from simulator.scenario.folders import sections
+    from simulator.scenario.tools.folders import sections
 
     problems: list[Problem] = []
     loaded = []
@@ -108,7 +108,7 @@ def _load_all(
 def _as_data(path: Path, specs: list[RunSpec]) -> dict[str, Any]:
     """Return a JSON-serializable summary of one scenario file."""
     from simulator.cli.readings import differing
-    from simulator.scenario.starts import to_run_before
+    from simulator.scenario.reading.run_order import to_run_before
 
     runs = [_describe_run(spec) for spec in specs]
     return {
@@ -123,9 +123,10 @@ def _as_data(path: Path, specs: list[RunSpec]) -> dict[str, Any]:
 def _describe_run(spec: RunSpec) -> dict[str, Any]:
     from simulator.learning.data.downloads import NotDownloadedError
     from simulator.learning.models import account
-    from simulator.scenario.known import gathered, known_of, predicted, samples_a_round
-    from simulator.scenario.limits import message_memory
-    from simulator.scenario.readings import cluster_reading, data_reading
+    from simulator.scenario.build.predictions import predicted
+    from simulator.scenario.build.setup import gathered, known_of, samples_a_round
+    from simulator.scenario.checks.limits import message_memory
+    from simulator.scenario.tools.readings import cluster_reading, data_reading
     from simulator.training.approximate import approximate_names
 
     scenario = spec.scenario
@@ -156,8 +157,8 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
 
 def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
     """Return a partial summary of a run whose dataset has not been downloaded."""
-    from simulator.scenario.known import world_of
-    from simulator.scenario.readings import cluster_reading
+    from simulator.scenario.build.setup import world_of
+    from simulator.scenario.tools.readings import cluster_reading
 
     cluster = spec.scenario.cluster
     return {
@@ -178,7 +179,7 @@ def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
 def _show(path: Path, specs: list[RunSpec]) -> None:
     from simulator.cli.readings import show_clusters, show_data, show_differences
     from simulator.cli.tables import show_memory, show_table
-    from simulator.scenario.starts import to_run_before
+    from simulator.scenario.reading.run_order import to_run_before
 
     runs = [_describe_run(spec) for spec in specs[:MAX_SHOWN]]
     varied = list(dict.fromkeys(key for run in runs for key in run['vary'] if key != 'seed'))
@@ -247,7 +248,7 @@ def _show_warnings(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) 
 def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> Default:
     """Return the metric that the report will use to compare runs, and why it was chosen."""
     from simulator.measures import Default, default_measure
-    from simulator.scenario.known import scored_by
+    from simulator.scenario.build.setup import scored_by
 
     if by := specs[0].compare.get('by'):
         return Default(by, 'set in the scenario')

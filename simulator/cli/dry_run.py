@@ -101,8 +101,9 @@ def _automatic_processes(jobs: Sequence[Job], estimates: Sequence[Estimate]) -> 
 
 
 def _message_memory(scenario: Scenario) -> float:
-    from simulator.scenario.known import facts_of, predicted
-    from simulator.scenario.limits import message_memory
+    from simulator.scenario.build.predictions import predicted
+    from simulator.scenario.build.setup import facts_of
+    from simulator.scenario.checks.limits import message_memory
 
     facts = facts_of(scenario)
     return message_memory(scenario, facts, predicted(scenario, facts))

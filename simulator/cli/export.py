@@ -94,8 +94,8 @@ def export(
         write_timeline(_only(runs, folders), timeline, since=window[0], until=window[1])
         click.echo(timeline)
     if weights is not None:
-        from simulator.scenario.kept import MODEL, read_model
-        from simulator.scenario.weights import write_weights
+        from simulator.scenario.build.model_files import MODEL, read_model
+        from simulator.scenario.build.weights import write_weights
 
         write_weights(read_model(_only(runs, folders).folder / MODEL), weights)
         click.echo(weights)

@@ -53,8 +53,8 @@ def plan(
     import json
 
     from simulator.registry.plugins import plugged
-    from simulator.scenario.known import reusing_worlds
-    from simulator.scenario.planning import best_plans, load_open_scenario
+    from simulator.scenario.build.setup import reusing_worlds
+    from simulator.scenario.tools.planning import best_plans, load_open_scenario
 
     with plugged(plugins), reusing_worlds():
         result, workers = best_plans(load_open_scenario(file, sets), top)

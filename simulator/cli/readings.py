@@ -50,8 +50,8 @@ def differing(specs: Sequence[RunSpec]) -> dict[str, dict[str, Any]]:
 
     A key listed under `vary` is given the value ``'varied'``.
     """
-    from simulator.scenario.differences import differences
-    from simulator.scenario.expand import split_key
+    from simulator.scenario.reading.expand import split_key
+    from simulator.scenario.tools.differences import differences
 
     first = {spec.variant: spec for spec in reversed(specs)}
     settings = dict[str, Mapping[str, Any]]()

@@ -102,7 +102,7 @@ def run(
     from simulator.memory import total_memory
     from simulator.recording.files import make_folder
     from simulator.registry.plugins import plugged
-    from simulator.scenario.folders import sections
+    from simulator.scenario.tools.folders import sections
     from simulator.sweep.dependencies import in_order
     from simulator.sweep.launch import planner_for, print_warnings, run_jobs
     from simulator.sweep.plan import plan
@@ -219,7 +219,7 @@ def _missing_models(
     A checkpoint does not count as missing if one of the *scenarios* will produce it.
     """
     from simulator.errors import Problem
-    from simulator.scenario.starts import to_run_before
+    from simulator.scenario.reading.run_order import to_run_before
 
     homes = [(out / specs[0].scenario.name).resolve() for specs in loaded]
     for path, specs in zip(scenarios, loaded, strict=True):

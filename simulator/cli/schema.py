@@ -24,7 +24,7 @@ def schema(plugins: tuple[Path, ...]) -> None:
     # yaml-language-server: $schema=scenario.schema.json
     """  # noqa: D301 - click reads the backspace character
     from simulator.registry.plugins import plugged
-    from simulator.scenario.editors import as_text, scenario_schema
+    from simulator.scenario.tools.editors import as_text, scenario_schema
 
     with plugged(plugins):
         click.echo(as_text(scenario_schema()))

@@ -12,7 +12,7 @@ from simulator.cli.options import with_plugins
 from simulator.errors import DataError
 
 if TYPE_CHECKING:
-    from simulator.scenario.trained import Trained
+    from simulator.scenario.build.trained import Trained
 
 __all__ = ['complete', 'words']
 
@@ -91,7 +91,7 @@ def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> No
 
 def _trained(run: Path, plugins: Sequence[Path]) -> Trained:
     from simulator.registry.plugins import plugged
-    from simulator.scenario.trained import Trained
+    from simulator.scenario.build.trained import Trained
 
     with plugged(plugins):
         return Trained.of(run, 0)

@@ -149,7 +149,7 @@ KINDS = Catalogue(
         'moshpit': 'simulator.training.algorithms.all_reduce:moshpit',
         'btard': 'simulator.training.algorithms.btard:btard',
         'gauntlet': 'simulator.training.algorithms.gauntlet:gauntlet',
-        'single_worker': 'simulator.training.plans.single_worker:single_worker',
+        'single_worker': 'simulator.training.parallel.single_worker:single_worker',
         'pipeline': 'simulator.training.parallel.pipeline:pipeline',
         'tensor_parallel': 'simulator.training.parallel.tensor:tensor_parallel',
         'model_parallel': 'simulator.training.parallel.model_parallel:model_parallel',

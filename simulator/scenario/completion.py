@@ -11,13 +11,10 @@ from copy import deepcopy
 from typing import Any, NamedTuple
 
 from simulator.catalogue import Shape, dotted
-from simulator.scenario.schema import Scenario
+from simulator.scenario.schema import WORKER_ROLES, Scenario
 from simulator.scenario.spelling import scenario_shape
 
-__all__ = ['WORKER_ROLES', 'Completed', 'complete_scenario']
-
-WORKER_ROLES = ('workers', 'peers', 'ranks')
-"""The roles of the `adversary` section whose nodes hold training data."""
+__all__ = ['Completed', 'complete_scenario']
 
 Place = tuple[str | int, ...]
 
@@ -52,7 +49,7 @@ def complete_scenario(data: Mapping[str, Any]) -> Completed:
         scenario = Scenario.model_validate(_with_f(data, places, 1))
     if not places:
         return Completed(scenario, {})
-    from simulator.scenario.default_f import default_f
+    from simulator.scenario.build.default_f import default_f
 
     f, meaning = default_f(scenario)
     note = {'value': f, 'meaning': meaning, 'keys': [dotted((*place, 'f')) for place in places]}

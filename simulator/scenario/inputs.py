@@ -16,8 +16,8 @@ from typing import Any
 
 from simulator.catalogue import Entry, Shape
 from simulator.errors import DataError
+from simulator.scenario.build.model_files import kept_model
 from simulator.scenario.document import Node
-from simulator.scenario.kept import kept_model
 from simulator.scenario.schema import ScenarioFile
 
 __all__ = [

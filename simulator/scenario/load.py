@@ -9,11 +9,11 @@ from pathlib import Path
 from simulator.errors import Problem, ScenarioError
 from simulator.scenario.checks import check
 from simulator.scenario.document import Mark, Node, parse, read_text
-from simulator.scenario.expand import RUN_KEYS, Assigned, Checks, expand, split_key
 from simulator.scenario.inputs import RUNS
+from simulator.scenario.reading.expand import RUN_KEYS, Assigned, Checks, expand, split_key
+from simulator.scenario.reading.stored import migrate
 from simulator.scenario.schema import as_name
 from simulator.scenario.spec import RunSpec
-from simulator.scenario.stored import migrate
 from simulator.shipped import located, question_of
 
 __all__ = ['load', 'load_text']
@@ -42,7 +42,7 @@ def load(
         The same as ``seed=...`` in *sets*.
     checks : callable, optional
         Called with each run; yields its inconsistencies. The default is
-        `simulator.scenario.checks.check`.
+        `simulator.scenario.checks.consistency.check`.
     runs : Path
         The results folder, in which the checkpoints of earlier runs are looked up.
     base_only : bool

@@ -46,20 +46,21 @@ from simulator.registry import (
     TrainingProperties,
 )
 from simulator.robust.attacks.attack import Knowledge
-from simulator.scenario.attack_time import PointInRun
-from simulator.scenario.batches import BatchSizes
-from simulator.scenario.checkpoint import Checkpoint
-from simulator.scenario.devices import Device
-from simulator.scenario.interval import Interval
-from simulator.scenario.one_or_more import OneOrMore
-from simulator.scenario.overrides import Overrides
-from simulator.scenario.parallelism import PLACEHOLDER, Parallelism, with_defaults
-from simulator.scenario.search import Search
-from simulator.scenario.section import Section
+from simulator.scenario.sections.attack_time import PointInRun
+from simulator.scenario.sections.base import Section
+from simulator.scenario.sections.batches import BatchSizes
+from simulator.scenario.sections.checkpoint import Checkpoint
+from simulator.scenario.sections.devices import Device
+from simulator.scenario.sections.interval import Interval
+from simulator.scenario.sections.one_or_more import OneOrMore
+from simulator.scenario.sections.overrides import Overrides
+from simulator.scenario.sections.parallelism import PLACEHOLDER, Parallelism, with_defaults
+from simulator.scenario.sections.search import Search
 from simulator.training import Every, Stop
 from simulator.units import FileName, Seconds
 
 __all__ = [
+    'WORKER_ROLES',
     'Adversaries',
     'Byzantine',
     'Cluster',
@@ -75,6 +76,9 @@ __all__ = [
     'Stop',
     'as_name',
 ]
+
+WORKER_ROLES = ('workers', 'peers', 'ranks')
+"""The roles of the `adversary` section whose nodes hold training data."""
 
 MAX_NAME_LENGTH = 100
 MAX_FILE_NAME_BYTES = 255  # bytes, on all usual file systems
@@ -111,7 +115,7 @@ def as_name(text: str) -> str:
 Name: TypeAlias = Annotated[str, AfterValidator(as_name)]
 Seed: TypeAlias = Annotated[int, Ge(0), Le(2**63 - 1)]
 KeptModel: TypeAlias = Annotated[str, FileName(of_run=True)]
-"""The path of a checkpoint that a run has saved; see `simulator.scenario.kept`."""
+"""The path of a checkpoint that a run has saved; see `simulator.scenario.build.model_files`."""
 
 
 class Link(Section):

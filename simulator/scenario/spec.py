@@ -13,7 +13,7 @@ from typing import Any
 from simulator.catalogue import Shape
 from simulator.scenario.completion import complete_scenario
 from simulator.scenario.schema import Scenario
-from simulator.scenario.search import Search
+from simulator.scenario.sections.search import Search
 from simulator.scenario.spelling import scenario_shape, split_key, standard_path
 
 __all__ = ['RunSpec', 'to_yaml']

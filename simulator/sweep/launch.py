@@ -29,7 +29,7 @@ def is_finished(job: Job) -> bool:
 
 def print_warnings(specs: Sequence[RunSpec]) -> None:
     """Print each distinct warning about a scenario's runs to stderr."""
-    from simulator.scenario.readings import half_read
+    from simulator.scenario.tools.readings import half_read
 
     for message in half_read(specs):
         sys.stderr.write(f'{specs[0].scenario.name}: {message}\n')
@@ -115,9 +115,10 @@ def run_memory(jobs: Sequence[Job]) -> float:
 
     The estimate covers messages, model copies and input files.
     """
+    from simulator.scenario.build.predictions import predicted
+    from simulator.scenario.build.setup import facts_of
+    from simulator.scenario.checks.limits import message_memory
     from simulator.scenario.inputs import input_files
-    from simulator.scenario.known import facts_of, predicted
-    from simulator.scenario.limits import message_memory
 
     largest = 0.0
     for job in {job.configuration: job for job in jobs}.values():

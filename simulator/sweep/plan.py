@@ -11,8 +11,8 @@ from simulator.catalogue import Plugin
 from simulator.recording import Identity
 from simulator.recording.identity import file_digest, run_id, source_digest
 from simulator.scenario import RunSpec
-from simulator.scenario.differences import chosen
 from simulator.scenario.inputs import input_files, without_folders
+from simulator.scenario.tools.differences import chosen
 from simulator.sweep.environment import Environment, plugin_components
 from simulator.sweep.job import Job
 

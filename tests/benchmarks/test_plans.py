@@ -9,7 +9,7 @@ import pytest
 from simulator.cluster.device_presets import GPUS
 from simulator.cluster.network import Network
 from simulator.learning.profiles.transformers import gpt3_175b
-from simulator.scenario.planning import best_plans, load_open_scenario
+from simulator.scenario.tools.planning import best_plans, load_open_scenario
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.step import simulate_step
 from topologies.boxes import gpu_nodes

@@ -29,7 +29,7 @@ REGISTRIES = {
     'PROFILE_KINDS': 'simulator.scenario.kinds:PROFILE_KINDS',
     'SCHEDULER_KINDS': 'simulator.registry:SCHEDULERS',
     'SCHEDULE_KINDS': 'simulator.scenario.kinds:SCHEDULE_KINDS',
-    'SEARCH_LAWS': 'simulator.scenario.search:SEARCH_LAWS',
+    'SEARCH_LAWS': 'simulator.scenario.sections.search:SEARCH_LAWS',
     'SERVER_OPTIMIZERS': 'simulator.registry:OPTIMIZERS',
     'SIZE_LAWS': 'simulator.registry:LAWS',
     'TIME_LAWS': 'simulator.registry:LAWS',

@@ -21,7 +21,7 @@ from simulator.compatibility.effects import effective_settings
 from simulator.errors import RunFolderError, ScenarioError
 from simulator.plugin import algorithm
 from simulator.scenario import load as load_scenario
-from simulator.scenario.kept import kept_model
+from simulator.scenario.build.model_files import kept_model
 from simulator.traces import FORMAT, TABLES
 from tests.compatibility.conftest import RELEASES
 

@@ -14,7 +14,7 @@ from simulator.cli import main
 from simulator.registry.plugins import plugged
 from simulator.scenario import load_text
 from simulator.scenario.document import parse
-from simulator.scenario.expand import SHAPE
+from simulator.scenario.reading.expand import SHAPE
 from tests.docs.manual import ROOT, WRITTEN_PAGES, blocks, name_of
 
 BASE = {

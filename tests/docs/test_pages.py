@@ -7,7 +7,7 @@ from urllib.parse import unquote, urlsplit
 import pytest
 from ruamel.yaml import YAML
 
-from simulator.scenario.expand import SHAPE
+from simulator.scenario.reading.expand import SHAPE
 from tests.docs.manual import DOCS, PAGES, ROOT, anchors, links, name_of, tool
 
 OTHER_PAGES = [

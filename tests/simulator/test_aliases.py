@@ -10,8 +10,8 @@ from simulator.aliases import Alias, ValueAliases, accepts_aliases
 from simulator.catalogue import Catalogue, Choice, Plugin, Shape, installed, violations
 from simulator.errors import PluginError
 from simulator.scenario.document import parse
-from simulator.scenario.merge import merge
-from simulator.scenario.section import Section
+from simulator.scenario.reading.merge import merge
+from simulator.scenario.sections.base import Section
 
 Rate = Annotated[float, Alias('learning_rate', was='rate')]
 Order = Annotated[Literal['gpipe', '1f1b'], ValueAliases({'fill_drain': 'gpipe'})]

@@ -10,7 +10,7 @@ import pytest
 import bosphorus
 from simulator.robust.aggregation.coordinatewise import trimmed_mean
 from simulator.scenario import load_text
-from simulator.scenario.python_values import Converter
+from simulator.scenario.reading.python_values import Converter
 
 RULE = 'training.parameter_server.aggregation'
 SCENARIO = {

@@ -13,8 +13,8 @@ from simulator.catalogue import Shape
 from simulator.errors import DataError
 from simulator.recording import Identity
 from simulator.scenario import RunSpec
+from simulator.scenario.build.model_files import MODEL, kept_model
 from simulator.scenario.inputs import SHAPE, companion_files, files_named
-from simulator.scenario.kept import MODEL, kept_model
 from simulator.sweep.job import Job
 from simulator.sweep.remote.code_archive import packed
 

@@ -18,7 +18,7 @@ from simulator.cli import main
 from simulator.cluster.device_presets import GPUS
 from simulator.errors import DataError
 from simulator.learning.profiles.architecture import Architecture
-from simulator.scenario.profile_file import read_profile
+from simulator.scenario.sections.profile_file import read_profile
 from simulator.training.plans.plan import ParallelPlan
 
 MEGATRON = Path(__file__).with_name('megatron_a100.csv')

@@ -108,7 +108,7 @@ def test_a_report_may_be_markdown(place, words):
 
 def test_the_second_time_nothing_is_done_again(place, monkeypatch):
     bosphorus('run', 'small.yaml', '--no-report')
-    monkeypatch.setattr('simulator.scenario.checks.check', None)  # nor looked through
+    monkeypatch.setattr('simulator.scenario.checks.consistency.check', None)  # nor looked through
     before = lasting(place / 'runs')
     manifests = {p: p.read_bytes() for p in place.glob('runs/small/*/*/manifest.json')}
     result = bosphorus('run', 'small.yaml', '--jobs', 2, '--no-report')

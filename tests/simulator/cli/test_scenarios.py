@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from simulator.cli import main
 from simulator.errors import ScenarioError
 from simulator.scenario import load
-from simulator.scenario.folders import sections
+from simulator.scenario.tools.folders import sections
 from simulator.shipped import home, located, shipped
 
 

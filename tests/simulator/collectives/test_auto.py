@@ -6,7 +6,7 @@ import pytest
 
 import bosphorus
 from simulator.cluster.device_presets import GPUS
-from simulator.scenario.profile_file import format_profile
+from simulator.scenario.sections.profile_file import format_profile
 
 GIB = 2**30
 

@@ -6,10 +6,10 @@ import pytest
 
 from simulator.errors import QuantityError, ScenarioError
 from simulator.registry import TOPOLOGIES
-from simulator.scenario.adversary import adversary_of
-from simulator.scenario.attack_time import format_attack_time, parse_attack_time
+from simulator.scenario.build.adversary import adversary_of
 from simulator.scenario.checks import check
 from simulator.scenario.schema import Byzantine, Scenario
+from simulator.scenario.sections.attack_time import format_attack_time, parse_attack_time
 from simulator.seeds import Seeds
 from simulator.training.adversary import AttackTime
 

@@ -3,7 +3,8 @@
 import pytest
 
 from simulator.scenario import load_text
-from simulator.scenario.known import facts_of, predicted
+from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.setup import facts_of
 
 STUDY = """\
 name: study

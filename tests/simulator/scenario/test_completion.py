@@ -7,9 +7,9 @@ from scipy.stats import hypergeom
 from simulator.errors import ScenarioError
 from simulator.registry.plugins import plugged
 from simulator.scenario import load_text
-from simulator.scenario.adversary import adversary_of
-from simulator.scenario.editors import scenario_schema
-from simulator.scenario.known import known_of
+from simulator.scenario.build.adversary import adversary_of
+from simulator.scenario.build.setup import known_of
+from simulator.scenario.tools.editors import scenario_schema
 from simulator.seeds import Seeds
 
 BASE = """\

@@ -6,10 +6,10 @@ import pytest
 
 from simulator.cluster.device_presets import GPUS, preset_name
 from simulator.errors import ScenarioError
+from simulator.scenario.build.cluster import device_profile_of, devices_of, graph_of
 from simulator.scenario.load import load_text
-from simulator.scenario.profile_file import format_profile, read_profile
 from simulator.scenario.schema import Scenario
-from simulator.scenario.world import device_profile_of, devices_of, graph_of
+from simulator.scenario.sections.profile_file import format_profile, read_profile
 from simulator.seeds import Seeds
 
 GIB = 2**30

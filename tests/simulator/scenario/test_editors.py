@@ -6,7 +6,7 @@ from functools import cache
 import pytest
 
 from simulator.scenario.document import parse
-from simulator.scenario.editors import scenario_schema
+from simulator.scenario.tools.editors import scenario_schema
 
 schema_of_all = cache(scenario_schema)
 

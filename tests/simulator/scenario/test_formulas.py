@@ -4,8 +4,8 @@ import pytest
 
 from simulator.registry import COLLECTIVES
 from simulator.scenario import load_text
-from simulator.scenario.formulas import formulas
-from simulator.scenario.known import facts_of
+from simulator.scenario.build.formulas import formulas
+from simulator.scenario.build.setup import facts_of
 
 ALL_REDUCES = {
     'all_to_all': 'm (m − 1) N', 'master_worker': '2 (m − 1) N', 'tree': '2 (m − 1) N',

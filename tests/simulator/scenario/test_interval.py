@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
 from simulator.errors import QuantityError
-from simulator.scenario.interval import Interval, format_interval, parse_interval
+from simulator.scenario.sections.interval import Interval, format_interval, parse_interval
 from simulator.training import Every
 
 

@@ -6,9 +6,10 @@ from simulator.collectives import Ranks, stream
 from simulator.errors import ScenarioError
 from simulator.registry import COLLECTIVES
 from simulator.scenario import load_text
+from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.setup import facts_of
 from simulator.scenario.checks import check
-from simulator.scenario.known import facts_of, predicted
-from simulator.scenario.limits import message_memory, messages_at_once
+from simulator.scenario.checks.limits import message_memory, messages_at_once
 
 STUDY = """\
 cluster: {topology: {star: {workers: 300}}, link: {bandwidth: 1 Gb/s}}

@@ -3,8 +3,8 @@
 import pytest
 
 from simulator.scenario.document import parse
-from simulator.scenario.expand import SHAPE
-from simulator.scenario.merge import merge, settled
+from simulator.scenario.reading.expand import SHAPE
+from simulator.scenario.reading.merge import merge, settled
 
 BASE = """
 stop: {rounds: 5}

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from simulator.scenario.search import SEARCH_LAWS, Search, drawn
+from simulator.scenario.sections.search import SEARCH_LAWS, Search, drawn
 
 RATE = '{log_uniform: {low: 0.01, high: 1}}'
 

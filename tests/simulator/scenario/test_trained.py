@@ -9,11 +9,11 @@ from simulator.errors import DataError
 from simulator.recording import Identity, RunFolder
 from simulator.runner import execute
 from simulator.scenario import RunSpec
+from simulator.scenario.build.model_files import kept_model, read_model
+from simulator.scenario.build.trained import Trained
+from simulator.scenario.build.weights import write_weights
 from simulator.scenario.checks import check
 from simulator.scenario.inputs import input_files
-from simulator.scenario.kept import kept_model, read_model
-from simulator.scenario.trained import Trained
-from simulator.scenario.weights import write_weights
 from simulator.traces import read_manifest
 
 TEXT = {'text': {'length': 12, 'vocabulary': 30, 'samples': 120}}

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from simulator.scenario.document import parse
-from simulator.scenario.vary import Grid, overlaps, read_grid, read_variants
+from simulator.scenario.reading.vary import Grid, overlaps, read_grid, read_variants
 
 
 def cells(text, variant='base'):

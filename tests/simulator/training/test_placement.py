@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.errors import StalledError
-from simulator.scenario.known import predicted
+from simulator.scenario.build.predictions import predicted
 from simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import messages, run, table
 

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from simulator.cli.check import check
 from simulator.notices import collect_warnings
 from simulator.registry import COLLECTIVES
-from simulator.scenario.known import predicted
+from simulator.scenario.build.predictions import predicted
 from simulator.scenario.schema import Scenario
 from simulator.training import collective_time
 from simulator.training.approximate import approximate_names

@@ -9,7 +9,7 @@ from simulator.compression import composed
 from simulator.recording import Identity, RunFolder
 from simulator.registry import COMPRESSORS
 from simulator.runner import execute
-from simulator.scenario.learning_setup import learning_of
+from simulator.scenario.build.learning import learning_of
 from simulator.scenario.schema import Scenario
 
 UNITS = 16

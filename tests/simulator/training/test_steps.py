@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.registry import KINDS
-from simulator.scenario.known import facts_of
+from simulator.scenario.build.setup import facts_of
 from simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import run, table
 

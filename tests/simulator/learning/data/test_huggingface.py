@@ -13,8 +13,8 @@ from simulator.errors import DataError
 from simulator.notices import collect_warnings
 from simulator.registry import DATA
 from simulator.scenario import load_text
+from simulator.scenario.build.learning import dealt
 from simulator.scenario.inputs import input_files
-from simulator.scenario.learning_setup import dealt
 
 PIXELS = np.random.default_rng(0).integers(0, 256, (40, 6, 6), np.uint8)
 LABELS = [row % 2 for row in range(40)]

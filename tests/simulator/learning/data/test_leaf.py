@@ -40,7 +40,7 @@ def test_samples_know_their_users(write):
 
 def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, monkeypatch):
     from simulator.scenario import load_text
-    from simulator.scenario.learning_setup import dealt
+    from simulator.scenario.build.learning import dealt
 
     write(USERS)
     monkeypatch.chdir(tmp_path)

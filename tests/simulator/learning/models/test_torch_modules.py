@@ -14,8 +14,8 @@ from simulator.learning.data.shipped import digits
 from simulator.learning.models.foreign import modelled
 from simulator.learning.partitions import iid
 from simulator.registry.plugins import plugged
-from simulator.scenario.trained import Trained
-from simulator.scenario.weights import read_weights
+from simulator.scenario.build.trained import Trained
+from simulator.scenario.build.weights import read_weights
 from simulator.seeds import Seeds
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')

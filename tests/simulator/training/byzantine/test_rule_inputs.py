@@ -5,7 +5,7 @@ import pytest
 
 from simulator.errors import PluginError
 from simulator.plugin import Outcome, RuleProperties
-from simulator.scenario.known import known_of
+from simulator.scenario.build.setup import known_of
 from tests.simulator.training.byzantine.conftest import scenario
 from tests.simulator.training.conftest import messages
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from simulator.scenario.known import known_of
+from simulator.scenario.build.setup import known_of
 from simulator.scenario.schema import Scenario
 from simulator.training import Scoreboard
 from tests.simulator.training.conftest import run, table

@@ -10,7 +10,7 @@ from simulator.recording import Identity, RunFolder
 from simulator.runner import execute
 from simulator.scenario import RunSpec
 from simulator.scenario.load import load_text
-from simulator.scenario.parallelism import Parallelism
+from simulator.scenario.sections.parallelism import Parallelism
 from simulator.training.plans import deployment, single_worker
 
 ONE_WORKER = """

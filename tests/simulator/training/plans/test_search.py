@@ -7,10 +7,11 @@ import pytest
 from click.testing import CliRunner
 
 from simulator.cli import main
-from simulator.scenario.deployment import deployment_of
-from simulator.scenario.known import facts_of, predicted, world_of
+from simulator.scenario.build.deployment import deployment_of
+from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.setup import facts_of, world_of
 from simulator.scenario.load import load, load_text
-from simulator.scenario.planning import best_plans, load_open_scenario
+from simulator.scenario.tools.planning import best_plans, load_open_scenario
 from simulator.training.plans.layout import Layout
 from simulator.training.plans.search import lower_bound
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from simulator.collectives import Ranks
 from simulator.notices import collect_warnings
 from simulator.registry import COLLECTIVES
-from simulator.scenario.known import predicted
+from simulator.scenario.build.predictions import predicted
 from tests.simulator.training.conftest import messages, model, run, short_run, table
 
 ALPHA, BETA, SPEED = 10e-6, 8e-10, 1e9

@@ -18,14 +18,14 @@ from simulator.learning.distillation import checked, distilled
 from simulator.learning.learning import deal
 from simulator.learning.partitions import Shards
 from simulator.notices import collect_warnings, warn
-from simulator.scenario.batches import batch_sizes
 from simulator.scenario.schema import Distillation
 from simulator.scenario.schema import Learning as Section
+from simulator.scenario.sections.batches import batch_sizes
 from simulator.seeds import Seeds
 from simulator.training import Scale
 
 if TYPE_CHECKING:
-    from simulator.scenario.trained import Trained
+    from simulator.scenario.build.trained import Trained
 
 __all__ = [
     'computed',
@@ -175,7 +175,7 @@ def teacher_of(how: Distillation, data: Dataset, model: Model, seed: int) -> Tra
     DataError
         If it cannot be loaded, was trained on different data, or does not match the model.
     """
-    from simulator.scenario.trained import Trained
+    from simulator.scenario.build.trained import Trained
 
     teacher = Trained.of(Path(how.teacher), seed)
     check_teacher(teacher.data, data)

@@ -1,7 +1,7 @@
 """What is known of a run beforehand."""
 
 from simulator.registry.plugins import plugged
-from simulator.scenario.known import gathered, known_of, samples_a_round
+from simulator.scenario.build.setup import gathered, known_of, samples_a_round
 
 OWN = '''
 from simulator.plugin import algorithm

@@ -88,7 +88,7 @@ def lacking(by: str, scenario: Scenario) -> str:
     *by* is the name of the metric. The result completes the sentence "The metric requires ...". It
     is '' if nothing is missing.
     """
-    from simulator.scenario.known import scored_by
+    from simulator.scenario.build.setup import scored_by
 
     if by.endswith('_to_target') and not target_of(scenario.model_dump()):
         return 'a target. Set `evaluate.target` or `evaluate.target_loss`.'

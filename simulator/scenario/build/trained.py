@@ -16,8 +16,8 @@ from simulator.errors import DataError, RunFolderError
 from simulator.learning import Dataset, Model
 from simulator.learning.arrays import Floats
 from simulator.learning.layout import restore
-from simulator.scenario.kept import kept_model, read_model
-from simulator.scenario.learning_setup import dataset_of
+from simulator.scenario.build.learning import dataset_of
+from simulator.scenario.build.model_files import kept_model, read_model
 from simulator.scenario.schema import Scenario
 from simulator.traces import read_manifest, stored_format
 

@@ -12,8 +12,8 @@ from simulator.aliases import Alias
 from simulator.cluster.device_presets import INTRA_NODE_BANDWIDTH
 from simulator.errors import BosphorusError
 from simulator.notices import warn
-from simulator.scenario.devices import Device
-from simulator.scenario.section import Section
+from simulator.scenario.sections.base import Section
+from simulator.scenario.sections.devices import Device
 from simulator.training.plans.plan import Algorithm, RankOrder, Recompute, ScheduleName
 from simulator.units import BytesPerSecond, format_quantity
 

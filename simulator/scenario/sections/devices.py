@@ -13,8 +13,8 @@ from simulator.cluster.device_presets import PRESETS, preset_name, settings_of
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.laws import KindOrLaw, RateOrLaw, SizeOrLaw, SpeedOrLaw
 from simulator.errors import ScenarioError
-from simulator.scenario.profile_file import read_profile
-from simulator.scenario.section import Section
+from simulator.scenario.sections.base import Section
+from simulator.scenario.sections.profile_file import read_profile
 from simulator.units import FlopsPerSecond, InputFile, format_quantity
 
 __all__ = ['Device', 'WithPreset']

@@ -1,85 +1,22 @@
-"""Validate the `parallelism` section and build a deployment from it."""
+"""Check the `parallelism` section against the cluster, the model and the algorithm."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from math import lcm
 
 import networkx as nx
 
 from simulator.catalogue import Violation
-from simulator.cluster.cluster import Devices
-from simulator.cluster.network import Network
-from simulator.learning.profiles.architecture import Architecture
-from simulator.scenario.parallelism import Parallelism
+from simulator.scenario.build.cluster import device_profile_of
+from simulator.scenario.build.deployment import architecture_of, plan_of, site_size
 from simulator.scenario.schema import Evaluate, Scenario
-from simulator.scenario.world import device_profile_of, link_settings_of
 from simulator.training.facts import nodes_with
-from simulator.training.plans.deployment import Deployment
-from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.validity import plan_errors
 
-__all__ = [
-    'architecture_of',
-    'check_plan',
-    'check_requirements',
-    'deployment_of',
-    'plan_of',
-    'site_size',
-]
+__all__ = ['check_plan', 'check_requirements']
+
 
 MODEL_PARALLEL_ALGORITHMS = ('pipeline', 'tensor_parallel', 'model_parallel')
-
-
-def architecture_of(scenario: Scenario) -> Architecture | None:
-    """Return the transformer architecture in `learning.simulate_as`, or None if there is none."""
-    choice = scenario.learning and scenario.learning.simulate_as
-    return choice().architecture if choice else None
-
-
-def site_size(graph: nx.Graph[int]) -> int:
-    """Return the number of GPUs per site. A topology without sites counts as one site."""
-    return int(graph.graph.get('gpus_per_site') or len(nodes_with(graph, 'worker')))
-
-
-def plan_of(section: Parallelism, site: int) -> ParallelPlan:
-    """Build the parallelism plan from the `parallelism` section.
-
-    `data` defaults to the smallest degree that fills whole sites.
-    """
-    replica = section.tensor * section.pipeline
-    data = section.data or lcm(replica, site) // replica
-    return ParallelPlan(**{**dict(section), 'data': data, 'layers': tuple(section.layers)})
-
-
-def deployment_of(
-    scenario: Scenario, graph: nx.Graph[int], network: Network, devices: Devices
-) -> Deployment | None:
-    """Build the GPU deployment for a validated scenario.
-
-    The result is None if the scenario has no `parallelism` section.
-    """
-    if scenario.parallelism is None:
-        return None
-    cluster = scenario.cluster
-    model, profile = architecture_of(scenario), device_profile_of(cluster)
-    assert model is not None  # noqa: S101 - see `check_requirements`
-    assert profile is not None  # noqa: S101
-    plan = plan_of(scenario.parallelism, site_size(graph))
-    return Deployment(
-        model,
-        plan,
-        profile,
-        network,
-        devices,
-        link_settings_of(cluster),
-        workers=len(nodes_with(graph, 'worker')) // plan.gpus,
-        servers=tuple(nodes_with(graph, 'server')),
-        timing_only=scenario.timing_only,
-        steady=cluster.stragglers.builtin in {'none', 'slow_nodes'},
-        faulty=bool(graph.graph.get('profiles'))
-        or any(fault.builtin not in {'churn', 'node_failures'} for fault in cluster.faults),
-    )
 
 
 def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:

@@ -14,12 +14,12 @@ from simulator.cluster.churn import read_trace
 from simulator.cluster.naming import links_named, nodes_named
 from simulator.learning import Dataset
 from simulator.learning.data.text import unknown
+from simulator.scenario.build.cluster import graph_of, uplinks_of
+from simulator.scenario.build.learning import dataset_of
+from simulator.scenario.build.setup import LearningSetup, World
 from simulator.scenario.inputs import input_files
-from simulator.scenario.known import LearningSetup, World
-from simulator.scenario.learning_setup import dataset_of
 from simulator.scenario.schema import Cluster
 from simulator.scenario.spec import RunSpec
-from simulator.scenario.world import graph_of, uplinks_of
 from simulator.seeds import Seeds
 
 __all__ = ['cluster_reading', 'data_reading', 'half_read']

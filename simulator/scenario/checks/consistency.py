@@ -31,28 +31,28 @@ from simulator.learning.partitions import Shards
 from simulator.learning.probe import check_grams, check_hidden
 from simulator.memory import total_memory
 from simulator.notices import warn
-from simulator.scenario.adversary import check_adversary, workers_without_data
-from simulator.scenario.batches import batch_sizes
-from simulator.scenario.checkpoint import check_checkpoint
-from simulator.scenario.deployment import check_plan, check_requirements
-from simulator.scenario.ineffective import warn_of_ineffective_settings
-from simulator.scenario.known import (
+from simulator.scenario.build.adversary import workers_without_data
+from simulator.scenario.build.cluster import links_named, nodes_named, uplinks_of
+from simulator.scenario.build.initial_model import check_start, is_to_come
+from simulator.scenario.build.learning import computed, dataset_of, teacher_of
+from simulator.scenario.build.predictions import closed_forms, held_by
+from simulator.scenario.build.setup import (
     LearningSetup,
     World,
-    closed_forms,
     gathered,
     grouped,
-    held_by,
     shards_of,
     world_of,
 )
-from simulator.scenario.learning_setup import computed, dataset_of, teacher_of
-from simulator.scenario.limits import misfits
-from simulator.scenario.rule_checks import check_rule_inputs
+from simulator.scenario.checks.adversary import check_adversary
+from simulator.scenario.checks.checkpoint import check_checkpoint
+from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
+from simulator.scenario.checks.limits import misfits
+from simulator.scenario.checks.parallelism import check_plan, check_requirements
+from simulator.scenario.checks.rules import check_rule_inputs
 from simulator.scenario.schema import Cluster, Learning, Overrides, Scenario
-from simulator.scenario.section import Section
-from simulator.scenario.starts import check_start, is_to_come
-from simulator.scenario.world import links_named, nodes_named, uplinks_of
+from simulator.scenario.sections.base import Section
+from simulator.scenario.sections.batches import batch_sizes
 from simulator.seeds import Seeds
 from simulator.training.memory import overfull
 

@@ -10,9 +10,9 @@ from simulator.errors import BosphorusError
 from simulator.notices import warn
 from simulator.registry import MIXES
 from simulator.robust.aggregation import tolerance
-from simulator.scenario.adversary import adversary_of
+from simulator.scenario.build.adversary import adversary_of
+from simulator.scenario.build.cluster import graph_of
 from simulator.scenario.schema import Scenario
-from simulator.scenario.world import graph_of
 from simulator.seeds import Seeds
 from simulator.training.facts import RunInfo, nodes_with
 from simulator.training.gossip.neighbors import first_round

@@ -14,7 +14,7 @@ from simulator.catalogue import Shape, Violation, dotted
 from simulator.catalogue.hints import question, valid
 from simulator.catalogue.problems import MISSING_KEY, UNKNOWN_KEY
 from simulator.scenario.document import Node
-from simulator.scenario.merge import merge, nested
+from simulator.scenario.reading.merge import merge, nested
 from simulator.scenario.spelling import scenario_shape, standardized
 
 __all__ = ['with_suggestions', 'written_path']

@@ -12,15 +12,17 @@ from pydantic import ValidationError
 from simulator.catalogue import Shape, Violation, dotted, violations
 from simulator.errors import Problem, ScenarioError, as_sentence
 from simulator.notices import collect_warnings
-from simulator.scenario.chosen import detour, having
-from simulator.scenario.comparison import misfits, read_comparison
 from simulator.scenario.completion import Completed, complete_scenario
 from simulator.scenario.document import Node
-from simulator.scenario.hints import with_suggestions, written_path
 from simulator.scenario.inputs import RUNS, anchored
-from simulator.scenario.merge import merge, nested, settled
+from simulator.scenario.reading.comparison import misfits, read_comparison
+from simulator.scenario.reading.hints import with_suggestions, written_path
+from simulator.scenario.reading.key_scope import detour, having
+from simulator.scenario.reading.merge import merge, nested, settled
+from simulator.scenario.reading.tuning import read_tuning
+from simulator.scenario.reading.vary import MAX_RUNS, Cell, read_grid, read_variants
 from simulator.scenario.schema import Scenario, ScenarioFile
-from simulator.scenario.search import Search
+from simulator.scenario.sections.search import Search
 from simulator.scenario.spec import RunSpec
 from simulator.scenario.spelling import (
     same_key,
@@ -30,8 +32,6 @@ from simulator.scenario.spelling import (
     standardized,
     written_keys,
 )
-from simulator.scenario.tuning import read_tuning
-from simulator.scenario.vary import MAX_RUNS, Cell, read_grid, read_variants
 
 __all__ = ['RUN_KEYS', 'SHAPE', 'Assigned', 'Checks', 'expand', 'split_key']
 

@@ -12,8 +12,8 @@ from simulator.cluster.laws import (
     SpeedOrLaw,
     TimeOrLaw,
 )
-from simulator.scenario.devices import WithPreset
-from simulator.scenario.section import Section
+from simulator.scenario.sections.base import Section
+from simulator.scenario.sections.devices import WithPreset
 
 __all__ = ['DeviceOverride', 'LinkOverride', 'Overrides']
 

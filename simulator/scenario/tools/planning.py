@@ -11,8 +11,9 @@ from typing import Any
 from simulator.catalogue import Violation
 from simulator.catalogue.problems import MISSING_KEY
 from simulator.errors import BosphorusError, Problem, ScenarioError
-from simulator.scenario.deployment import check_requirements, deployment_of, site_size
-from simulator.scenario.known import world_of
+from simulator.scenario.build.deployment import deployment_of, site_size
+from simulator.scenario.build.setup import world_of
+from simulator.scenario.checks.parallelism import check_requirements
 from simulator.scenario.load import load
 from simulator.scenario.schema import Scenario
 from simulator.training.plans.search import SearchResult, search

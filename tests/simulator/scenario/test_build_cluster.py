@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from simulator.errors import ScenarioError
-from simulator.scenario.world import devices_of, graph_of, network_of, nodes_named
+from simulator.scenario.build.cluster import devices_of, graph_of, network_of, nodes_named
 from simulator.seeds import Seeds
 
 

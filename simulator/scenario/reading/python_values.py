@@ -27,7 +27,7 @@ from simulator.errors import PluginError, Problem, ScenarioError
 from simulator.recording.files import make_folder, write_arrays
 from simulator.registry import CATALOGUES, DATA
 from simulator.registry.interactive import Component, kind_of
-from simulator.scenario.expand import SHAPE, split_key
+from simulator.scenario.reading.expand import SHAPE, split_key
 
 __all__ = ['INPUTS', 'Converter']
 

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from simulator.compatibility.format1_runs import release_order
 from simulator.errors import DataError, RunFolderError
 from simulator.learning.data.files import archive, read
-from simulator.scenario.weights import SUFFIX, read_weights
+from simulator.scenario.build.weights import SUFFIX, read_weights
 from simulator.traces import read_manifest
 
 __all__ = ['MODEL', 'kept_model', 'read_model']

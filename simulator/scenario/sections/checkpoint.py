@@ -2,26 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 from annotated_types import Ge, Gt, Le
 
-from simulator.catalogue import PlainText, Violation
+from simulator.catalogue import PlainText
 from simulator.cluster.checkpointing import Checkpointing
 from simulator.errors import QuantityError
-from simulator.notices import warn
-from simulator.scenario.interval import format_interval, parse_interval
-from simulator.scenario.section import Section
+from simulator.scenario.sections.base import Section
+from simulator.scenario.sections.interval import format_interval, parse_interval
 from simulator.training import Every
 from simulator.units import Seconds
 
-if TYPE_CHECKING:
-    from simulator.scenario.schema import Scenario
-
-__all__ = ['Checkpoint', 'check_checkpoint']
-
-SPLIT_MODELS = ('pipeline', 'tensor_parallel', 'model_parallel')
+__all__ = ['Checkpoint']
 
 
 def _parse(text: object) -> Every | Literal['auto']:
@@ -64,35 +57,3 @@ class Checkpoint(Section):
         if self.every.unit == 'seconds':
             return settings._replace(seconds=self.every.count)
         return settings._replace(steps=int(self.every.count))
-
-
-def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:
-    """Yield an error for each conflict between `checkpoint` and the rest of the scenario."""
-    section, cluster = scenario.checkpoint, scenario.cluster
-    if section is None:
-        return
-    if scenario.parallelism is None and scenario.training.builtin not in SPLIT_MODELS:
-        message = (
-            '`checkpoint` requires `parallelism` or a model-parallel algorithm '
-            f'({", ".join(SPLIT_MODELS)}), found {scenario.training.name}. Its workers '
-            'recover from their peers instead of a checkpoint. Remove the `checkpoint` '
-            'section.'
-        )
-        yield Violation(('checkpoint',), message, at_key=True)
-    elif not any(fault.builtin == 'node_failures' for fault in cluster.faults):
-        if section.every == 'auto':
-            message = (
-                '`every: auto` requires a failure rate. Add `node_failures` to '
-                "`cluster.faults`, or specify an interval such as '30 min'."
-            )
-            yield Violation(('checkpoint', 'every'), message)
-        if section.spare_nodes:
-            warn(
-                '`checkpoint.spare_nodes` has no effect because `cluster.faults` has no '
-                '`node_failures`.'
-            )
-        if section.restart and not cluster.faults:
-            warn(
-                '`checkpoint.restart` has no effect because nothing crashes without '
-                '`cluster.faults`.'
-            )

@@ -24,7 +24,7 @@ from annotated_types import Ge, Gt, Le, MinLen
 from simulator.aliases import Alias, ValueAliases
 from simulator.catalogue import Catalogue, Choice
 from simulator.cluster.laws import ValueOrLaw
-from simulator.scenario.section import Section
+from simulator.scenario.sections.base import Section
 from simulator.scenario.spelling import former_key
 
 __all__ = ['FIGURES', 'SEARCH_LAWS', 'Figure', 'Search', 'drawn', 'ends']

@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.registry.learning import DATA
-from simulator.scenario.learning_setup import dataset_of
+from simulator.scenario.build.learning import dataset_of
 
 
 @pytest.mark.parametrize(('options', 'shared'), [({}, True), ({'shuffled': True}, False)])

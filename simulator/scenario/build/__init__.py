@@ -1,0 +1,1 @@
+"""Turn one validated scenario into the objects of a run. Start at `setup`."""

@@ -1,0 +1,121 @@
+"""Build the Byzantine nodes that the `adversary` section describes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from math import floor
+
+import networkx as nx
+
+from simulator.catalogue import Choice
+from simulator.cluster.outages import named
+from simulator.errors import ScenarioError
+from simulator.registry import TrainingProperties
+from simulator.scenario.schema import WORKER_ROLES, Adversaries, Byzantine, Scenario
+from simulator.seeds import Seeds
+from simulator.training.adversary import Adversary, Attackers, AttackPeriod, Role
+from simulator.training.facts import nodes_with
+from topologies.cuts import hosts_at_the_cut
+
+__all__ = ['adversary_of', 'roles_of', 'workers_without_data']
+
+
+def roles_of(training: Choice[TrainingProperties]) -> dict[str, Role]:
+    """Return the roles that Byzantine nodes can take in a training algorithm, if any."""
+    return dict(training.properties.roles(**training.options))
+
+
+def adversary_of(scenario: Scenario, graph: nx.Graph[int], seeds: Seeds) -> Adversary:
+    """Build the adversary of a run from the `adversary` section.
+
+    If there are no Byzantine nodes, the adversary controls no devices.
+
+    Raises
+    ------
+    ScenarioError
+        If the requested nodes do not exist.
+    """
+    roles = roles_of(scenario.training)
+    attackers = [
+        Attackers(
+            role,
+            select_devices(role, section, graph, roles[role], seeds),
+            section.attacks,
+            AttackPeriod(section.from_, section.until),
+            section.knowledge,
+            frozenset(section.vectors or ()),
+            section.devices,
+        )
+        for role, section in configured_roles(scenario.adversary)
+    ]
+    return Adversary([group for group in attackers if group.devices], seeds)
+
+
+def workers_without_data(scenario: Scenario, graph: nx.Graph[int]) -> list[int]:
+    """Return the indices of the Byzantine workers that receive no training data.
+
+    The result is empty if the adversary is invalid, which `check_adversary` reports.
+    """
+    roles, workers = roles_of(scenario.training), nodes_with(graph, 'worker')
+    devices: set[int] = set()
+    for role, section in configured_roles(scenario.adversary):
+        if section.holds_data is False and role in roles and role in WORKER_ROLES:
+            with suppress(ScenarioError):
+                devices.update(
+                    select_devices(role, section, graph, roles[role], Seeds(scenario.seed))
+                )
+    numbers = [number for number, device in enumerate(workers) if device in devices]
+    return numbers if len(numbers) < len(workers) else []
+
+
+def configured_roles(section: Adversaries | None) -> Iterator[tuple[str, Byzantine]]:
+    if section is not None:
+        for role in type(section).model_fields:
+            if (settings := getattr(section, role)) is not None:
+                yield role, settings
+
+
+def select_devices(
+    role: str, section: Byzantine, graph: nx.Graph[int], traits: Role, seeds: Seeds
+) -> tuple[int, ...]:
+    """Select the devices that act as Byzantine nodes in the given role.
+
+    A larger `count` selects a superset of the devices that a smaller `count` selects.
+    """
+    hosts = nodes_with(graph, traits.hosts)
+    if not hosts:
+        raise ScenarioError(
+            f'The topology has no {traits.hosts}s. Add one, or remove this role from `adversary`.'
+        )
+    if section.nodes is not None:
+        chosen = named(section.nodes, graph.number_of_nodes(), 'node')
+        if invalid := sorted(set(chosen) - set(hosts)):
+            raise ScenarioError(
+                f'Node {invalid[0]} is not one of the {role}. Valid node numbers are '
+                f'{_listed(hosts)}.'
+            )
+        return tuple(chosen)
+    count = section.count or 0
+    if section.fraction is not None:
+        count = floor(section.fraction * len(hosts) + 1e-9)  # 0.29 * 100 is just below 29
+        if section.fraction and not count:
+            raise ScenarioError(
+                f'`fraction: {section.fraction:g}` selects none of the {len(hosts)} {role}. '
+                'Increase `fraction`, or use `count`.'
+            )
+    if count > len(hosts):
+        raise ScenarioError(
+            f'`count` must be at most the number of {role} ({len(hosts)}), found {count}.'
+        )
+    if section.where == 'cut':
+        return tuple(sorted(hosts_at_the_cut(graph, hosts)[:count]))
+    order = seeds.stream('byzantine', role=f'{traits.hosts}s').permutation(len(hosts))
+    return tuple(sorted(hosts[k] for k in order[:count]))
+
+
+def _listed(hosts: Sequence[int]) -> str:
+    if list(hosts) == list(range(hosts[0], hosts[-1] + 1)) and len(hosts) > 2:
+        return f'{hosts[0]}..{hosts[-1]}'
+    shown = ', '.join(map(str, hosts[:8]))
+    return f'{shown} and {len(hosts) - 8} more' if len(hosts) > 8 else shown

@@ -1,0 +1,76 @@
+"""Predict a run's time, traffic and memory in closed form, without simulating it."""
+
+from __future__ import annotations
+
+from simulator.robust.attacks import HONEST
+from simulator.scenario.build.setup import (
+    facts_of,
+)
+from simulator.scenario.schema import Scenario
+from simulator.training import RunInfo
+from simulator.training.approximate import Approximate
+from simulator.training.memory import Holding
+from simulator.training.plans.holdings import gpu_holdings
+
+__all__ = ['closed_forms', 'held_by', 'predicted']
+
+
+_TRAFFIC = ('bytes', 'messages')
+
+
+_TIMES = ('collective_seconds', 'step_seconds', 'bubble_share')
+
+
+def closed_forms(scenario: Scenario, facts: RunInfo) -> dict[str, float]:
+    """Return the closed-form predictions for a run, assuming that all nodes are honest."""
+    training = scenario.training
+    closed_form = training.properties.predict
+    return dict(closed_form(facts, **training.options)) if closed_form else {}
+
+
+def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, float]:
+    """Return a run's predicted metrics, keyed by name.
+
+    Inexact predictions have the type `Approximate`.
+    """
+    facts = facts or facts_of(scenario)
+    predictions = closed_forms(scenario, facts)
+    if _attack_changes_traffic(scenario):
+        predictions = {name: value for name, value in predictions.items() if name not in _TRAFFIC}
+    if held := held_by(scenario, facts):
+        name = 'least_memory' if any(holding.least for holding in held) else 'peak_memory'
+        predictions[name] = Approximate(max(holding.total for holding in held))
+    for name in predictions.keys() & _inexact_predictions(scenario, facts):
+        predictions[name] = Approximate(predictions[name])
+    return predictions
+
+
+def _inexact_predictions(scenario: Scenario, facts: RunInfo) -> set[str]:
+    """Return the names of the metrics whose closed-form predictions are only approximate.
+
+    Faults, packet loss, stragglers and jitter make predictions approximate.
+    """
+    cluster = scenario.cluster
+    if cluster.faults or (facts.network is not None and facts.network.loss.any()):
+        return {*_TRAFFIC, *_TIMES, 'busy_seconds'}
+    if cluster.stragglers.name != 'none':
+        return {*_TIMES, 'busy_seconds'}
+    return set(_TIMES) if cluster.link.jitter is not None or cluster.sharing_tolerance else set()
+
+
+def _attack_changes_traffic(scenario: Scenario) -> bool:
+    """Return whether any attack sends extra messages or drops messages."""
+    timing = HONEST
+    for _, nodes in scenario.adversary or ():
+        for attack in nodes.attacks if nodes and nodes.count != 0 else ():
+            if attack.properties.acts_on == 'time':
+                timing = attack(timing)
+    return bool(timing.copies or timing.silence)
+
+
+def held_by(scenario: Scenario, facts: RunInfo) -> list[Holding]:
+    """Return the peak memory required per device, or [] if no model is trained."""
+    holdings = scenario.training.properties.memory(facts, **scenario.training.options)
+    if facts.deployment is not None:
+        holdings = gpu_holdings(facts.deployment, facts, holdings)
+    return list(holdings)

@@ -1,0 +1,1 @@
+"""Turn the text of a scenario into a list of runs."""

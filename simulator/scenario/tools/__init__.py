@@ -1,0 +1,1 @@
+"""What the commands print about a scenario, apart from its results."""
