@@ -11,7 +11,7 @@ from typing import Any
 
 import pandas as pd
 
-from analysis.groups import Group, differences, group, superseded
+from analysis.groups import Group, differences, group, split_superseded
 from analysis.load import Run, Skipped, load
 from analysis.measures import FIGURES, Criterion, applies
 from analysis.metrics import costs
@@ -194,7 +194,7 @@ def compare(folders: Sequence[Path] | Path, *, by: str | None = None) -> Compari
         comparison.difference('time_to_target', 'ring all-reduce', 'parameter server')
     """
     loaded = load(folders).checked()
-    runs, older = superseded(run for run in loaded.runs if run.finished)
+    runs, older = split_superseded(run for run in loaded.runs if run.finished)
     unfinished = tuple(
         Skipped(run.folder, f'The run did not finish (status: {run.status}).')
         for run in loaded.runs

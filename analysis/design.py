@@ -15,14 +15,14 @@ from typing import Any, Final
 
 import numpy as np
 
-from analysis.groups import NAMES, Group, changed, differences, plain, setting
+from analysis.groups import NAMES, Group, differences, find_changed_keys, plain, setting
 from analysis.load import at
 from analysis.text import PLURAL, UNITS, Kind, alike, count
 from simulator.errors import QuantityError
 from simulator.measures import is_attack_key
 from simulator.units import Count, parse_percentage, parse_quantity
 
-__all__ = ['Condition', 'Design', 'arrange', 'called', 'with_rule_names']
+__all__ = ['Condition', 'Design', 'arrange', 'name_values', 'with_rule_names']
 
 Cells = Mapping[tuple[int, int], Group]
 
@@ -225,8 +225,8 @@ def arrange(
         or all(_key_applies(g, key) for g in reference_groups)
     ]
     expanded, factors = _repeat_across_conditions(groups, factors, conditions)
-    rows = _combined(factors, [key for key in factors if key not in conditions], expanded)
-    columns = _combined(factors, [key for key in factors if key in conditions], expanded)
+    rows = _combine_factors(factors, [key for key in factors if key not in conditions], expanded)
+    columns = _combine_factors(factors, [key for key in factors if key in conditions], expanded)
     positions = list(zip(rows.numbers, columns.numbers, strict=True))
     if len(set(positions)) < len(positions):  # the factors do not identify the groups uniquely
         separate = {(k, 0): replace(g, index=k) for k, g in enumerate(groups)}
@@ -251,7 +251,7 @@ def arrange(
     )
 
 
-def called(key: str, values: Sequence[Any]) -> list[str]:
+def name_values(key: str, values: Sequence[Any]) -> list[str]:
     """Return a short display name for each value of a setting.
 
     Equal values get the same name. Numbers are prefixed with the last part of *key*, unless *key*
@@ -259,17 +259,17 @@ def called(key: str, values: Sequence[Any]) -> list[str]:
 
     Examples
     --------
-    >>> called('rule', ['mean', {'krum': {'f': 2}}, {'krum': {'f': 3}}, {'bulyan': {'f': 1}}])
+    >>> name_values('rule', ['mean', {'krum': {'f': 2}}, {'krum': {'f': 3}}, {'bulyan': {'f': 1}}])
     ['mean', 'krum (f 2)', 'krum (f 3)', 'bulyan']
-    >>> called('clock', ['bsp', {'bsp': {'timeout': '30 ms'}}])
+    >>> name_values('clock', ['bsp', {'bsp': {'timeout': '30 ms'}}])
     ['bsp', 'bsp (timeout 30 ms)']
-    >>> called('a.link.bandwidth', ['1 Gb/s', '10 Gb/s'])
+    >>> name_values('a.link.bandwidth', ['1 Gb/s', '10 Gb/s'])
     ['bandwidth 1 Gb/s', 'bandwidth 10 Gb/s']
-    >>> called('', [[], [{'top_k': {'share': 0.1}}]])
+    >>> name_values('', [[], [{'top_k': {'share': 0.1}}]])
     ['none', 'top_k']
-    >>> called('attack', [['flip', 'rush'], {'flip': {'by': 1}}, {'flip': {'by': 2}}])
+    >>> name_values('attack', [['flip', 'rush'], {'flip': {'by': 1}}, {'flip': {'by': 2}}])
     ['flip + rush', 'flip (by 1)', 'flip (by 2)']
-    >>> called('rule', [{'nearest_neighbor_mixing': {'rule': {'krum': {'f': 2}}}}])
+    >>> name_values('rule', [{'nearest_neighbor_mixing': {'rule': {'krum': {'f': 2}}}}])
     ['NNM + Krum']
     """
     if key in ('variant', 'scenario'):
@@ -323,7 +323,7 @@ def with_rule_names(groups: Sequence[Group]) -> tuple[Group, ...]:
     labels = [g.label for g in groups]
     for key in dict.fromkeys(key for g in groups for key in g.vary):
         values = [g.vary.get(key) for g in groups]
-        for index, (value, name) in enumerate(zip(values, called('', values), strict=True)):
+        for index, (value, name) in enumerate(zip(values, name_values('', values), strict=True)):
             if _is_wrapper(value):
                 labels[index] = labels[index].replace(plain(value), name)
     if len(set(labels)) < len(labels):
@@ -333,7 +333,10 @@ def with_rule_names(groups: Sequence[Group]) -> tuple[Group, ...]:
 
 def _factors(groups: Sequence[Group]) -> dict[str, list[Any]]:
     """Return the settings that differ between *groups*, each with one value per group."""
-    varied = [*(key for g in groups for key in g.vary), *changed([g.first for g in groups])]
+    varied = [
+        *(key for g in groups for key in g.vary),
+        *find_changed_keys([g.first for g in groups]),
+    ]
     keys = dict.fromkeys(['scenario'] * _scenario_is_factor(groups, varied) + ['variant', *varied])
     rows = [{'scenario': g.first.name, 'variant': g.first.variant, **g.vary} for g in groups]
     # for a key that only other groups vary, use this group's configured value
@@ -433,13 +436,13 @@ class _Combined:
     parts: list[tuple[str, ...]]
 
 
-def _combined(
+def _combine_factors(
     factors: Mapping[str, list[Any]], keys: Sequence[str], groups: Sequence[Group]
 ) -> _Combined:
     parts = [
         [
             name if 'variant' not in keys or _key_applies(group, key) else ''
-            for name, group in zip(called(key, factors[key]), groups, strict=True)
+            for name, group in zip(name_values(key, factors[key]), groups, strict=True)
         ]
         for key in keys
     ]

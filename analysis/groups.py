@@ -19,13 +19,13 @@ from simulator.compatibility.format1_runs import release_order
 __all__ = [
     'NAMES',
     'Group',
-    'changed',
     'differences',
+    'find_changed_keys',
     'flatten',
     'group',
     'plain',
     'setting',
-    'superseded',
+    'split_superseded',
 ]
 
 NAMES: Final = {
@@ -99,7 +99,7 @@ def group(runs: Iterable[Run]) -> tuple[Group, ...]:
     )
 
 
-def superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...]]:
+def split_superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...]]:
     """Split runs into the latest ones and the older duplicates that they supersede.
 
     Rerunning a scenario and seed with newer code creates a second folder. A finished run is
@@ -160,7 +160,7 @@ def differences(scenarios: Sequence[Mapping[str, Any]]) -> dict[str, list[Any]]:
     }
 
 
-def changed(runs: Sequence[Run]) -> list[str]:
+def find_changed_keys(runs: Sequence[Run]) -> list[str]:
     """Return the scenario keys whose values differ between runs but are not swept.
 
     Only runs with the same variant and `vary` values are compared. Such differences come from
@@ -275,7 +275,7 @@ def _labels(firsts: Sequence[Run]) -> list[str]:
         for key, values in _relevant_differences([firsts[i] for i in duplicates]).items():
             for i, value in zip(duplicates, values, strict=True):
                 label_parts[i].append(setting(key, value))
-    return _numbered([', '.join(parts) for parts in label_parts])
+    return _number_duplicates([', '.join(parts) for parts in label_parts])
 
 
 def _without_constant_keys(mappings: list[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -310,7 +310,7 @@ def setting(key: str, value: Any) -> str:
     return f'{name} {text}' if things == name else count(text, things)
 
 
-def _numbered(labels: list[str]) -> list[str]:
+def _number_duplicates(labels: list[str]) -> list[str]:
     """Make *labels* unique by appending a number to duplicates."""
     seen: dict[str, int] = {}
     unique: list[str] = []

@@ -136,7 +136,7 @@ class Run:
         from ruamel.yaml.error import YAMLError
 
         try:
-            content = _parsed(self.text)
+            content = _parse_scenario(self.text)
         except YAMLError as error:
             raise DamagedRunError(self.folder, 'scenario.yaml is not valid YAML.') from error
         if not isinstance(content, dict):
@@ -164,7 +164,7 @@ class Run:
         """
         spellings = self.manifest.get('standard_keys') or {}
         if self.manifest.get('format') == 1:
-            spellings = {path: standard_path(path) for path in _paths(_parsed(self.text))}
+            spellings = {path: standard_path(path) for path in _paths(_parse_scenario(self.text))}
         written = [path for path, standard in spellings.items() if standard == key]
         return str(written[0]) if len(written) == 1 else key
 
@@ -424,10 +424,10 @@ def read_run(folder: Path) -> Run:
             raise
         summary = {}
     run = Run(folder, manifest, summary)
-    return _migrated(run) if manifest['format'] == 1 else run
+    return _migrate_run(run) if manifest['format'] == 1 else run
 
 
-def _migrated(run: Run) -> Run:
+def _migrate_run(run: Run) -> Run:
     """Convert the manifest and summary of a run from storage format 1 to the current format."""
     manifest = dict(run.manifest)
     if isinstance(manifest.get('chosen'), Mapping):
@@ -450,7 +450,7 @@ def _type_error(manifest: Mapping[str, Any]) -> str:
     return ''
 
 
-def _parsed(text: str) -> Any:
+def _parse_scenario(text: str) -> Any:
     """Parse a scenario's YAML text, caching each top-level section for reuse across runs."""
     from ruamel.yaml.error import YAMLError
 

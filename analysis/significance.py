@@ -17,7 +17,7 @@ from analysis.statistics import (
     SEEDS,
     Contrast,
     contrast,
-    paired,
+    pair_by_seed,
     standard_deviation,
     student_p_value,
 )
@@ -26,7 +26,7 @@ __all__ = [
     'ALPHA',
     'MAX_SEEDS',
     'Evidence',
-    'corrected',
+    'adjust_p_values',
     'hochberg',
     'paired_test',
     'resolution_of',
@@ -101,7 +101,7 @@ def paired_test(
         return Evidence(gap)
     if not drawn:
         return Evidence(gap, 0.0, inf if gap.value > gap.neutral else -inf)
-    a, b = paired(first, second, relative=relative)
+    a, b = pair_by_seed(first, second, relative=relative)
     if not (np.isfinite(a).all() and np.isfinite(b).all()):
         p_value, z = _rank_sum_test(a, b)
         return Evidence(gap, p_value, z / sqrt(gap.seeds), censored=True)
@@ -189,7 +189,7 @@ def hochberg(p_values: Sequence[float]) -> list[float]:
     return adjusted
 
 
-def corrected(tests: Mapping[Key, Evidence], families: int = 1) -> dict[Key, Evidence]:
+def adjust_p_values(tests: Mapping[Key, Evidence], families: int = 1) -> dict[Key, Evidence]:
     """Adjust the p-values of a family of tests for multiple comparisons.
 
     If one claim is based on several *families* of tests, `ALPHA` is split evenly among them.

@@ -26,7 +26,7 @@ __all__ = [
     'estimate',
     'interquartile_mean',
     'interval',
-    'paired',
+    'pair_by_seed',
     'probability_of_improvement',
     'standard_deviation',
     'student_p_value',
@@ -146,7 +146,7 @@ def estimate(values: ArrayLike) -> Estimate:
     return Estimate(mean, deviation, float(array.min()), float(array.max()), len(array))
 
 
-def paired(
+def pair_by_seed(
     first: Mapping[int, float], second: Mapping[int, float], *, relative: bool = False
 ) -> tuple[Floats, Floats]:
     """Align two variants' values by seed, and return them as two arrays.
@@ -203,7 +203,7 @@ def contrast(
     >>> round(gap.low, 3), round(gap.high, 3), gap.significant
     (0.804, 1.196, True)
     """
-    a, b = paired(first, second, relative=relative)
+    a, b = pair_by_seed(first, second, relative=relative)
     with np.errstate(invalid='ignore'):
         differences = np.where(a == b, 0.0, a - b)
     if (a == np.inf).all() and (b == np.inf).all():  # two censored variants are not equal

@@ -25,9 +25,8 @@ __all__ = [
     'at_delta',
     'column_unit',
     'count',
-    'folded',
+    'join_items',
     'kind_of',
-    'listed',
     'number',
     'quantity',
     'share',
@@ -35,6 +34,7 @@ __all__ = [
     'times',
     'unit_name',
     'unit_of',
+    'wrap_label',
 ]
 
 Kind = Literal['seconds', 'bytes', 'bytes_per_second', 'flops_per_second', 'share', 'number']
@@ -270,16 +270,16 @@ def times(ratio: float) -> str:
     return f'{ratio:.1f}' if ratio < 10 else number(float(f'{ratio:.2g}'))
 
 
-def folded(label: str, width: int = 20, lines: int = 2, *, widest: int = 0) -> str:
+def wrap_label(label: str, width: int = 20, lines: int = 2, *, widest: int = 0) -> str:
     r"""Wrap a label into at most *lines* lines, eliding its middle if it does not fit.
 
     Lines have *width* characters, or up to *widest* if the label needs more.
 
     Examples
     --------
-    >>> folded('median, with a rather long name indeed')
+    >>> wrap_label('median, with a rather long name indeed')
     'median, with a\n... long name indeed'
-    >>> folded('median, with a rather long name indeed', widest=30)
+    >>> wrap_label('median, with a rather long name indeed', widest=30)
     'median, with a rather\nlong name indeed'
     """
     characters = width
@@ -302,12 +302,12 @@ def count(number: str, things: str) -> str:
     return f'{number} {PLURAL.sub("", re.sub("ies$", "ys", things)) if number == "1" else things}'
 
 
-def listed(items: Sequence[str], word: str = 'and') -> str:
+def join_items(items: Sequence[str], word: str = 'and') -> str:
     """Join *items* with commas, using the conjunction *word* before the last item.
 
     Examples
     --------
-    >>> listed(['a']), listed(['a', 'b']), listed(['a', 'b', 'c'])
+    >>> join_items(['a']), join_items(['a', 'b']), join_items(['a', 'b', 'c'])
     ('a', 'a and b', 'a, b and c')
     """
     if len(items) < 2:
@@ -325,7 +325,7 @@ def at_delta(deltas: Sequence[float]) -> str:
     >>> at_delta([1e-5]), at_delta([1e-5, 1e-3])
     (' at δ = 1e-05', ' at δ = 1e-05 or 0.001')
     """
-    return f' at δ = {listed([f"{delta:g}" for delta in deltas], "or")}' if deltas else ''
+    return f' at δ = {join_items([f"{delta:g}" for delta in deltas], "or")}' if deltas else ''
 
 
 def kind_of(name: str) -> Kind:

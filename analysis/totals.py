@@ -7,12 +7,12 @@ from typing import Any, Final
 
 import pandas as pd
 
-from analysis.groups import changed, plain
+from analysis.groups import find_changed_keys, plain
 from analysis.load import Run, Units
 from analysis.text import unit_name
 from simulator.traces import SUMMARY
 
-__all__ = ['totals', 'varied']
+__all__ = ['find_varied_settings', 'totals']
 
 _TEXTS: Final = ('scenario', 'variant', 'status')
 
@@ -34,7 +34,7 @@ def totals(runs: Sequence[Run]) -> pd.DataFrame:
 
         totals(load(Path('runs')).runs).groupby('variant')['simulated_seconds'].median()
     """
-    rows = zip(runs, varied(runs), strict=True)
+    rows = zip(runs, find_varied_settings(runs), strict=True)
     frame = pd.DataFrame([_row(run, settings) for run, settings in rows])
     for column in frame.columns.intersection(list(_TEXTS)):
         frame[column] = frame[column].astype('category')
@@ -43,13 +43,13 @@ def totals(runs: Sequence[Run]) -> pd.DataFrame:
     return frame
 
 
-def varied(runs: Sequence[Run]) -> list[dict[str, Any]]:
+def find_varied_settings(runs: Sequence[Run]) -> list[dict[str, Any]]:
     """Return the settings that vary across *runs*, as one dictionary per run.
 
     Values are numbers, or strings in scenario syntax. Settings that were changed between commands
     count as varied too.
     """
-    keys = dict.fromkeys([*(key for run in runs for key in run.vary), *changed(runs)])
+    keys = dict.fromkeys([*(key for run in runs for key in run.vary), *find_changed_keys(runs)])
     return [
         {key: _cell(run.vary[key] if key in run.vary else run.chosen(key)) for key in keys}
         for run in runs

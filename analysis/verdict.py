@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from analysis.design import Design
 from analysis.groups import Group
 from analysis.measures import Criterion
-from analysis.significance import ALPHA, Evidence, corrected, hochberg, seeds_needed
+from analysis.significance import ALPHA, Evidence, adjust_p_values, hochberg, seeds_needed
 from analysis.statistics import Contrast, interval
 
 __all__ = [
@@ -30,10 +30,10 @@ __all__ = [
     'evaluate',
     'leaders',
     'leads',
-    'marked',
     'pair_tests',
     'pairs',
     'reference_tests',
+    'select_crossovers',
     'verdicts',
 ]
 
@@ -168,7 +168,9 @@ def _verdict(yardstick: Criterion, order: Sequence[Group], *, won: bool, familie
     # the first variant was selected by the same data, so the family is that of all pairs
     every_pair = {(b, a): yardstick.test(b, a) for a, b in combinations(order, 2)}
     significant = {
-        pair: test for pair, test in corrected(every_pair, families).items() if test.significant
+        pair: test
+        for pair, test in adjust_p_values(every_pair, families).items()
+        if test.significant
     }
     worse = {pair for pair, test in significant.items() if yardstick.is_worse(test)}
     beaten = frozenset(group for group in tests if (group, order[0]) in worse)
@@ -212,7 +214,7 @@ def baseline_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int]
         for variant, place in sorted(cells)
         if variant != baseline and (baseline, place) in cells
     }
-    return corrected({cell: test for cell, test in tests.items() if test.contrast.seeds})
+    return adjust_p_values({cell: test for cell, test in tests.items() if test.contrast.seeds})
 
 
 def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
@@ -224,7 +226,7 @@ def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int
         for (variant, place), group in design.cells.items()
         if place != reference and (variant, reference) in design.cells
     }
-    return corrected({cell: test for cell, test in tests.items() if test.contrast.seeds})
+    return adjust_p_values({cell: test for cell, test in tests.items() if test.contrast.seeds})
 
 
 def pair_tests(
@@ -243,7 +245,7 @@ def pair_tests(
         for a, b in by_pair
         for x in sorted(lines[a].keys() & lines[b].keys())
     }
-    for (a, b, x), test in corrected(tests).items():
+    for (a, b, x), test in adjust_p_values(tests).items():
         by_pair[a, b][x] = test
     return by_pair
 
@@ -256,7 +258,7 @@ def pairs(yardstick: Criterion, design: Design) -> dict[tuple[int, int], list[Cr
     }
 
 
-def marked(yardstick: Criterion, design: Design) -> list[Crossing]:
+def select_crossovers(yardstick: Criterion, design: Design) -> list[Crossing]:
     """Select the crossover points to mark in a plot.
 
     If there are too many, only those at which the overall winner changes are kept.

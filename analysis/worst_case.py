@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from analysis.design import Design, arrange, called
-from analysis.groups import Group, changed
+from analysis.design import Design, arrange, name_values
+from analysis.groups import Group, find_changed_keys
 from analysis.load import Run
 from simulator.measures import is_attack_key
 
@@ -47,7 +47,9 @@ def pool_attacks(groups: Sequence[Group], baseline: Any = None) -> Pooled | None
     variants or conditions (for example, because it names an attack).
     """
     firsts = [group.first for group in groups]
-    keys = [*dict.fromkeys([*(key for run in firsts for key in run.vary), *changed(firsts)])]
+    keys = [
+        *dict.fromkeys([*(key for run in firsts for key in run.vary), *find_changed_keys(firsts)])
+    ]
     attack_keys = [
         key for key in keys if any(is_attack_key(run.standard_key(key)) for run in firsts)
     ]
@@ -78,7 +80,7 @@ def _attack_names(runs: Sequence[Run], keys: Sequence[str]) -> list[str]:
     columns = []
     for key in keys:
         values = [_value(run, key) for run in runs]
-        names = zip(called(key, values), values, strict=True)
+        names = zip(name_values(key, values), values, strict=True)
         columns.append(['' if value is None else name for name, value in names])
     return [', '.join(filter(None, parts)) for parts in zip(*columns, strict=True)]
 

@@ -266,7 +266,9 @@ def _declarations(
     parameters = inspect.signature(function).parameters
     source = inspect.unwrap(function)
     namespace = getattr(source, '__globals__', None) or vars(sys.modules[source.__module__])
-    annotations = {key: _evaluated(item.annotation, namespace) for key, item in parameters.items()}
+    annotations = {
+        key: _evaluate_annotation(item.annotation, namespace) for key, item in parameters.items()
+    }
     values = [
         (sys.maxsize if item.kind is item.KEYWORD_ONLY else position, key, aliases)
         for position, (key, item) in enumerate(parameters.items())
@@ -275,7 +277,7 @@ def _declarations(
     return Spellings(annotations, {key: item.default for key, item in parameters.items()}), values
 
 
-def _evaluated(annotation: Any, namespace: dict[str, Any]) -> Any:
+def _evaluate_annotation(annotation: Any, namespace: dict[str, Any]) -> Any:
     annotation = getattr(annotation, '__forward_arg__', annotation)  # fields of a NamedTuple
     if not isinstance(annotation, str):
         return annotation

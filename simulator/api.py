@@ -168,7 +168,7 @@ class Results:
         import matplotlib.pyplot as plt
         import pandas as pd
 
-        from analysis.design import called
+        from analysis.design import name_values
         from analysis.figures import heat_map
         from analysis.groups import group
         from analysis.measures import Criterion
@@ -190,7 +190,9 @@ class Results:
                 'keys that are swept together in at least one variant.'
             )
         plotted, varied = zip(*matching, strict=True)
-        sides = {key: called(key, [values[key] for values in varied]) for key in (rows, columns)}
+        sides = {
+            key: name_values(key, [values[key] for values in varied]) for key in (rows, columns)
+        }
         criterion = Criterion(group(plotted), by)
         frame = pd.DataFrame(
             {**sides, by: [criterion.figure(run) for run in plotted], 'run': plotted}
@@ -215,9 +217,9 @@ class Results:
         """Concatenate per-run data frames, adding leading columns that identify each run."""
         import pandas as pd
 
-        from analysis.totals import varied
+        from analysis.totals import find_varied_settings
 
-        settings = varied([run for run, _ in frames])
+        settings = find_varied_settings([run for run, _ in frames])
         labeled = [
             frame.assign(**{'variant': run.variant, **values, 'seed': run.seed})
             for (run, frame), values in zip(frames, settings, strict=True)
@@ -315,7 +317,7 @@ def run(
     [24.0]
     """
     from simulator.recording.files import make_folder
-    from simulator.registry.plugins import plugged
+    from simulator.registry.plugins import use_plugins
     from simulator.scenario.reading.python_values import Converter
     from simulator.sweep import write_summaries
     from simulator.sweep.launch import planner_for, print_warnings, run_jobs
@@ -332,7 +334,7 @@ def run(
             functions = [item for item in plugins if not isinstance(item, str | Path)]
             components: list[Any] = [*functions, *converter.components]
             processes = _processes(jobs, on, components)
-            installed = stack.enter_context(plugged(files, components))
+            installed = stack.enter_context(use_plugins(files, components))
             memory = float('inf') if on else total_memory() / (processes or 1)
             specs = _load_specs(scenario, sets, seed, out, memory)
         if progress:
@@ -437,11 +439,11 @@ def load(folder: str | Path, **options: Any) -> Results:
             'supported only when loading a scenario file, not a results folder.'
         )
     require_unshadowed('analysis')
-    from analysis.groups import superseded
+    from analysis.groups import split_superseded
     from analysis.load import load as read
 
     loaded = read(path)
-    runs, _ = superseded(loaded.runs)
+    runs, _ = split_superseded(loaded.runs)
     if not runs:
         reasons = [skipped.reason for skipped in loaded.skipped if NEWER_VERSION in skipped.reason]
         reason = reasons[0] if reasons else 'No runs were found in this folder.'

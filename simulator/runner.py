@@ -15,7 +15,7 @@ from simulator.catalogue import Choice
 from simulator.catalogue.calls import collected_doubts, defined_at
 from simulator.cluster.cluster import Cluster
 from simulator.cluster.profiles import apply_profiles
-from simulator.compression import Sparse, composed
+from simulator.compression import Sparse, compose_stages
 from simulator.compression.floats import counted_overflows
 from simulator.errors import DataError, PluginError
 from simulator.learning import Learning, Optimizer, Samples, Schedule
@@ -31,25 +31,30 @@ from simulator.notices import collect_warnings
 from simulator.recording import Progress, Recorder
 from simulator.recording.folder import note, save_model
 from simulator.recording.identity import file_digest
-from simulator.registry.due import not_finite
+from simulator.registry.validators import not_finite
 from simulator.scenario.build.adversary import adversary_of, workers_without_data
-from simulator.scenario.build.cluster import devices_of, graph_of, link_settings_of, network_of
+from simulator.scenario.build.cluster import (
+    build_devices,
+    build_graph,
+    build_network,
+    link_settings_of,
+)
 from simulator.scenario.build.formulas import formulas
 from simulator.scenario.build.initial_model import start_from
 from simulator.scenario.build.learning import learning_of, regularization_of, scale_of
-from simulator.scenario.build.model_files import kept_model
-from simulator.scenario.build.predictions import held_by, predicted
-from simulator.scenario.build.setup import World, grouped, shards_of
+from simulator.scenario.build.model_files import find_model_file
+from simulator.scenario.build.predictions import memory_requirements, predict_metrics
+from simulator.scenario.build.setup import ClusterSetup, group_gpus, shards_of
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
 from simulator.scenario.schema import Learning as LearningSection
 from simulator.scenario.schema import Scenario
 from simulator.seeds import Seeds, WatchedSeeds
 from simulator.traces import TABLES
 from simulator.training import Experiment, RunInfo, Scoreboard
-from simulator.training.adversary import wanted
+from simulator.training.adversary import attack_test_samples
 from simulator.training.approximate import approximate_names
-from simulator.training.facts import nodes_with
 from simulator.training.plans.deployment import Deployment
+from simulator.training.run_info import nodes_with
 from simulator.training.usage import Findings, ReplayNeededError
 
 if TYPE_CHECKING:
@@ -180,7 +185,7 @@ def _with_parallelism_metrics(
 
     if scenario.timing_only:
         summary = {key: value for key, value in summary.items() if key not in OF_GRADIENTS}
-    return plan_summary(experiment, held_by(scenario, experiment.facts)[0]) | summary
+    return plan_summary(experiment, memory_requirements(scenario, experiment.facts)[0]) | summary
 
 
 def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
@@ -240,21 +245,25 @@ def sizes_depend_on_values(
 
     This includes sums of sparse vectors, which grow when they are merged.
     """
-    up, down = (composed(stages, shapes=[(1, 1)]) for stages in (compression, compression_down))
+    up, down = (
+        compose_stages(stages, shapes=[(1, 1)]) for stages in (compression, compression_down)
+    )
     grow = exchange == 'merge' and isinstance(up.form, Sparse)
     return grow or up.size(4096) is None or down.size(4096) is None
 
 
-def build_world(scenario: Scenario, seeds: Seeds) -> World:
+def build_world(scenario: Scenario, seeds: Seeds) -> ClusterSetup:
     """Build the topology, links and devices of a scenario's cluster."""
     section = scenario.cluster
-    graph = graph_of(section, seeds)
-    network, devices = network_of(section, graph, seeds), devices_of(section, graph, seeds)
-    return grouped(scenario, World(graph, network, devices, len(nodes_with(graph, 'worker'))))
+    graph = build_graph(section, seeds)
+    network, devices = build_network(section, graph, seeds), build_devices(section, graph, seeds)
+    return group_gpus(
+        scenario, ClusterSetup(graph, network, devices, len(nodes_with(graph, 'worker')))
+    )
 
 
 def build_cluster(
-    scenario: Scenario, seeds: Seeds, recorder: Recorder, world: World | None = None
+    scenario: Scenario, seeds: Seeds, recorder: Recorder, world: ClusterSetup | None = None
 ) -> Cluster:
     """Build the simulated cluster of a scenario in its initial state."""
     section = scenario.cluster
@@ -362,7 +371,7 @@ def track_attack_success(experiment: Experiment, learning: Learning) -> None:
         attack for nodes in experiment.adversary.by_role.values() for attack in nodes.on('data')
     ]
     board = experiment.scoreboard
-    for samples in wanted(learning, attacks):
+    for samples in attack_test_samples(learning, attacks):
 
         def record(samples: Samples = samples) -> None:
             if board.parameters is not None:
@@ -411,7 +420,7 @@ def note_initial_checkpoint(folder: Path, scenario: Scenario, learning: Learning
     """Record in the manifest which checkpoint, and which of its layers, initialized the model."""
     section = scenario.learning
     if section is not None and section.start is not None:
-        file = kept_model(Path(section.start), scenario.seed)
+        file = find_model_file(Path(section.start), scenario.seed)
         digest = file_digest(file).hex()
         note(folder, start={'file': file.name, 'sha256': digest, 'layers': learning.taken})
 
@@ -452,7 +461,7 @@ def predict(scenario: Scenario, experiment: Experiment, rounds: int) -> dict[str
     *rounds* is the number of rounds that the run completed.
     """
     facts = replace(experiment.facts, rounds=rounds)
-    predictions = predicted(scenario, facts)
+    predictions = predict_metrics(scenario, facts)
     if not predictions and scenario.training.properties.predict is None:
         return {'predicted': None}
     return {

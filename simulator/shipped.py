@@ -6,7 +6,7 @@ from pathlib import Path
 
 from simulator.errors import Problem, ScenarioError, did_you_mean
 
-__all__ = ['FOLDER', 'full_name', 'home', 'located', 'question_of', 'shipped']
+__all__ = ['FOLDER', 'full_name', 'home', 'list_shipped', 'locate_scenario', 'question_of']
 
 FOLDER = 'scenarios'
 
@@ -25,7 +25,7 @@ def home() -> Path:
     return installed if installed.is_dir() else package.parent / FOLDER
 
 
-def shipped() -> dict[str, Path]:
+def list_shipped() -> dict[str, Path]:
     """Return a dict that maps built-in scenario names, such as ``'gossip/graphs'``, to paths."""
     folder = home()
     files = {file.relative_to(folder): file for file in folder.rglob('*.yaml')}
@@ -46,7 +46,7 @@ def full_name(name: str) -> str:
     >>> full_name('quickstart'), full_name('graphs')
     ('quickstart', 'gossip/graphs')
     """
-    known = shipped()
+    known = list_shipped()
     if name in known:
         return name
     for old, new in RENAMED.items():
@@ -63,7 +63,7 @@ def full_name(name: str) -> str:
     raise ScenarioError([Problem(message, file=name)])
 
 
-def located(path: Path) -> Path:
+def locate_scenario(path: Path) -> Path:
     """Resolve a file path or the name of a built-in scenario to a scenario file.
 
     Raises
@@ -77,7 +77,7 @@ def located(path: Path) -> Path:
             return renamed
     if path.suffix or path.is_file():
         return path
-    return shipped()[full_name(path.as_posix())]
+    return list_shipped()[full_name(path.as_posix())]
 
 
 def question_of(text: str) -> str:

@@ -314,7 +314,7 @@ def _plain(number: Decimal) -> str:
     return f'{short:f}' if isinstance(exponent, int) and -30 < exponent < 21 else str(short)
 
 
-def _prefixed(base: str, *, binary: bool = False, scale: str = '1') -> dict[str, Decimal]:
+def _add_prefixes(base: str, *, binary: bool = False, scale: str = '1') -> dict[str, Decimal]:
     sizes = {prefix + base: Decimal(scale).scaleb(power) for prefix, power in _DECIMAL.items()}
     if binary:
         sizes |= {p + base: Decimal(scale) * 2**power for p, power in _BINARY.items()}
@@ -325,7 +325,7 @@ def _per_second(sizes: Mapping[str, Decimal]) -> dict[str, Decimal]:
     return {f'{unit}/s': size for unit, size in sizes.items()}
 
 
-def _inverted(spellings: Mapping[str, str]) -> dict[str, str]:
+def _invert_spellings(spellings: Mapping[str, str]) -> dict[str, str]:
     return {typed: unit for unit, words in spellings.items() for typed in words.split()}
 
 
@@ -333,10 +333,10 @@ def _over_time(units: Mapping[str, str]) -> dict[str, str]:
     return {typed + per: f'{unit}/s' for typed, unit in units.items() for per in _PER_SECOND}
 
 
-_DATA = _inverted(_DATA_SPELLINGS)
-_FLOPS = _inverted({'flop': _FLOP_SPELLINGS})
-_FLOP_RATES = _inverted({'flop/s': 'flops Flops FLOPs FLOPS'})
-_SIZES = _prefixed('B', binary=True) | _prefixed('b', binary=True, scale='0.125')
+_DATA = _invert_spellings(_DATA_SPELLINGS)
+_FLOPS = _invert_spellings({'flop': _FLOP_SPELLINGS})
+_FLOP_RATES = _invert_spellings({'flop/s': 'flops Flops FLOPs FLOPS'})
+_SIZES = _add_prefixes('B', binary=True) | _add_prefixes('b', binary=True, scale='0.125')
 _TIMES = {
     'ns': Decimal('1e-9'), 'us': Decimal('1e-6'), 'ms': Decimal('1e-3'), 's': Decimal(1),
     'min': Decimal(60), 'h': Decimal(3600), 'd': Decimal(86400),
@@ -344,7 +344,7 @@ _TIMES = {
 
 _TIME = Quantity(
     'time', _TIMES, '50 us', '1e9 s',  # traces hold int64 nanoseconds: 9.2e9 s
-    ('ns', 'us', 'ms', 's'), spellings=(({'': ''}, _inverted(_TIME_SPELLINGS)),),
+    ('ns', 'us', 'ms', 's'), spellings=(({'': ''}, _invert_spellings(_TIME_SPELLINGS)),),
 )  # fmt: skip
 _SIZE = Quantity(
     'size', _SIZES, '100 MB', '1 EB', ('B', 'kB', 'MB', 'GB', 'TB', 'PB', 'EB'),
@@ -359,16 +359,16 @@ _RATE = Quantity(
     ),
 )  # fmt: skip
 _WORK = Quantity(
-    'FLOP count', _prefixed('flop'), '4.1 Gflop', '1e9 Eflop', tuple(_prefixed('flop')),
+    'FLOP count', _add_prefixes('flop'), '4.1 Gflop', '1e9 Eflop', tuple(_add_prefixes('flop')),
     spellings=((_ANY_CASE_PREFIXES, _FLOPS),),
 )  # fmt: skip
 _SPEED = Quantity(
-    'speed', _per_second(_prefixed('flop')), '1 Tflop/s', '1000 Eflop/s',
-    tuple(_per_second(_prefixed('flop'))), positive=True,
+    'speed', _per_second(_add_prefixes('flop')), '1 Tflop/s', '1000 Eflop/s',
+    tuple(_per_second(_add_prefixes('flop'))), positive=True,
     spellings=((_ANY_CASE_PREFIXES, _over_time(_FLOPS) | _FLOP_RATES),),
 )  # fmt: skip
 _COUNT = Quantity(
-    'count', {unit: size for unit, size in _prefixed('', binary=True).items() if unit != 'E'},
+    'count', {unit: size for unit, size in _add_prefixes('', binary=True).items() if unit != 'E'},
     '25.6M', '1P', ('k', 'M', 'G', 'T', 'P'), whole=True,
     spellings=(({'': ''}, {'K': 'k', 'm': 'M', 'B': 'G', 'b': 'G'}),),
 )  # fmt: skip

@@ -15,12 +15,12 @@ from simulator.units import Bytes, BytesPerSecond, FlopsPerSecond, Seconds, pars
 __all__ = [
     'EDGE',
     'NODE',
+    'find_unused_attributes',
     'is_missing_value',
     'number',
     'quantities',
     'refuse_typos',
     'sources',
-    'unused',
 ]
 
 NODE = {'speed': FlopsPerSecond, 'reduce': BytesPerSecond, 'memory': Bytes}
@@ -81,14 +81,16 @@ def sources(items: Iterable[Mapping[str, Any]], known: Iterable[str]) -> dict[st
     return result
 
 
-def unused(items: Iterable[Mapping[str, Any]], read: Iterable[str]) -> dict[str, Any]:
+def find_unused_attributes(
+    items: Iterable[Mapping[str, Any]], read: Iterable[str]
+) -> dict[str, Any]:
     """Return the numeric attributes that the simulator ignores, each with an example value.
 
     Attributes listed in *read* are excluded, as are flags, whose values are all 0 or 1.
 
     Examples
     --------
-    >>> unused([{'delay': '5 ms', 'up': 1, 'colour': 'red', 'x': 3}], ['x'])
+    >>> find_unused_attributes([{'delay': '5 ms', 'up': 1, 'colour': 'red', 'x': 3}], ['x'])
     {'delay': '5 ms'}
     """
     speeds = _FOREIGN['bandwidth']

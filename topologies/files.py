@@ -20,12 +20,12 @@ from simulator.units import InputFile
 from topologies.attributes import (
     EDGE,
     NODE,
+    find_unused_attributes,
     is_missing_value,
     number,
     quantities,
     refuse_typos,
     sources,
-    unused,
 )
 from topologies.geographic import LIGHT_IN_FIBRE, great_circle
 from topologies.graphs import Graph, Servers, Workers, check_size, hosts_of, on_circle
@@ -311,12 +311,12 @@ def _add_links(path: str, graph: Graph, raw: RawGraph, numbers: Mapping[Hashable
         key = ends if raw.directed else (min(ends), max(ends))
         by_ends[key].append(quantities(edge.place, edge.attributes, EDGE))
     for (one, other), parallel in by_ends.items():
-        link = _merged(parallel)
+        link = _merge_links(parallel)
         back = by_ends.get((other, one))
         if back is None:
             graph.add_edge(one, other, **link)
         elif one < other:
-            reverse = _merged(back)
+            reverse = _merge_links(back)
             graph.add_edge(one, other, **link, **({'back': reverse} if reverse != link else {}))
     if merged := sum(len(parallel) > 1 for parallel in by_ends.values()):
         warn(
@@ -325,7 +325,7 @@ def _add_links(path: str, graph: Graph, raw: RawGraph, numbers: Mapping[Hashable
         )
 
 
-def _merged(parallel: list[dict[str, float]]) -> dict[str, float]:
+def _merge_links(parallel: list[dict[str, float]]) -> dict[str, float]:
     """Merge parallel links into one."""
     if len(parallel) == 1:
         return parallel[0]
@@ -367,7 +367,9 @@ def _record_sources(graph: Graph, raw: RawGraph) -> None:
         ('link', links, EDGE),
         ('node', nodes, (*_NODE_KEYS, *_COORDINATES.values(), *NODE)),
     ):
-        listing = ', '.join(f'{name} ({value})' for name, value in unused(items, known).items())
+        listing = ', '.join(
+            f'{name} ({value})' for name, value in find_unused_attributes(items, known).items()
+        )
         if listing:
             message = f'These {what} attributes are not used: {listing}.'
             graph.graph.setdefault('unused', []).append(message)

@@ -18,8 +18,8 @@ __all__ = [
     'Graph',
     'Servers',
     'Workers',
-    'balanced',
     'check_size',
+    'factor_evenly',
     'hosts_of',
     'on_circle',
     'on_line',
@@ -160,7 +160,7 @@ def on_line(graph: Graph, nodes: Iterable[int], *, y: float = 0.0, width: float 
         graph.nodes[node].update(x=width * ((index + 0.5) / len(nodes) - 0.5), y=y)
 
 
-def balanced(count: int, dimensions: int) -> list[int]:
+def factor_evenly(count: int, dimensions: int) -> list[int]:
     """Factor *count* into *dimensions* integers that are as equal as possible, smallest first.
 
     Parameters
@@ -176,7 +176,7 @@ def balanced(count: int, dimensions: int) -> list[int]:
 
     Examples
     --------
-    >>> balanced(12, 2), balanced(64, 3), balanced(7, 2)
+    >>> factor_evenly(12, 2), factor_evenly(64, 3), factor_evenly(7, 2)
     ([3, 4], [4, 4, 4], [1, 7])
     """
     factors: list[int] = []

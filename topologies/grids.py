@@ -11,7 +11,7 @@ from annotated_types import Ge, Le
 
 from simulator.aliases import accepts_aliases
 from simulator.errors import TopologyError
-from topologies.graphs import Graph, Servers, Workers, balanced, with_hosts
+from topologies.graphs import Graph, Servers, Workers, factor_evenly, with_hosts
 from topologies.order import cycle_of_cycles, cycle_of_paths
 
 __all__ = ['Dimensions', 'hypercube', 'mesh', 'torus']
@@ -173,7 +173,7 @@ def hypercube(*, workers: Workers, servers: Servers = 0) -> Graph:
 def _sides(name: str, hosts: int, dimensions: int, shape: list[int] | None) -> list[int]:
     """Validate *shape*, or return the most balanced grid shape for *hosts* if it is None."""
     if shape is None:
-        return balanced(hosts, dimensions)
+        return factor_evenly(hosts, dimensions)
     if not shape or min(shape) < 1 or prod(shape) != hosts:
         raise TopologyError(
             f'{name}: `shape` must contain positive integers, and their product must equal '

@@ -130,9 +130,11 @@ def read_matrix(path: str) -> Matrix:
     first_column = [row[0] for row in table.rows]
     height, width = len(first_column), len(first_row)
     if height == width + 1 and not _has_names(first_column[1:]):
-        return _checked(Matrix(table, first_row, list(range(1, height)), list(range(width))))
+        return _check_matrix(Matrix(table, first_row, list(range(1, height)), list(range(width))))
     if width == height + 1 and not _has_names(first_row[1:]):
-        return _checked(Matrix(table, first_column, list(range(height)), list(range(1, width))))
+        return _check_matrix(
+            Matrix(table, first_column, list(range(height)), list(range(1, width)))
+        )
     if height == width and _is_unlabeled(table):
         warn(
             f'{table.name}: The matrix has no host names. The hosts were numbered from 0 to '
@@ -140,7 +142,7 @@ def read_matrix(path: str) -> Matrix:
         )
         hosts = list(range(width))
         return Matrix(table, [str(host) for host in hosts], hosts, hosts)
-    return _checked(_match_names(table))
+    return _check_matrix(_match_names(table))
 
 
 def _has_names(cells: list[str]) -> bool:
@@ -220,7 +222,7 @@ def _check_names(table: Table, names: list[str]) -> None:
         )
 
 
-def _checked(matrix: Matrix) -> Matrix:
+def _check_matrix(matrix: Matrix) -> Matrix:
     _check_names(matrix.table, matrix.names)
     report_similar(f'{matrix.table.name}: Some host names', matrix.names)
     return matrix

@@ -29,7 +29,7 @@ from simulator.files import (
 )
 from simulator.files.numbers import is_number
 from simulator.files.table import EDGE_COLUMNS
-from simulator.files.text import check_size, opened
+from simulator.files.text import check_size, open_binary
 from simulator.files.xml import read_xml_text
 from simulator.notices import plural, preview, warn
 from simulator.units import parse_quantity
@@ -173,7 +173,7 @@ def _graphml(path: str) -> RawGraph:
 
 
 def _gml(path: str) -> RawGraph:
-    with opened(path, TopologyError) as file:
+    with open_binary(path, TopologyError) as file:
         check_nesting(path, file, TopologyError)
     text = read_text(path, TopologyError)
     graphs.check_size(path, nodes=text.count('node ['), edges=text.count('edge ['))

@@ -1,6 +1,6 @@
 """Plotting functions. Each takes matplotlib axes, draws on them and returns them.
 
-They work in a notebook; inside `styled` they look as they do in a report. Their data comes from
+They work in a notebook; inside `use_report_style` they look as they do in a report. Their data comes from
 `analysis.metrics`.
 """
 
@@ -11,7 +11,7 @@ from analysis.figures.latency import latencies
 from analysis.figures.measured import along, dots, heat_map
 from analysis.figures.network import topology
 from analysis.figures.paths import path_bars, use_curves
-from analysis.figures.style import look, panel, styled
+from analysis.figures.style import look, panel, use_report_style
 from analysis.figures.svg import inline
 from analysis.figures.tradeoff import front, traffic_matrix
 from analysis.figures.traffic import host_traffic
@@ -32,8 +32,8 @@ __all__ = [
     'path_bars',
     'step_diagram',
     'steps_drawn',
-    'styled',
     'topology',
     'traffic_matrix',
     'use_curves',
+    'use_report_style',
 ]

@@ -143,7 +143,7 @@ def _visible(spans: pd.DataFrame, until: float) -> list[tuple[int, float, float]
         merged = [
             (int(str(device)), start, end)
             for device, device_spans in spans.groupby('device')
-            for start, end in _merged(
+            for start, end in _merge_spans(
                 device_spans['start'].to_numpy(), device_spans['end'].to_numpy(), column
             )
         ]
@@ -152,7 +152,7 @@ def _visible(spans: pd.DataFrame, until: float) -> list[tuple[int, float, float]
     return [(device, start, min(end, until)) for device, start, end in merged]
 
 
-def _merged(
+def _merge_spans(
     starts: NDArray[np.float64], ends: NDArray[np.float64], column: float
 ) -> list[tuple[float, float]]:
     """Merge spans that are too close to distinguish, and widen those too short to see.

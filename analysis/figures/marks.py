@@ -16,7 +16,7 @@ from matplotlib.artist import Artist
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-__all__ = ['PREFIX', 'mark', 'metadata', 'plotted', 'read', 'trace']
+__all__ = ['PREFIX', 'mark', 'metadata', 'read', 'serialize_lines', 'trace']
 
 PREFIX: Final = 'mark:'
 
@@ -78,7 +78,7 @@ def read(text: str) -> dict[str, Any]:
     return content
 
 
-def plotted(figure: Figure) -> str:
+def serialize_lines(figure: Figure) -> str:
     """Serialize a figure's line data and axis scales as JSON, for use in tooltips.
 
     The result is '' if no line was tagged with `trace`. Positions are in points from the upper left

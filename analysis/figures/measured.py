@@ -27,8 +27,8 @@ from analysis.figures.style import (
 )
 from analysis.groups import Group
 from analysis.measures import Criterion
-from analysis.text import Kind, folded, quantity
-from analysis.verdict import marked
+from analysis.text import Kind, quantity, wrap_label
+from analysis.verdict import select_crossovers
 
 __all__ = ['along', 'dots', 'heat_map', 'heat_map_size']
 
@@ -90,7 +90,7 @@ def along(ax: Axes, design: Design, yardstick: Criterion) -> Axes:
     if not log and min(drawn, default=0.0) >= 0:
         ax.set_ylim(bottom=0)
     measure(ax, 'y', yardstick.measure.kind, yardstick.axis_label, log=log)
-    for crossing in marked(yardstick, design):
+    for crossing in select_crossovers(yardstick, design):
         upright = ax.axvline(
             crossing.at, color=MUTED, linewidth=0.9, linestyle=(0, (1, 2)), zorder=1
         )
@@ -172,7 +172,7 @@ def heat_map(
 
 
 def _tick_label(name: str, width: int, lines: int) -> str:
-    return literal(folded(name.replace('_', ' '), width, lines))
+    return literal(wrap_label(name.replace('_', ' '), width, lines))
 
 
 def heat_map_size(rows: int, columns: int) -> tuple[float, float]:

@@ -27,7 +27,7 @@ from matplotlib.ticker import (
 )
 
 from analysis.figures.marks import mark, metadata
-from analysis.text import Kind, folded, quantity, unit_of
+from analysis.text import Kind, quantity, unit_of, wrap_label
 
 __all__ = [
     'ACTIVITY_COLOURS',
@@ -48,7 +48,7 @@ __all__ = [
     'name_rows',
     'panel',
     'spans_decades',
-    'styled',
+    'use_report_style',
 ]
 
 INK: Final = '#1c1f26'
@@ -153,7 +153,7 @@ def look(index: int) -> Look:
 
 
 @contextmanager
-def styled() -> Iterator[None]:
+def use_report_style() -> Iterator[None]:
     """Apply the report style to figures drawn inside this context.
 
     Characters of other scripts come from the installed fonts. Missing glyphs cause no warning,
@@ -180,7 +180,7 @@ def font_families() -> list[str]:
 def panel(width: float = 380, height: float = 270) -> tuple[Figure, Axes]:
     """Create a figure of *width* x *height* points with a single Axes.
 
-    Create, draw, `fit` and save the figure inside the `styled` context.
+    Create, draw, `fit` and save the figure inside the `use_report_style` context.
     """
     figure = Figure(figsize=(width / 72, height / 72))
     return figure, figure.add_axes((0, 0, 1, 1))
@@ -255,7 +255,7 @@ def add_legend(ax: Axes) -> None:
 def name_rows(ax: Axes, names: Sequence[str]) -> None:
     """Label the rows of *ax* from top to bottom, keeping explicit line breaks."""
     split = [name.split('\n') for name in names]
-    shown = ['\n'.join([folded(first, widest=32), *more]) for first, *more in split]
+    shown = ['\n'.join([wrap_label(first, widest=32), *more]) for first, *more in split]
     ax.set_yticks(range(len(names)), [*map(literal, shown)])
     ax.set_ylim(len(names) - 0.4, -0.6)
     ax.grid(axis='y', visible=False)

@@ -14,7 +14,7 @@ import matplotlib as mpl
 from markupsafe import Markup, escape
 from matplotlib.figure import Figure
 
-from analysis.figures.marks import PREFIX, plotted, read
+from analysis.figures.marks import PREFIX, read, serialize_lines
 from analysis.figures.style import (
     ACTIVITY_COLOURS,
     INK,
@@ -57,7 +57,7 @@ def inline(figure: Figure, key: str, alternative: str) -> Markup:
     Parameters
     ----------
     figure : Figure
-        Drawn in the style of `analysis.figures.style.styled`, and saved inside it.
+        Drawn in the style of `analysis.figures.style.use_report_style`, and saved inside it.
     key : str
         Prefix for the ids inside the element. Must be unique within the page.
     alternative : str
@@ -79,15 +79,15 @@ def inline(figure: Figure, key: str, alternative: str) -> Markup:
     text = buffer.getvalue()
     text = text[text.index('<svg') :]
     text = _NOISE.sub('', text)
-    text = _GEOMETRY.sub(lambda m: f'{m[1]}="{_LONG_NUMBER.sub(_rounded, m[2])}"', text)
+    text = _GEOMETRY.sub(lambda m: f'{m[1]}="{_LONG_NUMBER.sub(_round_number, m[2])}"', text)
     text = _COLOUR.sub(lambda m: f'var({VARIABLES[m[0]]})', text)
     text = _FONT.sub('var(--sans)', text)
     text = _MARK.sub(_attributes, text)
-    text = re.sub(r'\s*\n\s*', '\n', _prefixed(text, key))
-    return Markup(_with_opening_tag(text, alternative, plotted(figure)))  # noqa: S704 (matplotlib escapes its texts)
+    text = re.sub(r'\s*\n\s*', '\n', _prefix_ids(text, key))
+    return Markup(_with_opening_tag(text, alternative, serialize_lines(figure)))  # noqa: S704 (matplotlib escapes its texts)
 
 
-def _prefixed(text: str, key: str) -> str:
+def _prefix_ids(text: str, key: str) -> str:
     """Prefix the element ids in an SVG with *key* to make them unique within a page.
 
     Ids that nothing refers to are removed.
@@ -123,6 +123,6 @@ def _with_opening_tag(text: str, alternative: str, points: str) -> str:
     return f'<svg role="img" aria-label="{escape(alternative)}"{size}{plot}>{body}'
 
 
-def _rounded(number: re.Match[str]) -> str:
+def _round_number(number: re.Match[str]) -> str:
     short = f'{float(number[0]):.1f}'.removesuffix('.0')
     return '0' if short == '-0' else short

@@ -68,7 +68,7 @@ def critical_path(run: Run, start: float, end: float) -> pd.DataFrame:
        programs", ICDCS 1988.
     """
     first, last = round(start * 1e9), round(end * 1e9)
-    ended = _ended(run, first, last)
+    ended = _find_ended_tasks(run, first, last)
     path = list(_trace_back(ended, first, last))[::-1]
     frame = pd.DataFrame(path, columns=['activity', 'device', 'start', 'end'])
     frame[['start', 'end']] = frame[['start', 'end']] / 1e9
@@ -117,7 +117,7 @@ def _rounds(run: Run) -> int:
     return max(1, int(run.summary.get('rounds') or 1))
 
 
-def _ended(run: Run, first: int, last: int) -> dict[int, _Ended]:
+def _find_ended_tasks(run: Run, first: int, last: int) -> dict[int, _Ended]:
     """Return the computations and transfers that ended in a time window, keyed by device.
 
     The window is (*first*, *last*], in nanoseconds.

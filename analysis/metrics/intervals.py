@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-__all__ = ['Intervals', 'accrued', 'union']
+__all__ = ['Intervals', 'accumulate_amounts', 'union']
 
 _BUFFER_SIZE = 500_000  # intervals to buffer before merging
 
@@ -73,15 +73,15 @@ def union(pieces: Iterable[Intervals]) -> Intervals:
         waiting.append(piece.merged())
         size += len(waiting[-1].owner)
         if size > _BUFFER_SIZE + len(result.owner):
-            result, waiting, size = _joined([result, *waiting]).merged(), [], 0
-    return _joined([result, *waiting]).merged()
+            result, waiting, size = _join_intervals([result, *waiting]).merged(), [], 0
+    return _join_intervals([result, *waiting]).merged()
 
 
-def _joined(pieces: Sequence[Intervals]) -> Intervals:
+def _join_intervals(pieces: Sequence[Intervals]) -> Intervals:
     return Intervals(*(np.concatenate(columns) for columns in zip(*pieces, strict=True)))
 
 
-def accrued(
+def accumulate_amounts(
     start: NDArray[np.int64],
     end: NDArray[np.int64],
     amount: NDArray[np.float64],
@@ -105,7 +105,7 @@ def accrued(
     Examples
     --------
     >>> stretch = np.array([0]), np.array([10]), np.array([5.0])
-    >>> accrued(*stretch, instants=np.array([0.0, 4.0, 20.0])).tolist()
+    >>> accumulate_amounts(*stretch, instants=np.array([0.0, 4.0, 20.0])).tolist()
     [0.0, 2.0, 5.0]
     """
     sudden = end <= start

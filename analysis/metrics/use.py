@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from analysis.load import Run
 from analysis.metrics.activity import hosts, whole
 from analysis.metrics.curves import simulated_seconds
-from analysis.metrics.intervals import accrued
+from analysis.metrics.intervals import accumulate_amounts
 from analysis.metrics.memory import once
 
 __all__ = ['device_use', 'link_use', 'use_over_time']
@@ -32,7 +32,7 @@ def device_use(run: Run) -> pd.DataFrame:
     columns = ['device', 'start_ns', 'end_ns']
     for spans in run.batches('spans', columns, where=pc.field('activity') == 'compute'):
         start, end = spans['start_ns'].to_numpy(), spans['end_ns'].to_numpy()
-        total += accrued(start, end, (end - start).astype(float), edges)
+        total += accumulate_amounts(start, end, (end - start).astype(float), edges)
         devices |= {*spans['device'].unique().tolist()}
     return _over_time(edges, np.diff(total) / max(1, len(devices)))
 
@@ -56,7 +56,7 @@ def link_use(run: Run) -> pd.DataFrame:
     columns = ['source', 'bytes', 'started_ns', 'delivered_ns']
     for messages in run.batches('messages', columns, where=pc.field('delivered_ns') >= 0):
         start, end = messages['started_ns'].to_numpy(), messages['delivered_ns'].to_numpy()
-        total += accrued(start, end, messages['bytes'].to_numpy(float), edges)
+        total += accumulate_amounts(start, end, messages['bytes'].to_numpy(float), edges)
         senders |= {*messages['source'].unique().tolist()}
     return _over_time(edges, np.diff(total) / max(_capacity(run, senders), 1e-300))
 

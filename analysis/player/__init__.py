@@ -52,7 +52,7 @@ def write(groups: Sequence[Group], out: Path) -> Path:
         name=runs[0].name,
         scenes=scenes,
         notes=_notes(scenes),
-        data=_embedded({'scenes': scenes, **show}),
+        data=_serialize_for_script({'scenes': scenes, **show}),
         script=script('quantities.js', 'player.js'),
     )
     with replacing(out) as temporary:
@@ -65,7 +65,7 @@ def _notes(scenes: Sequence[dict[str, Any]]) -> list[str]:
     return [f'Only some messages were recorded for {", ".join(incomplete)}.'] if incomplete else []
 
 
-def _embedded(content: Any) -> Markup:
+def _serialize_for_script(content: Any) -> Markup:
     """Serialize *content* as JSON that is safe to embed in a `<script>` element."""
     text = json.dumps(content, ensure_ascii=False, separators=(',', ':'))
     return Markup(text.replace('<', '\\u003c'))  # noqa: S704 (JSON without a tag in it)

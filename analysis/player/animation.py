@@ -23,7 +23,14 @@ from matplotlib.textpath import TextPath
 from matplotlib.transforms import Affine2D
 from PIL import Image
 
-from analysis.figures.style import ACTIVITY_COLOURS, INK, MUTED, RULE, VARIANT_COLOURS, styled
+from analysis.figures.style import (
+    ACTIVITY_COLOURS,
+    INK,
+    MUTED,
+    RULE,
+    VARIANT_COLOURS,
+    use_report_style,
+)
 from analysis.files import replacing
 from analysis.groups import Group
 from analysis.metrics import round_ends
@@ -96,7 +103,7 @@ def write_animation(
     first = float(np.interp(1e9 * since, instants, shares))
     rounds = max(sum(ended > 1e9 * since for ended in shown['rounds']) for shown in scenes)
     frames = min(_MAX_FRAMES, _FRAMES * max(1, rounds))
-    with styled():
+    with use_report_style():
         figure, stages = _canvas(scenes)
         show = np.interp(np.linspace(first, 1, frames), shares, instants)
         _save(_frames(figure, stages, show), out)

@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 from analysis.load import Run
 from analysis.metrics import curve, round_ends, simulated_seconds, whole
 from analysis.metrics.routes import promises, routes
-from analysis.text import listed
+from analysis.text import join_items
 from simulator.errors import RunFolderError
 
 __all__ = [
@@ -164,7 +164,7 @@ def _check(run: Run, nodes: pd.DataFrame) -> None:
     if missing:
         raise RunFolderError(
             f'{run.folder}: Cannot animate the run because it recorded no '
-            f'{listed(missing, "or")}. Check the `record` section of the scenario.'
+            f'{join_items(missing, "or")}. Check the `record` section of the scenario.'
         )
 
 

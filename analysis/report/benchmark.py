@@ -13,7 +13,7 @@ from analysis.report.figures import Figure, Panel
 from analysis.report.study import WorstCase
 from analysis.report.tables import Cell, Row, Table, metric_cells
 from analysis.statistics import SEEDS
-from analysis.text import listed, number
+from analysis.text import join_items, number
 from analysis.verdict import Verdict, verdicts
 
 __all__ = ['accuracy_by_attack', 'heat_maps', 'tuned_settings', 'worst_case_table']
@@ -54,7 +54,7 @@ def _column(study: WorstCase, groups: list[Group], verdict: Verdict) -> dict[int
 
 def _note(study: WorstCase, cells: list[Cell]) -> str:
     attacks = [*dict.fromkeys(filter(None, study.pooled.attacks.values()))]
-    names = listed(attacks) if len(attacks) <= MAX_LISTED_ATTACKS else f'{len(attacks)} attacks'
+    names = join_items(attacks) if len(attacks) <= MAX_LISTED_ATTACKS else f'{len(attacks)} attacks'
     counts = sorted({len(study.yardstick.values(group)) for group in study.groups})
     seeds = ' to '.join(dict.fromkeys(map(str, (counts[0], counts[-1]))))
     sentences = [

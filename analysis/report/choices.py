@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from analysis.design import called
+from analysis.design import name_values
 from analysis.groups import Group, differences, plain
 from analysis.load import at
 
@@ -47,7 +47,7 @@ def choices(groups: Sequence[Group]) -> dict[str, list[str]]:
         for place in [*_adversary_keys(path, groups)] or [_component(path, groups[0].scenario)]
     ]
     return {
-        path: called('', [group.first.chosen(path) for group in groups])
+        path: name_values('', [group.first.chosen(path) for group in groups])
         for path in dict.fromkeys(paths)
     }
 
@@ -61,7 +61,7 @@ def differing_defaults(groups: Sequence[Group]) -> dict[str, list[str]]:
     if len({_algorithm(group)[0] for group in groups}) < 2:
         return {}
     settings = {
-        option: called('', [_algorithm(group)[1].get(option) or [] for group in groups])
+        option: name_values('', [_algorithm(group)[1].get(option) or [] for group in groups])
         for option in _COMPRESSION
     }
     return {option: names for option, names in settings.items() if len(set(names)) > 1}

@@ -66,7 +66,7 @@ def against_baseline(study: Study) -> list[Markup]:
     value = f' ({yardstick.format_mean(study.compared[baseline])})' if study.compared else ''
     name = bold(design.variants[baseline])
     template = '{} compared with the baseline, {}{}: {}.'
-    return [say(template, yardstick.title, name, value, _listed(parts))]
+    return [say(template, yardstick.title, name, value, _join_parts(parts))]
 
 
 def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Evidence]) -> str:
@@ -194,7 +194,7 @@ def against_reference(study: Study) -> list[Markup]:
         values = _matching_range(study, tests, end, reference)
         opening = f'{yardstick.title} at {design.on(values)}, compared with the baseline of '
         opening = f'; at {values}' if sentence else opening + design.label(reference)
-        sentence += say('{}: {}', opening, _listed(changes[end]))
+        sentence += say('{}: {}', opening, _join_parts(changes[end]))
     return [sentence + '.']
 
 
@@ -267,7 +267,7 @@ def _robustness(study: Study, reference: int, end: int) -> Markup:
     template = '{} {} at which {} of the baseline accuracy (at {}) was retained: {}.'
     baseline = design.label(reference)
     parameter = design.axis_noun or 'value'
-    return say(template, extreme, parameter, share(RETAINED), baseline, _listed(parts))
+    return say(template, extreme, parameter, share(RETAINED), baseline, _join_parts(parts))
 
 
 def _tolerated_steps(
@@ -302,7 +302,7 @@ def _tolerated_steps(
     return passed, design.label(places[passed - 1] if passed else reference) + qualifier
 
 
-def _listed(parts: Sequence[Markup]) -> Markup:
+def _join_parts(parts: Sequence[Markup]) -> Markup:
     limit = 2 * MAX_NAMES
     more = [say('{} more in the table', len(parts) - limit)] if len(parts) > limit else []
     return Markup('; ').join([*parts[:limit], *more])

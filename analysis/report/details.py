@@ -60,7 +60,7 @@ from analysis.report.figures import FULL, HALF, Draw, Figure, Mark, Panel, sampl
 from analysis.report.parallelism import plan_figures
 from analysis.report.privacy import epsilon_figure, sweeps_epsilon
 from analysis.report.study import Study
-from analysis.verdict import marked
+from analysis.verdict import select_crossovers
 
 __all__ = ['answer', 'details']
 
@@ -109,16 +109,16 @@ class Detail(NamedTuple):
     legend: dict[str, str] | None = None
 
 
-def _measured(metric: str) -> Callable[[Group], bool]:
+def _has_metric(metric: str) -> Callable[[Group], bool]:
     return lambda g: metric in curve(g.first) and int(curve(g.first)[metric].count()) > 1
 
 
 def _has_x_values(x: Axis, g: Group) -> bool:
     """Return whether a group recorded positive values to plot on the given x axis."""
-    return _measured(x)(g) and bool(curve(g.first)[x].max() > 0)
+    return _has_metric(x)(g) and bool(curve(g.first)[x].max() > 0)
 
 
-def _recorded(*tables: str) -> Callable[[Group], bool]:
+def _has_tables(*tables: str) -> Callable[[Group], bool]:
     return lambda g: all(g.first.rows(table) for table in tables)
 
 
@@ -129,7 +129,7 @@ def _in_summary(key: str) -> Callable[[Group], bool]:
 def _curve(metric: str, title: str, caption: str) -> Detail:
     draw = partial(learning, x='rounds', y=metric, legend=False)
     key = metric.replace('_', '-')
-    return Detail('Learning', key, title, caption, _measured(metric), draw)
+    return Detail('Learning', key, title, caption, _has_metric(metric), draw)
 
 
 def _quorums(ax: Axes, g: Group) -> Axes:
@@ -175,7 +175,7 @@ DETAILS: Final = (
     _curve('aggregate_distance', 'Aggregation error', 'Distance from the honest mean.'),
     _curve(
         'byzantine_share', 'Byzantine updates', 'Fraction of selected updates that are Byzantine.'
-    )._replace(has=lambda g: _in_summary('byzantine')(g) and _measured('byzantine_share')(g)),
+    )._replace(has=lambda g: _in_summary('byzantine')(g) and _has_metric('byzantine_share')(g)),
     Detail(
         'Learning', 'directions', 'Direction of the aggregate',
         'Angle and norm of the expected aggregate E[F], relative to the full gradient.',
@@ -193,7 +193,7 @@ DETAILS: Final = (
         'Learning', 'quorums', 'Quorums',
         'How often each sender (column) was in the quorum of a node (row); '
         '* marks Byzantine nodes.',
-        _recorded('quorums'),
+        _has_tables('quorums'),
         _quorums,
         lambda g: cells_size(membership(g.first).shares),  # type: ignore[union-attr]
     ),
@@ -207,7 +207,7 @@ DETAILS: Final = (
     Detail(
         'Placement', 'search', 'Placement search',
         'Best makespan so far by number of executions; mean and range over seeds.',
-        _measured('best_seconds'), search_curves,
+        _has_metric('best_seconds'), search_curves,
     ),
     Detail(
         'Time', 'activity', 'Time breakdown', 'Mean over the devices of each role.',
@@ -234,11 +234,11 @@ DETAILS: Final = (
     Detail(
         'Traffic', 'hosts', 'Traffic by host',
         'Bytes sent plus received. More than 64 hosts are averaged into 64 bins.',
-        lambda g: _recorded('links')(g) and _in_summary('bytes')(g), host_traffic,
+        lambda g: _has_tables('links')(g) and _in_summary('bytes')(g), host_traffic,
     ),
     Detail(
         'Traffic', 'latency', 'Message latency', 'Cumulative distribution over all messages.',
-        _recorded('messages'),
+        _has_tables('messages'),
         partial(latencies, legend=False),
     ),
     Detail(
@@ -262,7 +262,7 @@ def answer(study: Study) -> Figure | None:
         draw = partial(along, design=design, yardstick=yardstick)
         varying = [g for g in study.groups if yardstick.drawn(g)]
         caption = _seed_caption('Bars: minimum to maximum over seeds.', varying)
-        if marked(yardstick, design):
+        if select_crossovers(yardstick, design):
             caption += ' Dotted lines mark crossings.'
         legend = _variants(study, [g for g in design.groups if np.isfinite(yardstick.mean(g))])
         return Figure('answer', title, caption.strip(), [Panel('answer', draw, FULL)], legend)

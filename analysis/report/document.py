@@ -12,7 +12,7 @@ import matplotlib as mpl
 from fpdf import FPDF, FontFace
 from matplotlib.font_manager import FontProperties, findfont, get_font
 
-from analysis.figures.style import INK, MUTED, RULE, fit, font_families, panel, styled
+from analysis.figures.style import INK, MUTED, RULE, fit, font_families, panel, use_report_style
 from analysis.report.figures import Figure, Panel, color_of
 from analysis.report.markdown import fragments
 from analysis.report.page import Content
@@ -242,7 +242,7 @@ def _height(pdf: FPDF, figure: Figure) -> float:
 def _svg(subplot: Panel) -> io.BytesIO:
     """Draw a panel as SVG, with its text converted to outlines."""
     buffer = io.BytesIO()
-    with styled(), mpl.rc_context({'svg.fonttype': 'path', 'svg.hashsalt': 'bosphorus'}):
+    with use_report_style(), mpl.rc_context({'svg.fonttype': 'path', 'svg.hashsalt': 'bosphorus'}):
         canvas, ax = panel(*subplot.size)
         subplot.draw(ax)
         if subplot.title and not subplot.axis:

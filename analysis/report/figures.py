@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from markupsafe import Markup
 from matplotlib.axes import Axes
 
-from analysis.figures.style import ACTIVITY_COLOURS, INK, look, panel, styled
+from analysis.figures.style import ACTIVITY_COLOURS, INK, look, panel, use_report_style
 from analysis.figures.svg import VARIABLES, inline
 from analysis.groups import Group
 from analysis.load import Run
@@ -115,7 +115,7 @@ class Pictures:
             return Markup(self._known[digest])  # noqa: S704 (escaped when it was drawn)
         self.drawn += 1
         title = ': '.join(dict.fromkeys(filter(None, (figure.title, one.title)))) + '. '
-        with styled():
+        with use_report_style():
             canvas, ax = panel(*one.size)
             one.draw(ax)
             picture = inline(canvas, one.key, title + figure.caption)

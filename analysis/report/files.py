@@ -9,7 +9,7 @@ from pathlib import Path
 import pandas as pd
 from matplotlib.figure import Figure as Canvas
 
-from analysis.figures.style import styled
+from analysis.figures.style import use_report_style
 from analysis.figures.svg import alone, inline
 from analysis.files import replacing, to_csv
 from analysis.groups import Group
@@ -60,7 +60,7 @@ def save(report: Content, out: Path, form: str, *, state: str = '', before: str 
 
 def _save_panel(figure: Figure, subplot: Panel, folder: Path, *, as_svg: bool) -> None:
     """Write a panel with its title and legend to an SVG or PDF file in *folder*."""
-    with styled():
+    with use_report_style():
         canvas = standalone(figure, subplot)
         if as_svg:
             picture = alone(inline(canvas, subplot.key, f'{figure.title}. {figure.caption}'))

@@ -38,12 +38,12 @@ def put_in(formula: Mapping[str, Any]) -> str:
         if (last[-1:].isalnum() or last in (')', '⌉')) and last != 'log₂' and _OPENS.match(sign):
             parts.append(' · ')
         spaced = f' {sign} ' if sign in '+−/' else sign
-        parts.append(_written(sign, values[sign]) if sign in values else spaced)
+        parts.append(_format_value(sign, values[sign]) if sign in values else spaced)
         last = sign
     return f'{formula["formula"]} = {"".join(parts)}'
 
 
-def _written(symbol: str, value: float) -> str:
+def _format_value(symbol: str, value: float) -> str:
     if symbol == 'N':
         return quantity(value, 'bytes')
     if symbol == 'α':

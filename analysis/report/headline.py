@@ -128,7 +128,7 @@ def _no_winner(yardstick: Criterion, verdict: Verdict) -> Markup:
     elif seeds := [test.contrast.seeds for test in tests if test.too_few_seeds]:
         template = '{} had the {} {}, followed by {}; {}.'
         best = yardstick.measure.best
-        untested = _untested(seeds[0])
+        untested = _describe_untested(seeds[0])
         return say(template, names[0], best, yardstick.title, shortlist(names[1:]), untested)
     elif verdict.contested:
         template = '{} had the better mean {}, but {} did better in the paired test, so {}.'
@@ -149,7 +149,7 @@ def _no_winner(yardstick: Criterion, verdict: Verdict) -> Markup:
     return sentence + _more_seeds([verdict])
 
 
-def _untested(seeds: int) -> str:
+def _describe_untested(seeds: int) -> str:
     return f'with {count(str(seeds), "seeds")}, significance was not tested ({SEEDS} are needed)'
 
 
@@ -200,7 +200,7 @@ def _along_axis(study: Study) -> list[Markup]:
         return [_trend(study)]
     ranges = leads(yardstick, design)
     if not ranges:
-        return [_undecided(study), *_best_value(study)]
+        return [_describe_undecided(study), *_best_value(study)]
     first = say('{} {}', bold(design.variants[ranges[0].variant]), yardstick.wins)
     if ranges[0][1:] == (design.conditions[0].value, design.conditions[-1].value):
         return [say('{} at every {}.', first, design.axis_noun)]
@@ -269,14 +269,14 @@ def _range(design: Design, lead: Lead, phrase: Callable[[str], str] = str) -> st
     return f'at {phrase(f"{start} to {end}")}'
 
 
-def _undecided(study: Study) -> Markup:
+def _describe_undecided(study: Study) -> Markup:
     title = study.yardstick.title
     tests = _tests_against_best(study)
     if not tests:
         return Markup('Each condition has results for only one variant.')
     if all(test.too_few_seeds for test in tests):
         seeds = max(test.contrast.seeds for test in tests)
-        return say('{}; {}.', _best_means(study), _untested(seeds))
+        return say('{}; {}.', _best_means(study), _describe_untested(seeds))
     if _all_equal(study):
         return say('All variants had the same {}.', title)
     where = f'at any {study.design.axis_noun}' if study.design.axis else 'under any condition'
@@ -352,7 +352,7 @@ def _by_condition(study: Study) -> list[Markup]:
             leaders = tuple(sorted(group.index for group in verdict.leaders))
             won.setdefault(leaders, []).append(design.phrase(condition))
     if not won:
-        return [_undecided(study)]
+        return [_describe_undecided(study)]
     parts = []
     for leaders, labels in sorted(won.items(), key=lambda item: -len(item[1])):
         names = series([bold(design.variants[variant]) for variant in leaders])

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
-from analysis.design import called
+from analysis.design import name_values
 from analysis.groups import Group, plain
 from analysis.measures import Criterion, even
 from analysis.metrics.clients import deltas
@@ -121,7 +121,7 @@ def _format_model_size(size: Any) -> str:
     return f'{number(size)} parameters'
 
 
-def _unfinished(study: Study) -> Markup | None:
+def _note_unfinished(study: Study) -> Markup | None:
     if study.unfinished:
         return say('No run of {} finished, so the results are partial.', _names(study.unfinished))
     count = len(study.aside)
@@ -163,7 +163,7 @@ def _f_too_small(study: Study) -> Markup | None:
     return say(template, shortlist(parts, MAX_ITEMS)) if parts else None
 
 
-def _overflowed(study: Study) -> Markup | None:
+def _note_overflows(study: Study) -> Markup | None:
     """Warn if any values overflowed when sent or reduced in half precision."""
     overflows = {g: [run.summary.get('overflows') or {} for run in g.runs] for g in study.groups}
     counts = {g: sum(sum(run.values()) for run in runs) for g, runs in overflows.items()}
@@ -180,7 +180,7 @@ def _overflowed(study: Study) -> Markup | None:
     )
 
 
-def _diverged(study: Study) -> Markup | None:
+def _note_divergence(study: Study) -> Markup | None:
     parts = []
     for group in study.groups:
         if rounds := [run.summary['diverged'] for run in group.runs if 'diverged' in run.summary]:
@@ -243,7 +243,7 @@ def _unequal_deltas(study: Study) -> Markup | None:
     return say(template, series(values)) if len(values) > 1 else None
 
 
-def _tuned(study: Study) -> Markup | None:
+def _note_tuning(study: Study) -> Markup | None:
     searches = {g: search for g in study.groups if (search := g.first.manifest.get('tuned'))}
     if not searches:
         return None
@@ -300,12 +300,12 @@ def _tuned_to_boundary(study: Study) -> Markup | None:
     return say(template, series(parts)) if parts else None
 
 
-def _omitted(study: Study) -> Markup | None:
+def _note_omissions(study: Study) -> Markup | None:
     return say('The detail figures omit {}.', _names(study.left_out)) if study.left_out else None
 
 
 def _rule(group: Group) -> str:
-    return called('', [promises(group.first).get('rule')])[0]
+    return name_values('', [promises(group.first).get('rule')])[0]
 
 
 def _names(groups: Iterable[Group]) -> Markup:
@@ -313,9 +313,9 @@ def _names(groups: Iterable[Group]) -> Markup:
 
 
 NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
-    _unfinished,
-    _overflowed,
-    _diverged,
+    _note_unfinished,
+    _note_overflows,
+    _note_divergence,
     _learned_nothing,
     _tolerance_exceeded,
     _f_too_small,
@@ -323,8 +323,8 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _incomparable,
     _unequal_deltas,
     _default_f,
-    _tuned,
+    _note_tuning,
     _tuned_per_attack,
     _tuned_to_boundary,
-    _omitted,
+    _note_omissions,
 )

@@ -39,7 +39,7 @@ from analysis.report.tables import (
     settings,
 )
 from analysis.report.template import script, template
-from analysis.totals import totals, varied
+from analysis.totals import find_varied_settings, totals
 from simulator.traces import IN_MEMORY
 
 __all__ = ['Content', 'Section', 'content', 'frames', 'render']
@@ -133,7 +133,7 @@ def frames(report: Content) -> dict[str, pd.DataFrame]:
     """Return a report's underlying data as DataFrames, keyed by CSV file name."""
     study = report.study
     data = {'runs': totals([*study.runs, *study.aside]), 'variants': frame(report.table)}
-    cells = dict(zip(study.runs, varied(study.runs), strict=True))
+    cells = dict(zip(study.runs, find_varied_settings(study.runs), strict=True))
     curves = [
         curve(run).assign(variant=g.label, **cells[run], seed=run.seed)
         for g in study.examples

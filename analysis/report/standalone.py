@@ -13,7 +13,7 @@ from matplotlib.transforms import blended_transform_factory
 
 from analysis.figures.style import fit, look, panel
 from analysis.report.figures import Figure, Mark, Panel, color_of
-from analysis.text import folded
+from analysis.text import wrap_label
 
 __all__ = ['standalone']
 
@@ -29,8 +29,8 @@ def standalone(figure: Figure, subplot: Panel) -> Canvas:
     Call this inside the `styled` context.
     """
     width, height = subplot.size
-    title = '' if subplot.axis else folded(subplot.title, int(width / 7))
-    names = [folded(mark.name, int((width - SYMBOL_WIDTH) / 7)) for mark in figure.legend]
+    title = '' if subplot.axis else wrap_label(subplot.title, int(width / 7))
+    names = [wrap_label(mark.name, int((width - SYMBOL_WIDTH) / 7)) for mark in figure.legend]
     column_width = SYMBOL_WIDTH + CHARACTER_WIDTH * max(map(len, names), default=0)
     columns = max(1, int(width / column_width))
     lines = ceil(len(names) / columns) + ''.join(names).count('\n') + len(title.splitlines())

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from analysis.design import Design, arrange, with_rule_names
-from analysis.groups import Group, group, superseded
+from analysis.groups import Group, group, split_superseded
 from analysis.load import Loaded, Run, Skipped
 from analysis.measures import Criterion, applies
 from analysis.metrics.clients import deltas
@@ -43,8 +43,8 @@ class Study:
     @classmethod
     def of(cls, found: Loaded) -> Study:
         """Group the loaded runs, skipping older duplicates of the same scenario and seed."""
-        runs, older = superseded(found.runs)
-        kept = {run for g in group(runs) for run in _finished(g)}
+        runs, older = split_superseded(found.runs)
+        kept = {run for g in group(runs) for run in _select_finished_runs(g)}
         aside = tuple(run for run in runs if run not in kept)
         groups = with_rule_names(group(run for run in runs if run in kept))
         return cls(groups, aside, (*found.skipped, *older))
@@ -213,7 +213,7 @@ class WorstCase(Study):
         return Criterion(self.groups, 'worst_accuracy')
 
 
-def _finished(g: Group) -> tuple[Run, ...]:
+def _select_finished_runs(g: Group) -> tuple[Run, ...]:
     """Return a group's finished runs or, if there are none, its runs that recorded metrics."""
     finished = tuple(run for run in g.runs if run.finished)
     return finished or tuple(run for run in g.runs if run.rows('metrics'))

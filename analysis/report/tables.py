@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import pandas as pd
 
-from analysis.design import called
+from analysis.design import name_values
 from analysis.groups import Group
 from analysis.load import Run
 from analysis.measures import FIGURES, Criterion, applies, even
@@ -317,7 +317,7 @@ def rules(study: Study) -> list[Table]:
         run, declared = g.first, promises(g.first)
         if not declared or not (voting_byzantine(run) or configured_f(run)):
             continue
-        held, rule = condition(run), called('', [aggregation(run)])[0]
+        held, rule = condition(run), name_values('', [aggregation(run)])[0]
         undeclared = 'tolerance' in declared and declared['tolerance'] is None  # a custom rule
         cells = [
             Cell('not declared' if undeclared else str(declared.get('needs') or '–')),

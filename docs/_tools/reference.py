@@ -14,7 +14,7 @@ import click
 
 import bosphorus
 from analysis.compare import Comparing
-from simulator.catalogue.describe import typed
+from simulator.catalogue.describe import describe_type
 from simulator.cli import lookup, main
 from simulator.cli.markdown import GENERATED, docstring, inline, join, sections, table
 from simulator.cli.pages import field_rows, index_page, kind_page, nested_models
@@ -162,7 +162,7 @@ def alias_description(name):
     module = import_module('simulator.plugin')._HOMES[name].partition(':')[0]  # noqa: SLF001
     source = inspect.getsource(import_module(module))
     match = re.search(rf'^{name}\b.*\n"""((?s:.*?))"""', source, re.MULTILINE)
-    return match[1] if match else f'A {typed(getattr(bosphorus.plugin, name))}.'
+    return match[1] if match else f'A {describe_type(getattr(bosphorus.plugin, name))}.'
 
 
 def node_page():

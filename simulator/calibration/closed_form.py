@@ -32,7 +32,7 @@ def estimate_step_seconds(row: TrainingRow, constants: DeviceProfile) -> Numbers
             model, plan, profile, chunk, backward, lambda call: _seconds([call], tensor, profile)
         )
         busy = cost.seconds + _seconds(cost.tensor, tensor, profile)
-        return _overlapped(busy, _seconds(cost.data, data, profile), profile.sharded_exposed)
+        return _overlap_times(busy, _seconds(cost.data, data, profile), profile.sharded_exposed)
 
     layers = plan.chunk_layers(model.num_layers)
     last = plan.chunks - 1
@@ -53,7 +53,7 @@ def estimate_step_seconds(row: TrainingRow, constants: DeviceProfile) -> Numbers
 
     update = update_cost(model, plan, profile, 0)
     gradients = _seconds(update.gradients, data, profile)
-    exposed = _overlapped(backward, gradients, profile.gradient_exposed) - backward
+    exposed = _overlap_times(backward, gradients, profile.gradient_exposed) - backward
     return passes + sends + exposed + update.seconds + _seconds(update.parameters, data, profile)
 
 
@@ -71,7 +71,7 @@ def _seconds(calls: Iterable[Call], links: Links, profile: DeviceProfile) -> Num
     )
 
 
-def _overlapped(busy: Numbers, communication: Numbers, exposed: Numbers) -> Numbers:
+def _overlap_times(busy: Numbers, communication: Numbers, exposed: Numbers) -> Numbers:
     return np.maximum(busy, (1 - exposed) * communication) + exposed * communication
 
 

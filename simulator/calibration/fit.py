@@ -99,7 +99,7 @@ def fit_step_times(rows: Sequence[TrainingRow], prior: DeviceProfile, *, links: 
 
     weights = _fold_weights(len(rows))
     solutions = solve(residuals, prior, bounds, weights, starts=3, iterations=20)
-    first = _rounded(prior, bounds, solutions[-1])
+    first = _round_profile(prior, bounds, solutions[-1])
     for number, row in enumerate(rows):
         simulated = predict_training(row, first).step_seconds
         targets[number] *= estimate_step_seconds(row, first) / simulated
@@ -175,7 +175,7 @@ def _fold_weights(rows: int) -> Floats:
     return weights
 
 
-def _rounded(prior: DeviceProfile, bounds: Bounds, logarithms: Floats) -> DeviceProfile:
+def _round_profile(prior: DeviceProfile, bounds: Bounds, logarithms: Floats) -> DeviceProfile:
     values: list[Any] = [float(f'{value:.4g}') for value in np.exp(logarithms)]
     return replace(prior, **dict(zip(bounds, values, strict=True)))
 
@@ -184,4 +184,4 @@ def _fit(log_ratios: Residuals, prior: DeviceProfile, bounds: Bounds, solutions:
     by_fold = log_ratios(with_constants(prior, bounds, solutions))
     held_out = by_fold[np.arange(len(by_fold)), _folds(len(by_fold))]
     before = log_ratios(prior)[:, 0]
-    return Fit(_rounded(prior, bounds, solutions[-1]), np.exp(before), np.exp(held_out))
+    return Fit(_round_profile(prior, bounds, solutions[-1]), np.exp(before), np.exp(held_out))

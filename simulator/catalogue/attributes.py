@@ -45,7 +45,7 @@ def with_attributes(properties: P, component: Callable[..., Any], name: str) -> 
         if expected := _mismatch(key, value):
             warn(f'{name}: The attribute `{key}` is ignored. Expected {expected}, found {value!r}.')
         else:
-            declared[key] = _converted(key, value)
+            declared[key] = _convert_value(key, value)
     return replace(properties, **declared) if declared else properties
 
 
@@ -76,7 +76,7 @@ def _mismatch(key: str, value: Any) -> str:
     return ''
 
 
-def _converted(key: str, value: Any) -> Any:
+def _convert_value(key: str, value: Any) -> Any:
     if key in _FLAGS:
         return bool(value)
     if key == 'needs':

@@ -25,17 +25,17 @@ if TYPE_CHECKING:
 
 __all__ = [
     'Doubt',
-    'Due',
+    'ResultValidator',
+    'call_plugin',
     'collected_doubts',
     'defined_at',
     'described_value',
     'doubt',
-    'due',
-    'guarded',
-    'handed',
+    'format_arguments',
+    'result_validator',
 ]
 
-Due = Callable[..., str | None]
+ResultValidator = Callable[..., str | None]
 """``(result, *context) -> description of the expected result``, or None if the result is valid."""
 
 
@@ -87,10 +87,10 @@ def collected_doubts(when: Callable[[], str]) -> Iterator[Doubts]:
         _DOUBTS.reset(token)
 
 
-def guarded(
+def call_plugin(
     entry: Entry[Any],
     kind: str,
-    due: Due,
+    due: ResultValidator,
     context: Sequence[Any],
     options: Mapping[str, Any],
     finished: Callable[..., Any] = lambda call, *_: call(),
@@ -135,7 +135,7 @@ def guarded(
     return result
 
 
-def due(returns: str) -> Due:
+def result_validator(returns: str) -> ResultValidator:
     """Return a function that validates a component's result.
 
     *returns* is the import path of a validator, or of a class that the result must be an instance
@@ -143,9 +143,9 @@ def due(returns: str) -> Due:
 
     Examples
     --------
-    >>> due('fractions:Fraction')(3)
+    >>> result_validator('fractions:Fraction')(3)
     'a Fraction'
-    >>> due('')(3) is None
+    >>> result_validator('')(3) is None
     True
     """
     if not returns:
@@ -194,7 +194,9 @@ def _call_details(entry: Entry[Any], context: Sequence[Any], options: Mapping[st
     arguments = {**dict(zip(entry.context, context, strict=False)), **options}
     # Omit the options that the algorithm did not declare.
     declared = getattr(entry.function, 'own', arguments)
-    description = handed({name: value for name, value in arguments.items() if name in declared})
+    description = format_arguments(
+        {name: value for name, value in arguments.items() if name in declared}
+    )
     if (doubts := _DOUBTS.get()) is not None:
         description = (
             f'({doubts.when()}, {description[1:]}' if description else f'({doubts.when()})'
@@ -202,12 +204,12 @@ def _call_details(entry: Entry[Any], context: Sequence[Any], options: Mapping[st
     return description and f' {description}'
 
 
-def handed(given: Mapping[str, Any]) -> str:
+def format_arguments(given: Mapping[str, Any]) -> str:
     """Format the arguments of a call for an error message, or return '' if there are none.
 
     Examples
     --------
-    >>> handed({'steps': 5, 'rate': 0.1})
+    >>> format_arguments({'steps': 5, 'rate': 0.1})
     '(called with steps = 5, rate = 0.1)'
     """
     arguments = ', '.join(f'{name} = {described_value(value)}' for name, value in given.items())

@@ -9,7 +9,7 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, Generic, LiteralString
 
 from simulator.aliases import Alias
-from simulator.catalogue.calls import Due, defined_at, due, guarded
+from simulator.catalogue.calls import ResultValidator, call_plugin, defined_at, result_validator
 from simulator.catalogue.dependencies import line_of
 from simulator.catalogue.entry import Entry, Given, Types
 from simulator.catalogue.hints import closest, question, valid
@@ -207,11 +207,11 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         if not entry.source:
             return entry.function(*context, **options)
         more = (resolve_name(self.finished),) if self.finished else ()
-        return guarded(entry, self.kind, self._due, context, options, *more)
+        return call_plugin(entry, self.kind, self._due, context, options, *more)
 
     @cached_property
-    def _due(self) -> Due:
-        return due(self.returns)
+    def _due(self) -> ResultValidator:
+        return result_validator(self.returns)
 
     def choice(self, name: str, **options: Any) -> Choice[P]:
         """Select the component *name* with options that are already parsed Python values.

@@ -42,8 +42,8 @@ def code_of_file(
     beside : mapping of str to Path
         The modules that it imports from its folder.
     """
-    body = _parsed(file).body
-    shared = [f'{name} {ast.dump(_parsed(path))}' for name, path in sorted(beside.items())]
+    body = _parse_file(file).body
+    shared = [f'{name} {ast.dump(_parse_file(path))}' for name, path in sorted(beside.items())]
     shared += sorted(_versions([file, *beside.values()], beside))
     return {
         name: sha256(
@@ -148,21 +148,21 @@ def modules_beside(file: Path) -> dict[str, Path]:
     modules: dict[str, Path] = {}
     pending = [('', file)]
     while pending:
-        for name in _imported(*pending.pop()):
-            path = _located(file.parent, name)
+        for name in _find_imports(*pending.pop()):
+            path = _locate_module(file.parent, name)
             if path is not None and name not in modules:
                 modules[name] = path
                 pending.append((name, path))
     return modules
 
 
-def _imported(name: str, file: Path) -> Iterator[str]:
+def _find_imports(name: str, file: Path) -> Iterator[str]:
     """Yield the dotted names of all modules that the source file *file* may import.
 
     *name* is the file's own module name. Parent packages are yielded before their submodules.
     """
     package = name if file.name == '__init__.py' else name.rpartition('.')[0]
-    for node in ast.walk(_parsed(file)):
+    for node in ast.walk(_parse_file(file)):
         if isinstance(node, ast.Import):
             imports = [alias.name for alias in node.names]
         elif isinstance(node, ast.ImportFrom):
@@ -176,7 +176,7 @@ def _imported(name: str, file: Path) -> Iterator[str]:
             yield from ('.'.join(parts[: k + 1]) for k in range(len(parts)))
 
 
-def _located(folder: Path, name: str) -> Path | None:
+def _locate_module(folder: Path, name: str) -> Path | None:
     if name.partition('.')[0] in sys.stdlib_module_names | _PROJECT_PACKAGES:
         return None
     place = folder.joinpath(*name.split('.'))
@@ -186,7 +186,7 @@ def _located(folder: Path, name: str) -> Path | None:
 
 def _versions(files: Iterable[Path], beside: Mapping[str, Path]) -> set[str]:
     """Return the versions of the installed packages that *files* import, such as torch."""
-    names = {name.partition('.')[0] for file in files for name in _imported('', file)}
+    names = {name.partition('.')[0] for file in files for name in _find_imports('', file)}
     names -= (
         sys.stdlib_module_names | _PROJECT_PACKAGES | {name.partition('.')[0] for name in beside}
     )
@@ -259,7 +259,7 @@ def _uses(node: ast.AST) -> set[str]:
     return {child.id for child in ast.walk(node) if isinstance(child, ast.Name)}
 
 
-def _parsed(file: Path) -> ast.Module:
+def _parse_file(file: Path) -> ast.Module:
     tree: ast.Module = _DocstringRemover().visit(ast.parse(file.read_bytes(), str(file)))
     return tree
 

@@ -18,7 +18,14 @@ from simulator.catalogue.plain import PlainText
 from simulator.catalogue.shape import Shape
 from simulator.units import FileName, Quantity
 
-__all__ = ['TypeLabel', 'described', 'described_keys', 'example', 'signature', 'typed']
+__all__ = [
+    'TypeLabel',
+    'describe_component',
+    'describe_type',
+    'described_keys',
+    'example',
+    'signature',
+]
 
 _PLAIN = {int: 'integer', float: 'number', bool: 'true or false', str: 'string'}
 _BOUNDS = {at.Gt: ('gt', '>'), at.Ge: ('ge', '>='), at.Lt: ('lt', '<'), at.Le: ('le', '<=')}
@@ -31,14 +38,14 @@ class TypeLabel:
     text: str
 
 
-def described(catalogue: Catalogue, name: str) -> dict[str, Any]:
+def describe_component(catalogue: Catalogue, name: str) -> dict[str, Any]:
     """Return a dict that describes a component, its options and its references.
 
     Examples
     --------
     >>> def krum(vectors, *, f: int, keep: int = 1):
     ...     '''Pick the closest.'''
-    >>> entry = described(Catalogue('rule', {'krum': krum}), 'krum')
+    >>> entry = describe_component(Catalogue('rule', {'krum': krum}), 'krum')
     >>> entry['summary'], entry['options'][1]['default']
     ('Pick the closest.', 1)
     """
@@ -80,7 +87,7 @@ def described_keys(section: Shape) -> list[dict[str, Any]]:
             {
                 'name': name,
                 **_spellings(inner.annotation),
-                'type': 'section' if is_section else typed(inner.annotation),
+                'type': 'section' if is_section else describe_type(inner.annotation),
                 'required': field.is_required(),
                 'default': None if is_section else defaults.get(name),
                 'description': ' '.join(texts.get(name, '').split()),
@@ -196,38 +203,42 @@ def _limits(metadata: list[Any]) -> Iterator[tuple[str, float]]:
                 yield attribute, getattr(item, attribute)
 
 
-def typed(annotation: Any) -> str:
+def describe_type(annotation: Any) -> str:
     """Describe a type annotation in plain words, for listings of options.
 
     Examples
     --------
     >>> from simulator.units import Seconds
-    >>> typed(list[Annotated[int, at.Gt(0)]]), typed(Seconds), typed(Literal['a', 'b'])
+    >>> (
+    ...     describe_type(list[Annotated[int, at.Gt(0)]]),
+    ...     describe_type(Seconds),
+    ...     describe_type(Literal['a', 'b']),
+    ... )
     ('list of integer > 0', "time such as '50 us'", 'a | b')
     """
     if get_origin(annotation) is Annotated:
         inner, *metadata = get_args(annotation)
         bounds = ' and '.join(_bounds(metadata))
-        return f'{_annotated(inner, metadata)} {bounds}'.strip()
+        return f'{_describe_annotated(inner, metadata)} {bounds}'.strip()
     if get_origin(annotation) in (Union, UnionType):
         return ' or '.join(
-            typed(member) for member in get_args(annotation) if member is not type(None)
+            describe_type(member) for member in get_args(annotation) if member is not type(None)
         )
     if get_origin(annotation) is Literal:
         return ' | '.join(str(member) for member in get_args(annotation))
     if get_origin(annotation) is list:
-        return f'list of {typed(get_args(annotation)[0])}'
+        return f'list of {describe_type(get_args(annotation)[0])}'
     if get_origin(annotation) is tuple:
-        return f'list of {len(get_args(annotation))}, each {typed(get_args(annotation)[0])}'
+        return f'list of {len(get_args(annotation))}, each {describe_type(get_args(annotation)[0])}'
     if get_origin(annotation) is dict:
-        return f'mapping of names to {typed(get_args(annotation)[1])}'
+        return f'mapping of names to {describe_type(get_args(annotation)[1])}'
     if fields := getattr(annotation, 'model_fields', None):
         return f'mapping of {", ".join(fields)}'
     # A type variable stands for the quantity that a distribution samples.
     return _PLAIN.get(annotation) or ('value' if hasattr(annotation, '__bound__') else 'mapping')
 
 
-def _annotated(inner: Any, metadata: list[Any]) -> str:
+def _describe_annotated(inner: Any, metadata: list[Any]) -> str:
     for item in metadata:
         if isinstance(item, Catalogue):
             return item.kind
@@ -240,10 +251,10 @@ def _annotated(inner: Any, metadata: list[Any]) -> str:
         if isinstance(item, PlainText):
             return f'string such as {item.for_editors()["examples"][0]!r}'
         if hasattr(item, 'catalogue') and hasattr(item, 'value'):  # a value or a distribution
-            return f'{typed(item.value)} or {item.catalogue.kind}'
+            return f'{describe_type(item.value)} or {item.catalogue.kind}'
         if hasattr(item, 'catalogue'):
             return f'{item.catalogue.kind}, or a list of them'
-    return typed(inner)
+    return describe_type(inner)
 
 
 def _bounds(metadata: list[Any]) -> list[str]:
@@ -258,7 +269,7 @@ def _option(entry: Entry, name: str) -> dict[str, Any]:
     return {
         'name': name,
         **_spellings(parameter.annotation),
-        'type': typed(parameter.annotation),
+        'type': describe_type(parameter.annotation),
         'required': required,
         'default': default.get(name),
         'description': entry.doc.parameters.get(parameter.name, ''),

@@ -34,7 +34,7 @@ from simulator.catalogue.dependencies import code_of_file, code_of_package, line
 from simulator.errors import PluginError, did_you_mean
 from simulator.tracebacks import described_error, place_of
 
-__all__ = ['Plugin', 'installed', 'load_plugin', 'packaged_plugins']
+__all__ = ['Plugin', 'install_plugins', 'load_plugin', 'packaged_plugins']
 
 ENTRIES = 'BOSPHORUS'
 GROUP = 'bosphorus'
@@ -79,13 +79,13 @@ def load_plugin(path: str | Path) -> Plugin:
     digest = sha256(content).hexdigest()
     modules = _modules_beside(file)
     with _fresh_imports(file.parent, modules):
-        module = _executed(file, f'bosphorus_plugin_{file.stem}_{digest[:8]}')
+        module = _execute_file(file, f'bosphorus_plugin_{file.stem}_{digest[:8]}')
     if not hasattr(module, ENTRIES):
         raise PluginError(
             f'{path}: The file does not define `{ENTRIES}`. Add a dict such as {ENTRIES} = '
             "{'aggregation': {'my_rule': my_rule}} at the end."
         )
-    entries = _checked(getattr(module, ENTRIES), str(path))
+    entries = _check_entries(getattr(module, ENTRIES), str(path))
     code = code_of_file(file, ENTRIES, _names(entries), modules)
     return Plugin(str(path), entries, code, modules)
 
@@ -108,12 +108,12 @@ def packaged_plugins() -> Iterator[Plugin]:
             raise PluginError(
                 f'{owner}: Cannot load the entry point {point.name!r}: {error}'
             ) from error
-        entries = _checked(getattr(loaded, ENTRIES, loaded), owner)
+        entries = _check_entries(getattr(loaded, ENTRIES, loaded), owner)
         yield Plugin(owner, entries, dict.fromkeys(_names(entries), code_of_package(point.module)))
 
 
 @contextmanager
-def installed(plugins: Iterable[Plugin], kinds: Mapping[str, Catalogue]) -> Iterator[None]:
+def install_plugins(plugins: Iterable[Plugin], kinds: Mapping[str, Catalogue]) -> Iterator[None]:
     """Register the components of *plugins* for the duration of a `with` block.
 
     *kinds* maps each component category to its registry.
@@ -203,7 +203,7 @@ def _fresh_imports(folder: Path, modules: Mapping[str, Path]) -> Iterator[None]:
         sys.path.append(place)  # plug-in functions may import local modules lazily
 
 
-def _executed(file: Path, name: str) -> ModuleType:
+def _execute_file(file: Path, name: str) -> ModuleType:
     spec = spec_from_file_location(name, file)
     assert spec is not None and spec.loader is not None  # noqa: S101 - its name ends in .py
     module = module_from_spec(spec)
@@ -228,7 +228,7 @@ def _names(entries: Mapping[str, Mapping[str, Any]]) -> list[str]:
     return [name for named in entries.values() for name in named]
 
 
-def _checked(entries: object, source: str) -> Mapping[str, Mapping[str, Callable[..., Any]]]:
+def _check_entries(entries: object, source: str) -> Mapping[str, Mapping[str, Callable[..., Any]]]:
     place = line_of(source, ENTRIES)
     requirement = f"`{ENTRIES}` must be a dict such as {{'aggregation': {{'my_rule': my_rule}}}}"
     if not isinstance(entries, Mapping):

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pydantic import ValidationError
     from pydantic_core import ErrorDetails
 
-__all__ = ['MISSING_KEY', 'UNKNOWN_KEY', 'Violation', 'dotted', 'violations']
+__all__ = ['MISSING_KEY', 'UNKNOWN_KEY', 'Violation', 'format_path', 'violations']
 
 Place = tuple[str | int, ...]
 
@@ -63,12 +63,12 @@ def violations(error: ValidationError, shape: Shape) -> list[Violation]:
     return [_merge_union_errors(by_place[place]) for place in deepest]
 
 
-def dotted(place: Iterable[str | int]) -> str:
+def format_path(place: Iterable[str | int]) -> str:
     """Format a sequence of keys and list indices as a dotted path.
 
     Examples
     --------
-    >>> dotted(('learning', 'model', 'mlp', 'hidden', 1))
+    >>> format_path(('learning', 'model', 'mlp', 'hidden', 1))
     'learning.model.mlp.hidden[1]'
     """
     return ''.join(f'[{k}]' if isinstance(k, int) else f'.{k}' for k in place).lstrip('.')
@@ -104,7 +104,7 @@ def _message(detail: ErrorDetails, place: Place, parent: Shape) -> tuple[str, bo
         keys = parent.at(place[-1]).names if place else ()
         return _mismatch('a mapping', detail) + valid('keys', keys), False
     if kind == 'list_type':  # the usual mistake is a single value
-        return _mismatch(f'a list such as [{_shown(detail)}]', detail), False
+        return _mismatch(f'a list such as [{_format_input(detail)}]', detail), False
     if kind in ('literal_error', 'enum'):
         allowed = context['expected']
         return _mismatch(allowed, detail) + _suggestion(str(detail['input']), allowed), False
@@ -147,10 +147,10 @@ def _example_component(key: str | int, parent: Shape) -> str:
 
 
 def _mismatch(expected: str, detail: ErrorDetails) -> str:
-    return f'Expected {expected}, found {_shown(detail)}.'
+    return f'Expected {expected}, found {_format_input(detail)}.'
 
 
-def _shown(detail: ErrorDetails) -> str:
+def _format_input(detail: ErrorDetails) -> str:
     text = json.dumps(detail['input'], default=str, ensure_ascii=False)
     return text if len(text) <= 60 else text[:57] + '...'
 

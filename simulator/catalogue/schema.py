@@ -33,7 +33,9 @@ class _Generator(GenerateJsonSchema):
 
     def model_schema(self, schema: core_schema.ModelSchema) -> Schema:
         model: Any = schema['cls']
-        return _with_aliases(_described(super().model_schema(schema), model), spellings_of(model))
+        return _with_aliases(
+            _add_descriptions(super().model_schema(schema), model), spellings_of(model)
+        )
 
     def tuple_schema(self, schema: core_schema.TupleSchema) -> Schema:
         array: Schema = super().tuple_schema(schema)
@@ -46,7 +48,7 @@ class _Generator(GenerateJsonSchema):
         return {**number, 'type': ['number', 'string'], 'pattern': r'^[0-9.eE+-]+ *%$'}
 
     def dataclass_schema(self, schema: core_schema.DataclassSchema) -> Schema:
-        return _described(super().dataclass_schema(schema), schema['cls'])
+        return _add_descriptions(super().dataclass_schema(schema), schema['cls'])
 
     def default_schema(self, schema: core_schema.WithDefaultSchema) -> Schema:
         inner: Schema = self.generate_inner(schema['schema'])
@@ -76,7 +78,7 @@ def _with_aliases(schema: Schema, spellings: Spellings) -> Schema:
     return schema
 
 
-def _described(schema: Schema, cls: type) -> Schema:
+def _add_descriptions(schema: Schema, cls: type) -> Schema:
     properties = schema.get('properties', {})
     for key, text in descriptions(cls).items():
         if key in properties:
@@ -121,7 +123,7 @@ def _attribute_docstrings(module: str) -> dict[str, dict[str, str]]:
 def json_schema(model: type[BaseModel]) -> Schema:
     """Return the JSON Schema of *model*, with each registry defined once under ``$defs``."""
     definitions: dict[str, Schema] = {}
-    schema = _resolved(_generated(model), definitions)
+    schema = _resolve_references(_generate_schema(model), definitions)
     return {**schema, '$defs': dict(sorted(definitions.items()))}
 
 
@@ -162,19 +164,19 @@ def _optional(schema: Any) -> Any:
     return loose
 
 
-def _resolved(schema: Any, definitions: dict[str, Schema]) -> Any:
+def _resolve_references(schema: Any, definitions: dict[str, Schema]) -> Any:
     """Replace the `x-catalogue` placeholders in *schema* with JSON Schema references.
 
     The referenced schemas are added to *definitions*.
     """
     if isinstance(schema, list):
-        return [_resolved(item, definitions) for item in schema]
+        return [_resolve_references(item, definitions) for item in schema]
     if not isinstance(schema, dict):
         return schema
     for name, item in schema.get('$defs', {}).items():
         definitions[name] = {}
-        definitions[name] = _resolved(item, definitions)
-    resolved = {k: _resolved(v, definitions) for k, v in schema.items() if k != '$defs'}
+        definitions[name] = _resolve_references(item, definitions)
+    resolved = {k: _resolve_references(v, definitions) for k, v in schema.items() if k != '$defs'}
     catalogue = resolved.pop('x-catalogue', None)
     return {**resolved, **_reference(catalogue, definitions)} if catalogue is not None else resolved
 
@@ -192,7 +194,7 @@ def _reference(catalogue: Catalogue, definitions: dict[str, Schema]) -> Schema:
 def _choice(catalogue: Catalogue, definitions: dict[str, Schema]) -> Schema:
     entries: Mapping[str, Entry] = {name: catalogue.entry(name) for name in catalogue}
     options = {name: _options(catalogue, entry, definitions) for name, entry in entries.items()}
-    bare = [entry for entry in entries.values() if not _required(catalogue, entry)]
+    bare = [entry for entry in entries.values() if not _required_options(catalogue, entry)]
     short = [{'const': entry.name, 'description': entry.doc.summary} for entry in bare]
     long = {
         'type': 'object',
@@ -219,20 +221,20 @@ def _name_pattern(entries: Iterable[Entry]) -> str:
     return f'^({"|".join(patterns)})$'
 
 
-def _required(catalogue: Catalogue, entry: Entry) -> set[str]:
+def _required_options(catalogue: Catalogue, entry: Entry) -> set[str]:
     """Return the names of the options that a scenario must set."""
     without_default = {name for name, p in entry.parameters.items() if p.default is p.empty}
     return without_default - catalogue.inferred_options(entry).keys()
 
 
 def _options(catalogue: Catalogue, entry: Entry, definitions: dict[str, Schema]) -> Schema:
-    options: Schema = _resolved(_generated(entry.model), definitions)
+    options: Schema = _resolve_references(_generate_schema(entry.model), definitions)
     if inferred := catalogue.inferred_options(entry):
         options['required'] = [name for name in options.get('required', ()) if name not in inferred]
     return {**options, 'description': entry.doc.summary}
 
 
-def _generated(model: type[BaseModel]) -> Schema:
+def _generate_schema(model: type[BaseModel]) -> Schema:
     schema = model.model_json_schema(mode='validation', schema_generator=_Generator)
     schema.pop('title', None)
     return schema

@@ -52,7 +52,7 @@ def check(
     from simulator.cli.contracts import check_plugins
     from simulator.learning.data.downloads import without_downloads
     from simulator.memory import rare_collections
-    from simulator.registry.plugins import plugged
+    from simulator.registry.plugins import use_plugins
     from simulator.scenario.build.setup import reusing_worlds
 
     plugin_files = [file for file in files if file.suffix == '.py']
@@ -63,7 +63,7 @@ def check(
                 'Scenarios and plug-ins cannot be checked together. Run `bosphorus check` '
                 'separately for each.'
             )
-        with plugged([*plugins, *plugin_files]) as installed, without_downloads():
+        with use_plugins([*plugins, *plugin_files]) as installed, without_downloads():
             report = check_plugins(installed[-len(plugin_files) :], sets, show=not as_json)
         if as_json:
             click.echo(json.dumps(report, ensure_ascii=False))
@@ -71,7 +71,7 @@ def check(
         if any(finding['outcome'] == 'failed' for finding in findings):
             sys.exit(2)
         return
-    with plugged(plugins), without_downloads(), reusing_worlds(), rare_collections():
+    with use_plugins(plugins), without_downloads(), reusing_worlds(), rare_collections():
         loaded = _load_all(scenarios, sets, seed)
         if as_json:
             summaries = [_as_data(path, specs) for path, specs in loaded]
@@ -123,7 +123,7 @@ def _as_data(path: Path, specs: list[RunSpec]) -> dict[str, Any]:
 def _describe_run(spec: RunSpec) -> dict[str, Any]:
     from simulator.learning.data.downloads import NotDownloadedError
     from simulator.learning.models import account
-    from simulator.scenario.build.predictions import predicted
+    from simulator.scenario.build.predictions import predict_metrics
     from simulator.scenario.build.setup import gathered, known_of, samples_a_round
     from simulator.scenario.checks.limits import message_memory
     from simulator.scenario.tools.readings import cluster_reading, data_reading
@@ -135,7 +135,7 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
     except NotDownloadedError:
         return _describe_run_without_data(spec)
     facts = gathered(scenario, world, setup)
-    predictions = predicted(scenario, facts)
+    predictions = predict_metrics(scenario, facts)
     timeless = scenario.training.properties.timeless
     shown = None if scenario.timing_only else setup
     if world.deployment is not None:  # show links and devices as they are, GPU by GPU

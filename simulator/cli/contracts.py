@@ -62,7 +62,7 @@ def choices(
     """
     from pydantic import ValidationError
 
-    from simulator.catalogue import Shape, dotted, example, violations
+    from simulator.catalogue import Shape, example, format_path, violations
     from simulator.cluster.laws import TIME_LAWS
     from simulator.errors import BosphorusError, as_sentence, did_you_mean
     from simulator.registry import CATALOGUES
@@ -93,7 +93,7 @@ def choices(
             yield kind, catalogue.read({name: test_options}), test_options
         except ValidationError as error:
             problems = ' '.join(
-                as_sentence(f'{dotted(f.place)}: {f.message}')
+                as_sentence(f'{format_path(f.place)}: {f.message}')
                 for f in violations(error, Shape(dict))
             )
             hint = f'Use `--set {name}.OPTION=VALUE` to test with other values.'

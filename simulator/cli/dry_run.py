@@ -65,7 +65,7 @@ def show_plan(
     seconds = total_seconds(list(estimates.values()), processes)
     disk = _sum([run.bytes for run in estimates.values()])
     if as_json:
-        runs = [_described(job, estimates.get(job.folder)) for job in jobs]
+        runs = [_describe_job(job, estimates.get(job.folder)) for job in jobs]
         plan = {'runs': runs, 'seconds': seconds, 'bytes': disk, 'trials': _count(trials)}
         click.echo(json.dumps(plan))
         return
@@ -101,12 +101,12 @@ def _automatic_processes(jobs: Sequence[Job], estimates: Sequence[Estimate]) -> 
 
 
 def _message_memory(scenario: Scenario) -> float:
-    from simulator.scenario.build.predictions import predicted
+    from simulator.scenario.build.predictions import predict_metrics
     from simulator.scenario.build.setup import facts_of
     from simulator.scenario.checks.limits import message_memory
 
     facts = facts_of(scenario)
-    return message_memory(scenario, facts, predicted(scenario, facts))
+    return message_memory(scenario, facts, predict_metrics(scenario, facts))
 
 
 def _count(trials: Sequence[tuple[int, float]]) -> int:
@@ -131,7 +131,7 @@ def _cells(cost: Estimate) -> list[str]:
     return [_time(cost.seconds), _size(cost.bytes)]
 
 
-def _described(job: Job, cost: Estimate | None) -> dict[str, Any]:
+def _describe_job(job: Job, cost: Estimate | None) -> dict[str, Any]:
     return {
         **job.described,
         'finished': cost is None,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from simulator.cli.watch import listed, runs_below, watched
+from simulator.cli.watch import format_run_folders, load_replay_runs, runs_below
 
 if TYPE_CHECKING:
     from analysis.load import Run
@@ -86,7 +86,9 @@ def export(
     if animation is not None:
         from analysis.player.animation import write_animation
 
-        click.echo(write_animation(watched(folders), animation, since=window[0], until=window[1]))
+        click.echo(
+            write_animation(load_replay_runs(folders), animation, since=window[0], until=window[1])
+        )
     if not reads_runs:
         return
     runs = runs_below(folders, 'export')
@@ -122,7 +124,7 @@ def _only(runs: Sequence[Run], folders: Sequence[Path]) -> Run:
     if len(runs) > 1:
         raise RunFolderError(
             f'{folders[0]}: Expected one run, found {len(runs)}. Pass one of these '
-            f'folders:\n{listed(runs)}'
+            f'folders:\n{format_run_folders(runs)}'
         )
     return runs[0]
 

@@ -48,11 +48,11 @@ def list_entries(
     bosphorus list learning          list a section's keys (`scenario` for the top level)
     bosphorus list WORD              search names, aliases and descriptions
     """  # noqa: D301 - click reads the backspace character
-    from simulator.registry.plugins import plugged
+    from simulator.registry.plugins import use_plugins
 
     if out is not None and form != 'md':
         raise click.UsageError('--out requires --format md.')
-    with plugged(plugins):
+    with use_plugins(plugins):
         if form == 'md':
             _show_pages(_pages(kind, name), out)
             return

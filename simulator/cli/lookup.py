@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from simulator.catalogue import Shape, described, example
+from simulator.catalogue import Shape, describe_component, example
 from simulator.catalogue.describe import described_keys
 from simulator.errors import BosphorusError
 from simulator.registry import CATALOGUES
@@ -25,7 +25,7 @@ def categories() -> dict[str, list[str]]:
 def components(category: str) -> dict[str, Record]:
     """Return a dict that maps each component name in *category* to its description."""
     catalogue = CATALOGUES[category]
-    return {name: described(catalogue, name) for name in catalogue}
+    return {name: describe_component(catalogue, name) for name in catalogue}
 
 
 def component(category: str, name: str) -> Record:
@@ -40,7 +40,10 @@ def component(category: str, name: str) -> Record:
     if name not in catalogue:
         raise BosphorusError(catalogue.unknown(name))
     name = catalogue.own_entry(name).name
-    return {**described(catalogue, name), 'example': PLACES[category](example(catalogue, name))}
+    return {
+        **describe_component(catalogue, name),
+        'example': PLACES[category](example(catalogue, name)),
+    }
 
 
 def section_keys(path: str) -> list[Record] | None:

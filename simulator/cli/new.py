@@ -58,7 +58,7 @@ def new(kind: str, name: str, folder: Path) -> None:
         text = source.with_suffix(suffix).read_text('utf-8')
         text = re.sub('^# yaml-language-server.*\n', '', text)  # the schema lacks plug-ins
         text = text.replace(template, name)
-        written[folder / f'{name}{suffix}'] = text.replace(_dashed(template), _dashed(name))
+        written[folder / f'{name}{suffix}'] = text.replace(_use_dashes(template), _use_dashes(name))
     for file in written:
         if file.exists():
             raise click.UsageError(f'{file} already exists. Choose another name or folder.')
@@ -105,5 +105,5 @@ def _template(kind: str, name: str) -> str:
     return template
 
 
-def _dashed(name: str) -> str:
+def _use_dashes(name: str) -> str:
     return name.replace('_', '-')

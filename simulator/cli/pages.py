@@ -49,14 +49,14 @@ def kind_page(kind: str, entries: Mapping[str, Mapping[str, Any]]) -> str:
     kind : str
         Such as ``aggregation``.
     entries : mapping
-        The result of `simulator.catalogue.described` for each component, by name.
+        The result of `simulator.catalogue.describe_component` for each component, by name.
     """
     kind = kind_called(kind)
     registry = CATALOGUES[kind]
     options = {
         name: list(_option_rows(registry.entry(name), entry)) for name, entry in entries.items()
     }
-    shared = _shared(options.values())
+    shared = _shared_option_rows(options.values())
     overview = [
         (f'[`{name}`](#{name.lower()})', inline(entry['summary']))
         for name, entry in entries.items()
@@ -87,7 +87,7 @@ def _component(
     yield docstring(text, skip=[''], options=entry.parameters)
 
 
-def _shared(components: Iterable[list[Row]]) -> list[Row]:
+def _shared_option_rows(components: Iterable[list[Row]]) -> list[Row]:
     """Return the table rows of the options that several components have in common.
 
     Required options are excluded. If an option has several descriptions, the most common is used.

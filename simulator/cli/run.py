@@ -101,7 +101,7 @@ def run(
     from simulator.cli.dry_run import show_plan, trials_of
     from simulator.memory import total_memory
     from simulator.recording.files import make_folder
-    from simulator.registry.plugins import plugged
+    from simulator.registry.plugins import use_plugins
     from simulator.scenario.tools.folders import sections
     from simulator.sweep.dependencies import in_order
     from simulator.sweep.launch import planner_for, print_warnings, run_jobs
@@ -111,7 +111,7 @@ def run(
     _check_jobs(jobs, address)
     contents = [section for path in scenarios for section in sections(path)]
     files = list(dict.fromkeys(file for section in contents for file in section.files))
-    with plugged(plugins) as installed:
+    with use_plugins(plugins) as installed:
         # the memory of remote workers is unknown
         memory = total_memory() / (jobs or 1) if address is None else float('inf')
         loaded, finished = _load_if_finished(files, sets, seed, out, installed)

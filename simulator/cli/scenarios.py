@@ -23,11 +23,11 @@ def scenarios(context: click.Context, *, as_json: bool) -> None:
     import json
 
     from simulator.cli.tables import show_table
-    from simulator.shipped import question_of, shipped
+    from simulator.shipped import list_shipped, question_of
 
     questions = {
         name: ' '.join(question_of(file.read_text('utf-8')).split())
-        for name, file in shipped().items()
+        for name, file in list_shipped().items()
     }
     if as_json:
         click.echo(json.dumps(questions, indent=1, ensure_ascii=False))

@@ -23,8 +23,8 @@ def schema(plugins: tuple[Path, ...]) -> None:
     \b
     # yaml-language-server: $schema=scenario.schema.json
     """  # noqa: D301 - click reads the backspace character
-    from simulator.registry.plugins import plugged
+    from simulator.registry.plugins import use_plugins
     from simulator.scenario.tools.editors import as_text, scenario_schema
 
-    with plugged(plugins):
+    with use_plugins(plugins):
         click.echo(as_text(scenario_schema()))

@@ -20,7 +20,7 @@ def show_table(heads: Sequence[str], rows: Sequence[Sequence[str]], title: str =
         return
     if title:
         click.echo(title)
-    for line in aligned([heads, *rows]):
+    for line in align_columns([heads, *rows]):
         click.echo(line)
 
 
@@ -36,12 +36,12 @@ def _show_rich(heads: Sequence[str], rows: Sequence[Sequence[str]], title: str) 
     Console().print(table)
 
 
-def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
+def align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
     """Format rows as lines of text, with aligned columns two spaces apart.
 
     Examples
     --------
-    >>> aligned([('name', 'hops'), ('ring', '4')])
+    >>> align_columns([('name', 'hops'), ('ring', '4')])
     ['name  hops', 'ring  4']
     """
     widths = [max(map(len, column)) for column in zip_longest(*rows, fillvalue='')]

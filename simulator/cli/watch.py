@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from analysis.groups import Group
     from analysis.load import Run
 
-__all__ = ['listed', 'runs_below', 'watch', 'watched']
+__all__ = ['format_run_folders', 'load_replay_runs', 'runs_below', 'watch']
 
 FOLDER = click.Path(exists=True, file_okay=False, path_type=Path)
 
@@ -37,26 +37,26 @@ def watch(folders: tuple[Path, ...], out: Path | None) -> None:
     """
     from analysis.player import write
 
-    groups = watched(folders)
+    groups = load_replay_runs(folders)
     home = folders[0] if len(folders) == 1 else Path()
     click.echo(write(groups, out or home / 'watch.html'))
 
 
-def watched(folders: Sequence[Path]) -> Sequence[Group]:
+def load_replay_runs(folders: Sequence[Path]) -> Sequence[Group]:
     """Load the runs to replay from *folders*, grouped by variant.
 
     Raise `RunFolderError` if there are too many variants to show side by side.
     """
-    from analysis.groups import group, superseded
+    from analysis.groups import group, split_superseded
     from analysis.player import STAGES
     from simulator.errors import RunFolderError
 
-    groups = group(superseded(runs_below(folders, 'watch'))[0])
+    groups = group(split_superseded(runs_below(folders, 'watch'))[0])
     if len(groups) > STAGES:
         raise RunFolderError(
             f'{folders[0]}: Found {len(groups)} variants, but at most {STAGES} can be shown '
             'at once. Choose from these '
-            f'folders:\n{listed([variant.first for variant in groups])}'
+            f'folders:\n{format_run_folders([variant.first for variant in groups])}'
         )
     return groups
 
@@ -77,6 +77,6 @@ def runs_below(folders: Sequence[Path], purpose: str) -> Sequence[Run]:
     return loaded.runs
 
 
-def listed(runs: Sequence[Run]) -> str:
+def format_run_folders(runs: Sequence[Run]) -> str:
     """Format the folders of up to ten runs as shell-quoted paths, one per line."""
     return '\n'.join(f'  {shlex.quote(str(run.folder))}' for run in runs[:10])

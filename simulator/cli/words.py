@@ -42,7 +42,7 @@ def words(run: Path, word: tuple[str, ...], count: int, plugins: tuple[Path, ...
         raise click.UsageError(
             f'Expected one word, or three words for an analogy, found {len(word)}.'
         )
-    trained = _trained(run, plugins)
+    trained = _load_trained_model(run, plugins)
     vectors = WordVectors.of(trained.model, trained.parameters, trained.data.vocabulary)
     if len(word) == 1:
         neighbors = vectors.nearest(word[0], count)
@@ -71,9 +71,9 @@ def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> No
     import numpy as np
 
     from simulator.learning.data.corpus import MARKS, numbers_of, tokens_of
-    from simulator.learning.decoding import continued
+    from simulator.learning.decoding import continue_prompt
 
-    trained = _trained(run, plugins)
+    trained = _load_trained_model(run, plugins)
     options, vocabulary = trained.options, trained.data.vocabulary
     if not vocabulary:
         raise DataError(
@@ -82,16 +82,16 @@ def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> No
     prompt = tokens_of(text, options.get('unit', 'characters'), options.get('lower', True))
     start = np.array(numbers_of([prompt], vocabulary)[0], int)
     special_tokens = [number for number, token in enumerate(vocabulary) if token in MARKS]
-    generated = continued(
+    generated = continue_prompt(
         trained.model, trained.parameters, trained.data.task, start, tokens, special_tokens
     )
     separator = ' ' if options.get('unit') == 'words' else ''
     click.echo(separator.join(vocabulary[token] for token in generated))
 
 
-def _trained(run: Path, plugins: Sequence[Path]) -> Trained:
-    from simulator.registry.plugins import plugged
+def _load_trained_model(run: Path, plugins: Sequence[Path]) -> Trained:
+    from simulator.registry.plugins import use_plugins
     from simulator.scenario.build.trained import Trained
 
-    with plugged(plugins):
+    with use_plugins(plugins):
         return Trained.of(run, 0)

@@ -59,7 +59,7 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
         windows[int(device)].append((start, end, line))
     if failures:
         return {device: sorted(row[:2] for row in rows) for device, rows in windows.items()}
-    return {device: _ordered(file, windows[device]) for device in sorted(windows)}
+    return {device: _order_windows(file, windows[device]) for device in sorted(windows)}
 
 
 def _time(place: str, cell: str) -> float:
@@ -74,7 +74,7 @@ def _time(place: str, cell: str) -> float:
         raise DataError(f'{place}: {error}') from None
 
 
-def _ordered(file: str, windows: list[tuple[float, float, int]]) -> list[Window]:
+def _order_windows(file: str, windows: list[tuple[float, float, int]]) -> list[Window]:
     windows.sort()
     for (_, end, _), (start, _, line) in pairwise(windows):
         if start < end:

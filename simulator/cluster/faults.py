@@ -28,7 +28,7 @@ from simulator.cluster.outages import (
     fail,
     links_in,
     mend,
-    named,
+    resolve_nodes,
     windows,
 )
 from simulator.seeds import Seeds
@@ -222,7 +222,9 @@ def partition(
     at, until : time
         Start and end of the partition. Without *until*, it is permanent.
     """
-    side = np.isin(np.arange(cluster.network.nodes), named(nodes, cluster.network.nodes, 'node'))
+    side = np.isin(
+        np.arange(cluster.network.nodes), resolve_nodes(nodes, cluster.network.nodes, 'node')
+    )
     crossing = side[cluster.network.source] != side[cluster.network.target]
     cut = np.flatnonzero(crossing).tolist()
 

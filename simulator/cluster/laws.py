@@ -36,8 +36,8 @@ __all__ = [
     'TimeOrLaw',
     'ValueOrLaw',
     'WorkOrLaw',
-    'drawn',
     'drawn_kinds',
+    'sample_values',
 ]
 
 Value = TypeVar('Value', bound=float)
@@ -306,7 +306,7 @@ def drawn_kinds(kind: str | Choice, rng: np.random.Generator, size: int) -> list
     return list(kind(rng, size)) if isinstance(kind, Choice) else [kind] * size
 
 
-def drawn(value: float | Choice, rng: np.random.Generator, size: int) -> Floats:
+def sample_values(value: float | Choice, rng: np.random.Generator, size: int) -> Floats:
     """Sample *size* values from a distribution, or repeat *value* if it is a constant.
 
     Parameters
@@ -324,7 +324,7 @@ def drawn(value: float | Choice, rng: np.random.Generator, size: int) -> Floats:
 
     Examples
     --------
-    >>> drawn(5.0, np.random.default_rng(0), 3)
+    >>> sample_values(5.0, np.random.default_rng(0), 3)
     array([5., 5., 5.])
     """
     if isinstance(value, Choice):

@@ -26,7 +26,7 @@ __all__ = [
     'fail',
     'links_in',
     'mend',
-    'named',
+    'resolve_nodes',
     'windows',
 ]
 
@@ -149,10 +149,10 @@ def links_in(cluster: Cluster, names: Names) -> list[int]:
 
 def devices_in(cluster: Cluster, names: Names) -> list[int]:
     """Resolve device selectors such as ``0..7`` to a sorted list of devices."""
-    return named(names, cluster.network.hosts, 'device')
+    return resolve_nodes(names, cluster.network.hosts, 'device')
 
 
-def named(names: Names, nodes: int, what: str) -> list[int]:
+def resolve_nodes(names: Names, nodes: int, what: str) -> list[int]:
     """Resolve node selectors such as ``0..7`` to a sorted list of nodes."""
     selectors = names if isinstance(names, list) else [names]
     return sorted({int(k) for name in selectors for k in nodes_named(str(name), nodes, what)})

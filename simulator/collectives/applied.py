@@ -143,7 +143,7 @@ def _apply_in_batches(
     byzantine: Collection[int] | None,
 ) -> Array:
     """Execute the schedule in vectorized batches of transfers, which is faster for short chunks."""
-    state = _padded(values, schedule.chunks)
+    state = _pad_chunks(values, schedule.chunks)
     own = state.copy() if schedule.inputs else state
     for rounds in _steps(schedule):
         # All rounds of a step must read the state from before the step.
@@ -157,7 +157,7 @@ def _apply_in_batches(
             }
         for transfers in rounds:
             _deliver(schedule, state, before, transfers, reduction, corrupted)
-    return _unpadded(state, *values.shape)
+    return _strip_padding(state, *values.shape)
 
 
 def _steps(schedule: Schedule) -> Iterable[list[Round]]:
@@ -249,7 +249,7 @@ def _element_mask(d: int, chunks: int) -> NDArray[np.bool_]:
     return np.arange(max(lengths)) < lengths[:, None]
 
 
-def _padded(values: Array, chunks: int) -> Array:
+def _pad_chunks(values: Array, chunks: int) -> Array:
     """Split each rank's vector into chunks, and zero-pad the chunks to equal length.
 
     The result has shape (ranks * chunks, longest chunk).
@@ -265,7 +265,7 @@ def _padded(values: Array, chunks: int) -> Array:
     return state.reshape(ranks * chunks, -1)
 
 
-def _unpadded(state: Array, ranks: int, d: int) -> Array:
+def _strip_padding(state: Array, ranks: int, d: int) -> Array:
     """Remove the padding from the chunks, and concatenate them into one vector per rank."""
     chunks = len(state) // ranks
     longer = d % chunks

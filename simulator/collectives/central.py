@@ -10,7 +10,7 @@ from annotated_types import Ge
 
 from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Ranks
-from simulator.collectives.schedule import Steps, Transfers, assembled
+from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.errors import ScheduleError
 from simulator.registry import CollectiveProperties
 
@@ -36,7 +36,7 @@ def predict_master_worker(
 
 
 @CollectiveProperties(predict=predict_master_worker)
-@assembled
+@materialize_steps
 def master_worker(ranks: Ranks, *, root: Annotated[int, Ge(0)] = 0) -> Steps:
     """Master-worker all-reduce: a master receives all vectors, sums them and returns the result.
 

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from simulator.collectives.schedule import COLUMNS, Schedule
 
-__all__ = ['Columns', 'merged']
+__all__ = ['Columns', 'merge_transfers']
 
 Integers = NDArray[np.int32]
 
@@ -27,7 +27,7 @@ class Columns:
     reduce: NDArray[np.bool_]
 
 
-def merged(ranks: int, chunks: int, parts: Sequence[Columns]) -> Schedule:
+def merge_transfers(ranks: int, chunks: int, parts: Sequence[Columns]) -> Schedule:
     """Merge groups of transfers into one schedule, stably sorted by step.
 
     Parameters

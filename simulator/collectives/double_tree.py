@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.collectives.columns import merged
+from simulator.collectives.columns import merge_transfers
 from simulator.collectives.critical import critical_path
 from simulator.collectives.prediction import Prediction, most_sent
 from simulator.collectives.ranks import Channels, Ranks
@@ -99,7 +99,7 @@ def double_binary_tree(
     after = depth if overlap else depth + 2 * (segments - 1)
     parts = [up(tree, segments, k * segments) for k, tree in enumerate(trees)]
     parts += [down(tree, segments, k * segments, after, depth) for k, tree in enumerate(trees)]
-    return merged(m, len(trees) * segments, parts)
+    return merge_transfers(m, len(trees) * segments, parts)
 
 
 def twins(m: int) -> tuple[Tree, Tree]:
@@ -127,7 +127,7 @@ def twins(m: int) -> tuple[Tree, Tree]:
     low = label & -label
     up_right = (label ^ low) | (low << 1)
     above = np.where(up_right < m, up_right, label ^ low)
-    other = _shifted if m % 2 else _mirrored
+    other = _shift_label if m % 2 else _mirror_label
     ends = [(label, above), (other(label, m), other(above, m))]
     colors = _colors(*(np.concatenate(sides) for sides in zip(*ends, strict=True)))
     first, second = (
@@ -137,11 +137,11 @@ def twins(m: int) -> tuple[Tree, Tree]:
     return first, second
 
 
-def _mirrored(label: Integers, m: int) -> Integers:
+def _mirror_label(label: Integers, m: int) -> Integers:
     return np.int32(m - 1) - label
 
 
-def _shifted(label: Integers, m: int) -> Integers:
+def _shift_label(label: Integers, m: int) -> Integers:
     return (label + np.int32(1)) % np.int32(m)
 
 

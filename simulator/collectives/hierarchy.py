@@ -21,8 +21,8 @@ from simulator.collectives.schedule import (
     COLUMNS,
     Steps,
     Transfers,
-    assembled,
     check_rows,
+    materialize_steps,
     same_pattern,
     stream,
 )
@@ -90,7 +90,7 @@ def predict_hierarchical(
 
 
 @CollectiveProperties(predict=predict_hierarchical)
-@assembled
+@materialize_steps
 def hierarchical(
     ranks: Ranks,
     *,

@@ -79,10 +79,10 @@ def in_pieces(schedule: Schedule | Streamed) -> Iterator[Columns]:
         gathered.append(_columns(number, transfers))
         rows += len(transfers.source)
         if rows >= PIECE:
-            yield _joined(gathered)
+            yield _join_columns(gathered)
             gathered, rows = [], 0
     if gathered:
-        yield _joined(gathered)
+        yield _join_columns(gathered)
 
 
 _NOTHING = (np.empty(0, np.int32),) * 4
@@ -97,5 +97,5 @@ def _columns(step: int, transfers: Transfers) -> Columns:
     return tuple(np.broadcast_to(column, size) for column in columns)
 
 
-def _joined(parts: list[Columns]) -> Columns:
+def _join_columns(parts: list[Columns]) -> Columns:
     return tuple(np.concatenate(columns) for columns in zip(*parts, strict=True))

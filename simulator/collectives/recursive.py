@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Ranks
-from simulator.collectives.schedule import Steps, Transfers, assembled
+from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.registry import CollectiveProperties
 
 __all__ = ['butterfly', 'halving_doubling']
@@ -41,7 +41,7 @@ def predict_butterfly(
 
 
 @CollectiveProperties(predict=predict_butterfly)
-@assembled
+@materialize_steps
 def butterfly(ranks: Ranks) -> Steps:
     """Recursive doubling: exchange whole vectors with partners at distances 1, 2, 4, ...
 
@@ -96,7 +96,7 @@ def predict_halving_doubling(
 
 
 @CollectiveProperties(predict=predict_halving_doubling)
-@assembled
+@materialize_steps
 def halving_doubling(ranks: Ranks) -> Steps:
     """Rabenseifner's algorithm: reduce-scatter by recursive halving, all-gather by doubling.
 

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Channels, Order, Ranks
-from simulator.collectives.schedule import Steps, Transfers, assembled
+from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.registry import CollectiveProperties
 
 __all__ = ['around', 'ring']
@@ -42,7 +42,7 @@ def predict_ring(
 
 
 @CollectiveProperties(predict=predict_ring)
-@assembled
+@materialize_steps
 def ring(ranks: Ranks, *, order: Order = 'as_given', channels: Channels | None = None) -> Steps:
     """Ring all-reduce: a reduce-scatter followed by an all-gather around a ring.
 

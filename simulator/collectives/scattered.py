@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Channels, Order, Ranks
 from simulator.collectives.rings import around
-from simulator.collectives.schedule import Steps, Transfers, assembled
+from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.collectives.shifts import all_at_once
 from simulator.errors import ScheduleError
 from simulator.registry import CollectiveProperties
@@ -49,7 +49,7 @@ def predict_reduce_scatter(
 
 
 @CollectiveProperties(predict=predict_reduce_scatter, postcondition='reduce_scatter')
-@assembled
+@materialize_steps
 def reduce_scatter(
     ranks: Ranks,
     *,
@@ -125,7 +125,7 @@ def predict_all_gather(
 
 
 @CollectiveProperties(predict=predict_all_gather, postcondition='all_gather')
-@assembled
+@materialize_steps
 def all_gather(
     ranks: Ranks,
     *,

@@ -27,9 +27,9 @@ __all__ = [
     'Schedule',
     'Steps',
     'Transfers',
-    'assembled',
     'check_rows',
     'chunk_sizes',
+    'materialize_steps',
     'own_chunk_sizes',
     'repeated_steps',
     'same_pattern',
@@ -162,7 +162,7 @@ class Steps(NamedTuple):
         return self.widest or min(self.rows, 2 * self.ranks)
 
 
-def assembled(builder: Callable[Context, Steps]) -> Callable[Context, Schedule]:
+def materialize_steps(builder: Callable[Context, Steps]) -> Callable[Context, Schedule]:
     """Wrap a builder of lazy `Steps` in a function that returns a materialized `Schedule`.
 
     Use `stream` to recover the lazy version.

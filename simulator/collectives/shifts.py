@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Ranks
-from simulator.collectives.schedule import Steps, Transfers, assembled
+from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.registry import CollectiveProperties
 
 __all__ = ['all_at_once', 'all_to_all', 'direct', 'round_robin']
@@ -40,7 +40,7 @@ def predict_all_to_all(
 
 
 @CollectiveProperties(predict=predict_all_to_all)
-@assembled
+@materialize_steps
 def all_to_all(ranks: Ranks) -> Steps:
     """All-reduce by all-to-all exchange: every rank sends its full vector to all others at once.
 
@@ -85,7 +85,7 @@ def predict_round_robin(
 
 
 @CollectiveProperties(predict=predict_round_robin)
-@assembled
+@materialize_steps
 def round_robin(ranks: Ranks) -> Steps:
     """Round-robin all-reduce: every rank sends its whole vector to one other rank per step.
 
@@ -130,7 +130,7 @@ def predict_direct(
 
 
 @CollectiveProperties(predict=predict_direct)
-@assembled
+@materialize_steps
 def direct(ranks: Ranks) -> Steps:
     """Direct all-reduce: a reduce-scatter and an all-gather, each in a single all-to-all step.
 

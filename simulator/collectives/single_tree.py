@@ -7,7 +7,7 @@ from typing import Annotated
 from annotated_types import Ge
 
 from simulator.collectives.central import check_root
-from simulator.collectives.columns import merged
+from simulator.collectives.columns import merge_transfers
 from simulator.collectives.critical import critical_path
 from simulator.collectives.prediction import Prediction, most_sent
 from simulator.collectives.ranks import Ranks
@@ -100,7 +100,9 @@ def tree(
     segments = segments or planted.fitting(ranks.length)
     check_rows('tree', 2 * (m - 1) * segments, m)
     after = planted.depth if overlap else planted.steps(segments)
-    return merged(m, segments, [up(planted, segments), down(planted, segments, after=after)])
+    return merge_transfers(
+        m, segments, [up(planted, segments), down(planted, segments, after=after)]
+    )
 
 
 def predict_reduce(
@@ -169,7 +171,7 @@ def reduce(
     planted = plant(shape, m, root)
     segments = segments or planted.fitting(ranks.length)
     check_rows('reduce', (m - 1) * segments, m)
-    return merged(m, segments, [up(planted, segments)])
+    return merge_transfers(m, segments, [up(planted, segments)])
 
 
 def predict_broadcast(
@@ -240,4 +242,4 @@ def broadcast(
     planted = plant(shape, m, root)
     segments = segments or planted.fitting(ranks.length)
     check_rows('broadcast', (m - 1) * segments, m)
-    return merged(m, segments, [down(planted, segments)])
+    return merge_transfers(m, segments, [down(planted, segments)])

@@ -11,7 +11,7 @@ from annotated_types import Ge
 
 from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Ranks
-from simulator.collectives.schedule import Steps, Transfers, assembled
+from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.errors import ScheduleError
 from simulator.registry import CollectiveProperties
 
@@ -45,7 +45,7 @@ def predict_torus_2d(
 
 
 @CollectiveProperties(predict=predict_torus_2d)
-@assembled
+@materialize_steps
 def torus_2d(ranks: Ranks, *, rows: Annotated[int, Ge(1)] | None = None) -> Steps:
     """2D-torus all-reduce: reduce-scatter in rows, all-reduce in columns, then all-gather in rows.
 

@@ -131,7 +131,9 @@ def up(tree: Tree, segments: int, chunk: int = 0, after: int = 0) -> Columns:
     The reduce starts in step *after*. Segment s is chunk *chunk* + s.
     """
     first = tree.first + np.int32(after)
-    return _pipelined(tree.child, tree.parent, first, tree.period, segments, chunk, reduce=True)
+    return _pipeline_segments(
+        tree.child, tree.parent, first, tree.period, segments, chunk, reduce=True
+    )
 
 
 def down(tree: Tree, segments: int, chunk: int = 0, after: int = 0, depth: int = 0) -> Columns:
@@ -140,7 +142,9 @@ def down(tree: Tree, segments: int, chunk: int = 0, after: int = 0, depth: int =
     The broadcast is the reverse of a reduce (see `up`) that takes *depth* steps.
     """
     first = np.int32(after + (depth or tree.depth) - 1) - tree.first
-    return _pipelined(tree.parent, tree.child, first, tree.period, segments, chunk, reduce=False)
+    return _pipeline_segments(
+        tree.parent, tree.child, first, tree.period, segments, chunk, reduce=False
+    )
 
 
 def chain(m: int) -> Tree:
@@ -196,7 +200,7 @@ def _flat(m: int) -> Tree:
     return Tree(child, np.zeros_like(child), np.zeros_like(child), 1)
 
 
-def _pipelined(
+def _pipeline_segments(
     source: Integers,
     target: Integers,
     first: Integers,

@@ -57,6 +57,184 @@ MOVED: dict[str, str] = {
     'simulator.scenario.known:held_by': 'simulator.scenario.build.predictions',
     'simulator.scenario.known:predicted': 'simulator.scenario.build.predictions',
     'simulator.scenario.completion:WORKER_ROLES': 'simulator.scenario.schema',
+    'simulator.registry.due': 'simulator.registry.validators',
+    'simulator.training.facts': 'simulator.training.run_info',
+    'simulator.scenario.known:World': 'simulator.scenario.build.setup:ClusterSetup',
+    'simulator.scenario.known:grouped': 'simulator.scenario.build.setup:group_gpus',
+    'simulator.scenario.chosen:having': 'simulator.scenario.reading.key_scope:applies_to',
+    'simulator.scenario.chosen:detour': 'simulator.scenario.reading.key_scope:replaced_component',
+    'simulator.scenario.build.learning:dealt': (
+        'simulator.scenario.build.learning:load_and_partition'
+    ),
+    'simulator.scenario.learning_setup:dealt': (
+        'simulator.scenario.build.learning:load_and_partition'
+    ),
+    'simulator.scenario.learning_setup:computed': (
+        'simulator.scenario.build.learning:convert_to_backend'
+    ),
+    'simulator.scenario.build.learning:dataset_of': (
+        'simulator.scenario.build.learning:load_dataset'
+    ),
+    'simulator.scenario.learning_setup:dataset_of': (
+        'simulator.scenario.build.learning:load_dataset'
+    ),
+    'simulator.scenario.build.predictions:held_by': (
+        'simulator.scenario.build.predictions:memory_requirements'
+    ),
+    'simulator.scenario.build.predictions:predicted': (
+        'simulator.scenario.build.predictions:predict_metrics'
+    ),
+    'simulator.training.memory:overfull': 'simulator.training.memory:memory_errors',
+    'simulator.scenario.limits:misfits': 'simulator.scenario.checks.limits:limit_errors',
+    'simulator.scenario.kept:kept_model': 'simulator.scenario.build.model_files:find_model_file',
+    'simulator.scenario.starts:is_to_come': 'simulator.scenario.build.initial_model:is_pending_run',
+    'simulator.scenario.inputs:anchored': 'simulator.scenario.inputs:resolve_paths',
+    'simulator.scenario.world:graph_of': 'simulator.scenario.build.cluster:build_graph',
+    'simulator.scenario.world:network_of': 'simulator.scenario.build.cluster:build_network',
+    'simulator.scenario.world:devices_of': 'simulator.scenario.build.cluster:build_devices',
+    'simulator.catalogue.calls:Due': 'simulator.catalogue.calls:ResultValidator',
+    'simulator.catalogue.calls:due': 'simulator.catalogue.calls:result_validator',
+    'simulator.catalogue.calls:guarded': 'simulator.catalogue.calls:call_plugin',
+    'simulator.catalogue.calls:handed': 'simulator.catalogue.calls:format_arguments',
+    'analysis.design:called': 'analysis.design:name_values',
+    'analysis.figures.marks:plotted': 'analysis.figures.marks:serialize_lines',
+    'analysis.figures.style:styled': 'analysis.figures.style:use_report_style',
+    'analysis.groups:superseded': 'analysis.groups:split_superseded',
+    'analysis.groups:changed': 'analysis.groups:find_changed_keys',
+    'analysis.metrics.intervals:accrued': 'analysis.metrics.intervals:accumulate_amounts',
+    'analysis.significance:corrected': 'analysis.significance:adjust_p_values',
+    'analysis.statistics:paired': 'analysis.statistics:pair_by_seed',
+    'analysis.text:folded': 'analysis.text:wrap_label',
+    'analysis.text:listed': 'analysis.text:join_items',
+    'analysis.totals:varied': 'analysis.totals:find_varied_settings',
+    'analysis.verdict:marked': 'analysis.verdict:select_crossovers',
+    'simulator.catalogue.describe:described': 'simulator.catalogue.describe:describe_component',
+    'simulator.catalogue.describe:typed': 'simulator.catalogue.describe:describe_type',
+    'simulator.catalogue.plugins:installed': 'simulator.catalogue.plugins:install_plugins',
+    'simulator.catalogue.problems:dotted': 'simulator.catalogue.problems:format_path',
+    'simulator.cli.watch:watched': 'simulator.cli.watch:load_replay_runs',
+    'simulator.cli.watch:listed': 'simulator.cli.watch:format_run_folders',
+    'simulator.cluster.laws:drawn': 'simulator.cluster.laws:sample_values',
+    'simulator.cluster.outages:named': 'simulator.cluster.outages:resolve_nodes',
+    'simulator.collectives.columns:merged': 'simulator.collectives.columns:merge_transfers',
+    'simulator.collectives.schedule:assembled': 'simulator.collectives.schedule:materialize_steps',
+    'simulator.compression.compose:composed': 'simulator.compression.compose:compose_stages',
+    'simulator.compression.compose:chained': 'simulator.compression.compose:chain_compressors',
+    'simulator.compression.exchange:added': 'simulator.compression.exchange:sum_packets',
+    'simulator.compression.exchange:gathered': 'simulator.compression.exchange:gather_packets',
+    'simulator.compression.exchange:merged': 'simulator.compression.exchange:merge_packets',
+    'simulator.compression.levels:chunked': 'simulator.compression.levels:split_chunks',
+    'simulator.compression.levels:counted': 'simulator.compression.levels:quantize_uniformly',
+    'simulator.contracts.check:shown': 'simulator.contracts.check:format_array',
+    'simulator.contracts.communication:made': 'simulator.contracts.communication:build_compressor',
+    'simulator.contracts.communication:promised': 'simulator.contracts.communication:select_checks',
+    'simulator.contracts.runs:tried': 'simulator.contracts.runs:try_scenario',
+    'simulator.files.text:opened': 'simulator.files.text:open_binary',
+    'simulator.files.text:decoded': 'simulator.files.text:decode_text',
+    'simulator.learning.decoding:continued': 'simulator.learning.decoding:continue_prompt',
+    'simulator.learning.distillation:distilled': (
+        'simulator.learning.distillation:prepare_distillation'
+    ),
+    'simulator.learning.distillation:checked': 'simulator.learning.distillation:check_student',
+    'simulator.learning.distillation:tempered': 'simulator.learning.distillation:distillation_loss',
+    'simulator.learning.kernels.jit:aligned': 'simulator.learning.kernels.jit:allocate_aligned',
+    'simulator.learning.layout:arranged': 'simulator.learning.layout:reorder_arrays',
+    'simulator.learning.layout:fitted': 'simulator.learning.layout:load_matching_layers',
+    'simulator.learning.models.foreign:modelled': (
+        'simulator.learning.models.foreign:build_plugin_model'
+    ),
+    'simulator.learning.models.recorded:recorded': (
+        'simulator.learning.models.recorded:record_arguments'
+    ),
+    'simulator.learning.torch_backend.composite:translated': (
+        'simulator.learning.torch_backend.composite:translate_layer'
+    ),
+    'simulator.recording.lock:locked': 'simulator.recording.lock:lock_folder',
+    'simulator.registry.due:attacked': 'simulator.registry.validators:check_attack_result',
+    'simulator.registry.plugins:plugged': 'simulator.registry.plugins:use_plugins',
+    'simulator.robust.aggregation.received:cleaned': (
+        'simulator.robust.aggregation.received:clean_vectors'
+    ),
+    'simulator.robust.aggregation.received:stacked': (
+        'simulator.robust.aggregation.received:stack_vectors'
+    ),
+    'simulator.robust.aggregation.use:selected': (
+        'simulator.robust.aggregation.use:accepted_indices'
+    ),
+    'simulator.robust.aggregation.use:nested': 'simulator.robust.aggregation.use:unwrap_rules',
+    'simulator.robust.aggregation.use:told': 'simulator.robust.aggregation.use:configured_f',
+    'simulator.robust.aggregation.use:promised': (
+        'simulator.robust.aggregation.use:describe_guarantees'
+    ),
+    'simulator.robust.attacks.poison:triggered': 'simulator.robust.attacks.poison:add_trigger',
+    'simulator.robust.attacks.use:poisoned': 'simulator.robust.attacks.use:poison_samples',
+    'simulator.robust.attacks.use:sent': 'simulator.robust.attacks.use:apply_attack',
+    'simulator.robust.resilience:attacked': 'simulator.robust.resilience:replace_byzantine_rows',
+    'simulator.scenario.differences:chosen': (
+        'simulator.scenario.tools.differences:drop_default_options'
+    ),
+    'simulator.scenario.merge:settled': 'simulator.scenario.reading.merge:drop_null_keys',
+    'simulator.scenario.merge:nested': 'simulator.scenario.reading.merge:nest_node',
+    'simulator.scenario.search:drawn': 'simulator.scenario.sections.search:sample_axis',
+    'simulator.scenario.spelling:standardized': 'simulator.scenario.spelling:standardize_names',
+    'simulator.shipped:shipped': 'simulator.shipped:list_shipped',
+    'simulator.shipped:located': 'simulator.shipped:locate_scenario',
+    'simulator.sweep.remote.code_archive:packed': 'simulator.sweep.remote.code_archive:pack_files',
+    'simulator.sweep.remote.code_archive:unpacked': (
+        'simulator.sweep.remote.code_archive:unpack_files'
+    ),
+    'simulator.sweep.search:tuned': 'simulator.sweep.search:run_searches',
+    'simulator.sweep.search:shortened': 'simulator.sweep.search:shorten_run',
+    'simulator.training.adversary:wanted': 'simulator.training.adversary:attack_test_samples',
+    'simulator.training.algorithm:chosen': 'simulator.training.algorithm:choose_programs',
+    'simulator.training.algorithms.gauntlet:ranked': (
+        'simulator.training.algorithms.gauntlet:update_ratings'
+    ),
+    'simulator.training.collective_plan:predicted': (
+        'simulator.training.collective_plan:predict_collectives'
+    ),
+    'simulator.training.gossip.mixing:mixed': 'simulator.training.gossip.mixing:mix_models',
+    'simulator.training.options:documented': 'simulator.training.options:document_options',
+    'simulator.training.runtime.statistics:combined': (
+        'simulator.training.runtime.statistics:combine_statistics'
+    ),
+    'simulator.training.runtime.statistics:pooled': (
+        'simulator.training.runtime.statistics:pool_statistics'
+    ),
+    'simulator.training.runtime.statistics:updated': (
+        'simulator.training.runtime.statistics:update_statistics'
+    ),
+    'simulator.training.runtime.statistics:aggregated': (
+        'simulator.training.runtime.statistics:aggregate_statistics'
+    ),
+    'simulator.training.runtime.vectors:checked': 'simulator.training.runtime.vectors:check_vector',
+    'simulator.training.runtime.vectors:stacked': 'simulator.training.runtime.vectors:stack_arrays',
+    'simulator.training.runtime.vectors:summed': 'simulator.training.runtime.vectors:sum_vectors',
+    'simulator.training.runtime.work:finished': 'simulator.training.runtime.work:finished_work',
+    'simulator.training.workloads.learned_placement:grouped': (
+        'simulator.training.workloads.learned_placement:group_operations'
+    ),
+    'topologies.attributes:unused': 'topologies.attributes:find_unused_attributes',
+    'topologies.graphs:balanced': 'topologies.graphs:factor_evenly',
+    'analysis.figures:styled': 'analysis.figures:use_report_style',
+    'simulator.catalogue:described': 'simulator.catalogue:describe_component',
+    'simulator.catalogue:typed': 'simulator.catalogue:describe_type',
+    'simulator.catalogue:installed': 'simulator.catalogue:install_plugins',
+    'simulator.catalogue:dotted': 'simulator.catalogue:format_path',
+    'simulator.compression:chained': 'simulator.compression:chain_compressors',
+    'simulator.compression:composed': 'simulator.compression:compose_stages',
+    'simulator.compression:added': 'simulator.compression:sum_packets',
+    'simulator.compression:gathered': 'simulator.compression:gather_packets',
+    'simulator.compression:merged': 'simulator.compression:merge_packets',
+    'simulator.files:decoded': 'simulator.files:decode_text',
+    'simulator.learning:frozen': 'simulator.learning:freeze_array',
+    'simulator.robust.aggregation:cleaned': 'simulator.robust.aggregation:clean_vectors',
+    'simulator.robust.aggregation:nested': 'simulator.robust.aggregation:unwrap_rules',
+    'simulator.robust.aggregation:promised': 'simulator.robust.aggregation:describe_guarantees',
+    'simulator.robust.aggregation:selected': 'simulator.robust.aggregation:accepted_indices',
+    'simulator.robust.aggregation:told': 'simulator.robust.aggregation:configured_f',
+    'simulator.robust.attacks:poisoned': 'simulator.robust.attacks:poison_samples',
+    'simulator.robust.attacks:sent': 'simulator.robust.attacks:apply_attack',
     # Released in 871748b
     'analysis.figures.marks:told': 'analysis.figures.marks:metadata',
     'analysis.metrics.robustness:told': 'analysis.metrics.robustness:configured_f',
@@ -71,8 +249,8 @@ MOVED: dict[str, str] = {
     'simulator.placement.execution': 'simulator.placement.timeline',
     'simulator.scenario.vary:MOST_RUNS': 'simulator.scenario.reading.vary:MAX_RUNS',
     'simulator.sweep.estimate:MOST_TRIALS': 'simulator.sweep.estimate:MAX_TRIALS',
-    'simulator.training:Facts': 'simulator.training.facts:RunInfo',
-    'simulator.training.facts:Facts': 'simulator.training.facts:RunInfo',
+    'simulator.training:Facts': 'simulator.training.run_info:RunInfo',
+    'simulator.training.facts:Facts': 'simulator.training.run_info:RunInfo',
     'topologies.graphs:MOST_EDGES': 'topologies.graphs:MAX_EDGES',
     'topologies.graphs:MOST_NODES': 'topologies.graphs:MAX_NODES',
     'simulator.compression.low_rank:low_rank': 'simulator.compression.low_rank:powersgd',
@@ -526,9 +704,9 @@ RENAMED_ARGUMENTS: dict[str, dict[str, str]] = {
     'simulator.learning.data.shipped:digits': {'_rng': 'rng'},
     'simulator.robust.aggregation.rule:Needs': {'per_liar': 'per_f'},
     'simulator.robust.aggregation.use:constant': {'liars': 'byzantine'},
-    'simulator.robust.aggregation.use:promised': {'liars': 'byzantine'},
+    'simulator.robust.aggregation.use:describe_guarantees': {'liars': 'byzantine'},
     'simulator.training.adversary:Adversary': {'liars': 'attackers'},
-    'simulator.training.facts:RunInfo': {'liars': 'byzantine', 'liars_at': 'byzantine_at'},
+    'simulator.training.run_info:RunInfo': {'liars': 'byzantine', 'liars_at': 'byzantine_at'},
 }
 """Old to new keyword arguments, by ``'module:function'``, ``'module:Class'`` or
 ``'module:Class.method'``. The module is the one that defines the function today."""
@@ -557,7 +735,7 @@ RENAMED_MEMBERS: dict[str, dict[str, str]] = {
         'per_receiver': 'properties.per_receiver',
         'tries_rule': 'properties.tries_rule',
     },
-    'simulator.training.facts:RunInfo': {'liars': 'byzantine', 'liars_at': 'byzantine_at'},
+    'simulator.training.run_info:RunInfo': {'liars': 'byzantine', 'liars_at': 'byzantine_at'},
 }
 """Old to new attributes and methods, by ``'module:Class'`` where the class is defined today.
 

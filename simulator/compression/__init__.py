@@ -1,8 +1,8 @@
 """Gradient compression: how vectors are encoded for transmission and decoded again.
 
 This package is pure NumPy and has no notion of time or networks. A `Compressor` is a pair of pure
-functions. `composed` builds a compressor from the `compression` list of a scenario. `gathered` and
-`merged` compute the traffic and the result of an all-reduce of compressed vectors.
+functions. `compose_stages` builds a compressor from the `compression` list of a scenario. `gather_packets` and
+`merge_packets` compute the traffic and the result of an all-reduce of compressed vectors.
 """
 
 from __future__ import annotations
@@ -14,7 +14,12 @@ from pydantic_core import InitErrorDetails, PydanticCustomError
 
 from simulator.catalogue import Choice
 from simulator.compression.averaging import is_sparse, mean_over_senders
-from simulator.compression.compose import chained, composed, default_exchange, problems
+from simulator.compression.compose import (
+    chain_compressors,
+    compose_stages,
+    default_exchange,
+    problems,
+)
 from simulator.compression.compressor import (
     CompressionError,
     Compressor,
@@ -27,10 +32,10 @@ from simulator.compression.compressor import (
 from simulator.compression.exchange import (
     Columns,
     Exchanged,
-    added,
     all_send_their_own,
-    gathered,
-    merged,
+    gather_packets,
+    merge_packets,
+    sum_packets,
 )
 from simulator.compression.factors import Factors
 from simulator.compression.floats import Floats
@@ -50,18 +55,18 @@ __all__ = [
     'Promises',
     'Scattered',
     'Sparse',
-    'added',
     'all_send_their_own',
-    'chained',
-    'composed',
+    'chain_compressors',
+    'compose_stages',
     'decode',
     'default_exchange',
     'encode',
-    'gathered',
+    'gather_packets',
     'is_sparse',
     'mean_over_senders',
-    'merged',
+    'merge_packets',
     'problems',
+    'sum_packets',
 ]
 
 

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from simulator.aliases import Alias, accepts_aliases
 from simulator.compression.bits import pack, packed_bytes, unpack
 from simulator.compression.compressor import Compressor, Promises, Vector
-from simulator.compression.levels import Chunk, chunked, chunks_of, quantizer, width_of
+from simulator.compression.levels import Chunk, chunks_of, quantizer, split_chunks, width_of
 from simulator.registry import CompressorProperties
 
 __all__ = ['Codebook', 'Coded', 'float4', 'two_bit']
@@ -77,7 +77,7 @@ class Codebook:
         """Reconstruct the vector by looking up the codes."""
         magnitudes = self.magnitudes(content.scales)
         values = np.concatenate((magnitudes, -magnitudes), axis=1)
-        codes = chunked(content.codes, self.chunk).astype(np.intp)
+        codes = split_chunks(content.codes, self.chunk).astype(np.intp)
         decoded: Vector = np.take_along_axis(values, codes, axis=1).reshape(-1)[:d]
         return decoded
 
@@ -112,7 +112,7 @@ def float4(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256) -> Compres
     between = (POWERS[1:] + POWERS[:-1]) / 2
 
     def content(numbers: Vector, rng: np.random.Generator) -> Coded:
-        rows = chunked(numbers, width)
+        rows = split_chunks(numbers, width)
         scales = _float32_or_nan(np.abs(rows).max(axis=1, keepdims=True))
         parts = np.abs(rows) / np.where(scales > 0, scales, 1)
         codes = np.searchsorted(between, parts, side='right') % 8  # NaN sorts last
@@ -154,8 +154,11 @@ def two_bit(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 4096) -> Compr
     width = width_of(chunk_size)
 
     def content(numbers: Vector, rng: np.random.Generator) -> Coded:
-        rows = chunked(numbers, width)
-        sizes, is_real = np.abs(rows, dtype=np.float64), chunked(np.ones(len(numbers), bool), width)
+        rows = split_chunks(numbers, width)
+        sizes, is_real = (
+            np.abs(rows, dtype=np.float64),
+            split_chunks(np.ones(len(numbers), bool), width),
+        )
         above = sizes > _mean(sizes, is_real)
         scales = [_mean(sizes, is_real & ~above), _mean(sizes, is_real & above)]
         return Coded(

@@ -23,7 +23,7 @@ from simulator.compression.floats import identity
 from simulator.registry import CompressorProperties
 from simulator.registry.communication import ExchangeKind
 
-__all__ = ['chained', 'composed', 'default_exchange', 'problems']
+__all__ = ['chain_compressors', 'compose_stages', 'default_exchange', 'problems']
 
 _STAGES = ('selection', 'code', 'wrapper')
 _PURPOSES = {
@@ -33,7 +33,7 @@ _PURPOSES = {
 }
 
 
-def composed(
+def compose_stages(
     choices: Sequence[Choice], *, shapes: Shapes | None = None, workers: int = 1
 ) -> Compressor:
     """Build a single compressor from the `compression` list of a scenario.
@@ -59,7 +59,7 @@ def composed(
     --------
     >>> from simulator.registry import COMPRESSORS
     >>> specs = {'top_k': {'fraction': 0.1}}, 'float16'
-    >>> composed([COMPRESSORS.read(spec) for spec in specs]).size(1000)
+    >>> compose_stages([COMPRESSORS.read(spec) for spec in specs]).size(1000)
     329
     """
     for number, text in problems(choices):
@@ -68,7 +68,7 @@ def composed(
     for choice in choices:
         built = choice(*_positional_arguments(choice, result, shapes, workers))
         wraps = _stage(choice) == 'wrapper'
-        result = built if wraps or result is None else chained(result, built)
+        result = built if wraps or result is None else chain_compressors(result, built)
     return result or identity()
 
 
@@ -116,7 +116,7 @@ def problems(choices: Sequence[Choice]) -> Iterator[tuple[int, str]]:
             yield from ((number, text) for text in _feedback_problems(choice, choices[:number]))
 
 
-def chained(first: Compressor, second: Compressor) -> Compressor:
+def chain_compressors(first: Compressor, second: Compressor) -> Compressor:
     """Chain a sparsifier or low-rank compressor with a quantizer for the values that it sends.
 
     Parameters
@@ -130,7 +130,7 @@ def chained(first: Compressor, second: Compressor) -> Compressor:
     --------
     >>> from simulator.compression.signs import sign
     >>> from simulator.compression.selection import top_k
-    >>> compressor, rng = chained(top_k(k=2), sign()), np.random.default_rng(0)
+    >>> compressor, rng = chain_compressors(top_k(k=2), sign()), np.random.default_rng(0)
     >>> x = np.array([3, -5, 1, 0], np.float32)
     >>> packet, _ = compressor.apply(x, compressor.init(4), rng)
     >>> packet.vector.tolist(), packet.bytes

@@ -102,7 +102,7 @@ def dgc(
     def apply(vector: Vector, state: State, rng: np.random.Generator) -> tuple[Packet, State]:
         gradient = np.asarray(vector, np.float32)
         if clip is not None:
-            gradient = _clipped(gradient, clip / sqrt(workers))
+            gradient = _clip_gradient(gradient, clip / sqrt(workers))
         local_momentum = np.float32(momentum) * state[0] + gradient
         velocity = state[1] + local_momentum
         chosen = largest(velocity, kept(len(velocity), state[2]))
@@ -120,7 +120,7 @@ def dgc(
     )
 
 
-def _clipped(gradient: Vector, max_norm: float) -> Vector:
+def _clip_gradient(gradient: Vector, max_norm: float) -> Vector:
     norm = sqrt(np.einsum('i,i->', gradient, gradient, dtype=np.float64))
     return (
         gradient * np.float32(max_norm / norm) if max_norm < norm and isfinite(norm) else gradient

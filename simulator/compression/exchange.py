@@ -16,7 +16,14 @@ from simulator.compression.floats import Floats
 from simulator.compression.merging import Columns, Merging
 from simulator.compression.sparse import Sparse
 
-__all__ = ['Columns', 'Exchanged', 'added', 'all_send_their_own', 'gathered', 'merged']
+__all__ = [
+    'Columns',
+    'Exchanged',
+    'all_send_their_own',
+    'gather_packets',
+    'merge_packets',
+    'sum_packets',
+]
 
 
 class Exchanged(NamedTuple):
@@ -35,7 +42,7 @@ class Exchanged(NamedTuple):
 
 
 @QUIET
-def added(packets: Sequence[Packet]) -> Vector:
+def sum_packets(packets: Sequence[Packet]) -> Vector:
     """Return the sum of the decoded vectors of *packets*, accumulated in order.
 
     Examples
@@ -43,7 +50,7 @@ def added(packets: Sequence[Packet]) -> Vector:
     >>> from simulator.compression.selection import top_k
     >>> compressor, rng = top_k(k=1), np.random.default_rng(0)
     >>> vectors = np.array([[1, 2], [4, 3]], np.float32)
-    >>> added([compressor.apply(vector, (), rng)[0] for vector in vectors])
+    >>> sum_packets([compressor.apply(vector, (), rng)[0] for vector in vectors])
     array([4., 2.], dtype=float32)
     """
     total = np.zeros_like(packets[0].vector)
@@ -53,7 +60,7 @@ def added(packets: Sequence[Packet]) -> Vector:
     return total
 
 
-def gathered(columns: Columns, packets: Sequence[Packet]) -> Exchanged:
+def gather_packets(columns: Columns, packets: Sequence[Packet]) -> Exchanged:
     """All-gather the packets and sum them on every rank.
 
     This works for any packets, and all ranks get the same sum, accumulated in rank order. However,
@@ -74,7 +81,7 @@ def gathered(columns: Columns, packets: Sequence[Packet]) -> Exchanged:
     """
     _check(columns, packets)
     sizes = np.array([packet.bytes for packet in packets], np.int64)
-    total = added(packets)
+    total = sum_packets(packets)
     vectors = np.broadcast_to(total, (columns.ranks, len(total)))
     if all_send_their_own(columns):
         return Exchanged(sizes[columns.source], vectors)
@@ -88,7 +95,7 @@ def gathered(columns: Columns, packets: Sequence[Packet]) -> Exchanged:
 
 
 @QUIET
-def merged(
+def merge_packets(
     columns: Columns, packets: Sequence[Packet], scale: tuple[float, float] = (1.0, 1.0)
 ) -> Exchanged:
     """All-reduce the packets, with each rank summing what it receives before forwarding it.
@@ -104,7 +111,7 @@ def merged(
         The schedule of any all-reduce.
     packets : sequence of Packet
         One per rank, all in the same form: dense or sparse floats. Other forms cannot be summed
-        without decoding, and must use `gathered`.
+        without decoding, and must use `gather_packets`.
     scale : (float, float)
         Factors on the vector's length and on the number of entries sent, to get the sizes for a
         larger simulated model.

@@ -124,7 +124,7 @@ def identity() -> Compressor:
     >>> identity().size(650)
     2600
     """
-    return _rounded(FLOAT32, error=0.0, passes=0)
+    return _build_rounding(FLOAT32, error=0.0, passes=0)
 
 
 @CompressorProperties(exchange='merge')
@@ -146,7 +146,7 @@ def float16() -> Compressor:
     >>> compressor.apply(x, (), rng)[0].vector.tolist()
     [0.333251953125, inf, inf]
     """
-    return _rounded(Floats('float16'), error=2.0**-22, passes=1)
+    return _build_rounding(Floats('float16'), error=2.0**-22, passes=1)
 
 
 @CompressorProperties(exchange='merge')
@@ -166,10 +166,10 @@ def bfloat16() -> Compressor:
     >>> compressor.apply(np.array([1 / 3, 1e6], np.float32), (), rng)[0].vector.tolist()
     [0.333984375, 999424.0]
     """
-    return _rounded(Floats('bfloat16'), error=2.0**-16, passes=1)
+    return _build_rounding(Floats('bfloat16'), error=2.0**-16, passes=1)
 
 
-def _rounded(form: Floats, error: float, passes: int) -> Compressor:
+def _build_rounding(form: Floats, error: float, passes: int) -> Compressor:
     @QUIET
     def apply(vector: Vector, state: State, rng: np.random.Generator) -> tuple[Packet, State]:
         content = form.content(np.asarray(vector, np.float32))

@@ -23,7 +23,16 @@ from simulator.compression.compressor import (
     no_state,
 )
 
-__all__ = ['Chunk', 'Counted', 'Levels', 'chunked', 'chunks_of', 'counted', 'quantizer', 'width_of']
+__all__ = [
+    'Chunk',
+    'Counted',
+    'Levels',
+    'chunks_of',
+    'quantize_uniformly',
+    'quantizer',
+    'split_chunks',
+    'width_of',
+]
 
 Rows = NDArray[np.float32]
 Chunk: TypeAlias = Annotated[int, Ge(1)] | Literal['whole']
@@ -81,7 +90,7 @@ class Levels:
 
     def vector(self, content: Counted, d: int) -> Vector:
         """Reconstruct the vector by multiplying each quantization level by its step size."""
-        rows = chunked(content.counts, self.chunk)
+        rows = split_chunks(content.counts, self.chunk)
         products: Vector = np.multiply(rows, content.steps[:, None], dtype=np.float32)
         return products.reshape(-1)[:d]
 
@@ -102,7 +111,7 @@ def chunks_of(count: int, chunk: int | None) -> int:
     return -(-count // (chunk or max(count, 1)))
 
 
-def chunked(numbers: NDArray[Any], chunk: int | None) -> NDArray[Any]:
+def split_chunks(numbers: NDArray[Any], chunk: int | None) -> NDArray[Any]:
     """Reshape a flat array to one row per chunk, padding the last row with zeros.
 
     The result is a view if no padding is needed.
@@ -115,7 +124,7 @@ def chunked(numbers: NDArray[Any], chunk: int | None) -> NDArray[Any]:
     return rows
 
 
-def counted(
+def quantize_uniformly(
     numbers: Vector,
     chunk: int | None,
     levels: int,
@@ -134,7 +143,7 @@ def counted(
     rng : numpy.random.Generator, optional
         If given, use unbiased stochastic rounding. Otherwise, round to nearest.
     """
-    rows = chunked(numbers, chunk)
+    rows = split_chunks(numbers, chunk)
     steps = (scale(rows) / levels).astype(np.float32)
     steps[steps < _MIN_STEP] = 0  # dividing by a subnormal step would overflow
     steps[~np.isfinite(steps)] = np.nan

@@ -82,7 +82,7 @@ def powersgd(shapes: Shapes, *, rank: Annotated[int, Ge(1)] = 2) -> Compressor:
         vector = np.asarray(vector, np.float32)
         before = state[0] or tuple(_random_factor(piece, rng) for piece in form.pieces)
         factored = [
-            _factored(piece, vector[piece.place], right, rng)
+            _factorize_array(piece, vector[piece.place], right, rng)
             for piece, right in zip(form.pieces, before, strict=True)
         ]
         content = Factored(np.concatenate([numbers for numbers, _ in factored]))
@@ -100,7 +100,7 @@ def powersgd(shapes: Shapes, *, rank: Annotated[int, Ge(1)] = 2) -> Compressor:
     )
 
 
-def _factored(
+def _factorize_array(
     piece: Piece, numbers: Vector, right: Matrix | None, rng: np.random.Generator
 ) -> tuple[Vector, Matrix | None]:
     """Factorize one parameter array, and return the values to send and the new right factor."""

@@ -144,11 +144,11 @@ class Merging:
     def _sizes(self, transfers: _Transfers, held: Booleans | None) -> Sizes:
         """Return the encoded size in bytes of each transfer in one step of the schedule."""
         lengths = self._lengths[transfers.source % len(self._lengths)]
-        lengths = _scaled(np.add.reduceat(lengths, transfers.begins), self._length_scale)
+        lengths = _scale_counts(np.add.reduceat(lengths, transfers.begins), self._length_scale)
         if held is None:
             return self._numbers.itemsize * lengths
         entries = np.count_nonzero(held[transfers.source], axis=1)
-        kept = _scaled(np.add.reduceat(entries, transfers.begins), self._entry_scale)
+        kept = _scale_counts(np.add.reduceat(entries, transfers.begins), self._entry_scale)
         return Sparse(self._numbers).sizes(lengths, np.minimum(kept, lengths))
 
     def _deliver(
@@ -168,7 +168,7 @@ class Merging:
         return self._numbers.vector(self._numbers.content(sums), 0)
 
 
-def _scaled(counts: Sizes, factor: float) -> Sizes:
+def _scale_counts(counts: Sizes, factor: float) -> Sizes:
     return counts if factor == 1.0 else np.rint(counts * factor).astype(np.int64)
 
 

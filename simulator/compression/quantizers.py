@@ -16,9 +16,9 @@ from simulator.compression.levels import (
     Chunk,
     Counted,
     Levels,
-    chunked,
-    counted,
+    quantize_uniformly,
     quantizer,
+    split_chunks,
     width_of,
 )
 from simulator.registry import CompressorProperties
@@ -76,7 +76,7 @@ def int8(
     stochastic, width = rounding == 'stochastic', width_of(chunk_size)
 
     def content(numbers: Vector, rng: np.random.Generator) -> Counted:
-        return counted(numbers, width, 127, _largest, rng if stochastic else None)
+        return quantize_uniformly(numbers, width, 127, _largest, rng if stochastic else None)
 
     def error(d: int) -> float:
         # An entry's error is at most step / 2 (RMS, if stochastic), and step <= norm / 127.
@@ -143,7 +143,7 @@ def qsgd(
     elias = EliasLevels(levels, width)
 
     def content(numbers: Vector, rng: np.random.Generator) -> Counted:
-        return counted(numbers, width, levels, _norm, rng)
+        return quantize_uniformly(numbers, width, levels, _norm, rng)
 
     def error(d: int) -> float:
         length = min(width or d, d)
@@ -201,14 +201,14 @@ def terngrad(
 
     def content(numbers: Vector, rng: np.random.Generator) -> Counted:
         if clip is not None:
-            numbers = _clipped(numbers, width, clip)
-        return counted(numbers, width, 1, _largest, rng)
+            numbers = _clip_chunks(numbers, width, clip)
+        return quantize_uniformly(numbers, width, 1, _largest, rng)
 
     def error(d: int) -> float:
         # max |x| * sum |x| <= (1 + sqrt(d)) / 2 ||x||^2, with equality if all but one are equal.
         return (sqrt(min(width or d, d)) - 1) / 2
 
-    promises = Promises(unbiased=clip is None, error=error if clip is None else _unbounded)
+    promises = Promises(unbiased=clip is None, error=error if clip is None else _infinite_error)
     return quantizer(Levels(1, width), content, passes=6 if clip is None else 10, promises=promises)
 
 
@@ -221,8 +221,8 @@ def _norm(rows: Rows) -> NDArray[Any]:
     return np.asarray(np.sqrt(np.einsum('ij,ij->i', rows, rows, dtype=np.float64)))
 
 
-def _clipped(numbers: Vector, chunk: int | None, deviations: float) -> Vector:
-    rows = chunked(numbers, chunk)
+def _clip_chunks(numbers: Vector, chunk: int | None, deviations: float) -> Vector:
+    rows = split_chunks(numbers, chunk)
     # Exclude the padding of the last row from its standard deviation.
     sums = rows.sum(axis=1, dtype=np.float64)
     widths = np.full(len(rows), rows.shape[1])
@@ -234,7 +234,7 @@ def _clipped(numbers: Vector, chunk: int | None, deviations: float) -> Vector:
     return clipped[: len(numbers)]
 
 
-def _unbounded(d: int) -> float:
+def _infinite_error(d: int) -> float:
     return np.inf
 
 

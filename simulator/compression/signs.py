@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from simulator.aliases import Alias, accepts_aliases
 from simulator.compression.compressor import Compressor, Promises, Vector
-from simulator.compression.levels import Chunk, chunked, chunks_of, quantizer, width_of
+from simulator.compression.levels import Chunk, chunks_of, quantizer, split_chunks, width_of
 from simulator.registry import CompressorProperties
 
 __all__ = ['Signed', 'Signs', 'sign']
@@ -48,7 +48,7 @@ class Signs:
     def vector(self, content: Signed, d: int) -> Vector:
         """Reconstruct the vector by multiplying each sign by its chunk's scale."""
         scales = content.scales[:, None]
-        return np.where(chunked(content.below, self.chunk), -scales, scales).reshape(-1)[:d]
+        return np.where(split_chunks(content.below, self.chunk), -scales, scales).reshape(-1)[:d]
 
 
 # Scattering is signSGD's majority vote. Its second rounding would bypass error feedback.
@@ -82,7 +82,7 @@ def sign(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 'whole') -> Compr
     width = width_of(chunk_size)
 
     def content(numbers: Vector, rng: np.random.Generator) -> Signed:
-        rows = chunked(numbers, width)
+        rows = split_chunks(numbers, width)
         widths = np.full(len(rows), rows.shape[1])
         widths[-1:] -= rows.size - len(numbers)  # exclude the padding of the last row
         scales = np.abs(rows).sum(axis=1, dtype=np.float64) / widths

@@ -17,9 +17,9 @@ __all__ = [
     'ContractError',
     'assert_reproducible',
     'due',
+    'format_array',
     'problem_of',
     'same',
-    'shown',
 ]
 
 MAX_SHOWN = 24  # array elements in a message
@@ -89,7 +89,9 @@ def same(found: Any, wanted: Any, handed: str, *, within: float = 1e-5) -> None:
     """
     if np.allclose(found, wanted, rtol=within, atol=within, equal_nan=True):
         return
-    raise ContractError(f'Expected {shown(wanted)}, found {shown(found)}. Input: {handed}.')
+    raise ContractError(
+        f'Expected {format_array(wanted)}, found {format_array(found)}. Input: {handed}.'
+    )
 
 
 def assert_reproducible(first: Any, second: Any, source: str, inputs: str = '') -> None:
@@ -106,17 +108,17 @@ def assert_reproducible(first: Any, second: Any, source: str, inputs: str = '') 
         return
     details = f' Input: {inputs}.' if inputs else ''
     raise ContractError(
-        f'Two calls with the same seed returned different results: {shown(first)} and '
-        f'{shown(second)}.{details} Use {source} as the only source of randomness.'
+        f'Two calls with the same seed returned different results: {format_array(first)} and '
+        f'{format_array(second)}.{details} Use {source} as the only source of randomness.'
     )
 
 
-def shown(array: Any) -> str:
+def format_array(array: Any) -> str:
     """Format an array for an error message, abbreviating it if it is large.
 
     Examples
     --------
-    >>> shown(np.array([1.0, 0.12345])), shown(np.zeros((9, 9)))
+    >>> format_array(np.array([1.0, 0.12345])), format_array(np.zeros((9, 9)))
     ('[1, 0.1235]', 'an array of shape (9, 9) starting with 0')
     """
     values = np.asarray(array)

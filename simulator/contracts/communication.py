@@ -9,12 +9,12 @@ import numpy as np
 
 from simulator.catalogue import Choice
 from simulator.collectives import Ranks, chunk_sizes, traffic, verify
-from simulator.compression import Compressor, Packet, composed, decode, encode
+from simulator.compression import Compressor, Packet, compose_stages, decode, encode
 from simulator.compression.compressor import State, Vector
-from simulator.contracts.check import Check, Contract, due, same, shown
+from simulator.contracts.check import Check, Contract, due, format_array, same
 from simulator.errors import ScheduleError
 
-__all__ = ['COLLECTIVE', 'COMPRESSOR', 'deviation', 'made', 'promised', 'walk']
+__all__ = ['COLLECTIVE', 'COMPRESSOR', 'build_compressor', 'deviation', 'select_checks', 'walk']
 
 SHAPES = [(6, 8), (8,), (8, 3, 2), (5,)]
 """Parameter shapes of a model, for compressors that need them."""
@@ -23,9 +23,9 @@ D = 109
 RANKS = [*range(1, 34), 48, 64, 100]
 
 
-def made(choices: Sequence[Choice]) -> Compressor:
+def build_compressor(choices: Sequence[Choice]) -> Compressor:
     """Build a compressor that chains the given compression stages."""
-    return composed(choices, shapes=SHAPES, workers=4)
+    return compose_stages(choices, shapes=SHAPES, workers=4)
 
 
 def walk(
@@ -54,7 +54,7 @@ def check_round_trip(compressor: Compressor, rng: np.random.Generator) -> None:
             decoded = decode(data, form, D)
             due(
                 decoded.shape == (D,),
-                f'Expected a decoded vector of {D} entries, found {shown(decoded)}.',
+                f'Expected a decoded vector of {D} entries, found {format_array(decoded)}.',
             )
             same(decoded, packet.vector, inputs, within=0)
 
@@ -67,7 +67,8 @@ def check_pure(compressor: Compressor, rng: np.random.Generator) -> None:
     packets = [compressor.apply(vector, state, np.random.default_rng(1))[0] for _ in range(2)]
     due(
         encode(packets[0]) == encode(packets[1]),
-        f'Two calls with the same state and rng returned different bytes. Input: {shown(vector)}.',
+        f'Two calls with the same state and rng returned different bytes. '
+        f'Input: {format_array(vector)}.',
     )
 
 
@@ -86,7 +87,7 @@ def check_error_bound(compressor: Compressor, rng: np.random.Generator) -> None:
         due(
             np.mean(errors) <= limit,
             f'The error is {lost}, which exceeds the declared bound of {bound(D):.3g}. Input: '
-            f'{shown(vector)}.',
+            f'{format_array(vector)}.',
         )
 
 
@@ -121,8 +122,8 @@ def _build_compressor(choice: Choice) -> Compressor:
     A wrapper such as error feedback is applied to top-k.
     """
     if choice.properties.stage == 'wrapper':
-        return made([choice.catalogue.read({'top_k': {'share': 0.1}}), choice])
-    return made([choice])
+        return build_compressor([choice.catalogue.read({'top_k': {'share': 0.1}}), choice])
+    return build_compressor([choice])
 
 
 def _not_declared(choice: Choice) -> Sequence[str]:
@@ -135,7 +136,7 @@ def _not_declared(choice: Choice) -> Sequence[str]:
     return notes
 
 
-def promised(compressor: Compressor) -> Sequence[Check]:
+def select_checks(compressor: Compressor) -> Sequence[Check]:
     """Return the checks that apply to a compressor, given the guarantees that it declares."""
     declared = compressor.promises
     more = [check_error_bound] if declared.error else []
@@ -143,7 +144,7 @@ def promised(compressor: Compressor) -> Sequence[Check]:
 
 
 COMPRESSOR = Contract(
-    _build_compressor, lambda choice: promised(_build_compressor(choice)), _not_declared
+    _build_compressor, lambda choice: select_checks(_build_compressor(choice)), _not_declared
 )
 
 

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.catalogue import Choice
-from simulator.contracts.check import Contract, assert_reproducible, due, same, shown
+from simulator.contracts.check import Contract, assert_reproducible, due, format_array, same
 from simulator.errors import BosphorusError
 from simulator.learning import Optimizer, Task
 from simulator.learning.models import Model
@@ -71,7 +71,8 @@ def check_initialization(tried: Tried, rng: np.random.Generator) -> None:
     initial, repeated = (model.init(np.random.default_rng(seed)) for _ in range(2))
     due(
         initial.shape == (model.dimension,) and initial.dtype == np.float32,
-        f'`init` must return {model.dimension} float32 values, found {shown(initial)} of type '
+        f'`init` must return {model.dimension} float32 values, found '
+        f'{format_array(initial)} of type '
         f'{initial.dtype}.',
     )
     assert_reproducible(initial, repeated, '`rng`')
@@ -87,7 +88,10 @@ def check_gradient(tried: Tried, rng: np.random.Generator) -> None:
     exact = gradients.dtype == np.float64  # torch computes in float32
     epsilon, tolerance = (1e-6, 1e-4) if exact else (1e-2, 5e-2)
     norm = np.linalg.norm(gradients)
-    due(np.isfinite(norm), f'Expected a finite gradient, found {shown(gradients)}. Input: {task}.')
+    due(
+        np.isfinite(norm),
+        f'Expected a finite gradient, found {format_array(gradients)}. Input: {task}.',
+    )
     step = epsilon * gradients / (norm or 1)
     ahead, behind = (
         model.losses_and_gradients(parameters + offset, inputs, targets, noise).losses[0]
@@ -160,7 +164,7 @@ def check_descent(optimizer: Optimizer, rng: np.random.Generator) -> None:
     due(
         (updated * start < start * start).all(),
         'The first step is not a descent step. With the gradient equal to the parameters, '
-        f'{shown(start)} was updated to {updated}.',
+        f'{format_array(start)} was updated to {updated}.',
     )
 
 

@@ -15,23 +15,23 @@ from simulator.contracts.check import (
     Contract,
     assert_reproducible,
     due,
+    format_array,
     problem_of,
     same,
-    shown,
 )
 from simulator.registry import RULES
 from simulator.robust.aggregation import (
     Context,
     Tensor,
     aggregate,
+    configured_f,
     problems,
     promises,
-    told,
     tolerance,
 )
 from simulator.robust.attacks import Shard, View
-from simulator.robust.attacks.use import poisoned as poisoned_by
-from simulator.robust.attacks.use import sent
+from simulator.robust.attacks.use import apply_attack
+from simulator.robust.attacks.use import poison_samples as poisoned_by
 
 __all__ = ['ATTACK', 'RULE', 'Case', 'poisons', 'sample_inputs', 'view_of']
 
@@ -63,7 +63,7 @@ class Case:
         The vectors are sampled around a common mean. Their number is close to the minimum that the
         rule requires for f Byzantine vectors.
         """
-        f = told(choice)
+        f = configured_f(choice)
         if f is None:
             f = int(rng.integers(4)) if choice.properties.tolerance else 0
         enough = [n for n in range(1, MAX_VECTORS) if _fits(choice, n, f)]
@@ -119,9 +119,10 @@ def check_deterministic(choice: Choice, rng: np.random.Generator) -> None:
     first, again = case(case.vectors), case(case.vectors)
     due(
         np.isfinite(first).all(),
-        f'Expected a finite result, found {shown(first)}. Input: {shown(case.vectors)}.',
+        f'Expected a finite result, found {format_array(first)}. '
+        f'Input: {format_array(case.vectors)}.',
     )
-    assert_reproducible(first, again, '`context.rng`', shown(case.vectors))
+    assert_reproducible(first, again, '`context.rng`', format_array(case.vectors))
 
 
 def check_permutation(choice: Choice, rng: np.random.Generator) -> None:
@@ -131,7 +132,7 @@ def check_permutation(choice: Choice, rng: np.random.Generator) -> None:
     same(
         case(mixed),
         case(case.vectors),
-        f'{shown(case.vectors)}, in the original and in shuffled order',
+        f'{format_array(case.vectors)}, in the original and in shuffled order',
     )
 
 
@@ -139,14 +140,14 @@ def check_translation(choice: Choice, rng: np.random.Generator) -> None:
     """Check that the rule is translation-equivariant."""
     case = Case.drawn(choice, rng)
     shift = 5 * rng.standard_normal(case.vectors.shape[1])
-    inputs = f'{shown(case.vectors)}, all shifted by {shown(shift)}'
+    inputs = f'{format_array(case.vectors)}, all shifted by {format_array(shift)}'
     same(case(case.vectors + shift), case(case.vectors) + shift, inputs)
 
 
 def check_scale(choice: Choice, rng: np.random.Generator) -> None:
     """Check that the rule is scale-equivariant."""
     case, factor = Case.drawn(choice, rng), rng.choice([1e-6, 0.3, 1e5])
-    inputs = f'{shown(case.vectors)}, all multiplied by {factor:g}'
+    inputs = f'{format_array(case.vectors)}, all multiplied by {factor:g}'
     same(case(case.vectors * factor) / factor, case(case.vectors), inputs)
 
 
@@ -159,7 +160,7 @@ def check_unanimous(choice: Choice, rng: np.random.Generator) -> None:
     vectors = case.with_byzantine(
         np.broadcast_to(byzantine[:1], (case.f, d)) if rng.integers(2) else byzantine
     )
-    same(case(vectors), vector, shown(vectors), within=1e-6)
+    same(case(vectors), vector, format_array(vectors), within=1e-6)
 
 
 def check_robustness(choice: Choice, rng: np.random.Generator) -> None:
@@ -175,7 +176,7 @@ def check_robustness(choice: Choice, rng: np.random.Generator) -> None:
     due(
         distance <= 3 * diameter + reach,
         f'With {case.f} Byzantine vectors out of {len(vectors)}, the result is at distance '
-        f'{distance:.3g} from the honest mean. Input: {shown(vectors)}.',
+        f'{distance:.3g} from the honest mean. Input: {format_array(vectors)}.',
     )
 
 
@@ -187,7 +188,7 @@ PROMISES = {
 }
 
 
-def _declared(choice: Choice) -> Sequence[Check]:
+def _select_declared_checks(choice: Choice) -> Sequence[Check]:
     declared = promises(choice)
     kept = [check for name, check in PROMISES.items() if getattr(declared, name)]
     return [
@@ -221,7 +222,7 @@ def _declaration_hints(choice: Choice) -> Sequence[str]:
     return notes
 
 
-RULE = Contract(lambda choice: choice, _declared, _declaration_hints)
+RULE = Contract(lambda choice: choice, _select_declared_checks, _declaration_hints)
 
 
 def view_of(rng: np.random.Generator, honest: int = 8, byzantine: int = 2, d: int = 12) -> View:
@@ -247,12 +248,13 @@ def _reset(view: View) -> View:
 def check_vectors(choice: Choice, rng: np.random.Generator) -> None:
     """Check that the attack returns one vector per Byzantine node and is deterministic."""
     view = view_of(rng, int(rng.integers(1, 9)), int(rng.integers(1, 4)), int(rng.integers(1, 20)))
-    first, again = sent(choice, _reset(view)), sent(choice, _reset(view))
-    inputs = f'honest = {shown(view.honest)}, own = {shown(view.own)}'
+    first, again = apply_attack(choice, _reset(view)), apply_attack(choice, _reset(view))
+    inputs = f'honest = {format_array(view.honest)}, own = {format_array(view.own)}'
     assert_reproducible(first, again, '`view.draws()`', inputs)
     due(
         first.shape == view.own.shape,
-        f'Expected one vector per Byzantine node, found {shown(first)}. Input: {inputs}.',
+        f'Expected one vector per Byzantine node, found {format_array(first)}. '
+        f'Input: {inputs}.',
     )
 
 
@@ -261,8 +263,8 @@ def check_knowledge(choice: Choice, rng: np.random.Generator) -> None:
     view = view_of(rng)
     blind = replace(_reset(view), honest=np.full_like(view.honest, 1e3))
     same(
-        sent(choice, blind),
-        sent(choice, _reset(view)),
+        apply_attack(choice, blind),
+        apply_attack(choice, _reset(view)),
         'the same view with different honest vectors',
     )
 
@@ -270,8 +272,8 @@ def check_knowledge(choice: Choice, rng: np.random.Generator) -> None:
 def check_without_honest(choice: Choice, rng: np.random.Generator) -> None:
     """Check that the attack runs when no honest vectors are visible to it."""
     view = view_of(rng)
-    sent(choice, replace(view, honest=view.honest[:0]))
-    sent(choice, view.restricted())
+    apply_attack(choice, replace(view, honest=view.honest[:0]))
+    apply_attack(choice, view.restricted())
 
 
 def check_rule_access(choice: Choice, rng: np.random.Generator) -> None:
@@ -282,7 +284,7 @@ def check_rule_access(choice: Choice, rng: np.random.Generator) -> None:
         calls.append(len(vectors))
         return np.asarray(vectors.mean(axis=0))
 
-    sent(choice, replace(view_of(rng), rule=rule))
+    apply_attack(choice, replace(view_of(rng), rule=rule))
     due(
         not calls,
         'The attack called `view.rule`. Declare this with `AttackProperties(tries_rule=True)`.',
@@ -302,14 +304,14 @@ def poisons(choice: Choice, rng: np.random.Generator) -> None:
         old, new = getattr(samples, name), getattr(poisoned, name)
         due(
             (new.shape, new.dtype) == (old.shape, old.dtype),
-            f'Poisoning must preserve the shape and dtype of the {name}, found {shown(new)} '
+            f'Poisoning must preserve the shape and dtype of the {name}, found {format_array(new)} '
             f'of type {new.dtype}. Input: {inputs}.',
         )
         assert_reproducible(new, getattr(again, name), '`rng`', inputs)
     is_valid = (poisoned.targets >= 0) & (poisoned.targets < 10)
     due(
         is_valid.all(),
-        f'Poisoned targets must be valid class labels, found {shown(poisoned.targets)}. '
+        f'Poisoned targets must be valid class labels, found {format_array(poisoned.targets)}. '
         f'Input: {inputs}.',
     )
 

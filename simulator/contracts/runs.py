@@ -26,7 +26,7 @@ __all__ = [
     'effects',
     'figures',
     'scenario_with',
-    'tried',
+    'try_scenario',
     'twice',
 ]
 
@@ -153,7 +153,7 @@ def effects(kind: str, choice: Choice) -> Iterator[tuple[str, str]]:
             yield name, unchanged if _compared_metrics(summary) == before else ACTS
 
 
-def tried(scenario: Mapping[str, Any]) -> list[Any]:
+def try_scenario(scenario: Mapping[str, Any]) -> list[Any]:
     """Run a scenario and return its simulated time, traffic, training loss and test loss.
 
     A feature that takes effect changes at least one of these values.

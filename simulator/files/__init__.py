@@ -7,14 +7,14 @@ Readers report skipped content and any assumptions through `simulator.notices.wa
 from simulator.files.names import column_key, report_similar
 from simulator.files.numbers import Decimal, is_missing, is_quantity, number_of, with_decimal_point
 from simulator.files.table import Table, read_table
-from simulator.files.text import check_nesting, decoded, read_bytes, read_json, read_text
+from simulator.files.text import check_nesting, decode_text, read_bytes, read_json, read_text
 
 __all__ = [
     'Decimal',
     'Table',
     'check_nesting',
     'column_key',
-    'decoded',
+    'decode_text',
     'is_missing',
     'is_quantity',
     'number_of',

@@ -28,8 +28,8 @@ from simulator.files.text import (
     ErrorType,
     check_is_text,
     check_size,
-    decoded,
-    opened,
+    decode_text,
+    open_binary,
     read_bytes,
     unicode_encoding,
 )
@@ -285,7 +285,7 @@ def _numeric_columns(rows: list[Row], width: int, decimal: Decimal) -> set[int]:
 def _read_checked(path: str, refused: ErrorType) -> bytes:
     """Read a table file after checking its size, format and number of columns."""
     check_size(path, refused, MAX_TABLE_BYTES)
-    with opened(path, refused) as file:
+    with open_binary(path, refused) as file:
         head = file.read(HEAD_BYTES)
     check_is_text(path, head, refused)
     first_line = re.match(rb'[^\r\n]*', head.lstrip())
@@ -312,7 +312,7 @@ def _as_utf8(path: str, raw: bytes, refused: ErrorType) -> bytes:
     if raw.isascii() and unicode_encoding(raw) == 'utf-8-sig':
         data = raw
     else:
-        data = decoded(path, raw, refused, legacy=True).encode()
+        data = decode_text(path, raw, refused, legacy=True).encode()
     if b'\0' in data:
         data = data.rstrip(b'\0')
         if (position := data.find(b'\0')) >= 0:

@@ -22,8 +22,8 @@ __all__ = [
     'check_is_text',
     'check_nesting',
     'check_size',
-    'decoded',
-    'opened',
+    'decode_text',
+    'open_binary',
     'read_bytes',
     'read_json',
     'read_text',
@@ -51,7 +51,7 @@ _CHUNK_BYTES = 2**20
 
 
 @contextmanager
-def opened(path: str, refused: ErrorType) -> Iterator[BinaryIO]:
+def open_binary(path: str, refused: ErrorType) -> Iterator[BinaryIO]:
     """Open a file in binary mode, converting I/O and memory errors to the given error type."""
     try:
         with Path(path).open('rb') as file:
@@ -65,7 +65,7 @@ def opened(path: str, refused: ErrorType) -> Iterator[BinaryIO]:
 
 def check_size(path: str, refused: ErrorType, limit: int) -> None:
     """Reject a file of more than *limit* bytes without reading it."""
-    with opened(path, refused):
+    with open_binary(path, refused):
         size = Path(path).stat().st_size
     if size > limit:
         raise refused(
@@ -76,14 +76,14 @@ def check_size(path: str, refused: ErrorType, limit: int) -> None:
 
 def read_bytes(path: str, refused: ErrorType) -> bytes:
     """Return the contents of a file."""
-    with opened(path, refused) as file:
+    with open_binary(path, refused) as file:
         refuse_above(Path(path).stat().st_size, 'the file')
         return file.read()
 
 
 def read_text(path: str, refused: ErrorType) -> str:
     """Read a Unicode text file, falling back to Windows-1252 with a warning."""
-    return decoded(path, read_bytes(path, refused), refused, legacy=True)
+    return decode_text(path, read_bytes(path, refused), refused, legacy=True)
 
 
 def unicode_encoding(raw: bytes) -> str:
@@ -106,7 +106,7 @@ def check_is_text(path: str, raw: bytes, refused: ErrorType) -> None:
             raise refused(f'{path}: Expected a text file, found {description}.')
 
 
-def decoded(path: str, raw: bytes, refused: ErrorType, *, legacy: bool = False) -> str:
+def decode_text(path: str, raw: bytes, refused: ErrorType, *, legacy: bool = False) -> str:
     """Decode the contents of a file as UTF-8, UTF-16 or UTF-32.
 
     With *legacy*, a file without any multibyte UTF-8 sequence falls back to Windows-1252.
@@ -156,7 +156,7 @@ def check_nesting(path: str, file: BinaryIO, refused: ErrorType) -> None:
 def read_json(path: str, refused: ErrorType) -> Any:
     """Parse a JSON file, raising an error if a key is repeated with a different value."""
     check_size(path, refused, MAX_JSON_BYTES)
-    with opened(path, refused) as file:
+    with open_binary(path, refused) as file:
         check_nesting(path, file, refused)
     text = read_text(path, refused)
     try:

@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 from xml.parsers.expat import ExpatError, ParserCreate
 
 from simulator.errors import BosphorusError
-from simulator.files.text import MAX_NESTING, ErrorType, decoded, opened, read_bytes
+from simulator.files.text import MAX_NESTING, ErrorType, decode_text, open_binary, read_bytes
 
 __all__ = ['read_xml_text']
 
@@ -21,7 +21,7 @@ def read_xml_text(path: str, refused: ErrorType) -> str:
 
     Syntax errors are left to the caller's parser.
     """
-    with opened(path, refused) as file:
+    with open_binary(path, refused) as file:
         complete = _check_structure(path, refused, lambda parser: parser.ParseFile(file))
     raw = read_bytes(path, refused)
     text = None
@@ -29,7 +29,7 @@ def read_xml_text(path: str, refused: ErrorType) -> str:
         with suppress(LookupError, UnicodeError):
             encoding = declared[1].decode()
             text = None if encoding.lower().startswith('utf') else raw.decode(encoding)
-    text = decoded(path, raw, refused, legacy=True) if text is None else text
+    text = decode_text(path, raw, refused, legacy=True) if text is None else text
     if text[:1].isspace() and text.lstrip().startswith('<?xml'):
         text = text.lstrip()
     if not complete:  # the encoding may have stopped the first pass

@@ -4,7 +4,7 @@ This package is pure NumPy and independent of simulated time and networks. `Lear
 training algorithm needs; the components are listed in `simulator.registry`.
 """
 
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.batches import Batches
 from simulator.learning.data import Dataset, Samples
 from simulator.learning.learning import Learning
@@ -29,6 +29,6 @@ __all__ = [
     'Samples',
     'Schedule',
     'Task',
-    'frozen',
+    'freeze_array',
     'regularization',
 ]

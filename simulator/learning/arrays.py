@@ -24,12 +24,12 @@ DIVERGENCE = np.errstate(all='ignore')
 """Silences NumPy's warnings: inf and nan are valid results of a diverging or attacked run."""
 
 
-def frozen(array: Values) -> Values:
+def freeze_array(array: Values) -> Values:
     """Make *array* read-only and return it, so that it can be shared without a copy.
 
     Examples
     --------
-    >>> frozen(np.zeros(2)).flags.writeable
+    >>> freeze_array(np.zeros(2)).flags.writeable
     False
     """
     # passing `write` by keyword takes four times as long
@@ -46,7 +46,7 @@ def ones(count: int, dtype: np.dtype[Any]) -> Floats:
     >>> ones(2, np.dtype(np.float32))
     array([1., 1.], dtype=float32)
     """
-    return frozen(np.ones(count, dtype))
+    return freeze_array(np.ones(count, dtype))
 
 
 def chunks(count: int, bytes_each: float) -> Iterator[slice]:

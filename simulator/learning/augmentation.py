@@ -9,7 +9,7 @@ from annotated_types import Ge, Gt, Le, Lt
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
-from simulator.learning.arrays import Floats, frozen
+from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.data import Dataset, Samples
 from simulator.learning.partitions import Shards
 from simulator.learning.task import check_channels_last
@@ -41,7 +41,7 @@ class Augmentation(NamedTuple):
     resize: float = 0.0
 
 
-def augmented(
+def augment_shards(
     data: Dataset, shards: Shards, how: Augmentation, rng: np.random.Generator
 ) -> tuple[Dataset, Shards]:
     """Extend each worker's shard with augmented copies of its training images.
@@ -71,7 +71,7 @@ def augmented(
     >>> from simulator.learning.data.shipped import digits
     >>> from simulator.learning.partitions import iid
     >>> rng, data = np.random.default_rng(0), digits()
-    >>> data, shards = augmented(data, [np.arange(1442)], Augmentation(copies=2, shift=1), rng)
+    >>> data, shards = augment_shards(data, [np.arange(1442)], Augmentation(copies=2, shift=1), rng)
     >>> len(data.train.inputs), len(shards[0])
     (4326, 4326)
     """
@@ -80,7 +80,8 @@ def augmented(
     more = [_randomly_warped(inputs, how, rng) for _ in range(how.copies)]
     times = how.copies + 1
     train = Samples(
-        frozen(np.concatenate([inputs, *more])), frozen(np.concatenate([targets] * times))
+        freeze_array(np.concatenate([inputs, *more])),
+        freeze_array(np.concatenate([targets] * times)),
     )
     columns = {name: np.tile(values, times) for name, values in data.columns.items()}
     starts = len(inputs) * np.arange(times)

@@ -262,9 +262,11 @@ def adam_step(gradients, means, squares, parameters, weights, rates, betas, epsi
         for start in range(0, moved.shape[1], BLOCK):
             here = slice(start, start + BLOCK)
             gradient = gradients[w, here]
-            _averaged(means[w, here], gradient, keep[0], take[0], mean[w, here])
-            _averaged(squares[w, here], gradient * gradient, keep[1], take[1], square[w, here])
-            _moved(
+            _update_average(means[w, here], gradient, keep[0], take[0], mean[w, here])
+            _update_average(
+                squares[w, here], gradient * gradient, keep[1], take[1], square[w, here]
+            )
+            _move_parameters(
                 parameters[w, here], mean[w, here], square[w, here],
                 weights[0, w], weights[1, w], number(epsilon), number(decay), rates[w],
                 moved[w, here],
@@ -273,13 +275,13 @@ def adam_step(gradients, means, squares, parameters, weights, rates, betas, epsi
 
 
 @njit(**_INNER)
-def _averaged(old, new, keep, take, average):
+def _update_average(old, new, keep, take, average):
     for i in range(old.size):
         average[i] = keep * old[i] + take * new[i]
 
 
 @njit(**_INNER)
-def _moved(before, mean, square, mean_weight, square_weight, epsilon, decay, rate, after):
+def _move_parameters(before, mean, square, mean_weight, square_weight, epsilon, decay, rate, after):
     for i in range(before.size):
         size = np.sqrt(square[i] / square_weight) + epsilon
         after[i] = before[i] - rate * (mean[i] / mean_weight / size + decay * before[i])

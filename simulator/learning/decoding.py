@@ -13,12 +13,12 @@ from simulator.learning.arrays import Floats
 from simulator.learning.models import Model
 from simulator.learning.task import NONE, Task
 
-__all__ = ['answers', 'continued']
+__all__ = ['answers', 'continue_prompt']
 
 Tokens = NDArray[np.integer[Any]]
 
 
-def continued(
+def continue_prompt(
     model: Model,
     parameters: Floats,
     task: Task,
@@ -42,7 +42,7 @@ def continued(
     >>> task = Task((3,), 4, tokens=4, steps=3, causal=True)
     >>> model = ngram(task, n=2)
     >>> counts = model.counts(np.array([[[0, 1, 2]]]), np.array([[[1, 2, 0]]]))[0]
-    >>> continued(model, counts, task, np.array([0]), 4).tolist()
+    >>> continue_prompt(model, counts, task, np.array([0]), 4).tolist()
     [0, 1, 2, 0, 1]
     """
     if not (task.tokens and task.causal) or task.source:

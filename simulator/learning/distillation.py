@@ -8,14 +8,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
-from simulator.learning.arrays import DIVERGENCE, Floats, frozen
+from simulator.learning.arrays import DIVERGENCE, Floats, freeze_array
 from simulator.learning.data import Dataset, Samples
 from simulator.learning.models import Model
 from simulator.learning.models.losses import CROSS_ENTROPY, Loss, Targets
 from simulator.learning.models.network import Network
 from simulator.learning.task import NONE, Task
 
-__all__ = ['checked', 'distilled', 'tempered']
+__all__ = ['check_student', 'distillation_loss', 'prepare_distillation']
 
 SAMPLES = 64
 """Batch size of the teacher's forward pass."""
@@ -23,7 +23,7 @@ MAX_TEACHER_OUTPUTS = 2**28
 """Limit on the total number of values in the teacher's outputs."""
 
 
-def distilled(
+def prepare_distillation(
     data: Dataset,
     student: Model,
     teacher: Model,
@@ -62,16 +62,16 @@ def distilled(
     .. [1] Hinton, Vinyals & Dean, "Distilling the Knowledge in a Neural Network",
        arXiv:1503.02531, 2015.
     """
-    learner = copy(checked(data.task, student, teacher))
+    learner = copy(check_student(data.task, student, teacher))
     train = Samples(
         data.train.inputs, _soft_targets(data, teacher, parameters, statistics, temperature)
     )
     if data.task.labels:
-        learner.training_loss = tempered(temperature)
+        learner.training_loss = distillation_loss(temperature)
     return data._replace(train=train), learner
 
 
-def checked(task: Task, student: Model, teacher: Model) -> Network:
+def check_student(task: Task, student: Model, teacher: Model) -> Network:
     """Check that the student and the teacher support distillation, and return the student.
 
     Raises
@@ -83,7 +83,7 @@ def checked(task: Task, student: Model, teacher: Model) -> Network:
     --------
     >>> from simulator.learning.models.linear import linear
     >>> task = Task((4,), 2)
-    >>> checked(task, linear(task), linear(task, loss='binary_cross_entropy'))
+    >>> check_student(task, linear(task), linear(task, loss='binary_cross_entropy'))
     Traceback (most recent call last):
     simulator.errors.DataError: The teacher must have a softmax output. Use a model with \
 `loss: cross_entropy`.
@@ -101,13 +101,13 @@ def checked(task: Task, student: Model, teacher: Model) -> Network:
     return student
 
 
-def tempered(temperature: float) -> Loss:
+def distillation_loss(temperature: float) -> Loss:
     """Return the distillation loss, a temperature-scaled cross-entropy with soft targets.
 
     Examples
     --------
     >>> outputs, wanted = np.array([[[2.0, 0.0]]]), np.array([[[0.5, 0.5]]])
-    >>> plain, soft = tempered(1.0), tempered(4.0)
+    >>> plain, soft = distillation_loss(1.0), distillation_loss(4.0)
     >>> plain.slopes(outputs, wanted)[1].round(2).tolist()
     [[[0.38, -0.38]]]
     >>> soft.slopes(outputs, wanted)[1].round(2).tolist()
@@ -144,7 +144,7 @@ def _soft_targets(
     soft_targets = np.concatenate(parts).astype(np.float32)
     if data.task.steps and data.task.labels:
         soft_targets[targets == NONE] = np.nan
-    return frozen(soft_targets)
+    return freeze_array(soft_targets)
 
 
 def _check_size(data: Dataset) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from simulator.errors import DataError
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.batches import Indices
 from simulator.learning.data.dataset import Dataset, HeldOut, Samples
 from simulator.learning.partitions import Shards
@@ -67,7 +67,7 @@ def _split_off_tests(
     for worker, shard in enumerate(shards):
         count = min(max(1, round(fraction * len(shard))), max(1, len(shard) - 1))
         rows = seeds.stream('client tests', worker=worker).choice(shard, count, replace=False)
-        tests.append(Samples(frozen(inputs[rows]), frozen(targets[rows])))
+        tests.append(Samples(freeze_array(inputs[rows]), freeze_array(targets[rows])))
         is_test[rows % originals] = True
     is_kept = ~np.tile(is_test, data.copies)  # also remove the copies of test samples
     new_index = np.cumsum(is_kept) - 1
@@ -84,7 +84,7 @@ def _split_off_tests(
                 'fewer workers.'
             )
     return data._replace(
-        train=Samples(frozen(inputs[is_kept]), frozen(targets[is_kept])),
+        train=Samples(freeze_array(inputs[is_kept]), freeze_array(targets[is_kept])),
         columns={name: values[is_kept] for name, values in data.columns.items()},
         held_out=HeldOut(remaining(data.held_out.server), tuple(tests)),
     ), train_shards

@@ -9,20 +9,20 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
-from simulator.learning.arrays import Floats, frozen
+from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.models import Model, Part
 from simulator.learning.models.foreign import TorchModel
 
 __all__ = [
-    'arranged',
     'check_same',
     'check_vocabulary',
     'checkpoint',
     'common',
     'cut',
-    'fitted',
     'layout',
+    'load_matching_layers',
     'normalization_layers',
+    'reorder_arrays',
     'restore',
 ]
 
@@ -63,11 +63,11 @@ def restore(model: Model, held: Mapping[str, NDArray[Any]]) -> Floats:
     DataError
         If the checkpoint belongs to a different model.
     """
-    held = arranged(model, held)
+    held = reorder_arrays(model, held)
     check_same(model, held)
     values = np.asarray(held['parameters'], np.float32)
     _load_frozen(model, dict(cut(list(_frozen_arrays(model)), values[model.dimension :])))
-    return frozen(values[: model.dimension])
+    return freeze_array(values[: model.dimension])
 
 
 def layout(model: Model) -> NDArray[np.str_]:
@@ -80,7 +80,7 @@ def layout(model: Model) -> NDArray[np.str_]:
     >>> layout(linear(Task((4,), 3))).tolist()
     ['2-dense/weights 4x3', '2-dense/bias 3']
     """
-    return np.array([*_placed(model), *_frozen_arrays(model)])
+    return np.array([*_locate_arrays(model), *_frozen_arrays(model)])
 
 
 def check_same(model: Model, held: Mapping[str, NDArray[Any]]) -> None:
@@ -114,7 +114,7 @@ def check_same(model: Model, held: Mapping[str, NDArray[Any]]) -> None:
         )
 
 
-def arranged(model: Model, held: Mapping[str, NDArray[Any]]) -> Mapping[str, NDArray[Any]]:
+def reorder_arrays(model: Model, held: Mapping[str, NDArray[Any]]) -> Mapping[str, NDArray[Any]]:
     """Reorder a checkpoint's arrays to match the model's layout.
 
     The checkpoint is returned unchanged if an array is missing. Other tools store arrays in a
@@ -141,7 +141,7 @@ def check_vocabulary(known: tuple[str, ...], held: Mapping[str, NDArray[Any]]) -
         )
 
 
-def fitted(
+def load_matching_layers(
     model: Model, initial: Floats, held: Mapping[str, NDArray[Any]]
 ) -> tuple[Floats, list[str]]:
     """Load only those layers of a checkpoint whose names and shapes match the model.
@@ -162,7 +162,7 @@ def fitted(
         if layer.name in layers:
             for text, place in _arrays(layer).items():
                 parameters[place] = theirs[text]
-    return frozen(parameters), layers
+    return freeze_array(parameters), layers
 
 
 def common(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
@@ -212,7 +212,7 @@ def _load_frozen(model: Model, arrays: Mapping[str, Floats]) -> None:
         model.load_frozen({text.rpartition(' ')[0]: array for text, array in arrays.items()})
 
 
-def _placed(model: Model) -> dict[str, slice]:
+def _locate_arrays(model: Model) -> dict[str, slice]:
     return {text: place for layer in model.layers for text, place in _arrays(layer).items()}
 
 

@@ -10,12 +10,18 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
-from simulator.learning.arrays import Floats, frozen
-from simulator.learning.augmentation import Augmentation, augmented
+from simulator.learning.arrays import Floats, freeze_array
+from simulator.learning.augmentation import Augmentation, augment_shards
 from simulator.learning.batches import Batches, Indices
 from simulator.learning.data import Dataset, Samples, with_validation
 from simulator.learning.held_out import hold_out
-from simulator.learning.layout import check_vocabulary, common, fitted, layout, restore
+from simulator.learning.layout import (
+    check_vocabulary,
+    common,
+    layout,
+    load_matching_layers,
+    restore,
+)
 from simulator.learning.models import Evaluation, Model
 from simulator.learning.models.foreign import TorchModel
 from simulator.learning.optimizers import Optimizer, State
@@ -82,7 +88,7 @@ class Learning:
         self.shards = shards
         self.held_out = data.held_out
         self.server_batch_size = _per_worker(batch, shards)[0] or len(data.held_out.server)
-        self.initial = frozen(model.init(seeds.stream('initial')))
+        self.initial = freeze_array(model.init(seeds.stream('initial')))
         if isinstance(model, TorchModel):
             model.init_frozen(seeds.stream('initial'))
         self.taken: list[str] = []
@@ -163,12 +169,12 @@ class Learning:
         """
         check_vocabulary(self.data.vocabulary, held)
         if fitting:
-            self.initial, self.taken = fitted(self.model, self.initial, held)
+            self.initial, self.taken = load_matching_layers(self.model, self.initial, held)
             return
         self.initial = restore(self.model, held)
         self.taken = common(self.model, {'layout': layout(self.model)})
         if 'statistics' in held:
-            self.pool.statistics = frozen(np.asarray(held['statistics'], np.float32))
+            self.pool.statistics = freeze_array(np.asarray(held['statistics'], np.float32))
 
     def batch(self, worker: int) -> int:
         """Return the batch size of a worker."""
@@ -380,7 +386,7 @@ def deal(
     data, shards = hold_out(data, shards, seeds, server_samples, client_test_fraction)
     if augmentation is None:
         return data, shards
-    return augmented(data, shards, augmentation, seeds.stream('augmentation'))
+    return augment_shards(data, shards, augmentation, seeds.stream('augmentation'))
 
 
 def _per_worker(batch: int | Sequence[int | None] | None, shards: Shards) -> Sequence[int | None]:

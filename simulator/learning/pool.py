@@ -6,7 +6,7 @@ from collections import defaultdict
 from typing import cast
 from weakref import ref
 
-from simulator.learning.arrays import Floats, frozen
+from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.batches import Indices
 from simulator.learning.data import Samples
 from simulator.learning.models import Model
@@ -92,7 +92,7 @@ class GradientPool:
     >>> from simulator.learning.models.linear import linear
     >>> data = xor(np.random.default_rng(0))
     >>> pool = GradientPool(linear(data.task, init='zeros'), data.train)
-    >>> start = frozen(np.zeros(6, np.float32))
+    >>> start = freeze_array(np.zeros(6, np.float32))
     >>> first, second = (pool.request(worker, start, np.arange(4)) for worker in range(2))
     >>> first.value.tolist()
     [0.0, 0.0, 0.0, 0.0, 0.0, 0.0]
@@ -155,7 +155,7 @@ class GradientPool:
             The worker's random numbers; required if the model uses any.
         """
         request = GradientRequest(
-            frozen(parameters.copy()) if parameters.flags.writeable else parameters,
+            freeze_array(parameters.copy()) if parameters.flags.writeable else parameters,
             batches,
             noise,
             optimizer,

@@ -42,7 +42,7 @@ class Regularization(NamedTuple):
         """
         if self.max_norm is None:
             return optimizer
-        return _bounded(optimizer, model, self.max_norm)
+        return _bound_norms(optimizer, model, self.max_norm)
 
 
 @accepts_aliases
@@ -142,7 +142,7 @@ def _clip(gradients: Floats, rules: Regularization) -> None:
         gradients *= np.minimum(1, rules.max_grad_norm / np.sqrt(squares))
 
 
-def _bounded(optimizer: Optimizer, model: Model, limit: float) -> Optimizer:
+def _bound_norms(optimizer: Optimizer, model: Model, limit: float) -> Optimizer:
     @DIVERGENCE
     def update(
         gradient: Floats, state: State, parameters: Floats, factor: float | Floats = 1.0

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.learning.arrays import DIVERGENCE, Floats, Values, chunks, frozen
+from simulator.learning.arrays import DIVERGENCE, Floats, Values, chunks, freeze_array
 from simulator.learning.batches import Indices
 from simulator.learning.data import Samples
 from simulator.learning.models import Model
@@ -132,7 +132,7 @@ def _threads() -> ThreadPoolExecutor | None:
 def _compute_chunk(
     model: Model, samples: Samples, requests: Sequence[GradientRequest]
 ) -> list[ResultTuple]:
-    parameters = _stacked([request.parameters for request in requests])
+    parameters = _stack_vectors([request.parameters for request in requests])
     state = _stacked_states([request.state for request in requests])
     losses, added = [], np.zeros((len(requests), model.statistics.size), parameters.dtype)
     update = requests[0].optimizer.update
@@ -188,12 +188,12 @@ def _step_by_step(
 def _frozen_rows(stack: Floats) -> list[Floats]:
     """Return a read-only copy of each row of *stack*."""
     if len(stack) == 1 or not stack.size:
-        return [frozen(stack[0])] * len(stack)
+        return [freeze_array(stack[0])] * len(stack)
     # a view would keep the whole stack alive
-    return [frozen(row.copy()) for row in stack]
+    return [freeze_array(row.copy()) for row in stack]
 
 
-def _stacked(vectors: Sequence[Floats]) -> Floats:
+def _stack_vectors(vectors: Sequence[Floats]) -> Floats:
     first = vectors[0]
     if all(vector is first for vector in vectors):
         return np.broadcast_to(first, (len(vectors), *first.shape))

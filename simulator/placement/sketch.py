@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from simulator.catalogue import Choice
-from simulator.cluster.laws import drawn
+from simulator.cluster.laws import sample_values
 from simulator.errors import PlacementError
 from simulator.placement.graph import OperationGraph
 
@@ -197,9 +197,9 @@ class Sketch:
             If the fractions in `kinds` sum to more than 1.
         """
         count = len(self)
-        flops = drawn(costs.flops, rng, count)
-        outputs = drawn(costs.output, rng, count)
-        held = drawn(costs.parameters, rng, count)
+        flops = sample_values(costs.flops, rng, count)
+        outputs = sample_values(costs.output, rng, count)
+        held = sample_values(costs.parameters, rng, count)
         variable = np.array([type_ == VARIABLE for type_ in self.types])
         ends = [(u, k) for k, inputs in enumerate(self.inputs) for u in inputs]
         before, after = np.array(ends, np.int64).reshape(-1, 2).T

@@ -122,7 +122,7 @@ def columns_of(
         key = column.name if column.name in given else column.name.removesuffix('_ns')
         if key not in given:
             raise ValueError(f'{table.name}: The column {column.name!r} is missing.')
-        stored[column.name] = _stored(column, key, given[key], names)
+        stored[column.name] = _convert_column(column, key, given[key], names)
         unused.discard(key)
     if unused:
         raise ValueError(
@@ -134,7 +134,9 @@ def columns_of(
     return stored
 
 
-def _stored(column: Column, key: str, value: Any, names: Mapping[str, Names]) -> NDArray[Any]:
+def _convert_column(
+    column: Column, key: str, value: Any, names: Mapping[str, Names]
+) -> NDArray[Any]:
     if column.type == 'text':
         return names[column.name].codes(value)
     if key != column.name:

@@ -32,7 +32,7 @@ from simulator.recording.files import (
     write_text,
 )
 from simulator.recording.identity import Identity, versions
-from simulator.recording.lock import locked
+from simulator.recording.lock import lock_folder
 from simulator.tracebacks import described_error, own_traceback, place_of
 from simulator.traces import (
     FORMAT,
@@ -120,7 +120,7 @@ class RunFolder:
             If the folder cannot be written, or another process is writing it.
         """
         make_folder(self.path)
-        with locked(self.path):
+        with lock_folder(self.path):
             writer = RunWriter(self.path, identity, attempt)
             try:
                 yield writer
@@ -144,7 +144,7 @@ class RunFolder:
             If the folder cannot be written, or another process is writing it.
         """
         make_folder(self.path)
-        with locked(self.path):
+        with lock_folder(self.path):
             _clear(self.path)
             for name in sorted(files, key=lambda name: (name == 'manifest.json', name)):
                 path = self.path / name

@@ -13,14 +13,14 @@ from simulator.errors import RunFolderError
 if TYPE_CHECKING:
     from filelock import BaseFileLock
 
-__all__ = ['locked']
+__all__ = ['lock_folder']
 
 _UNSUPPORTED = {errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOTSUP}
 """The error codes of `flock` on file systems that lack it, such as some Lustre and NFS mounts."""
 
 
 @contextmanager
-def locked(folder: Path) -> Iterator[None]:
+def lock_folder(folder: Path) -> Iterator[None]:
     """Lock a run folder for the duration of a `with` block.
 
     The operating system releases the lock if the process dies. On file systems without `flock`,

@@ -55,10 +55,10 @@ class Thinning(BaseModel):
         if self.every is not None:
             return np.asarray(messages % self.every == 0)
         assert self.share is not None  # noqa: S101  # guaranteed by the validator
-        return _hashed(messages) < np.uint64(min(self.share * 2.0**64, 2.0**64 - 2048))
+        return _hash_integers(messages) < np.uint64(min(self.share * 2.0**64, 2.0**64 - 2048))
 
 
-def _hashed(numbers: NDArray[np.int64]) -> NDArray[np.uint64]:
+def _hash_integers(numbers: NDArray[np.int64]) -> NDArray[np.uint64]:
     """Hash integers to 64 bits with the SplitMix64 finalizer."""
     bits = numbers.astype(np.uint64) + np.uint64(0x9E3779B97F4A7C15)
     bits = (bits ^ (bits >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)

@@ -39,7 +39,7 @@ TOPOLOGIES = Catalogue(
         'latency_matrix': 'topologies.latencies:latency_matrix',
     },
     Properties,
-    returns='simulator.registry.due:a_graph',
+    returns='simulator.registry.validators:a_graph',
     hints=dict.fromkeys(('multi_datacenter', 'datacenters', 'wan'), _SITES),
 )
 """``(*, workers, servers, **options) -> graph``; random topologies take `rng` first."""
@@ -54,7 +54,7 @@ LAWS = Catalogue(
         'choice': 'simulator.cluster.laws:choice',
     },
     Properties,
-    returns='simulator.registry.due:values',
+    returns='simulator.registry.validators:values',
 )
 """``(rng, size, **options) -> values``, shape (size,)."""
 
@@ -69,7 +69,7 @@ STRAGGLERS = Catalogue(
         'intermittent': 'simulator.cluster.stragglers:intermittent',
     },
     Properties,
-    returns='simulator.registry.due:a_straggler',
+    returns='simulator.registry.validators:a_straggler',
     hints={'random': 'Use `lognormal`, `exponential` or `pareto` for random slowdowns.'},
 )
 """``(seeds, devices, **options) -> Straggler``."""
@@ -89,6 +89,6 @@ FAULTS = Catalogue(
         'partition': 'simulator.cluster.faults:partition',
     },
     Properties,
-    returns='simulator.registry.due:nothing',
+    returns='simulator.registry.validators:nothing',
 )
 """``(cluster, seeds, **options)``: injects the fault into a cluster."""

@@ -98,7 +98,7 @@ PARTITIONS = Catalogue(
         'column': 'simulator.learning.partitions:column',
     },
     Properties,
-    returns='simulator.registry.due:parts',
+    returns='simulator.registry.validators:parts',
     hints=dict.fromkeys(('random', 'uniform'), 'Use `iid` to assign samples uniformly at random.'),
 )
 """``(rng, labels, workers, **options) -> Shards``."""
@@ -121,8 +121,8 @@ MODELS = Catalogue(
         'ngram': 'simulator.learning.models.ngram:ngram',
     },
     Properties,
-    returns='simulator.registry.due:a_model',
-    finished='simulator.learning.models.foreign:modelled',
+    returns='simulator.registry.validators:a_model',
+    finished='simulator.learning.models.foreign:build_plugin_model',
 )
 """``(task, **options) -> Model``."""
 
@@ -139,8 +139,8 @@ OPTIMIZERS = Catalogue(
         'yogi': 'simulator.learning.optimizers.adaptive:yogi',
     },
     Properties,
-    returns='simulator.registry.due:an_optimizer',
-    finished='simulator.learning.optimizers.optimizer:watched',
+    returns='simulator.registry.validators:an_optimizer',
+    finished='simulator.learning.optimizers.optimizer:watch_optimizer',
 )
 """``(**options) -> Optimizer``."""
 
@@ -154,7 +154,7 @@ SCHEDULES = Catalogue(
         'inverse_sqrt': 'simulator.learning.schedules:inverse_sqrt',
     },
     Properties,
-    returns='simulator.registry.due:a_function',
+    returns='simulator.registry.validators:a_function',
 )
 """``(**options) -> Schedule``: the learning rate multiplier as a function of the round."""
 

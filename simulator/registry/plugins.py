@@ -7,16 +7,16 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from simulator.catalogue import Plugin, installed, load_plugin, packaged_plugins
+from simulator.catalogue import Plugin, install_plugins, load_plugin, packaged_plugins
 from simulator.errors import PluginError, exit_called
 from simulator.registry import CATALOGUES
 from simulator.registry.interactive import Component, in_memory
 
-__all__ = ['plugged']
+__all__ = ['use_plugins']
 
 
 @contextmanager
-def plugged(
+def use_plugins(
     files: Sequence[Path] = (), functions: Sequence[Callable[..., Any] | Component] = ()
 ) -> Iterator[list[Plugin]]:
     """Register plug-ins for the duration of a `with` block, and yield them as a list.
@@ -31,7 +31,7 @@ def plugged(
     plugins = [*packaged_plugins(), *(load_plugin(file) for file in files)]
     if functions:
         plugins.append(in_memory(functions))
-    with installed(plugins, CATALOGUES):
+    with install_plugins(plugins, CATALOGUES):
         try:
             yield plugins
         except SystemExit as error:

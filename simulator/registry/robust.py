@@ -150,7 +150,7 @@ RULES = Catalogue(
         'adaptive_clipping': 'simulator.robust.aggregation.wrappers:adaptive_clipping',
     },
     RuleProperties,
-    returns='simulator.registry.due:one_vector',
+    returns='simulator.registry.validators:one_vector',
     inferred={'f': 'Byzantine workers'},
 )
 """``(vectors, **options) -> vector``: (n, d) to (d,), see `simulator.robust.aggregation`."""
@@ -240,6 +240,6 @@ ATTACKS = Catalogue(
         'agr_tailored': 'simulator.robust.attacks.untargeted:agr_tailored',
     },
     AttackProperties,
-    returns='simulator.registry.due:attacked',
+    returns='simulator.registry.validators:check_attack_result',
 )
 """``(view, **options) -> Byzantine vectors``; see `simulator.robust.attacks`."""

@@ -159,7 +159,7 @@ KINDS = Catalogue(
         'resilience': 'simulator.training.workloads.resilience:resilience',
     },
     TrainingProperties,
-    returns='simulator.registry.due:figures',
+    returns='simulator.registry.validators:figures',
     hints={
         name: f'It is a variant of fedavg. Use `training: {{fedavg: {{{options}}}}}`.'
         for name, options in _FEDAVG_VARIANTS.items()

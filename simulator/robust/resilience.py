@@ -20,7 +20,7 @@ from simulator.robust.arrays import Vector, Vectors
 from simulator.robust.attacks import View
 from simulator.robust.measures import angle
 
-__all__ = ['Moments', 'Resilience', 'attacked', 'resilience']
+__all__ = ['Moments', 'Resilience', 'replace_byzantine_rows', 'resilience']
 
 
 class Resilience(NamedTuple):
@@ -179,12 +179,14 @@ def resilience(
     memory: dict[str, Any] = {}
     for step in range(draws):
         vectors = draw(rng)
-        received = attacked(vectors, attack, f=f, rng=rng, rule=rule, step=step, memory=memory)
+        received = replace_byzantine_rows(
+            vectors, attack, f=f, rng=rng, rule=rule, step=step, memory=memory
+        )
         moments.add(rule(received), vectors)
     return moments.measured()
 
 
-def attacked(
+def replace_byzantine_rows(
     vectors: Vectors,
     attack: Callable[[View], Vectors],
     *,

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from typing import Any, NamedTuple
 
-from simulator.catalogue import Shape, dotted
+from simulator.catalogue import Shape, format_path
 from simulator.scenario.schema import WORKER_ROLES, Scenario
 from simulator.scenario.spelling import scenario_shape
 
@@ -52,7 +52,11 @@ def complete_scenario(data: Mapping[str, Any]) -> Completed:
     from simulator.scenario.build.default_f import default_f
 
     f, meaning = default_f(scenario)
-    note = {'value': f, 'meaning': meaning, 'keys': [dotted((*place, 'f')) for place in places]}
+    note = {
+        'value': f,
+        'meaning': meaning,
+        'keys': [format_path((*place, 'f')) for place in places],
+    }
     return Completed(Scenario.model_validate(_with_f(data, places, f)), note)
 
 

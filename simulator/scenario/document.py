@@ -26,7 +26,7 @@ from ruamel.yaml.events import (
 )
 from ruamel.yaml.reader import ReaderError
 
-from simulator.catalogue import dotted
+from simulator.catalogue import format_path
 from simulator.errors import Problem, ScenarioError
 
 __all__ = ['Mark', 'Node', 'mapping', 'parse', 'read_text']
@@ -236,7 +236,7 @@ class _Reader:
         # A bare '!' is the YAML tag that marks a scalar as a string.
         if getattr(event, 'tag', None) not in (None, '!'):
             self.problem(
-                'YAML tags are not allowed in a scenario. Remove the tag.', mark, dotted(path)
+                'YAML tags are not allowed in a scenario. Remove the tag.', mark, format_path(path)
             )
         if isinstance(event, ScalarEvent):
             node = Node(_scalar(event), mark)
@@ -262,9 +262,9 @@ class _Reader:
             inner = (*path, name)
             value = self._node(next(events), events, inner)
             if not name:
-                self.problem('Keys must be non-empty strings.', mark, dotted(path))
+                self.problem('Keys must be non-empty strings.', mark, format_path(path))
             elif name in children:
-                self.problem(_duplicate_key_message(children[name]), mark, dotted(inner))
+                self.problem(_duplicate_key_message(children[name]), mark, format_path(inner))
             else:
                 children[name] = replace(value, key=mark)
         return children
@@ -283,7 +283,7 @@ class _Reader:
                 f'Undefined alias *{event.anchor}. Define the anchor &{event.anchor} before '
                 'using it.',
                 mark,
-                dotted(path),
+                format_path(path),
             )
             return Node(None, mark)
         node, size = self._anchors[event.anchor]

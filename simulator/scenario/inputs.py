@@ -16,17 +16,17 @@ from typing import Any
 
 from simulator.catalogue import Entry, Shape
 from simulator.errors import DataError
-from simulator.scenario.build.model_files import kept_model
+from simulator.scenario.build.model_files import find_model_file
 from simulator.scenario.document import Node
 from simulator.scenario.schema import ScenarioFile
 
 __all__ = [
     'RUNS',
-    'anchored',
     'companion_files',
     'entries_used',
     'files_named',
     'input_files',
+    'resolve_paths',
     'without_folders',
 ]
 
@@ -35,7 +35,7 @@ RUNS = Path('runs')
 """The default results folder. In a scenario, `runs` always means the results folder in use."""
 
 
-def anchored(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
+def resolve_paths(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
     """Return a scenario tree with all file paths made absolute.
 
     Parameters
@@ -47,10 +47,12 @@ def anchored(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
         The schema of *node*.
     """
     if isinstance(node.value, dict):
-        children = {key: anchored(child, runs, shape.at(key)) for key, child in node.value.items()}
+        children = {
+            key: resolve_paths(child, runs, shape.at(key)) for key, child in node.value.items()
+        }
         return replace(node, value=children)
     if isinstance(node.value, list):
-        items = [anchored(item, runs, shape.at(k)) for k, item in enumerate(node.value)]
+        items = [resolve_paths(item, runs, shape.at(k)) for k, item in enumerate(node.value)]
         return replace(node, value=items)
     if shape.is_file and isinstance(node.value, str):
         name = Path(os.path.expanduser(node.value))  # noqa: PTH111 - keeps an unknown ~user
@@ -117,7 +119,7 @@ def without_folders(data: Any, shape: Shape = SHAPE) -> Any:
 def _resolve_checkpoint(path: Path, seed: int) -> Path:
     """Resolve a run folder to its checkpoint file, or return *path* unchanged if that fails."""
     try:
-        return kept_model(path, seed)
+        return find_model_file(path, seed)
     except DataError:
         return path
 

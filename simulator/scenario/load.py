@@ -14,7 +14,7 @@ from simulator.scenario.reading.expand import RUN_KEYS, Assigned, Checks, expand
 from simulator.scenario.reading.stored import migrate
 from simulator.scenario.schema import as_name
 from simulator.scenario.spec import RunSpec
-from simulator.shipped import located, question_of
+from simulator.shipped import locate_scenario, question_of
 
 __all__ = ['load', 'load_text']
 
@@ -53,7 +53,7 @@ def load(
     ScenarioError
         With all problems, sorted by line.
     """
-    file = located(Path(path))
+    file = locate_scenario(Path(path))
     if file.suffix == '.py':
         message = (
             'Expected a scenario, found a Python file. To use it as a plug-in, pass a '

@@ -19,7 +19,7 @@ __all__ = [
     'standard_key',
     'standard_path',
     'standard_value',
-    'standardized',
+    'standardize_names',
     'written_keys',
 ]
 
@@ -43,17 +43,17 @@ def split_key(key: str) -> list[str]:
     return re.split(r'(?<!\.)\.(?!\.)', key)
 
 
-def standardized(node: Node, shape: Shape) -> Node:
+def standardize_names(node: Node, shape: Shape) -> Node:
     """Return a copy of *node* with all aliases replaced by their standard names.
 
     Unknown keys, and a second spelling of a key in one mapping, are left for validation to report.
     """
     if isinstance(node.value, list):
-        items = [standardized(item, shape.at(index)) for index, item in enumerate(node.value)]
+        items = [standardize_names(item, shape.at(index)) for index, item in enumerate(node.value)]
         return replace(node, value=items)
     if isinstance(node.value, dict):
         renamed = shape.rename(node.value)
-        children = {key: standardized(child, shape.at(key)) for key, child in renamed.items()}
+        children = {key: standardize_names(child, shape.at(key)) for key, child in renamed.items()}
         return replace(node, value=children)
     if isinstance(node.value, str):
         return replace(node, value=shape.standard_value(node.value))
@@ -84,7 +84,7 @@ def standard_key(key: str) -> str:
 def standard_value(key: str, node: Node) -> Any:
     """Convert the YAML node for a dotted key to a Python value, resolving aliases."""
     shape = reduce(Shape.at, split_key(key), scenario_shape())
-    return standardized(node, shape).plain()
+    return standardize_names(node, shape).plain()
 
 
 def former_key(key: str) -> str:

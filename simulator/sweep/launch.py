@@ -89,7 +89,7 @@ def run_jobs(
     """
     from rich.console import Console
 
-    from simulator.registry.plugins import plugged
+    from simulator.registry.plugins import use_plugins
     from simulator.runner import execute
     from simulator.sweep.progress import print_results, watching
 
@@ -101,7 +101,7 @@ def run_jobs(
             execute,
             processes=processes,
             watcher=watcher,
-            prepare=partial(plugged, plugins, functions),
+            prepare=partial(use_plugins, plugins, functions),
             elsewhere=_remote_executor(address, plugins),
             memory=run_memory,
         )
@@ -115,7 +115,7 @@ def run_memory(jobs: Sequence[Job]) -> float:
 
     The estimate covers messages, model copies and input files.
     """
-    from simulator.scenario.build.predictions import predicted
+    from simulator.scenario.build.predictions import predict_metrics
     from simulator.scenario.build.setup import facts_of
     from simulator.scenario.checks.limits import message_memory
     from simulator.scenario.inputs import input_files
@@ -124,7 +124,7 @@ def run_memory(jobs: Sequence[Job]) -> float:
     for job in {job.configuration: job for job in jobs}.values():
         scenario = job.spec.scenario
         facts = facts_of(scenario)
-        messages = message_memory(scenario, facts, predicted(scenario, facts))
+        messages = message_memory(scenario, facts, predict_metrics(scenario, facts))
         copies = (facts.workers + facts.servers) * (_MODEL_COPIES + facts.moments)
         models = 4 * (facts.parameters or 0) * copies
         inputs = sum(file.stat().st_size for file in input_files(job.spec.resolved))

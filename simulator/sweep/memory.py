@@ -38,7 +38,7 @@ def watched_memory() -> Iterator[None]:
                 signal.pthread_kill(main.ident or 0, signal.SIGUSR1)
                 return
 
-    before = signal.signal(signal.SIGUSR1, _exhausted)
+    before = signal.signal(signal.SIGUSR1, _raise_memory_error)
     watcher = threading.Thread(target=watch, daemon=True, name='watched-memory')
     watcher.start()
     try:
@@ -49,5 +49,5 @@ def watched_memory() -> Iterator[None]:
         signal.signal(signal.SIGUSR1, before)
 
 
-def _exhausted(_signal: int, _frame: FrameType | None) -> None:
+def _raise_memory_error(_signal: int, _frame: FrameType | None) -> None:
     raise MemoryError(f'Less than {_MIN_FREE_FRACTION:.0%} of total memory is free.')

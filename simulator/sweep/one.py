@@ -45,7 +45,7 @@ def perform(
     try:
         with one_thread(), folder.writing(job.identity, attempt) as run:
             with watched_memory():
-                metrics = execute(job.spec, job.folder, progress=_throttled(tell))
+                metrics = execute(job.spec, job.folder, progress=_throttle_callback(tell))
             return Outcome(job, 'finished', run.finish(metrics))
     except (Exception, SystemExit) as error:  # noqa: BLE001 - one failed run must not stop the rest
         lines = own_traceback(error)
@@ -74,7 +74,7 @@ def one_thread() -> Iterator[None]:
                 os.environ[name] = value
 
 
-def _throttled(callback: Callable[[Progress], None]) -> Callable[[Progress], None]:
+def _throttle_callback(callback: Callable[[Progress], None]) -> Callable[[Progress], None]:
     """Wrap a progress callback so that it is called at most five times per second."""
     next_report = 0.0
 

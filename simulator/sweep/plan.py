@@ -12,7 +12,7 @@ from simulator.recording import Identity
 from simulator.recording.identity import file_digest, run_id, source_digest
 from simulator.scenario import RunSpec
 from simulator.scenario.inputs import input_files, without_folders
-from simulator.scenario.tools.differences import chosen
+from simulator.scenario.tools.differences import drop_default_options
 from simulator.sweep.environment import Environment, plugin_components
 from simulator.sweep.job import Job
 
@@ -65,7 +65,7 @@ def _identity(spec: RunSpec, order: int, variant: str, fingerprint: Sequence[str
     identifier = run_id(json.dumps(settings).encode(), code, files.values())
     notes: dict[str, Any] = {'order': order, 'question': spec.scenario.question}
     notes['compare'] = dict(spec.compare)
-    notes['chosen'] = chosen(bare)
+    notes['chosen'] = drop_default_options(bare)
     if standard_keys := spec.standard_keys:
         notes['standard_keys'] = standard_keys
     if spec.default_f:

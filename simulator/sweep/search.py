@@ -19,7 +19,15 @@ from simulator.spreadsheet import csv_text
 from simulator.sweep.job import Outcome
 from simulator.units import Seconds, format_quantity
 
-__all__ = ['FOLDER', 'Trial', 'rungs_of', 'search_group_of', 'shortened', 'tuned', 'write_trials']
+__all__ = [
+    'FOLDER',
+    'Trial',
+    'run_searches',
+    'rungs_of',
+    'search_group_of',
+    'shorten_run',
+    'write_trials',
+]
 
 FOLDER = '.search'
 """The subfolder of a scenario's results that holds its trials. Reports do not compare them."""
@@ -82,7 +90,7 @@ class Trial:
         return loss
 
 
-def tuned(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[Trial]]:
+def run_searches(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[Trial]]:
     """Run hyperparameter searches, and return the tuned runs and a log of all trials.
 
     Runs that differ only in their seed are tuned together, and with `worst_accuracy` also those
@@ -197,7 +205,8 @@ def _evaluate_rung(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
     outcomes = iter(do([_trial_spec(trial) for trial in everything]))
     for trials in groups:
         measured = [
-            [_measured(case, next(outcomes)) for case in _per_attack(trial)] for trial in trials
+            [_record_outcome(case, next(outcomes)) for case in _per_attack(trial)]
+            for trial in trials
         ]
         worst = [max(cases, key=lambda case: case.rank) for cases in measured]
         yield sorted(worst, key=lambda trial: trial.rank)
@@ -211,7 +220,7 @@ def _per_attack(trial: Trial) -> list[Trial]:
     return [replace(trial, spec=spec) for spec in trial.attacks] or [trial]
 
 
-def _measured(trial: Trial, outcome: Outcome) -> Trial:
+def _record_outcome(trial: Trial, outcome: Outcome) -> Trial:
     name = str(_search(trial.spec).by).replace('final_', 'test_').replace('worst_', 'val_')
     return replace(trial, figure=outcome.summary.get(name), summary=outcome.summary)
 
@@ -224,10 +233,10 @@ def _trial_spec(trial: Trial) -> RunSpec:
         values = {('learning', 'validation'): dict(VALIDATION), **values}
     spec = trial.spec.with_values({**values, ('seed',): search.seed})
     varied = {**trial.spec.vary, **trial.values, 'seed': search.seed}
-    return replace(shortened(spec, trial.share), vary=varied)
+    return replace(shorten_run(spec, trial.share), vary=varied)
 
 
-def shortened(spec: RunSpec, share: float) -> RunSpec:
+def shorten_run(spec: RunSpec, share: float) -> RunSpec:
     """Return a copy of a run with its stopping limits scaled by the fraction *share*.
 
     This applies to the limits on rounds, steps, epochs and simulated time.

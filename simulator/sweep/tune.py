@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from simulator.catalogue import Plugin, dotted
+from simulator.catalogue import Plugin, format_path
 from simulator.errors import Problem, ScenarioError
 from simulator.scenario import RunSpec
 from simulator.scenario.checks import check
 from simulator.sweep.job import Job, Outcome
 from simulator.sweep.plan import Planner, plan
-from simulator.sweep.search import FOLDER, search_group_of, tuned, write_trials
+from simulator.sweep.search import FOLDER, run_searches, search_group_of, write_trials
 
 __all__ = ['tune']
 
@@ -71,7 +71,7 @@ def tune(
         outcomes |= {outcome.job.folder: outcome for outcome in do(valid)}
         return [outcomes[job.folder] for job in jobs]
 
-    results, trials = tuned(specs, run_trials)
+    results, trials = run_searches(specs, run_trials)
     write_trials(home / 'search.csv', trials)
     changed = [spec for spec in results if spec.tuned]
     for line in dict.fromkeys(map(_describe_choice, changed)):
@@ -95,7 +95,7 @@ def _validation_errors(spec: RunSpec) -> Iterator[Problem]:
     """
     values = _format_values({**spec.vary, **spec.tuned})
     for fault in check(spec.scenario):
-        yield Problem(fault.message, dotted(fault.place), f'search: {spec.variant}: {values}')
+        yield Problem(fault.message, format_path(fault.place), f'search: {spec.variant}: {values}')
 
 
 def _describe_choice(spec: RunSpec) -> str:

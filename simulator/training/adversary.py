@@ -16,11 +16,11 @@ from simulator.catalogue import Choice
 from simulator.learning import Learning
 from simulator.learning.arrays import Floats
 from simulator.learning.data import Samples
-from simulator.robust.attacks import Shard, View, poisoned, sent
+from simulator.robust.attacks import Shard, View, apply_attack, poison_samples
 from simulator.robust.attacks.attack import ActsOn, Knowledge
 from simulator.seeds import Seeds
 
-__all__ = ['Adversary', 'AttackPeriod', 'AttackTime', 'Attackers', 'Role', 'wanted']
+__all__ = ['Adversary', 'AttackPeriod', 'AttackTime', 'Attackers', 'Role', 'attack_test_samples']
 
 
 class Role(NamedTuple):
@@ -217,7 +217,7 @@ class Adversary:
         view = View(honest() if sees_honest else own, own, rng, **seen)
         for number, choice in enumerate(attacks):
             memory = self._memories[role, about, number]
-            view = view.with_own(sent(choice, replace(view, memory=memory)))
+            view = view.with_own(apply_attack(choice, replace(view, memory=memory)))
         return view.own
 
     def poison(self, learning: Learning, workers: Sequence[int]) -> None:
@@ -236,13 +236,13 @@ class Adversary:
                 shard = Shard(*samples, data.task.outputs)
                 for attack in attacks:
                     shard = replace(shard, attacker=index, attackers=len(attackers))
-                    shard = poisoned(attack, shard, rng)
+                    shard = poison_samples(attack, shard, rng)
                 replacements[number] = Samples(shard.inputs, shard.targets)
         if replacements:
             learning.poison(replacements)
 
 
-def wanted(learning: Learning, attacks: Sequence[Choice]) -> Iterator[Samples]:
+def attack_test_samples(learning: Learning, attacks: Sequence[Choice]) -> Iterator[Samples]:
     """Yield the test samples used to measure the success rate of each targeted attack.
 
     The samples carry the labels that the attacker wants the model to predict. The success rate is

@@ -15,23 +15,30 @@ from simulator.catalogue import Choice
 from simulator.catalogue.properties import nothing
 from simulator.errors import AlgorithmError, as_sentence
 from simulator.registry import MIXES, TrainingProperties
-from simulator.robust.aggregation import problems, promised
+from simulator.robust.aggregation import describe_guarantees, problems
 from simulator.training.adversary import Role
 from simulator.training.algorithm_checks import check_common
 from simulator.training.attack_roles import attack_roles, attack_warnings
 from simulator.training.exchange_rules import fits_exchange, resolve_exchange
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
 from simulator.training.memory import of_programs
-from simulator.training.options import MEAN, NEEDS, Settings, common_options, documented, rule_of
+from simulator.training.options import (
+    MEAN,
+    NEEDS,
+    Settings,
+    common_options,
+    document_options,
+    rule_of,
+)
 from simulator.training.plans.group_costs import GroupCosts
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime.client_results import ClientResults
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.programs import OneOrMore, Program, Programs
 from simulator.training.runtime.runtime import Runtime
 from simulator.training.usage import Calls, Uses, calls_by_host
 
-__all__ = ['Algorithm', 'algorithm', 'chosen', 'rule_errors']
+__all__ = ['Algorithm', 'algorithm', 'choose_programs', 'rule_errors']
 
 UNDECLARED = TrainingProperties()
 
@@ -100,7 +107,7 @@ class Algorithm:
         options = [*self.own.values(), *self._shared.values()]
         context = inspect.Parameter('experiment', inspect.Parameter.POSITIONAL_OR_KEYWORD)
         self.__signature__ = inspect.Signature([context, *options])
-        self.__doc__ = documented(build.__doc__ or '', self._shared)
+        self.__doc__ = document_options(build.__doc__ or '', self._shared)
         self._spellings = Spellings({option.name: option.annotation for option in options})
         self._mixes = calls is not None and any('mix' in names for names in calls.values())
 
@@ -249,7 +256,9 @@ class Algorithm:
         rule = self._rule(options)
         if rule is None or (rule.name == 'mean' and 'server' not in self._hosts):
             return {}  # a sum in transit has no single aggregator
-        return promised(rule, self._declared.aggregated(facts, **options), facts.byzantine)
+        return describe_guarantees(
+            rule, self._declared.aggregated(facts, **options), facts.byzantine
+        )
 
     def _roles(self, **options: Any) -> dict[str, Role]:
         return attack_roles(self._calls or self._hosts, self._declared, options)
@@ -386,7 +395,7 @@ def algorithm(
     return decorate if program is None else decorate(program)
 
 
-def chosen(
+def choose_programs(
     uses: Uses | None = None, **properties: Any
 ) -> Callable[[Callable[..., Programs]], Algorithm]:
     """Return a decorator for algorithms whose worker programs depend on their options.

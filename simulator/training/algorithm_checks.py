@@ -9,7 +9,7 @@ from typing import Any
 from simulator.catalogue import Choice
 from simulator.registry import RULES
 from simulator.robust.aggregation import inputs_of
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 
 __all__ = ['NEEDS_ROOT_DATA', 'NEEDS_SERVER', 'NEEDS_WHOLE_MODEL', 'check_common', 'uses_low_rank']
 

@@ -25,10 +25,10 @@ from simulator.collectives import (
 from simulator.collectives.schedule import repeated_steps
 from simulator.learning.arrays import Floats, Integers
 from simulator.training.collective_time import Pattern, Step, Timing
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from topologies.order import ring_order
 
-__all__ = ['LARGE', 'Collective', 'predicted']
+__all__ = ['LARGE', 'Collective', 'predict_collectives']
 
 LARGE = 2**23  # transfers submitted to the fabric at once, about a gigabyte
 MAX_ROWS = 2**28  # schedule rows scanned to find the communication pattern
@@ -130,7 +130,7 @@ class Collective:
         return bytes_ * chunk_sizes(numbers[0], self.schedule.chunks, whole=True)
 
 
-def predicted(groups: Sequence[Collective], size: float) -> tuple[float, float]:
+def predict_collectives(groups: Sequence[Collective], size: float) -> tuple[float, float]:
     """Predict the time and traffic of concurrent collectives on vectors of *size* bytes.
 
     Returns

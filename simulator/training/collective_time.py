@@ -18,7 +18,7 @@ import numpy as np
 from simulator.learning.arrays import Floats, Integers
 from simulator.notices import warn
 from simulator.training.approximate import Approximate
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 
 __all__ = ['Pattern', 'Step', 'Timing']
 

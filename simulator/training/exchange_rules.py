@@ -16,7 +16,7 @@ from simulator.compression import (
     Floats,
     Sparse,
     all_send_their_own,
-    composed,
+    compose_stages,
     default_exchange,
 )
 
@@ -46,7 +46,7 @@ def fits_exchange(
     """Raise ValueError if `exchange` is incompatible with the compression or aggregation rule."""
     if exchange in ('auto', 'gather'):
         return
-    compressor = composed(compression, shapes=[(1, 1)])
+    compressor = compose_stages(compression, shapes=[(1, 1)])
     names = ', '.join(stage.name for stage in compression)
     form = compressor.form
     numbers = form.numbers if isinstance(form, Sparse | Factors) else form

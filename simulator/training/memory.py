@@ -9,11 +9,11 @@ import numpy as np
 
 from simulator.learning import Optimizer
 from simulator.learning.profiles import Profile
-from simulator.training.facts import ELEMENT, RunInfo, nodes_with
+from simulator.training.run_info import ELEMENT, RunInfo, nodes_with
 from simulator.training.usage import Calls
 from simulator.units import format_bytes
 
-__all__ = ['Holding', 'moments_of', 'of_part', 'of_programs', 'overfull']
+__all__ = ['Holding', 'memory_errors', 'moments_of', 'of_part', 'of_programs']
 
 SPLIT_MODEL_REMEDY = (
     'Split the model across devices (`training: tensor_parallel` or `training: pipeline`), '
@@ -41,7 +41,7 @@ class Holding(NamedTuple):
         return f'{self.who} requires {format_bytes(self.total)} at peak ({", ".join(parts)}{more})'
 
 
-def overfull(facts: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
+def memory_errors(facts: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
     """Yield an error message for the first device with insufficient memory, if any."""
     assert facts.devices is not None  # noqa: S101  # callers have a cluster
     for holding in holdings:
@@ -119,7 +119,7 @@ def of_programs(
     activations = profile.kept * (facts.batch or 1) if profile.layers else None
     buffers = sum(stage.name == 'error_feedback' for stage in options.get('compression', ()))
     buffers += options.get('worker_momentum', 0) > 0
-    received = _received(facts, calls['worker'], options.get('overlay'), sums=sums_on_arrival)
+    received = _count_received(facts, calls['worker'], options.get('overlay'), sums=sums_on_arrival)
     model_bytes = profile.element * parameters
     worker = {
         **of_part(profile, parameters, facts.moments if has_servers else moments, activations),
@@ -140,7 +140,7 @@ def of_programs(
         yield Holding('each server', servers, server)
 
 
-def _received(facts: RunInfo, calls: Collection[str], overlay: Any, *, sums: bool) -> int:
+def _count_received(facts: RunInfo, calls: Collection[str], overlay: Any, *, sums: bool) -> int:
     """Return the number of received vectors that a worker must hold in memory at once.
 
     *sums* indicates that the worker sums the vectors as they arrive, which requires less memory.

@@ -16,14 +16,14 @@ from annotated_types import Ge, Gt, Le, Lt
 from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Choice
 from simulator.catalogue.docs import read_doc
-from simulator.compression import Compression, Form, composed, is_sparse
+from simulator.compression import Compression, Form, compose_stages, is_sparse
 from simulator.learning.arrays import Floats
 from simulator.registry import ALL_REDUCES, MIXES, OPTIMIZERS, OVERLAYS, RULES, TrainingProperties
 from simulator.training.gossip.neighbors import Weighting
 from simulator.training.usage import Calls
 from simulator.units import Seconds
 
-__all__ = ['MEAN', 'NEEDS', 'Settings', 'common_options', 'documented', 'is_set', 'rule_of']
+__all__ = ['MEAN', 'NEEDS', 'Settings', 'common_options', 'document_options', 'is_set', 'rule_of']
 
 MAX_LOCAL_STEPS = 10_000
 MEAN = RULES.choice('mean')
@@ -157,7 +157,7 @@ class Settings:
         """
         if self.sparse_average == 'all':
             return None
-        form = composed(self.compression, shapes=[(1, 1)]).form
+        form = compose_stages(self.compression, shapes=[(1, 1)]).form
         return form if is_sparse(form) else None
 
     def steps(self, round_: int) -> int:
@@ -267,13 +267,13 @@ def common_options(
         omitted.update(name for name, needs in NEEDS.items() if declared.isdisjoint(needs))
     parameters = inspect.signature(Settings, eval_str=True).parameters
     return {
-        name: _adapted(parameter, declared, properties)
+        name: _adapt_option(parameter, declared, properties)
         for name, parameter in parameters.items()
         if name in NEEDS and name not in omitted
     }
 
 
-def _adapted(
+def _adapt_option(
     parameter: inspect.Parameter, declared: Collection[str] | None, properties: TrainingProperties
 ) -> inspect.Parameter:
     """Adapt the name, type and default of a shared option to a specific algorithm."""
@@ -322,7 +322,7 @@ def is_set(name: str, value: Any) -> bool:
     return (value or None) not in (getattr(DEFAULTS, name) or None, WEIGHTED)
 
 
-def documented(doc: str, options: Mapping[str, inspect.Parameter]) -> str:
+def document_options(doc: str, options: Mapping[str, inspect.Parameter]) -> str:
     """Append the descriptions of shared options to an algorithm's docstring."""
     descriptions = dict(read_doc(Settings).parameters)
     if 'aggregation' in options and options['aggregation'].default is None:

@@ -73,16 +73,16 @@ def calls_by_host(uses: Uses | None, hosts: Collection[str]) -> Calls | None:
     if uses is None:
         return None
     if not isinstance(uses, Mapping):
-        return dict.fromkeys(hosts, _validated(uses))
+        return dict.fromkeys(hosts, _validate_calls(uses))
     if unknown := set(uses) - set(hosts):
         raise TypeError(
             f'uses: The algorithm has no program for {min(unknown)!r}. Valid keys: '
             f'{", ".join(sorted(hosts))}.'
         )
-    return {host: _validated(uses.get(host, ())) for host in hosts}
+    return {host: _validate_calls(uses.get(host, ())) for host in hosts}
 
 
-def _validated(names: Iterable[str]) -> frozenset[str]:
+def _validate_calls(names: Iterable[str]) -> frozenset[str]:
     declared = [names] if isinstance(names, str) else names
     calls = frozenset(_EQUIVALENT.get(name, name) for name in declared)
     if unknown := calls - CALLS:

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import json
 
-from analysis.groups import differences, group, superseded
+from analysis.groups import differences, group, split_superseded
 from analysis.load import load
 
 
@@ -48,7 +48,7 @@ def test_a_rerun_of_the_same_scenario_replaces_the_older_one(make, tmp_path):
     for year in (2000, 2001):
         make(tmp_path / f'{year}', manifest={'started': f'{year}-01-01T00:00:00Z'})
 
-    kept, older = superseded(load(tmp_path).runs)
+    kept, older = split_superseded(load(tmp_path).runs)
 
     assert [run.folder.name for run in kept] == ['2001']
     assert [skipped.folder.name for skipped in older] == ['2000']
@@ -60,7 +60,7 @@ def test_a_finished_run_goes_before_a_later_unfinished_one(make, tmp_path):
     later = {'status': 'interrupted', 'started': '2020-01-01T00:00:00Z'}
     make(tmp_path / 'b', manifest=later)
 
-    kept, _ = superseded(load(tmp_path).runs)
+    kept, _ = split_superseded(load(tmp_path).runs)
 
     assert [run.folder.name for run in kept] == ['a']
 

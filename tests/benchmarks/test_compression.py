@@ -8,7 +8,7 @@ import pytest
 
 from simulator.collectives import Ranks
 from simulator.collectives.rings import ring
-from simulator.compression import merged
+from simulator.compression import merge_packets
 from simulator.compression.feedback import error_feedback
 from simulator.compression.quantizers import int8, qsgd
 from simulator.compression.selection import top_k
@@ -112,7 +112,7 @@ def test_merge_sparse_vectors_of_64_ranks(benchmark):
     vectors = rng.standard_normal((64, 20_000), np.float32)
     packets = [packet for packet, _ in compressor.apply_all(vectors, [()] * 64, [rng] * 64)]
     schedule = ring(Ranks(64))
-    result = benchmark.pedantic(merged, (schedule, packets), rounds=3)
+    result = benchmark.pedantic(merge_packets, (schedule, packets), rounds=3)
     transfers = len(schedule) / benchmark.stats['min']
     benchmark.extra_info['transfers per second'] = transfers
     dense = 2 * 63 * vectors[0].nbytes

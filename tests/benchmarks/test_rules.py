@@ -20,7 +20,7 @@ from simulator.robust.aggregation.coordinatewise import median, near_median, tri
 from simulator.robust.aggregation.geometric_median import geometric_median
 from simulator.robust.aggregation.krum import multi_krum
 from simulator.robust.aggregation.smea import smea
-from simulator.robust.aggregation.wrappers import mixed
+from simulator.robust.aggregation.wrappers import mix_neighbors
 
 N, D, F = 50, 100_000, 10
 ROUNDS = 40
@@ -68,8 +68,8 @@ def test_multi_krum(benchmark, vectors):
 
 
 def test_nearest_neighbour_mixing(benchmark, vectors):
-    benchmark.pedantic(mixed, (vectors, F), rounds=5)
-    ratio = times(lambda: mixed(vectors, F), lambda: pairs(vectors))
+    benchmark.pedantic(mix_neighbors, (vectors, F), rounds=5)
+    ratio = times(lambda: mix_neighbors(vectors, F), lambda: pairs(vectors))
     report(benchmark, 'nearest_neighbour_mixing', ratio, 3)
 
 

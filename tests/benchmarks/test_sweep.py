@@ -3,7 +3,7 @@
 from functools import partial
 from time import perf_counter
 
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.runner import execute
 from simulator.scenario import load_text
 from simulator.sweep import sweep
@@ -30,7 +30,7 @@ def test_two_hundred_short_runs(benchmark, tmp_path):
 
     def run():
         begin = perf_counter()
-        outcomes = sweep(jobs, execute, processes=PROCESSES, prepare=partial(plugged, ()))
+        outcomes = sweep(jobs, execute, processes=PROCESSES, prepare=partial(use_plugins, ()))
         return outcomes, perf_counter() - begin
 
     outcomes, wall = benchmark.pedantic(run, rounds=1)

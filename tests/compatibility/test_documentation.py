@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 import simulator
 from simulator.cli import main
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
 from tests.compatibility.test_command_line import command_named
 
@@ -76,7 +76,7 @@ def test_the_python_example_of_the_readme_runs(release, tmp_path, monkeypatch):
 def test_the_plugins_of_the_guide_run_and_keep_their_contracts(release, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for plugin in sorted((release / 'scenarios').glob('[ot][wu]*/*.py')):  # own/ and tutorial/
-        with plugged([plugin]):
+        with use_plugins([plugin]):
             [spec, *_] = load(plugin.with_suffix('.yaml'), seed=1)
         sets = ['stop.rounds=3'] if spec.scenario.learning else []
         results = simulator.run(

@@ -14,7 +14,7 @@ from simulator.compatibility.effects import _UNIQUE_ROUTES, effective_settings
 from simulator.compatibility.format1_runs import current_scenario
 from simulator.compatibility.format1_scenarios import old_behavior, standard_option, standard_owner
 from simulator.registry import OPTIMIZERS, TOPOLOGIES
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import Scenario
 from tests.compatibility.options import all_options, categories
 
@@ -110,7 +110,7 @@ def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases
     release = releases / '871748b'
     shipped = json.loads((release / 'outputs' / 'resolved_with_plugins.json').read_text('utf-8'))
     for name, scenarios in shipped.items():
-        with plugged([release / 'scenarios' / f'{name}.py']):
+        with use_plugins([release / 'scenarios' / f'{name}.py']):
             for stored in scenarios:
                 assert_migrates(name, stored, {'format': 1, 'chosen': {}})
 

@@ -9,7 +9,7 @@ from analysis.groups import group
 from analysis.load import load
 from simulator.learning.task import Task
 from simulator.registry import ATTACKS, RULES
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 
 OLD_FIGURES = {
     'final_accuracy', 'area', 'simulated_seconds', 'bytes',
@@ -113,6 +113,6 @@ def test_from_torch(tmp_path):
         '    return torch.nn.Sequential(*layers), torch.nn.functional.cross_entropy\n'
         "BOSPHORUS = {'models': {'net': net}}\n"
     )
-    with plugged([file]):
+    with use_plugins([file]):
         model = MODELS.read({'net': {'width': 5}})(Task((4,), 3))
     assert model.dimension == 5 * 5 + 6 * 3

@@ -9,9 +9,9 @@ import pytest
 import simulator
 from simulator.errors import ScenarioError
 from simulator.registry import ATTACKS, RULES
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
-from simulator.shipped import home, located
+from simulator.shipped import home, locate_scenario
 from tests.compatibility.conftest import RELEASES
 
 BASE = {
@@ -59,7 +59,7 @@ def load_shipped(release, *sets, **options):
         plugins = [path for path in [file.with_suffix('.py')] if path.exists()]
         if file.parent.name == 'torch':
             continue
-        with plugged(plugins):
+        with use_plugins(plugins):
             assert load(file, sets=sets, **options), file
     return len(files)
 
@@ -76,12 +76,12 @@ def test_shipped_scenarios_of_a_release_pass_all_checks(release):
 def test_shipped_scenarios_keep_their_names_and_paths(release):
     for file in (release / 'scenarios').rglob('*.yaml'):
         relative = file.relative_to(release / 'scenarios')
-        assert located(relative.with_suffix('')).is_file(), relative
-        assert located(home() / relative).is_file(), relative
+        assert locate_scenario(relative.with_suffix('')).is_file(), relative
+        assert locate_scenario(home() / relative).is_file(), relative
 
 
 def test_inputs_of_the_stored_runs_pass_all_checks(release):
-    with plugged([release / 'inputs' / 'rule.py']):
+    with use_plugins([release / 'inputs' / 'rule.py']):
         for file in sorted((release / 'inputs').glob('*.yaml')):
             assert load(file), file
 
@@ -165,7 +165,7 @@ def test_plugins_of_5acbe13_run(old, tmp_path):
 
 
 def test_tolerance_and_check_attributes_are_honored(old):
-    with plugged([old / 'refused-today' / 'plugin_attributes.py']):
+    with use_plugins([old / 'refused-today' / 'plugin_attributes.py']):
         assert RULES.entry('rule').properties.tolerance(5) == 2
         assert ATTACKS.entry('own').properties.knows == 'own'
         assert specs_of('training.parameter_server.aggregation={rule: {f: 2}}')
@@ -190,7 +190,7 @@ def test_methods_of_a_plugin_class_are_not_properties(tmp_path):
         '    tolerance = staticmethod(lambda n, **_: 1)\n'
         "BOSPHORUS = {'aggregation': {'p': Rule}}\n"
     )
-    with plugged([file]):
+    with use_plugins([file]):
         properties = RULES.entry('p').properties
         assert list(properties.check(5)) == []
         assert properties.tolerance(5) == 1
@@ -205,7 +205,7 @@ def test_a_plugin_wins_over_names_added_after_the_release(tmp_path):
         '    return vectors[0]\n'
         "BOSPHORUS = {'attacks': {'alie': mine}, 'aggregation': {'Krum': first, 'rfa': first}}\n"
     )
-    with plugged([file]):
+    with use_plugins([file]):
         for name in ('Krum', 'rfa'):
             assert RULES.read(name).function.__name__ == 'first'
         [spec] = specs_of('adversary.workers={count: 1, attack: {alie: {learning_rate: 2.0}}}')

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 import simulator
 from analysis.compare import compare
-from analysis.groups import differences, group, superseded
+from analysis.groups import differences, group, split_superseded
 from analysis.load import load, read_run
 from analysis.metrics import bus_bandwidth, curve
 from analysis.report import write
@@ -21,7 +21,7 @@ from simulator.compatibility.effects import effective_settings
 from simulator.errors import RunFolderError, ScenarioError
 from simulator.plugin import algorithm
 from simulator.scenario import load as load_scenario
-from simulator.scenario.build.model_files import kept_model
+from simulator.scenario.build.model_files import find_model_file
 from simulator.traces import FORMAT, TABLES
 from tests.compatibility.conftest import RELEASES
 
@@ -138,7 +138,7 @@ def test_summaries_of_5acbe13_gain_what_871748b_recorded(releases):
 def test_a_scenario_run_by_both_releases_counts_once(releases):
     for folder in (releases / '5acbe13' / 'runs').iterdir():
         later = releases / '871748b' / 'runs' / folder.name
-        kept, older = superseded(load([folder, later]).runs)
+        kept, older = split_superseded(load([folder, later]).runs)
         assert {run.folder for run in kept} == {run.folder for run in load(later).runs}, folder.name
         assert len(older) == len(kept)
 
@@ -163,7 +163,7 @@ def assert_rerun_matches(run, out):
     stored = json.loads((run.folder / 'summary.json').read_text())
     assert flat_keys(stored) <= flat_keys(again.summary), run.name
     if not run.variant:
-        assert superseded([again, run])[0] == (again,)
+        assert split_superseded([again, run])[0] == (again,)
     return again
 
 
@@ -229,7 +229,7 @@ def test_start_takes_the_newer_of_a_run_and_its_rerun(release, tmp_path):
     run = first_run(release, 'gossip')
     shutil.copytree(run.folder.parents[1], tmp_path / 'gossip')
     again = rerun(run, tmp_path)
-    assert kept_model(tmp_path / 'gossip', 0).parent == again.folder
+    assert find_model_file(tmp_path / 'gossip', 0).parent == again.folder
 
 
 def test_export(release, tmp_path):

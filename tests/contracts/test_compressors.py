@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from simulator.compression import CompressionError, decode, encode
-from simulator.contracts.communication import D, deviation, promised, walk
-from simulator.contracts.communication import made as composed
+from simulator.contracts.communication import D, deviation, select_checks, walk
+from simulator.contracts.communication import build_compressor as composed
 from simulator.registry import COMPRESSORS
 
 # each entry as short as can be, then with its other options
@@ -117,7 +117,7 @@ def test_any_length_will_do(name):
 
 
 def test_it_keeps_its_promises(compressor):
-    for check in promised(compressor):
+    for check in select_checks(compressor):
         check(compressor, np.random.default_rng(0))
 
 

@@ -12,11 +12,11 @@ from simulator.errors import ScenarioError
 from simulator.registry import RULES
 from simulator.robust.aggregation import (
     Context,
+    accepted_indices,
     aggregate,
     flops,
     problems,
     promises,
-    selected,
     tolerance,
 )
 
@@ -210,7 +210,7 @@ def test_no_n_by_n_by_d_array_and_at_most_two_copies(label):
 def test_a_rule_that_selects_returns_members_and_others_say_so(label):
     choice = RULES.read(CHOICES[label](0))
     vectors = np.random.default_rng(0).standard_normal((9, 5))
-    chosen = selected(choice, vectors, context(vectors))
+    chosen = accepted_indices(choice, vectors, context(vectors))
     if chosen is None:
         return
     assert len(set(chosen.tolist())) == len(chosen) <= 9

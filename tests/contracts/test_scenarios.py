@@ -9,7 +9,7 @@ import pytest
 
 from simulator.checksums import checksums
 from simulator.recording import Identity, RunFolder
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.runner import execute
 from simulator.scenario import RunSpec, load, load_text
 from simulator.sweep.plan import plan
@@ -46,7 +46,7 @@ def test_it_is_short_asks_a_question_and_its_first_run_begins_well(file, tmp_pat
     assert lines[0] == f'# yaml-language-server: $schema={schema}'
     assert lines[1].startswith('# ')
     assert len(lines) <= 40
-    with plugged(own(file)) as plugins:
+    with use_plugins(own(file)) as plugins:
         spec, *_ = load(file, seed=1)  # other seeds are checked when they run
         assert '?' in spec.scenario.question
         _two_rounds(spec, tmp_path)
@@ -59,7 +59,7 @@ def test_it_is_short_asks_a_question_and_its_first_run_begins_well(file, tmp_pat
 
 @pytest.mark.slow
 def test_what_a_run_keeps_of_it_runs_again_to_the_same_bytes(file, tmp_path):
-    with plugged(own(file)):
+    with use_plugins(own(file)):
         spec, *_ = load(file)
         _two_rounds(spec, tmp_path / 'first')
         [again] = load(tmp_path / 'first' / 'run' / 'scenario.yaml')

@@ -4,7 +4,7 @@ from itertools import combinations
 
 import pytest
 
-from simulator.contracts.runs import FEATURES, SMALL, tried
+from simulator.contracts.runs import FEATURES, SMALL, try_scenario
 from simulator.contracts.runs import figures as summary_of
 from simulator.errors import BosphorusError, ScenarioError
 from simulator.scenario import load_text
@@ -88,7 +88,7 @@ def scenario_of(algorithm, *features):
 
 def figures(algorithm, *features):
     """Run a few rounds; return what would change if a feature took effect."""
-    return tried(scenario_of(algorithm, *features))
+    return try_scenario(scenario_of(algorithm, *features))
 
 
 @pytest.mark.parametrize('feature', [None, 'compression', 'attacks on values'])
@@ -204,7 +204,9 @@ def test_who_rushes_computes_nothing_with_buckets_either(tmp_path):
 @pytest.mark.parametrize('name', ['peers', 'ranks'])
 def test_peers_and_ranks_are_other_words_for_workers(name):
     scenario, attackers = scenario_of('dpsgd'), {'count': 2, 'attack': 'gaussian'}
-    one, other = (tried(scenario | {'adversary': {each: attackers}}) for each in (name, 'workers'))
+    one, other = (
+        try_scenario(scenario | {'adversary': {each: attackers}}) for each in (name, 'workers')
+    )
     assert one == other
 
 

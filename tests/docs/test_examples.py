@@ -11,7 +11,7 @@ import pytest
 
 import bosphorus
 from simulator.cli import main
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load_text
 from simulator.scenario.document import parse
 from simulator.scenario.reading.expand import SHAPE
@@ -86,7 +86,7 @@ def check_yaml(block, plugins, *, execute):
         return
     if not complete or 'fragment' in block.directives:
         data = completed(data)
-    with plugged(plugins):
+    with use_plugins(plugins):
         load_text(json.dumps(data), 'example.yaml', checks=lambda scenario: ())
 
 

@@ -7,7 +7,7 @@ from analysis.load import load
 from analysis.report.page import content
 from analysis.report.study import Study
 from simulator.errors import ScenarioError
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load as load_scenario
 from simulator.scenario import load_text
 
@@ -167,7 +167,7 @@ def test_seeds_with_different_default_f_stay_one_variant(report_of):
 
 
 def test_the_shipped_benchmark_adds_the_rules_of_a_plugin(plugin):
-    with plugged([plugin]):
+    with use_plugins([plugin]):
         specs = load_scenario('byzantine/benchmark', seed=1, checks=lambda scenario: ())
     ours = [spec.resolved for spec in specs if spec.variant == 'my_rule']
     assert len(ours) == 18

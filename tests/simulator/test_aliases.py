@@ -7,7 +7,7 @@ import pytest
 from pydantic import ValidationError
 
 from simulator.aliases import Alias, ValueAliases, accepts_aliases
-from simulator.catalogue import Catalogue, Choice, Plugin, Shape, installed, violations
+from simulator.catalogue import Catalogue, Choice, Plugin, Shape, install_plugins, violations
 from simulator.errors import PluginError
 from simulator.scenario.document import parse
 from simulator.scenario.reading.merge import merge
@@ -45,7 +45,7 @@ def registry():
 
 
 def plugin(registry, name):
-    return installed([Plugin('mine.py', {'kind': {name: custom}})], {'kind': registry})
+    return install_plugins([Plugin('mine.py', {'kind': {name: custom}})], {'kind': registry})
 
 
 @pytest.mark.parametrize('name', ['descend', 'gd', 'go_down', 'Descend', 'GD'])

@@ -9,7 +9,7 @@ from simulator.registry import TOPOLOGIES
 from simulator.scenario import load
 from simulator.scenario.inputs import input_files
 from simulator.sweep.plan import plan
-from simulator.sweep.remote.code_archive import unpacked
+from simulator.sweep.remote.code_archive import unpack_files
 from simulator.sweep.remote.job_archive import archive_of, job_in
 from tests.topologies.test_foreign import seconds
 
@@ -261,7 +261,7 @@ def test_profile_files_travel_to_remote_workers(write, tmp_path):
     scenario = 'cluster: {topology: {file: {path: p.xml}}}\ntraining: {collective: {bytes: 1 MB}}'
     (tmp_path / 'a.yaml').write_text(scenario.replace('bytes', 'algorithm: ring, bytes'))
     [job] = plan(load(tmp_path / 'a.yaml'), tmp_path / 'runs', [])
-    for name, content in unpacked(archive_of(job)).items():
+    for name, content in unpack_files(archive_of(job)).items():
         (tmp_path / 'remote' / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / 'remote' / name).write_bytes(content)
     (tmp_path / 'profiles/half.txt').unlink()

@@ -16,7 +16,7 @@ from simulator.cluster.kernel.arrays import (
 )
 from simulator.cluster.kernel.computations import meld, offer, record_span
 from simulator.cluster.kernel.events import cancel, is_early, look_ahead
-from simulator.cluster.kernel.fair import carried, remove_flow
+from simulator.cluster.kernel.fair import remove_flow, transferred_bytes
 from simulator.cluster.kernel.tasks import (
     finish,
     make_ready,
@@ -54,7 +54,7 @@ def discard(w, s):
     cargo = cargo_of(w)[s]
     phase = slot.phase
     if phase == DRAINING:
-        remove_flow(w, s, carried(w, s))
+        remove_flow(w, s, transferred_bytes(w, s))
     cancel(w, s)
     if cargo.kind == COMPUTATION:
         if phase == RUNNING:

@@ -36,7 +36,7 @@ from simulator.cluster.kernel.events import (
     look_ahead,
     schedule,
 )
-from simulator.cluster.kernel.fair import carried, drain, refill, remove_flow, touch
+from simulator.cluster.kernel.fair import drain, refill, remove_flow, touch, transferred_bytes
 from simulator.cluster.kernel.fifo import reschedule_queue, serve
 from simulator.cluster.kernel.order import arrange
 from simulator.cluster.kernel.tasks import (
@@ -350,7 +350,7 @@ def drop(w, link):
         for h in range(slot.hops):
             if path[slot.path + h] == link and is_on(w, s, h, link):
                 if slot.phase == DRAINING:
-                    remove_flow(w, s, carried(w, s))
+                    remove_flow(w, s, transferred_bytes(w, s))
                 cancel(w, s)
                 slot.phase = DROPPED
                 schedule(w, s, w.now)

@@ -96,7 +96,7 @@ def remove_flow(w, s, carried):
 
 
 @inner
-def carried(w, s):
+def transferred_bytes(w, s):
     """Return the number of bytes that flow *s* has transferred so far."""
     slot = slots_of(w)[s]
     left = slot.remaining - slot.rate * (w.now - slot.since)

@@ -20,7 +20,7 @@ SETTLED = np.int64(-2)  # heap position of a settled node
 
 
 @inner
-def mixed(key):
+def hash_key(key):
     """Return a 32-bit hash of *key*."""
     z = np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)
     return np.int64((z ^ (z >> np.uint64(29))) >> np.uint64(32))
@@ -30,7 +30,7 @@ def mixed(key):
 def find(keys, key):
     """Return the hash table index of *key*, or the index where it would be inserted."""
     mask = len(keys) - 1
-    place = mixed(key) & mask
+    place = hash_key(key) & mask
     while keys[place] != NONE and keys[place] != key:
         place = (place + 1) & mask
     return place
@@ -240,7 +240,7 @@ def trace_pairs(
             if length == FAR or used + nodes > len(path):
                 return done, used
             ties = count_routes(forward, backward, searches[1].settled, target, length, first, arcs)
-            chosen = np.floor(mixed(key) * 2.0**-32 * ties) if spread else 0.0
+            chosen = np.floor(hash_key(key) * 2.0**-32 * ties) if spread else 0.0
             end = trace(forward, backward, target, chosen, length, first, arcs, path, used)
             if source != root:
                 path[end] = arcs[first[source]].link

@@ -59,7 +59,7 @@ def cifar(
 
 def parse_batch(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArray[Any]]:
     """Parse a CIFAR batch file into images of shape (N, 32, 32, 3) and their labels."""
-    pixels, classes = (_pickled if raw[:1] == b'\x80' else _binary)(path, raw, labels)
+    pixels, classes = (_read_pickled_batch if raw[:1] == b'\x80' else _binary)(path, raw, labels)
     images = pixels.reshape(-1, CHANNELS, SIDE, SIDE).transpose(0, 2, 3, 1)
     return images, classes
 
@@ -80,7 +80,7 @@ def _binary(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArra
     )
 
 
-def _pickled(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArray[Any]]:
+def _read_pickled_batch(path: str, raw: bytes, labels: Labels) -> tuple[NDArray[Any], NDArray[Any]]:
     try:
         loaded = _Unpickler(BytesIO(raw), encoding='bytes').load()
     except DataError as error:
@@ -111,7 +111,7 @@ def _empty(*_: object) -> NDArray[Any]:
     return np.ndarray((0,), np.uint8)
 
 
-def _encoded(text: str, _encoding: str = 'latin1') -> bytes:
+def _encode_latin1(text: str, _encoding: str = 'latin1') -> bytes:
     return text.encode('latin1')
 
 
@@ -120,7 +120,7 @@ _ALLOWED_GLOBALS: Mapping[tuple[str, str], Any] = {
     ('numpy', 'dtype'): np.dtype,
     ('numpy.core.multiarray', '_reconstruct'): _empty,
     ('numpy._core.multiarray', '_reconstruct'): _empty,
-    ('_codecs', 'encode'): _encoded,
+    ('_codecs', 'encode'): _encode_latin1,
 }
 
 

@@ -9,7 +9,7 @@ from hashlib import sha256
 from typing import Literal, NamedTuple
 
 from simulator.errors import DataError
-from simulator.files import decoded
+from simulator.files import decode_text
 from simulator.learning.data.files import read
 
 Unit = Literal['characters', 'words']
@@ -68,7 +68,7 @@ def read_corpus(path: str) -> Corpus:
         If the file cannot be read, is not UTF-8, or is empty.
     """
     raw = read(path)
-    text = decoded(path, raw, DataError)
+    text = decode_text(path, raw, DataError)
     if not text.strip():
         raise DataError(f'{path}: The file contains no text.')
     return Corpus({path: text}, sha256(raw).hexdigest())

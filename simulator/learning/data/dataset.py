@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.data.checks import check, check_test
 from simulator.learning.task import Task
 
@@ -162,8 +162,8 @@ def dataset(
     labels = targets.ndim == 1
     task = Task(inputs.shape[1:], int(targets.max()) + 1 if labels else targets.shape[1], labels)
     if standardize:
-        train, test = _standardized(train, test)
-    parts = _converted(name, train), _converted(name, test)
+        train, test = _standardize_splits(train, test)
+    parts = _convert_samples(name, train), _convert_samples(name, test)
     return Dataset(name, task, *parts, sha256 or fingerprint(*parts), columns=columns)
 
 
@@ -184,7 +184,7 @@ def held_out(targets: NDArray[Any]) -> NDArray[np.bool_]:
     return is_test
 
 
-def _standardized(train: Samples, test: Samples) -> tuple[Samples, Samples]:
+def _standardize_splits(train: Samples, test: Samples) -> tuple[Samples, Samples]:
     """Standardize both splits with the mean and standard deviation of the training set.
 
     Regression targets are standardized as well as the inputs.
@@ -227,7 +227,7 @@ def fingerprint(*parts: Samples) -> str:
     return digest.hexdigest()
 
 
-def _converted(name: str, samples: Samples) -> Samples:
+def _convert_samples(name: str, samples: Samples) -> Samples:
     target_dtype = np.intp if samples.targets.ndim == 1 else np.float32
     with np.errstate(over='ignore'):
         converted = (
@@ -241,4 +241,4 @@ def _converted(name: str, samples: Samples) -> Samples:
                 f'{name}: The dataset contains a value of magnitude {largest:g}, which '
                 'overflows float32. Rescale the data.'
             )
-    return Samples(*map(frozen, converted))
+    return Samples(*map(freeze_array, converted))

@@ -14,7 +14,7 @@ from annotated_types import Gt, MinLen
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
-from simulator.files import check_nesting, decoded
+from simulator.files import check_nesting, decode_text
 from simulator.learning.data.characters import are_characters, character_dataset
 from simulator.learning.data.dataset import Dataset
 from simulator.learning.data.files import InputFiles, dataset_from_arrays, digest, read_parts
@@ -109,7 +109,7 @@ def _read_users(path: str, raw: bytes) -> Iterator[_User]:
     """Parse a LEAF file and yield each user that has at least one sample."""
     check_nesting(path, BytesIO(raw), DataError)
     try:
-        users = json.loads(decoded(path, raw, DataError))['user_data'].items()
+        users = json.loads(decode_text(path, raw, DataError))['user_data'].items()
     except json.JSONDecodeError as error:
         raise DataError(
             f'{path}:{error.lineno}:{error.colno}: Invalid JSON: {error.msg}.'

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.data.dataset import (
     NO_COLUMNS,
     Columns,
@@ -69,7 +69,7 @@ def sequences(
         if not len(samples.inputs):
             raise DataError(f'{name}: The {role} set contains no sequences. Use a longer text.')
         _check(name, task, samples)
-    splits = _converted(task, train), _converted(task, test)
+    splits = _convert_samples(task, train), _convert_samples(task, test)
     digest = sha256 or fingerprint(*splits)
     return Dataset(
         name, task, *splits, digest, columns=columns, vocabulary=vocabulary, copies=copies
@@ -85,12 +85,12 @@ def split(inputs: NDArray[Any], targets: NDArray[Any]) -> tuple[Samples, Samples
     )
 
 
-def _converted(task: Task, samples: Samples) -> Samples:
+def _convert_samples(task: Task, samples: Samples) -> Samples:
     input_dtype = np.int32 if task.tokens else np.float32
     target_dtype = np.intp if task.labels else np.float32
     return Samples(
-        frozen(np.ascontiguousarray(samples.inputs, input_dtype)),
-        frozen(np.ascontiguousarray(samples.targets, target_dtype)),
+        freeze_array(np.ascontiguousarray(samples.inputs, input_dtype)),
+        freeze_array(np.ascontiguousarray(samples.targets, target_dtype)),
     )
 
 

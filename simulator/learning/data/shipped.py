@@ -38,7 +38,7 @@ def digits(rng: np.random.Generator | None = None, *, shuffled: bool = False) ->
     >>> len(data.train.inputs), len(data.test.inputs)
     (1442, 355)
     """
-    inputs, targets, digest = _shipped('digits')
+    inputs, targets, digest = _load_bundled('digits')
     if shuffled:
         order = (rng or np.random.default_rng(0)).permutation(inputs[0].size)
         inputs = inputs.reshape(len(inputs), -1)[:, order].reshape(inputs.shape)
@@ -94,13 +94,13 @@ def diabetes(_rng: np.random.Generator | None = None) -> Dataset:
 
 
 def _table(name: str) -> Dataset:
-    inputs, targets, digest = _shipped(name)
+    inputs, targets, digest = _load_bundled(name)
     has_classes = targets.dtype.kind in 'iu'
     converted = targets.astype(np.intp) if has_classes else targets[:, None]
     return dataset(name, inputs, converted, sha256=digest, standardize=True)
 
 
-def _shipped(name: str) -> tuple[NDArray[Any], NDArray[Any], str]:
+def _load_bundled(name: str) -> tuple[NDArray[Any], NDArray[Any], str]:
     raw = files('simulator.learning.data').joinpath(f'{name}.npz').read_bytes()
     with np.load(BytesIO(raw)) as file:
         return file['inputs'], file['targets'], sha256(raw).hexdigest()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from simulator.errors import DataError
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.data.dataset import Dataset, Samples
 
 
@@ -48,7 +48,7 @@ def with_validation(data: Dataset, share: float, rng: np.random.Generator) -> Da
         )
     is_validation = np.tile(is_validation, data.copies)
     train, validation = (
-        Samples(frozen(data.train.inputs[rows]), frozen(targets[rows]))
+        Samples(freeze_array(data.train.inputs[rows]), freeze_array(targets[rows]))
         for rows in (~is_validation, is_validation)
     )
     columns = {name: values[~is_validation] for name, values in data.columns.items()}

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from simulator.errors import DataError, as_sentence, did_you_mean
 from simulator.files import Decimal, Table, read_table, report_similar
 from simulator.files.numbers import is_number
-from simulator.files.text import opened
+from simulator.files.text import open_binary
 from simulator.learning.data.columns import Column, TrainingColumns, parse_column
 from simulator.learning.data.dataset import Dataset, dataset, held_out
 from simulator.learning.data.targets import Kind, read_targets
@@ -92,7 +92,7 @@ def csv(
         features = [column.select(rows) for column in features]
         inputs, encodings = _inputs(table, features)
         targets, classes = _targets(table, target_column.select(rows), kind)
-    with opened(path, DataError) as file:
+    with open_binary(path, DataError) as file:
         sha256 = file_digest(file, 'sha256').hexdigest()  # type: ignore[arg-type]
     data = dataset(table.name, inputs, targets, sha256=sha256, standardize=standardize)
     if table.decimal == ',':

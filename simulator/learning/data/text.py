@@ -138,7 +138,7 @@ def text(
             'for a training and a test set. Use a longer text or reduce `length`.'
         )
     is_test = np.arange(len(windows)) % TEST_EVERY == TEST_EVERY - 1
-    token_ids = _padded(numbers_of((window.tokens for window in windows), vocabulary), size)
+    token_ids = _pad_rows(numbers_of((window.tokens for window in windows), vocabulary), size)
     columns = {
         'topic': np.array([window.topic for window in windows]),
         'part': np.arange(len(windows)) * PARTS // len(windows),
@@ -222,7 +222,7 @@ def _subsample(windows: list[_Window], limit: int | None) -> list[_Window]:
     return [windows[index] for index in np.linspace(0, len(windows) - 1, limit).astype(int)]
 
 
-def _padded(rows: list[list[int]], size: int) -> NDArray[np.int_]:
+def _pad_rows(rows: list[list[int]], size: int) -> NDArray[np.int_]:
     return np.array([row + [NONE] * (size - len(row)) for row in rows])
 
 

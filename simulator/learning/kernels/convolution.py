@@ -12,7 +12,14 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from simulator.learning.arrays import Floats
-from simulator.learning.kernels.jit import Buffer, Offsets, aligned, inner, kernel, round_up
+from simulator.learning.kernels.jit import (
+    Buffer,
+    Offsets,
+    allocate_aligned,
+    inner,
+    kernel,
+    round_up,
+)
 from simulator.learning.kernels.products import GROUP, SPARE_ROWS, add_weighted, multiply, pack
 from simulator.learning.kernels.simd import (
     LANES,
@@ -90,7 +97,7 @@ class DirectConvolution:
             raise ValueError(f'Expected images of shape {self._inputs}, found {samples.shape[2:]}.')
         channels = weights[1].shape[1]
         width = round_up(channels, LANES)
-        images = aligned(workers, batch, self._image_size, zeroed=True)
+        images = allocate_aligned(workers, batch, self._image_size, zeroed=True)
         self._unpadded(images)[...] = samples
         bias = np.zeros((workers, width), np.float32)
         bias[:, :channels] = weights[1]
@@ -98,7 +105,7 @@ class DirectConvolution:
         size = workers * batch * shape[2] * channels
         outputs, winners = (np.empty(size + LANES, np.float32) for _ in range(2))
         panels = pack(weights[0].reshape(workers, len(self._taps), channels))
-        scratch = aligned(max(_PIXELS, self._area) + SPARE_ROWS, width)
+        scratch = allocate_aligned(max(_PIXELS, self._area) + SPARE_ROWS, width)
         tables = self._patches, self._taps, self._area
         _forward(images, panels, bias, channels, tables, scratch, outputs, winners)
 
@@ -118,7 +125,7 @@ class DirectConvolution:
         self, pooled: tuple[Buffer, Buffer, int], images: Buffer, gradients: Views
     ) -> None:
         workers, _, windows, channels = pooled[0].shape
-        filters = aligned(workers, channels, len(self._vectors) * LANES, zeroed=True)
+        filters = allocate_aligned(workers, channels, len(self._vectors) * LANES, zeroed=True)
         bias = np.zeros((workers, channels), np.float32)
         capacity = max(1, _CACHED // self._image_size) * windows
         terms = np.empty(capacity, np.int64), np.empty(capacity, np.float32)
@@ -129,9 +136,9 @@ class DirectConvolution:
 
     def _input_gradient(self, pooled: tuple[Buffer, Buffer, int], weights: Floats) -> Floats:
         workers, batch, _, channels = pooled[0].shape
-        filters = aligned(workers, channels, len(self._vectors) * LANES, zeroed=True)
+        filters = allocate_aligned(workers, channels, len(self._vectors) * LANES, zeroed=True)
         self._as_weights(filters)[...] = weights.reshape(workers, -1, self._run, channels)
-        images = aligned(workers, batch, self._image_size, zeroed=True)
+        images = allocate_aligned(workers, batch, self._image_size, zeroed=True)
         shape = self._area, channels
         terms = np.empty(shape, np.int64), np.empty(shape, np.float32), np.empty(shape[0], np.int64)
         tables = self._patches, self._vectors, self._consecutive

@@ -13,7 +13,7 @@ import numpy as np
 from numba import njit
 from numpy.typing import NDArray
 
-__all__ = ['Buffer', 'Offsets', 'aligned', 'inner', 'kernel', 'round_up', 'subroutine']
+__all__ = ['Buffer', 'Offsets', 'allocate_aligned', 'inner', 'kernel', 'round_up', 'subroutine']
 
 Buffer = NDArray[np.float32]
 Offsets = NDArray[np.int64]
@@ -48,12 +48,12 @@ def subroutine(function: Function) -> Function:
     return cast('Function', njit(**_INTERNAL)(function))
 
 
-def aligned(*shape: int, zeroed: bool = False) -> Buffer:
+def allocate_aligned(*shape: int, zeroed: bool = False) -> Buffer:
     """Allocate a float32 array that is aligned to a cache line.
 
     Examples
     --------
-    >>> aligned(2, 3).ctypes.data % 64
+    >>> allocate_aligned(2, 3).ctypes.data % 64
     0
     """
     size = prod(shape)

@@ -15,7 +15,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.learning.arrays import Floats, ones
-from simulator.learning.kernels.jit import Buffer, Offsets, aligned, inner, kernel, round_up
+from simulator.learning.kernels.jit import (
+    Buffer,
+    Offsets,
+    allocate_aligned,
+    inner,
+    kernel,
+    round_up,
+)
 from simulator.learning.kernels.products import SPARE_ROWS, multiply, pack
 from simulator.learning.kernels.simd import (
     LANES,
@@ -70,9 +77,11 @@ class CompiledLstm:
         if present is not None:
             self._present[...] = present[:, :, 0]
 
-        self._gates = aligned(workers, steps, batch, 4 * width)
+        self._gates = allocate_aligned(workers, steps, batch, 4 * width)
         np.matmul(self._inputs, self._matrix, out=_rows(self._gates))
-        self._hidden, self._cell = (aligned(workers, steps + 1, batch, width) for _ in range(2))
+        self._hidden, self._cell = (
+            allocate_aligned(workers, steps + 1, batch, width) for _ in range(2)
+        )
         for states, first in zip((self._hidden, self._cell), start, strict=True):
             states[:, 0] = 0
             states[:, 0, :, :units] = first.swapaxes(1, 2)
@@ -81,7 +90,7 @@ class CompiledLstm:
             pack(self._recurrent),
             bias.copy(),
             _tables(batch, width, units),
-            aligned(batch + SPARE_ROWS, 4 * width),
+            allocate_aligned(batch + SPARE_ROWS, 4 * width),
         )
         self.outputs: Floats = self._hidden[:, 1:, :, :units].swapaxes(1, 2)
         self.final: list[Floats] = [
@@ -93,12 +102,12 @@ class CompiledLstm:
     ) -> tuple[Floats | None, list[Floats]]:
         """Write the weight gradients, and return the gradients of the inputs and initial states."""
         (workers, steps, batch), units, width = self._present.shape, self._units, self._width
-        outer = aligned(workers, steps, batch, width, zeroed=width > units)
+        outer = allocate_aligned(workers, steps, batch, width, zeroed=width > units)
         outer[..., :units] = upstream.swapaxes(1, 2)
-        carried = aligned(workers, 3, batch + SPARE_ROWS, width, zeroed=True)
+        carried = allocate_aligned(workers, 3, batch + SPARE_ROWS, width, zeroed=True)
         for index, gradient in enumerate(final):
             carried[:, index, :batch, :units] = gradient.swapaxes(1, 2)
-        slopes = aligned(*self._gates.shape)
+        slopes = allocate_aligned(*self._gates.shape)
         _backward(
             (self._gates, self._cell, self._present),
             pack(self._recurrent.swapaxes(1, 2)),

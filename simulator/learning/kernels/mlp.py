@@ -13,11 +13,11 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.learning.arrays import Floats, frozen
+from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.kernels.jit import (
     Buffer,
     Offsets,
-    aligned,
+    allocate_aligned,
     inner,
     kernel,
     round_up,
@@ -65,11 +65,11 @@ def backpropagate(
     workers, batch = labels.shape
     widest = round_up(max(*sizes, batch), PANEL)
     # Read-only views, so that numba sees one signature whether the arrays are writable or not.
-    parameters = frozen(parameters.view())
-    inputs = frozen(inputs.astype(np.float32, copy=False).reshape(workers, batch, sizes[0]))
+    parameters = freeze_array(parameters.view())
+    inputs = freeze_array(inputs.astype(np.float32, copy=False).reshape(workers, batch, sizes[0]))
     labels = labels.astype(np.int64, order='C')
     activations = np.empty(2 * sum(sizes[1:]) * batch, np.float32)
-    floats = aligned(widest * (1 + _ROWS + SPARE_ROWS + round_up(batch, PANEL)))
+    floats = allocate_aligned(widest * (1 + _ROWS + SPARE_ROWS + round_up(batch, PANEL)))
     work = activations, floats, np.empty(widest + _ROWS + SPARE_ROWS, np.int64), widest
     losses = np.empty(workers, np.float32)
     for worker in range(workers):

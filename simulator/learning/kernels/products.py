@@ -16,7 +16,7 @@ from numba import types
 from numba.core import cgutils
 
 from simulator.learning.arrays import Floats
-from simulator.learning.kernels.jit import Buffer, aligned, inner, round_up
+from simulator.learning.kernels.jit import Buffer, allocate_aligned, inner, round_up
 from simulator.learning.kernels.simd import (
     LANES,
     VECTOR,
@@ -51,7 +51,7 @@ def pack(matrices: Floats) -> Buffer:
     """
     workers, depth, width = matrices.shape
     whole, rest = divmod(width, PANEL)
-    panels = aligned(workers, round_up(width, PANEL) // PANEL, depth, PANEL)
+    panels = allocate_aligned(workers, round_up(width, PANEL) // PANEL, depth, PANEL)
     if whole:
         full = matrices[..., : whole * PANEL].reshape(workers, depth, whole, PANEL)
         panels[:, :whole] = full.swapaxes(1, 2)

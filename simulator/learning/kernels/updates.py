@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from simulator.learning.arrays import Floats, frozen
+from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.kernels.jit import kernel
 
 __all__ = ['add_scaled']
@@ -21,7 +21,7 @@ def add_scaled(base: Floats, factor: float, term: Floats) -> Floats:
     [0.5, 0.5]
     """
     result = np.empty(base.size, np.float32)
-    _add_scaled(frozen(base.ravel()), np.float32(factor), frozen(term.ravel()), result)
+    _add_scaled(freeze_array(base.ravel()), np.float32(factor), freeze_array(term.ravel()), result)
     return result.reshape(base.shape)
 
 

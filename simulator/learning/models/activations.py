@@ -11,10 +11,10 @@ import numpy as np
 from simulator.aliases import ValueAliases, accepts_aliases
 from simulator.learning.arrays import Floats
 from simulator.learning.models.curves import logistic
-from simulator.learning.models.dense import summed
+from simulator.learning.models.dense import sum_over_batch
 from simulator.learning.models.initialization import constant
 from simulator.learning.models.layer import Context, Layer, Shape, Views, Vjp, Weight, fixed
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.splits import UnitWise
 
 _Name = Literal['relu', 'tanh', 'sigmoid', 'leaky_relu', 'rrelu', 'prelu', 'elu', 'step']
@@ -59,7 +59,7 @@ CURVES: dict[ActivationName, Curve] = {
 
 
 @accepts_aliases
-@recorded('forward')
+@record_arguments('forward')
 def activation(name: ActivationName, inputs: Shape) -> Layer:
     """Return an element-wise activation layer.
 
@@ -117,7 +117,7 @@ def _prelu(inputs: Shape) -> Layer:
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
             above = upstream.reshape(rows.shape)
-            gradients[0][...] = summed(above * np.minimum(rows, 0))
+            gradients[0][...] = sum_over_batch(above * np.minimum(rows, 0))
             return (above * slope).reshape(samples.shape) if wanted else None
 
         return (rows * slope).reshape(samples.shape), vjp

@@ -10,7 +10,7 @@ import numpy as np
 
 from simulator.errors import DataError
 from simulator.learning.arrays import Floats
-from simulator.learning.models.dense import summed
+from simulator.learning.models.dense import sum_over_batch
 from simulator.learning.models.initialization import (
     Fans,
     Initialization,
@@ -18,7 +18,7 @@ from simulator.learning.models.initialization import (
     weight_initializer,
 )
 from simulator.learning.models.layer import Context, Layer, Shape, Views, Vjp, Weight, fixed
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 
 Padding = Literal['same', 'valid']
 Pooling = Literal['max', 'mean']
@@ -64,7 +64,7 @@ def axis(length: int, size: int, stride: int, padding: Padding) -> Axis:
     return Axis(size, stride, missing // 2, missing - missing // 2, places)
 
 
-@recorded('forward')
+@record_arguments('forward')
 def convolution(
     inputs: Shape, maps: int, kernel: int, stride: int, padding: Padding, init: Initialization
 ) -> Layer:
@@ -99,7 +99,7 @@ def convolution(
             )
             matrix_gradient = gradients[0].reshape(workers, window, maps)
             np.matmul(patches, above.swapaxes(1, 2), out=matrix_gradient)
-            gradients[1][...] = summed(above.swapaxes(1, 2))
+            gradients[1][...] = sum_over_batch(above.swapaxes(1, 2))
             if not wanted:
                 return None
             below = np.matmul(matrix, above)
@@ -119,7 +119,7 @@ def convolution(
     )
 
 
-@recorded('forward')
+@record_arguments('forward')
 def pool(inputs: Shape, size: int, kind: Pooling) -> Layer:
     """Return a max or mean pooling layer with square windows.
 
@@ -166,7 +166,7 @@ def _patches(images: Floats, down: Axis, across: Axis) -> Floats:
 
     The result has shape (W, down.size, across.size, maps, places, places, B).
     """
-    padded = _padded(images, down, across)
+    padded = _pad_images(images, down, across)
     workers, maps, batch = images.shape[0], images.shape[1], images.shape[4]
     shape = (workers, down.size, across.size, maps, down.places, across.places, batch)
     patches = np.empty(shape, images.dtype)
@@ -175,7 +175,7 @@ def _patches(images: Floats, down: Axis, across: Axis) -> Floats:
     return patches
 
 
-def _padded(images: Floats, down: Axis, across: Axis) -> Floats:
+def _pad_images(images: Floats, down: Axis, across: Axis) -> Floats:
     if not any((down.before, down.after, across.before, across.after)):
         return np.ascontiguousarray(images)
     padded = _margin(images.shape, down, across, images.dtype)

@@ -12,11 +12,11 @@ from simulator.learning.models.initialization import (
     weight_initializer,
 )
 from simulator.learning.models.layer import Context, Layer, Views, Vjp, Weight
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.splits import Product
 
 
-@recorded('forward')
+@record_arguments('forward')
 def dense(inputs: int, units: int, init: Initialization) -> Layer:
     """Return a fully connected layer with a bias.
 
@@ -33,7 +33,7 @@ def dense(inputs: int, units: int, init: Initialization) -> Layer:
         matrix = weights[0]
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-            gradients[1][...] = summed(upstream)
+            gradients[1][...] = sum_over_batch(upstream)
             if samples.shape[1] == 1:  # an outer product is faster and bitwise identical
                 np.einsum('wbi,wbo->wio', samples, upstream, out=gradients[0])
             else:
@@ -51,7 +51,7 @@ def dense(inputs: int, units: int, init: Initialization) -> Layer:
     return Layer('dense', (units,), forward, (matrix, bias), 2.0 * inputs * units, split=split)
 
 
-def summed(rows: Floats) -> Floats:
+def sum_over_batch(rows: Floats) -> Floats:
     """Sum an array over the batch axis, separately for each worker.
 
     *rows* has shape (W, B, k). Multiplying by ones is three times faster than `sum`, and adds in
@@ -59,7 +59,7 @@ def summed(rows: Floats) -> Floats:
 
     Examples
     --------
-    >>> summed(np.array([[[1.0, 2.0], [3.0, 4.0]]]))
+    >>> sum_over_batch(np.array([[[1.0, 2.0], [3.0, 4.0]]]))
     array([[4., 6.]])
     """
     sums: Floats = np.matmul(ones(rows.shape[1], rows.dtype), rows)

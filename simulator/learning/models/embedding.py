@@ -9,12 +9,12 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.learning.arrays import Floats, frozen
+from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.models.layer import Context, Layer, Views, Vjp, Weight
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 
 
-@recorded('forward')
+@record_arguments('forward')
 def embedding(tokens: int, steps: int, width: int, scale: float = 1.0) -> Layer:
     """Return a learned embedding layer. Padding maps to a zero vector.
 
@@ -67,7 +67,7 @@ def embedding(tokens: int, steps: int, width: int, scale: float = 1.0) -> Layer:
     return Layer('embedding', (steps, width), forward, (vectors,))
 
 
-@recorded('forward')
+@record_arguments('forward')
 def positional_encoding(steps: int, width: int, start: int = 0) -> Layer:
     """Add a sinusoidal positional encoding: sin and cos of t / 10000^(2i/width).
 
@@ -106,7 +106,7 @@ def sinusoids(length: int, width: int, start: int, dtype: np.dtype[Any]) -> Floa
     The first *start* steps are the source. Positions restart at 0 after them.
     """
     positions = np.arange(length) - np.where(np.arange(length) < start, 0, start)
-    return frozen(sinusoid_table(int(positions.max()) + 1, width)[positions].astype(dtype))
+    return freeze_array(sinusoid_table(int(positions.max()) + 1, width)[positions].astype(dtype))
 
 
 def sinusoid_table(steps: int, width: int) -> Floats:
@@ -117,7 +117,7 @@ def sinusoid_table(steps: int, width: int) -> Floats:
     return table
 
 
-def scaled(width: int) -> float:
+def initial_deviation(width: int) -> float:
     """Return the initial standard deviation that gives embeddings an expected norm of 1."""
     return 1 / sqrt(width)
 

@@ -41,7 +41,7 @@ from simulator.learning.models.torch_flops import flops_per_sample
 from simulator.learning.task import Task
 from simulator.learning.torch_backend.device import AT_ONCE, Device
 
-__all__ = ['TorchModel', 'modelled']
+__all__ = ['TorchModel', 'build_plugin_model']
 
 SAMPLES = 512
 """Evaluation batch size."""
@@ -50,7 +50,7 @@ _NUMPY: Any = np.random
 """NumPy's global generator, which a user's module may sample from."""
 
 
-def modelled(call: Callable[[], Any], task: Task) -> Any:
+def build_plugin_model(call: Callable[[], Any], task: Task) -> Any:
     """Call a model factory, and wrap the result in a `TorchModel` if it is a PyTorch module."""
     result = call()
     module = result[0] if isinstance(result, tuple) and result else result
@@ -109,7 +109,9 @@ class TorchModel:
         default_name = 'cross_entropy' if task.labels else 'squared_error'
         self.loss_name = default_name if self._loss == self._default_loss else custom_name
         trainable = _parameters(self._module, trainable=True)
-        self._arrays = list(_placed([(name, tuple(p.shape)) for name, p in trainable.items()]))
+        self._arrays = list(
+            _locate_tensors([(name, tuple(p.shape)) for name, p in trainable.items()])
+        )
         self.dimension: int = self._arrays[-1][1].place.stop
         self.bytes = 4 * self.dimension
         with self._seeded(0):
@@ -387,7 +389,7 @@ def _count_correct(outputs: Any, targets: Any) -> int:
     return int(((predicted == targets) & outputs.isfinite().all(dim=-1)).sum())
 
 
-def _placed(held: list[tuple[str, tuple[int, ...]]]) -> Iterator[tuple[str, Array]]:
+def _locate_tensors(held: list[tuple[str, tuple[int, ...]]]) -> Iterator[tuple[str, Array]]:
     start = 0
     for name, shape in held:
         stop = start + int(np.prod(shape))

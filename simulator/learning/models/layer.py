@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from simulator.errors import DataError
 from simulator.learning.arrays import Floats
 from simulator.learning.models.initialization import Draw
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.splits import Composite, Split
 
 Shape = tuple[int, ...]
@@ -133,7 +133,7 @@ def fixed(
     return Layer(name, outputs, forward, flops=flops)
 
 
-@recorded('forward')
+@record_arguments('forward')
 def reshape(inputs: Shape, outputs: Shape, name: str = 'reshape') -> Layer:
     """Return a layer that reshapes each sample."""
 
@@ -163,7 +163,7 @@ class Share(NamedTuple):
     statistics: slice
 
 
-@recorded('forward')
+@record_arguments('forward')
 def sequence(layers: Sequence[Layer], name: str = 'sequence') -> Layer:
     """Combine *layers* into one layer that applies them in order.
 

@@ -9,10 +9,10 @@ import numpy as np
 from annotated_types import Ge, Lt
 
 from simulator.learning.arrays import Floats
-from simulator.learning.models.dense import summed
+from simulator.learning.models.dense import sum_over_batch
 from simulator.learning.models.initialization import constant, zeros
 from simulator.learning.models.layer import Context, Layer, Shape, Views, Vjp, Weight
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.splits import UnitWise
 
 Share = Annotated[float, Ge(0), Lt(1)]
@@ -21,7 +21,7 @@ EPSILON = 1e-5
 """Added to the variance for numerical stability."""
 
 
-@recorded('forward')
+@record_arguments('forward')
 def batch_norm(inputs: Shape) -> Layer:
     """Normalize each unit over the batch, then apply a learned scale and shift.
 
@@ -69,17 +69,17 @@ def batch_norm(inputs: Shape) -> Layer:
 def _by_the_batch(rows: Floats, measured: Views, weights: Views) -> tuple[Floats, Vjp]:
     scale, shift = (weight[:, None] for weight in weights)
     count = rows.shape[1]
-    mean = summed(rows) / count
+    mean = sum_over_batch(rows) / count
     standard = rows - mean[:, None]
-    variance = summed(standard * standard) / count
+    variance = sum_over_batch(standard * standard) / count
     measured[0][...] = mean
     measured[1][...] = variance * count / max(1, count - 1)
     spread = np.sqrt(variance + EPSILON)[:, None]
     standard /= spread
 
     def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-        gradients[0][...] = summed(upstream * standard)
-        gradients[1][...] = summed(upstream)
+        gradients[0][...] = sum_over_batch(upstream * standard)
+        gradients[1][...] = sum_over_batch(upstream)
         if not wanted:
             return None
         # the mean and the variance also depend on the inputs
@@ -97,7 +97,7 @@ def _by_running_statistics(rows: Floats, running: Views, weights: Views) -> Floa
     return outputs
 
 
-@recorded('forward')
+@record_arguments('forward')
 def dropout(inputs: Shape, share: Share) -> Layer:
     """Return an inverted dropout layer that zeroes each unit with probability *share*.
 

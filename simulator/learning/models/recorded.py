@@ -8,7 +8,7 @@ from functools import wraps
 from inspect import signature
 from typing import Any, ParamSpec, TypeVar
 
-__all__ = ['Recorded', 'recorded']
+__all__ = ['Recorded', 'record_arguments']
 
 Options = ParamSpec('Options')
 Made = TypeVar('Made')
@@ -36,7 +36,7 @@ class Recorded:
         return self.function(*arguments)
 
 
-def recorded(part: str) -> Callable[[Callable[Options, Made]], Callable[Options, Made]]:
+def record_arguments(part: str) -> Callable[[Callable[Options, Made]], Callable[Options, Made]]:
     """Decorate a layer constructor so that its result remembers the constructor's arguments.
 
     The field *part* of the result is wrapped in `Recorded`.

@@ -8,13 +8,13 @@ import numpy as np
 
 from simulator.learning.arrays import Floats
 from simulator.learning.models.layer import Context, Layer, Views, Vjp, fixed
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.splits import Composite
 
 Back = Callable[[Floats], Floats]
 
 
-@recorded('forward')
+@record_arguments('forward')
 def each_step(layer: Layer, steps: int) -> Layer:
     """Apply *layer* to each time step independently.
 
@@ -46,7 +46,7 @@ def each_step(layer: Layer, steps: int) -> Layer:
     )
 
 
-@recorded('forward')
+@record_arguments('forward')
 def last_step(units: int) -> Layer:
     """Keep only the last time step, such as a recurrent layer's final state.
 
@@ -68,7 +68,7 @@ def last_step(units: int) -> Layer:
     return fixed('last_step', (units,), keep)
 
 
-@recorded('forward')
+@record_arguments('forward')
 def last_steps(source: int, steps: int, units: int) -> Layer:
     """Drop the time steps of the source sequence and keep those of the target."""
 
@@ -83,7 +83,7 @@ def last_steps(source: int, steps: int, units: int) -> Layer:
     return fixed('last_steps', (steps, units), keep)
 
 
-@recorded('forward')
+@record_arguments('forward')
 def average(steps: int, units: int) -> Layer:
     """Average over the time steps that are not padding.
 
@@ -109,7 +109,7 @@ def average(steps: int, units: int) -> Layer:
     return Layer('average', (units,), forward, flops=float(steps * units))
 
 
-@recorded('forward')
+@record_arguments('forward')
 def repeat(steps: int, units: int) -> Layer:
     """Repeat a vector for each of *steps* time steps.
 

@@ -16,7 +16,7 @@ from simulator.learning.models.initialization import Initialization
 from simulator.learning.models.layer import Layer, fixed, sequence
 from simulator.learning.models.losses import LossName, head
 from simulator.learning.models.network import Network
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.recurrent_networks import embedded_inputs
 from simulator.learning.models.steps import Back, each_step, last_steps
 from simulator.learning.task import Task
@@ -88,12 +88,12 @@ def window_mlp(
     end = head(loss, task)
     style = LayerOptions(activation, init, batch_norm=False, dropout=0.0)
     layers = list(feed_forward(window * width, hidden, end.units, style))
-    numbered = [_numbered(layer, place) for place, layer in enumerate(layers, start=1)]
+    numbered = [_number_weights(layer, place) for place, layer in enumerate(layers, start=1)]
     chain.append(each_step(sequence(numbered, 'perceptron'), task.steps))
     return Network(chain, end.loss)
 
 
-@recorded('forward')
+@record_arguments('forward')
 def windows(steps: int, width: int, size: int) -> Layer:
     """Concatenate each time step with its predecessors in a sliding window of *size* steps.
 
@@ -130,6 +130,6 @@ def _shifts(size: int, length: int) -> list[tuple[slice, slice]]:
     return [(slice(back, None), slice(0, length - back)) for back in range(min(size, length))]
 
 
-def _numbered(layer: Layer, place: int) -> Layer:
+def _number_weights(layer: Layer, place: int) -> Layer:
     weights = tuple(weight._replace(name=f'{weight.name}_{place}') for weight in layer.weights)
     return layer._replace(weights=weights)

@@ -9,7 +9,7 @@ from annotated_types import Ge, Gt, Lt
 from pydantic import Strict
 
 from simulator.aliases import Alias, accepts_aliases
-from simulator.learning.arrays import Floats, frozen
+from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.optimizers.optimizer import LearningRate, Optimizer, State, learning_rate
 
 Decay = Annotated[float, Ge(0), Lt(1)]
@@ -170,7 +170,7 @@ def adam(
     array([0.9, 1.1])
     """
     adam = _adam(lr, betas, eps, weight_decay=0.0)
-    return adam if bias_correction else adam._replace(init=_uncorrected)
+    return adam if bias_correction else adam._replace(init=_init_without_bias_correction)
 
 
 @accepts_aliases
@@ -282,9 +282,9 @@ def _adam(lr: float, betas: tuple[float, float], eps: float, weight_decay: float
         # Numba treats read-only arrays as another type; freezing all of them avoids a second
         # compilation
         moved, *moments = compiled.adam_step(
-            *(frozen(np.ascontiguousarray(array).reshape(-1, size))
+            *(freeze_array(np.ascontiguousarray(array).reshape(-1, size))
               for array in (gradient, *state[:2], parameters)),
-            np.array(weights).reshape(2, -1), frozen(np.ascontiguousarray(rates).ravel()),
+            np.array(weights).reshape(2, -1), freeze_array(np.ascontiguousarray(rates).ravel()),
             (betas[0], betas[1]), eps, weight_decay,
         )  # fmt: skip
         means, squares = (array.reshape(shape) for array in moments)
@@ -306,7 +306,7 @@ def _zero_moments(parameters: Floats) -> MomentsState:
     return MomentsState(np.zeros_like(parameters), np.zeros_like(parameters), weight, weight)
 
 
-def _uncorrected(parameters: Floats) -> MomentsState:
+def _init_without_bias_correction(parameters: Floats) -> MomentsState:
     # weights that start at 1 stay at 1, which disables the correction
     state = _zero_moments(parameters)
     return state._replace(mean_weight=state.mean_weight + 1, squares_weight=state.mean_weight + 1)

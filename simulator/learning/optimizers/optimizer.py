@@ -12,7 +12,7 @@ from annotated_types import Gt
 from simulator.aliases import Alias
 from simulator.catalogue.calls import defined_at, doubt
 from simulator.learning.arrays import Floats
-from simulator.registry.due import not_finite
+from simulator.registry.validators import not_finite
 
 State = tuple[Any, ...]
 LearningRate = Annotated[float, Gt(0), Alias('learning_rate', was='rate')]
@@ -57,7 +57,7 @@ class Optimizer(NamedTuple):
     update: Update
 
 
-def watched(call: Callable[[], Any]) -> Any:
+def watch_optimizer(call: Callable[[], Any]) -> Any:
     """Wrap a plug-in optimizer so that it warns the first time it produces NaN or infinity.
 
     Steps whose gradient or parameters are already non-finite do not trigger the warning.

@@ -10,7 +10,7 @@ import numpy as np
 from annotated_types import Gt
 
 from simulator.errors import DataError, did_you_mean
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.partitions.common import (
     Labels,
     Shards,
@@ -53,7 +53,7 @@ def shared(_rng: np.random.Generator, labels: Labels, workers: int) -> Shards:
     [[0, 1, 2], [0, 1, 2]]
     """
     check_sample_count(labels, workers)
-    return [frozen(np.arange(len(labels)))] * workers
+    return [freeze_array(np.arange(len(labels)))] * workers
 
 
 def quantity(

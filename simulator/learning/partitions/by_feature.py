@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from simulator.catalogue import Properties
 from simulator.errors import DataError
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.augmentation import warp_images
 from simulator.learning.data import Dataset, Samples
 from simulator.learning.partitions.basic import iid
@@ -78,7 +78,7 @@ class SkewedShards(Shards):
             if self.noise.any():
                 std = self.noise[workers].reshape(-1, *[1] * (block.ndim - 1))
                 block += std * rng.standard_normal(block.shape, np.float32)
-        return Samples(frozen(inputs), samples.targets)
+        return Samples(freeze_array(inputs), samples.targets)
 
 
 def _check_skew(*, noise: float, rotation: float) -> None:

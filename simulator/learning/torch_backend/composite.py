@@ -14,10 +14,10 @@ from simulator.learning.torch_backend import sequences
 from simulator.learning.torch_backend.device import Tensor
 from simulator.learning.torch_backend.layers import Forward, Views
 
-__all__ = ['translated']
+__all__ = ['translate_layer']
 
 
-def translated(layer: Layer) -> Forward:
+def translate_layer(layer: Layer) -> Forward:
     """Return the PyTorch forward function of a layer.
 
     Raises
@@ -36,7 +36,7 @@ def translated(layer: Layer) -> Forward:
 
 def sequence(*, layers: Sequence[Layer], **_: object) -> Forward:
     """Apply layers in sequence."""
-    chain = list(zip(map(translated, layers), shares(layers), strict=True))
+    chain = list(zip(map(translate_layer, layers), shares(layers), strict=True))
 
     def forward(weights: Views, signal: Tensor, context: Context) -> Tensor:
         for function, share in chain:
@@ -48,7 +48,7 @@ def sequence(*, layers: Sequence[Layer], **_: object) -> Forward:
 
 def each_step(*, layer: Layer, **_: object) -> Forward:
     """Apply a layer to each time step independently."""
-    inner = translated(layer)
+    inner = translate_layer(layer)
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         outputs = inner(weights, inputs.flatten(1, 2), Context(context.training))
@@ -59,7 +59,7 @@ def each_step(*, layer: Layer, **_: object) -> Forward:
 
 def on_region(*, layer: Layer, region: Region, **_: object) -> Forward:
     """Apply a layer to a range of time steps only."""
-    inner = translated(layer)
+    inner = translate_layer(layer)
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:
         before, inside, after = _cut(inputs, region)
@@ -70,7 +70,7 @@ def on_region(*, layer: Layer, region: Region, **_: object) -> Forward:
 
 def residual(*, layer: Layer, norm: Layer, order: Order, region: Region, **_: object) -> Forward:
     """Add a residual connection around a layer, with pre- or post-normalization."""
-    inner, normed, split = translated(layer), translated(norm), len(layer.weights)
+    inner, normed, split = translate_layer(layer), translate_layer(norm), len(layer.weights)
     visible = slice(0 if region.sees_source else region.first, region.last)
 
     def forward(weights: Views, inputs: Tensor, context: Context) -> Tensor:

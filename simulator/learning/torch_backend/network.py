@@ -16,7 +16,7 @@ from simulator.learning.models.foreign import TorchModel
 from simulator.learning.models.layer import Context, sequence
 from simulator.learning.models.model import Array
 from simulator.learning.models.network import Network, token_mask
-from simulator.learning.torch_backend.composite import translated
+from simulator.learning.torch_backend.composite import translate_layer
 from simulator.learning.torch_backend.device import AT_ONCE, Device, Tensor
 
 __all__ = ['TorchNetwork', 'by_torch']
@@ -62,7 +62,7 @@ class TorchNetwork(Network):
         super().__init__(network.chain, network.loss)
         self.training_loss = network.training_loss
         self._on = Device()
-        self._forward = translated(sequence(network.chain))
+        self._forward = translate_layer(sequence(network.chain))
         self.backend, self.device = self._on.backend, self._on.name
         self.concurrent = not self._on.is_gpu
 

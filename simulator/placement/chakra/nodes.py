@@ -10,9 +10,9 @@ from math import inf
 from typing import Any, NamedTuple
 
 from simulator.errors import PlacementError
-from simulator.files import check_nesting, decoded, read_bytes
+from simulator.files import check_nesting, decode_text, read_bytes
 from simulator.files.compressed import gunzip
-from simulator.files.text import check_size, opened, unicode_encoding
+from simulator.files.text import check_size, open_binary, unicode_encoding
 from simulator.placement.chakra.binary import decode_nodes
 
 __all__ = ['Node', 'read_nodes']
@@ -97,7 +97,7 @@ class Node(NamedTuple):
 def read_nodes(path: str) -> list[Node]:
     """Read all nodes from a trace file, detecting its format from the contents."""
     check_size(path, PlacementError, MAX_TRACE_BYTES)
-    with opened(path, PlacementError) as file:
+    with open_binary(path, PlacementError) as file:
         head = file.read(_HEAD_BYTES)
         if not head.startswith(b'\x1f\x8b') and not _is_binary(head):
             file.seek(0)
@@ -109,7 +109,7 @@ def read_nodes(path: str) -> list[Node]:
             check_nesting(path, BytesIO(raw), PlacementError)
     if _is_binary(raw):
         return [Node(path, fields, attributes) for fields, attributes in decode_nodes(path, raw)]
-    text = decoded(path, raw, PlacementError, legacy=True)
+    text = decode_text(path, raw, PlacementError, legacy=True)
     return [_json_node(path, fields) for fields in _json_objects(path, text)]
 
 

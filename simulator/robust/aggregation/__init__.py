@@ -16,23 +16,23 @@ registered in `simulator.registry.RULES`.
 
 from simulator.robust.aggregation.context import ALONE, Context, Tensor
 from simulator.robust.aggregation.distances import squared_distances
-from simulator.robust.aggregation.received import cleaned
+from simulator.robust.aggregation.received import clean_vectors
 from simulator.robust.aggregation.rule import Needs, Outcome, Rule, rule
 from simulator.robust.aggregation.use import (
+    accepted_indices,
     aggregate,
+    configured_f,
     constant,
+    describe_guarantees,
     flops,
     inputs_of,
-    nested,
     on_updates,
     option_of,
     outcome,
     problems,
-    promised,
     promises,
-    selected,
-    told,
     tolerance,
+    unwrap_rules,
 )
 from simulator.robust.aggregation.wrapper import Wrapper, wrapper
 
@@ -44,22 +44,22 @@ __all__ = [
     'Rule',
     'Tensor',
     'Wrapper',
+    'accepted_indices',
     'aggregate',
-    'cleaned',
+    'clean_vectors',
+    'configured_f',
     'constant',
+    'describe_guarantees',
     'flops',
     'inputs_of',
-    'nested',
     'on_updates',
     'option_of',
     'outcome',
     'problems',
-    'promised',
     'promises',
     'rule',
-    'selected',
     'squared_distances',
-    'told',
     'tolerance',
+    'unwrap_rules',
     'wrapper',
 ]

@@ -10,7 +10,7 @@ from annotated_types import Ge, Gt
 from simulator.registry import Promises
 from simulator.robust.aggregation.coordinatewise import median
 from simulator.robust.aggregation.distances import distances_to
-from simulator.robust.aggregation.mean import combined
+from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, rule
 from simulator.robust.arrays import Vector, Vectors
 
@@ -69,6 +69,6 @@ def centered_clipping(
     center = median(vectors) if context.previous is None else context.previous
     for _ in range(iterations):
         weights = radius / np.maximum(distances_to(vectors, center), radius) / len(vectors)
-        step = combined(weights, vectors)
+        step = weighted_sum(weights, vectors)
         center = vectors.dtype.type(1 - weights.sum()) * center + step
     return center

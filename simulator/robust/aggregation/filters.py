@@ -11,7 +11,7 @@ from annotated_types import Ge, Gt
 from simulator.registry import Promises
 from simulator.robust.aggregation.distances import coordinates
 from simulator.robust.aggregation.krum import pair_flops
-from simulator.robust.aggregation.mean import average, combined
+from simulator.robust.aggregation.mean import average, weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
 
@@ -64,7 +64,7 @@ def caf(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
         if largest == 0:
             break
         weights = weights * np.maximum(1 - squares / largest, 0)
-    return combined(best / best.sum(), vectors)
+    return weighted_sum(best / best.sum(), vectors)
 
 
 def _top_direction(points: Matrix, weights: Vector) -> tuple[float, Vector]:
@@ -94,7 +94,7 @@ def _dnc_inliers(
     for _ in range(iterations):
         sampled = rng.choice(d, min(sample, d), replace=False, shuffle=False)
         scores = _outlier_scores(vectors[:, np.sort(sampled)])
-        kept[np.argsort(scores, kind='stable')[n - _removed(f, filtered) :]] = False
+        kept[np.argsort(scores, kind='stable')[n - _count_removed(f, filtered) :]] = False
     return np.flatnonzero(kept)
 
 
@@ -105,14 +105,14 @@ def _outlier_scores(vectors: Vectors) -> Vector:
     return np.asarray(np.linalg.eigh(centered @ centered.T)[1][:, -1] ** 2)
 
 
-def _removed(f: int, filtered: float) -> int:
+def _count_removed(f: int, filtered: float) -> int:
     return int(np.ceil(filtered * f - 1e-9))
 
 
 def _dnc_problems(
     n: int, *, f: int, iterations: int = 1, filtered: float = 1.0, **_: Any
 ) -> Iterator[str]:
-    removed = iterations * _removed(f, filtered)
+    removed = iterations * _count_removed(f, filtered)
     if removed >= n:
         yield (
             f'dnc requires n > iterations * filtered * f, found n={n}, f={f}, '

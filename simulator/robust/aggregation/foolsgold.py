@@ -7,7 +7,7 @@ import numpy as np
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
 from simulator.robust.aggregation.krum import pair_flops
-from simulator.robust.aggregation.mean import combined
+from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Outcome, rule
 from simulator.robust.aggregation.similarity import cosines
 from simulator.robust.arrays import Matrix, Vector, Vectors
@@ -52,7 +52,7 @@ def foolsgold(vectors: Vectors, context: Context) -> Outcome:
         else:
             histories[sender] = vector.copy()
     weights = _weights(cosines([histories[sender] for sender in senders]))
-    return Outcome(combined(weights / (weights.sum() or 1.0), vectors), np.flatnonzero(weights))
+    return Outcome(weighted_sum(weights / (weights.sum() or 1.0), vectors), np.flatnonzero(weights))
 
 
 def _weights(similarities: Matrix) -> Vector:

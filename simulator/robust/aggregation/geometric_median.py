@@ -10,7 +10,7 @@ from annotated_types import Gt, Lt
 from simulator.registry import Promises
 from simulator.robust.aggregation.constants import geometric_median_constant
 from simulator.robust.aggregation.distances import coordinates, distances_to
-from simulator.robust.aggregation.mean import combined
+from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
 
@@ -71,7 +71,7 @@ def geometric_median(
     weights = median_weights(coordinates(vectors), mass, gap)
     if weights.max() == 1:
         return np.array(vectors[np.argmax(weights)])
-    return combined(weights, vectors)
+    return weighted_sum(weights, vectors)
 
 
 def optimality_gap(vectors: Vectors, point: Vector, mass: Vector | None = None) -> float:

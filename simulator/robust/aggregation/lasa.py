@@ -66,7 +66,7 @@ def lasa(
     array([3., 0.])
     """
     n, d = vectors.shape
-    sparse = _sparsified(vectors, int(sparsity * d))
+    sparse = _sparsify_rows(vectors, int(sparsity * d))
     slices = [tensor.place for tensor in context.layers] if context.layers else [slice(0, d)]
     result = np.zeros(d, vectors.dtype)
     kept_parameters = np.zeros(n, np.intp)
@@ -80,7 +80,7 @@ def lasa(
     return Outcome(result, np.flatnonzero(2 * kept_parameters > d))
 
 
-def _sparsified(vectors: Vectors, dropped: int) -> Vectors:
+def _sparsify_rows(vectors: Vectors, dropped: int) -> Vectors:
     """Sparsify each row by zeroing its smallest-magnitude entries.
 
     *dropped* is the number of entries to zero per row. Entries that tie with the smallest kept

@@ -56,10 +56,10 @@ def mean(vectors: Vectors, context: Context) -> Vector:
     if context.samples is None:
         return np.asarray(vectors.sum(axis=0) / len(vectors))
     weights = np.asarray(context.samples, np.float64)
-    return combined(weights / weights.sum(), vectors)
+    return weighted_sum(weights / weights.sum(), vectors)
 
 
-def combined(weights: Vector, vectors: Vectors) -> Vectors:
+def weighted_sum(weights: Vector, vectors: Vectors) -> Vectors:
     """Return the weighted sum of the vectors, in their dtype.
 
     *weights* has shape (n,) for one sum, or (m, n) for m sums.
@@ -77,4 +77,4 @@ def average(vectors: Vectors, chosen: Indices) -> Vector:
     """
     weights = np.zeros(len(vectors))
     weights[chosen] = 1 / len(chosen)
-    return combined(weights, vectors)
+    return weighted_sum(weights, vectors)

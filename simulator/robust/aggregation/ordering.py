@@ -57,7 +57,7 @@ def by_rank(
         *rows, spare = buffer[:, : part.stop - part.start]
         for row, vector in zip(rows, vectors[:, part], strict=True):
             row[:] = vector
-        result[part] = combine(_sorted(rows, spare, network))
+        result[part] = combine(_sort_rows(rows, spare, network))
     return result
 
 
@@ -91,7 +91,7 @@ def comparisons(n: int, groups: tuple[int, ...]) -> tuple[Comparison, ...]:
     return tuple(reversed(kept))
 
 
-def _sorted(rows: Rows, spare: Vector, network: tuple[Comparison, ...]) -> Rows:
+def _sort_rows(rows: Rows, spare: Vector, network: tuple[Comparison, ...]) -> Rows:
     for low, high, smaller, larger in network:
         first, second = rows[low], rows[high]
         if smaller:

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from simulator.errors import ScenarioError
 from simulator.robust.arrays import Vector, Vectors, squared_norms
 
-__all__ = ['OUTSIZE', 'cleaned', 'stacked']
+__all__ = ['OUTSIZE', 'clean_vectors', 'stack_vectors']
 
 OUTSIZE = 1e-4
 """Largest squared norm, as a fraction of the largest float. In float32 the norm limit is 1.8e17.
@@ -27,7 +27,7 @@ Below it, no sum of squared distances over a few thousand vectors overflows.
 """
 
 
-def cleaned(received: Vectors | Sequence[object]) -> Vectors:
+def clean_vectors(received: Vectors | Sequence[object]) -> Vectors:
     """Stack the received vectors into a float array, replacing invalid vectors with zeros.
 
     A vector is invalid if it is missing, not finite or too large. The result has shape (n, d).
@@ -39,13 +39,13 @@ def cleaned(received: Vectors | Sequence[object]) -> Vectors:
 
     Examples
     --------
-    >>> cleaned([np.ones(2), None, np.array([np.nan, 1.0]), np.array([1e300, 0.0])])
+    >>> clean_vectors([np.ones(2), None, np.array([np.nan, 1.0]), np.array([1e300, 0.0])])
     array([[1., 1.],
            [0., 0.],
            [0., 0.],
            [0., 0.]])
     """
-    vectors = stacked(received)
+    vectors = stack_vectors(received)
     with np.errstate(all='ignore'):
         squares = squared_norms(vectors)
         # Comparisons with NaN are false, so one pass finds all invalid rows.
@@ -53,7 +53,7 @@ def cleaned(received: Vectors | Sequence[object]) -> Vectors:
     return vectors if valid.all() else np.where(valid[:, None], vectors, vectors.dtype.type(0))
 
 
-def stacked(received: Vectors | Sequence[object]) -> Vectors:
+def stack_vectors(received: Vectors | Sequence[object]) -> Vectors:
     """Stack the received vectors into a float array of shape (n, d).
 
     Items that are not vectors become rows of zeros. NaN values are preserved. For a sequence, d and
@@ -69,7 +69,7 @@ def stacked(received: Vectors | Sequence[object]) -> Vectors:
         if vectors.dtype.kind != 'f':
             vectors = vectors.astype(np.float64)
     else:
-        vectors = _gathered([_as_vector(item) for item in received])
+        vectors = _gather_rows([_as_vector(item) for item in received])
     if not vectors.size:
         raise ScenarioError(
             f'aggregation: Expected at least one vector, but none of the {len(vectors)} '
@@ -78,7 +78,7 @@ def stacked(received: Vectors | Sequence[object]) -> Vectors:
     return vectors
 
 
-def _gathered(rows: list[Vector | None]) -> Vectors:
+def _gather_rows(rows: list[Vector | None]) -> Vectors:
     formats = Counter((len(row), row.dtype) for row in rows if row is not None)
     if not formats:
         raise ScenarioError(

@@ -10,8 +10,8 @@ from annotated_types import Ge, Gt
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
 from simulator.robust.aggregation.distances import distances_to
-from simulator.robust.aggregation.mean import combined
-from simulator.robust.aggregation.received import cleaned
+from simulator.robust.aggregation.mean import weighted_sum
+from simulator.robust.aggregation.received import clean_vectors
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.aggregation.similarity import norms_of
 from simulator.robust.arrays import Vector, Vectors
@@ -32,7 +32,7 @@ def _reference(vectors: Vectors, context: Context, name: str) -> tuple[Vector, f
 
     The update of a diverged model is replaced by zeros.
     """
-    update = cleaned(np.asarray(context.require('server_update', name), vectors.dtype)[None])
+    update = clean_vectors(np.asarray(context.require('server_update', name), vectors.dtype)[None])
     return update[0], float(norms_of(update)[0])
 
 
@@ -44,7 +44,7 @@ def _rescaling(vectors: Vectors, norm: float) -> Vector:
 
 def _weighted_mean(vectors: Vectors, weights: Vector, factors: Vector | float = 1.0) -> Outcome:
     """Return the weighted mean of the rescaled vectors, or zeros if all weights are 0."""
-    mean = combined(weights * factors / (weights.sum() or 1.0), vectors)
+    mean = weighted_sum(weights * factors / (weights.sum() or 1.0), vectors)
     return Outcome(mean, np.flatnonzero(weights))
 
 

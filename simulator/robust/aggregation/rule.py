@@ -13,7 +13,7 @@ import numpy as np
 from simulator.errors import ScenarioError
 from simulator.registry import Promises, RuleProperties
 from simulator.robust.aggregation.context import ALONE, Context
-from simulator.robust.aggregation.received import cleaned, stacked
+from simulator.robust.aggregation.received import clean_vectors, stack_vectors
 from simulator.robust.arrays import Indices, Vector, Vectors
 
 __all__ = ['ALONE', 'Context', 'Needs', 'Outcome', 'Rule', 'rule']
@@ -97,7 +97,7 @@ class Rule:
         self._function = function
         self._problems = problems
         self._selects = selects
-        self._receive = stacked if as_received else cleaned
+        self._receive = stack_vectors if as_received else clean_vectors
         self._takes_context = 'context' in inspect.signature(selects or function).parameters
         self.name = function.__name__
 

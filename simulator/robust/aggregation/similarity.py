@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from simulator.robust.aggregation.mean import combined
+from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors, column_blocks, squared_norms
 
 __all__ = ['clip_factors', 'clipped_mean', 'cosines', 'norms_of']
@@ -63,4 +63,4 @@ def clipped_mean(vectors: Vectors, norms: Vector, radius: float, chosen: Indices
     """
     weights = np.zeros(len(vectors))
     weights[chosen] = clip_factors(norms[chosen], radius) / max(len(chosen), 1)
-    return combined(weights, vectors)
+    return weighted_sum(weights, vectors)

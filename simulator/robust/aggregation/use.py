@@ -12,25 +12,25 @@ from simulator.catalogue import Choice
 from simulator.registry import Promises, RuleProperties
 from simulator.registry.robust import RULE_INPUTS
 from simulator.robust.aggregation.context import ALONE, Context
-from simulator.robust.aggregation.received import cleaned
+from simulator.robust.aggregation.received import clean_vectors
 from simulator.robust.aggregation.rule import Outcome, Rule
 from simulator.robust.arrays import Indices, Vector, Vectors
 
 __all__ = [
+    'accepted_indices',
     'aggregate',
+    'configured_f',
     'constant',
+    'describe_guarantees',
     'flops',
     'inputs_of',
-    'nested',
     'on_updates',
     'option_of',
     'outcome',
     'problems',
-    'promised',
     'promises',
-    'selected',
-    'told',
     'tolerance',
+    'unwrap_rules',
 ]
 
 RuleChoice: TypeAlias = Choice[RuleProperties]
@@ -58,7 +58,7 @@ def _call_plugin(
     choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context
 ) -> Outcome:
     """Call a plug-in rule with sanitized vectors and the inputs that its signature requests."""
-    received = cleaned(vectors)[:]
+    received = clean_vectors(vectors)[:]
     received.setflags(write=False)
     inputs = [_input(choice, name, context) for name in _parameters(choice)]
     result = choice(received, *inputs)
@@ -83,7 +83,7 @@ def _input(choice: RuleChoice, name: str, context: Context) -> Any:
     return context if name == 'context' else context.require(name, choice.name)
 
 
-def selected(
+def accepted_indices(
     choice: RuleChoice, vectors: Vectors | Sequence[object], context: Context = ALONE
 ) -> Indices | None:
     """Apply an aggregation rule, and return the indices of the vectors that it accepts.
@@ -94,10 +94,10 @@ def selected(
     return outcome(choice, vectors, context).selected
 
 
-def nested(choice: RuleChoice) -> list[RuleChoice]:
+def unwrap_rules(choice: RuleChoice) -> list[RuleChoice]:
     """Return a rule and the rules that it wraps, outermost first."""
     inner = choice.options.get('rule')
-    return [choice, *nested(inner)] if isinstance(inner, Choice) else [choice]
+    return [choice, *unwrap_rules(inner)] if isinstance(inner, Choice) else [choice]
 
 
 def inputs_of(choice: RuleChoice) -> frozenset[str]:
@@ -111,18 +111,20 @@ def inputs_of(choice: RuleChoice) -> frozenset[str]:
     >>> sorted(inputs_of(RULES.read({'clipping': {'radius': 1, 'rule': 'foolsgold'}})))
     ['senders', 'state']
     """
-    names = {name for rule in nested(choice) for name in (*rule.properties.uses, *rule.context[1:])}
+    names = {
+        name for rule in unwrap_rules(choice) for name in (*rule.properties.uses, *rule.context[1:])
+    }
     return frozenset(names.intersection(RULE_INPUTS))
 
 
 def on_updates(choice: RuleChoice) -> bool:
     """Return whether a rule, or any rule it wraps, requires updates rather than models."""
-    return any(rule.properties.on_updates for rule in nested(choice))
+    return any(rule.properties.on_updates for rule in unwrap_rules(choice))
 
 
 def option_of(choice: RuleChoice, name: str) -> Any:
     """Return the value of option *name* from the outermost rule that has it, or None."""
-    return next((rule.options[name] for rule in nested(choice) if name in rule.options), None)
+    return next((rule.options[name] for rule in unwrap_rules(choice) if name in rule.options), None)
 
 
 def tolerance(choice: RuleChoice, n: int) -> int | None:
@@ -146,7 +148,7 @@ def promises(choice: RuleChoice) -> Promises:
     return own & promises(inner) if isinstance(inner, Choice) else own
 
 
-def told(choice: RuleChoice) -> int | None:
+def configured_f(choice: RuleChoice) -> int | None:
     """Return the number of Byzantine vectors, `f`, that a rule is configured to tolerate.
 
     The value comes from the outermost rule that has this option, and is None if no rule has it.
@@ -155,7 +157,7 @@ def told(choice: RuleChoice) -> int | None:
     return f
 
 
-def promised(choice: RuleChoice, n: int, byzantine: int = 0) -> dict[str, Any]:
+def describe_guarantees(choice: RuleChoice, n: int, byzantine: int = 0) -> dict[str, Any]:
     """Describe a rule's guarantees for n vectors as a dictionary for the run manifest.
 
     Returns
@@ -168,14 +170,14 @@ def promised(choice: RuleChoice, n: int, byzantine: int = 0) -> dict[str, Any]:
     Examples
     --------
     >>> from simulator.registry import RULES
-    >>> krum = promised(RULES.read({'krum': {'f': 2}}), 10)
+    >>> krum = describe_guarantees(RULES.read({'krum': {'f': 2}}), 10)
     >>> krum['f'], krum['tolerance'], krum['needs'], krum['permutation_invariant']
     (2, 3, 'n >= 2f + 3', True)
     """
     return {
         'rule': choice.plain(),
         'n': n,
-        'f': told(choice),
+        'f': configured_f(choice),
         'tolerance': tolerance(choice, n),
         'needs': _needs(choice),
         'constant': constant(choice, n, byzantine),

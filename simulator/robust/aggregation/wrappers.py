@@ -11,7 +11,7 @@ from annotated_types import Ge, Gt
 from simulator.catalogue import Choice
 from simulator.registry import RULES, Promises
 from simulator.robust.aggregation.distances import squared_distances
-from simulator.robust.aggregation.mean import combined
+from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, Outcome
 from simulator.robust.aggregation.use import outcome
 from simulator.robust.aggregation.wrapper import wrapper
@@ -61,21 +61,21 @@ def _aggregate_means(rule: Choice, weights: Matrix, vectors: Vectors, context: C
 
     A vector counts as selected if it contributes to a selected mean.
     """
-    result, chosen = outcome(rule, combined(weights, vectors), replace(context, samples=None))
+    result, chosen = outcome(rule, weighted_sum(weights, vectors), replace(context, samples=None))
     return Outcome(result, None if chosen is None else np.flatnonzero(weights[chosen].any(axis=0)))
 
 
-def mixed(vectors: Vectors, f: int) -> Vectors:
+def mix_neighbors(vectors: Vectors, f: int) -> Vectors:
     """Replace each vector with the mean of its n - f nearest vectors.
 
     Examples
     --------
-    >>> mixed(np.array([[0.0], [2.0], [5.0]]), 1)
+    >>> mix_neighbors(np.array([[0.0], [2.0], [5.0]]), 1)
     array([[1. ],
            [1. ],
            [3.5]])
     """
-    return combined(_neighbor_weights(vectors, f), vectors)
+    return weighted_sum(_neighbor_weights(vectors, f), vectors)
 
 
 def _neighbor_weights(vectors: Vectors, f: int) -> Matrix:
@@ -177,7 +177,7 @@ def clipping(
     >>> clipping(np.array([[3.0, 4.0], [0.0, 0.0]]), radius=1.0, rule=RULES.choice('mean'))
     array([0.3, 0.4])
     """
-    return outcome(rule, _clipped(vectors, _norms(vectors), radius), context)
+    return outcome(rule, _clip_vectors(vectors, _norms(vectors), radius), context)
 
 
 @wrapper(
@@ -217,13 +217,13 @@ def adaptive_clipping(
     """
     n, norms = len(vectors), _norms(vectors)
     radius = float(np.sort(norms)[::-1][2 * f * (n - f) // n])
-    return outcome(rule, _clipped(vectors, norms, radius), replace(context, samples=None))
+    return outcome(rule, _clip_vectors(vectors, norms, radius), replace(context, samples=None))
 
 
 def _norms(vectors: Vectors) -> Vector:
     return np.asarray(np.sqrt(np.einsum('ij,ij->i', vectors, vectors)))
 
 
-def _clipped(vectors: Vectors, norms: Vector, radius: float) -> Vectors:
+def _clip_vectors(vectors: Vectors, norms: Vector, radius: float) -> Vectors:
     factors = np.where(norms > radius, radius / np.where(norms > 0, norms, 1), 1)
     return np.asarray(vectors * factors[:, None].astype(vectors.dtype))

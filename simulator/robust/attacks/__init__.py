@@ -11,7 +11,7 @@ Sign convention: vectors are gradients g, and the model moves by -g.
 
 from simulator.robust.attacks.attack import Attack, Shard, View, attack
 from simulator.robust.attacks.protocol import HONEST, Timing
-from simulator.robust.attacks.use import poisoned, sent
+from simulator.robust.attacks.use import apply_attack, poison_samples
 
 __all__ = [
     'HONEST',
@@ -19,7 +19,7 @@ __all__ = [
     'Shard',
     'Timing',
     'View',
+    'apply_attack',
     'attack',
-    'poisoned',
-    'sent',
+    'poison_samples',
 ]

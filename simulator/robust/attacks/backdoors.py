@@ -21,7 +21,7 @@ __all__ = ['dba', 'model_replacement', 'neurotoxin']
 TRIGGER_OPTIONS = ('target', 'fraction', 'features', 'value')
 
 
-def _poisoned(samples: Shard, rng: np.random.Generator, **options: Any) -> Shard:
+def _poison_samples(samples: Shard, rng: np.random.Generator, **options: Any) -> Shard:
     """Poison the samples with the `backdoor` trigger."""
     trigger = {name: options[name] for name in TRIGGER_OPTIONS if name in options}
     return backdoor(samples, rng, **trigger)  # type: ignore[no-any-return]
@@ -30,7 +30,7 @@ def _poisoned(samples: Shard, rng: np.random.Generator, **options: Any) -> Shard
 @attack(
     knows='own',
     needs_model=True,
-    poisons=_poisoned,
+    poisons=_poison_samples,
     measures=backdoor_test_set,
     fits=trigger_errors,
 )
@@ -75,7 +75,7 @@ def model_replacement(
     return np.asarray(view.origin + gamma * (view.own - view.origin))
 
 
-@attack(needs_model=True, poisons=_poisoned, measures=backdoor_test_set, fits=trigger_errors)
+@attack(needs_model=True, poisons=_poison_samples, measures=backdoor_test_set, fits=trigger_errors)
 def neurotoxin(
     view: View,
     *,

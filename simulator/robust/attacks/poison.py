@@ -15,11 +15,11 @@ from simulator.aliases import Alias, accepts_aliases
 from simulator.robust.attacks.attack import Shard, attack
 
 __all__ = [
+    'add_trigger',
     'backdoor',
     'backdoor_test_set',
     'label_flip',
     'trigger_errors',
-    'triggered',
     'with_trigger',
 ]
 
@@ -87,7 +87,7 @@ def backdoor_test_set(
     others = samples.targets != target
     return replace(
         samples,
-        inputs=triggered(samples.inputs[others], features, value),
+        inputs=add_trigger(samples.inputs[others], features, value),
         targets=np.full_like(samples.targets[others], target),
     )
 
@@ -222,12 +222,12 @@ def with_trigger(
     return replace(samples, inputs=inputs, targets=targets)
 
 
-def triggered(inputs: NDArray[Any], features: int = 4, value: float = 1.0) -> NDArray[Any]:
+def add_trigger(inputs: NDArray[Any], features: int = 4, value: float = 1.0) -> NDArray[Any]:
     """Return a copy of the inputs with the backdoor trigger added.
 
     Examples
     --------
-    >>> triggered(np.zeros((1, 2, 3)), features=2)
+    >>> add_trigger(np.zeros((1, 2, 3)), features=2)
     array([[[0., 0., 0.],
             [0., 1., 1.]]])
     """

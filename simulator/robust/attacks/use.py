@@ -8,17 +8,17 @@ from simulator.catalogue import Choice
 from simulator.robust.arrays import Vectors
 from simulator.robust.attacks.attack import Attack, Shard, View
 
-__all__ = ['poisoned', 'sent']
+__all__ = ['apply_attack', 'poison_samples']
 
 
-def poisoned(choice: Choice, samples: Shard, rng: np.random.Generator) -> Shard:
+def poison_samples(choice: Choice, samples: Shard, rng: np.random.Generator) -> Shard:
     """Apply a data poisoning attack, and return the samples that the Byzantine node trains on."""
     poisons = choice.properties.poisons
     result: Shard = poisons(samples, rng, **choice.options) if poisons else choice(samples, rng)
     return result
 
 
-def sent(choice: Choice, view: View) -> Vectors:
+def apply_attack(choice: Choice, view: View) -> Vectors:
     """Apply an attack, and return the vectors that the Byzantine nodes send.
 
     The result has shape (b, d) and the dtype of `view.own`. An undecorated plug-in function may

@@ -9,13 +9,13 @@ from math import floor
 import networkx as nx
 
 from simulator.catalogue import Choice
-from simulator.cluster.outages import named
+from simulator.cluster.outages import resolve_nodes
 from simulator.errors import ScenarioError
 from simulator.registry import TrainingProperties
 from simulator.scenario.schema import WORKER_ROLES, Adversaries, Byzantine, Scenario
 from simulator.seeds import Seeds
 from simulator.training.adversary import Adversary, Attackers, AttackPeriod, Role
-from simulator.training.facts import nodes_with
+from simulator.training.run_info import nodes_with
 from topologies.cuts import hosts_at_the_cut
 
 __all__ = ['adversary_of', 'roles_of', 'workers_without_data']
@@ -89,11 +89,11 @@ def select_devices(
             f'The topology has no {traits.hosts}s. Add one, or remove this role from `adversary`.'
         )
     if section.nodes is not None:
-        chosen = named(section.nodes, graph.number_of_nodes(), 'node')
+        chosen = resolve_nodes(section.nodes, graph.number_of_nodes(), 'node')
         if invalid := sorted(set(chosen) - set(hosts)):
             raise ScenarioError(
                 f'Node {invalid[0]} is not one of the {role}. Valid node numbers are '
-                f'{_listed(hosts)}.'
+                f'{_format_hosts(hosts)}.'
             )
         return tuple(chosen)
     count = section.count or 0
@@ -114,7 +114,7 @@ def select_devices(
     return tuple(sorted(hosts[k] for k in order[:count]))
 
 
-def _listed(hosts: Sequence[int]) -> str:
+def _format_hosts(hosts: Sequence[int]) -> str:
     if list(hosts) == list(range(hosts[0], hosts[-1] + 1)) and len(hosts) > 2:
         return f'{hosts[0]}..{hosts[-1]}'
     shown = ', '.join(map(str, hosts[:8]))

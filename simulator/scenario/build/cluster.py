@@ -12,19 +12,19 @@ from numpy.typing import NDArray
 
 from simulator.cluster.cluster import Devices, LinkSettings
 from simulator.cluster.device_profile import DeviceProfile
-from simulator.cluster.laws import drawn, drawn_kinds
+from simulator.cluster.laws import drawn_kinds, sample_values
 from simulator.cluster.naming import links_named, nodes_named
 from simulator.cluster.network import Network
 from simulator.scenario.schema import Cluster
 from simulator.seeds import Seeds
 
 __all__ = [
+    'build_devices',
+    'build_graph',
+    'build_network',
     'device_profile_of',
-    'devices_of',
-    'graph_of',
     'link_settings_of',
     'links_named',
-    'network_of',
     'nodes_named',
     'uplinks_of',
 ]
@@ -32,7 +32,7 @@ __all__ = [
 Floats = NDArray[np.float64]
 
 
-def graph_of(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:
+def build_graph(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:
     """Build the network topology of a cluster as a graph.
 
     Random topologies are sampled from the random number stream named ``topology``.
@@ -48,7 +48,7 @@ def graph_of(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:
     return graph
 
 
-def network_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Network:
+def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Network:
     """Build the network links from the `cluster` section.
 
     Each link's properties are sampled first. Edge attributes, upload bandwidths and overrides are
@@ -65,19 +65,19 @@ def network_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Network:
     network = Network.of(
         graph,
         hosts=_hosts(graph),
-        bandwidth=drawn(link.bandwidth, seeds.stream('bandwidth'), edges),
-        latency=drawn(link.latency, seeds.stream('latency'), edges),
-        loss=drawn(link.loss, seeds.stream('loss'), edges),
+        bandwidth=sample_values(link.bandwidth, seeds.stream('bandwidth'), edges),
+        latency=sample_values(link.latency, seeds.stream('latency'), edges),
+        loss=sample_values(link.loss, seeds.stream('loss'), edges),
     )
     if link.upload is not None:
         uplinks = uplinks_of(network)
-        rates = drawn(link.upload, seeds.stream('upload'), len(uplinks))
+        rates = sample_values(link.upload, seeds.stream('upload'), len(uplinks))
         network.bandwidth[uplinks] = rates
     for name, override in cluster.overrides.links.items():
         chosen = links_named(name, network)
         for quantity, value in _explicit_values(override).items():
             rng = seeds.stream('override', link=name, quantity=quantity)
-            getattr(network, quantity)[chosen] = drawn(value, rng, len(chosen))
+            getattr(network, quantity)[chosen] = sample_values(value, rng, len(chosen))
     return network
 
 
@@ -103,7 +103,7 @@ def uplinks_of(network: Network) -> NDArray[np.int64]:
     return np.flatnonzero((network.source < network.hosts) & (network.target >= network.hosts))
 
 
-def devices_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
+def build_devices(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
     """Build the devices from the `cluster` section.
 
     Each device's properties are sampled first. Host attributes and overrides are then applied in
@@ -116,7 +116,7 @@ def devices_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
     """
     device, hosts = cluster.device, _hosts(graph)
     values = {
-        quantity: np.full(hosts, np.inf) if value is None else drawn(value, rng, hosts)
+        quantity: np.full(hosts, np.inf) if value is None else sample_values(value, rng, hosts)
         for quantity, value, rng in (
             (quantity, getattr(device, quantity), seeds.stream(quantity))
             for quantity in ('speed', 'reduce', 'memory')
@@ -131,7 +131,7 @@ def devices_of(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devices:
         for quantity, value in _explicit_values(override).items():
             if quantity in values:
                 rng = seeds.stream('override', device=name, quantity=quantity)
-                values[quantity][chosen] = drawn(value, rng, len(chosen))
+                values[quantity][chosen] = sample_values(value, rng, len(chosen))
     kinds = _device_types(cluster, hosts, seeds)
     return Devices(**values, kinds=kinds, profile=device_profile_of(cluster))
 

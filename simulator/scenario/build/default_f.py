@@ -11,11 +11,11 @@ from simulator.notices import warn
 from simulator.registry import MIXES
 from simulator.robust.aggregation import tolerance
 from simulator.scenario.build.adversary import adversary_of
-from simulator.scenario.build.cluster import graph_of
+from simulator.scenario.build.cluster import build_graph
 from simulator.scenario.schema import Scenario
 from simulator.seeds import Seeds
-from simulator.training.facts import RunInfo, nodes_with
 from simulator.training.gossip.neighbors import first_round
+from simulator.training.run_info import RunInfo, nodes_with
 
 __all__ = ['default_f', 'exceedance']
 
@@ -71,7 +71,7 @@ def exceedance(f: int, *, clients: int, byzantine: int, sampled: int) -> float:
 
 def _facts(scenario: Scenario) -> RunInfo:
     seeds = Seeds(scenario.seed)
-    graph = graph_of(scenario.cluster, seeds)
+    graph = build_graph(scenario.cluster, seeds)
     workers = nodes_with(graph, 'worker')
     attackers = tuple(adversary_of(scenario, graph, seeds).among(workers))
     return RunInfo(

@@ -12,9 +12,9 @@ from simulator.learning.profiles.architecture import Architecture
 from simulator.scenario.build.cluster import device_profile_of, link_settings_of
 from simulator.scenario.schema import Scenario
 from simulator.scenario.sections.parallelism import Parallelism
-from simulator.training.facts import nodes_with
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.plan import ParallelPlan
+from simulator.training.run_info import nodes_with
 
 __all__ = ['architecture_of', 'deployment_of', 'plan_of', 'site_size']
 

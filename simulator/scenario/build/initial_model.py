@@ -8,14 +8,14 @@ import numpy as np
 
 from simulator.errors import DataError
 from simulator.learning import Dataset, Learning, Model
-from simulator.learning.layout import arranged, check_same, check_vocabulary, common
-from simulator.scenario.build.learning import dataset_of
-from simulator.scenario.build.model_files import MODEL, kept_model, read_model
+from simulator.learning.layout import check_same, check_vocabulary, common, reorder_arrays
+from simulator.scenario.build.learning import load_dataset
+from simulator.scenario.build.model_files import MODEL, find_model_file, read_model
 from simulator.scenario.build.trained import scenario_of
 from simulator.scenario.build.weights import SUFFIX
 from simulator.scenario.schema import Learning as Section
 
-__all__ = ['check_start', 'is_to_come', 'start_from']
+__all__ = ['check_start', 'is_pending_run', 'start_from']
 
 MAX_TEST_OVERLAP = 0.5
 """Fraction of test samples seen in training above which the overlap counts as leakage."""
@@ -33,16 +33,16 @@ def check_start(section: Section, seed: int, model: Model, data: Dataset) -> Non
         If the checkpoint cannot be used.
     """
     path = Path(section.start or '')
-    if is_to_come(path):
+    if is_pending_run(path):
         return
-    file = kept_model(path, seed)
+    file = find_model_file(path, seed)
     arrays = read_model(file)
     check_vocabulary(data.vocabulary, arrays)
     check_unseen(file, section, data)
     if section.start_layers == 'fitting':
         common(model, arrays)
     else:
-        check_same(model, arranged(model, arrays))
+        check_same(model, reorder_arrays(model, arrays))
 
 
 def check_unseen(file: Path, section: Section, data: Dataset) -> None:
@@ -62,7 +62,7 @@ def check_unseen(file: Path, section: Section, data: Dataset) -> None:
     earlier = scenario_of(scenario_file)
     if earlier.learning is None or earlier.learning.data in (section.data, None):
         return
-    earlier_data = dataset_of(earlier.learning.data, earlier.seed)
+    earlier_data = load_dataset(earlier.learning.data, earlier.seed)
     if (earlier_data.task, earlier_data.sha256) != (data.task, data.sha256):
         return
     before, own = (
@@ -78,7 +78,7 @@ def check_unseen(file: Path, section: Section, data: Dataset) -> None:
         )
 
 
-def is_to_come(path: Path) -> bool:
+def is_pending_run(path: Path) -> bool:
     """Return whether *path* refers to a run folder that does not contain a saved model yet."""
     return path.suffix not in {'.npz', SUFFIX} and not path.is_file() and not any(path.rglob(MODEL))
 
@@ -92,7 +92,7 @@ def start_from(section: Section, seed: int, learning: Learning) -> None:
         If the checkpoint is missing or belongs to a different model.
     """
     try:
-        file = kept_model(Path(section.start or ''), seed)
+        file = find_model_file(Path(section.start or ''), seed)
         check_unseen(file, section, learning.data)
         arrays = read_model(file)
         learning.start_from(arrays, fitting=section.start_layers == 'fitting')

@@ -14,7 +14,7 @@ from simulator.learning import Dataset, Learning, Model, Regularization
 from simulator.learning import regularization as regularization_
 from simulator.learning.augmentation import Augmentation
 from simulator.learning.borrowed import with_borrowers
-from simulator.learning.distillation import checked, distilled
+from simulator.learning.distillation import check_student, prepare_distillation
 from simulator.learning.learning import deal
 from simulator.learning.partitions import Shards
 from simulator.notices import collect_warnings, warn
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from simulator.scenario.build.trained import Trained
 
 __all__ = [
-    'computed',
-    'dataset_of',
-    'dealt',
+    'convert_to_backend',
     'learning_of',
+    'load_and_partition',
+    'load_dataset',
     'regularization_of',
     'scale_of',
     'teacher_of',
@@ -45,7 +45,7 @@ CACHE_BYTES = 256 * 2**20
 _cache: dict[tuple[Choice, int | None], tuple[Dataset, list[str]]] = {}
 
 
-def dataset_of(choice: Choice, seed: int) -> Dataset:
+def load_dataset(choice: Choice, seed: int) -> Dataset:
     """Load a dataset, using a cache shared by all runs.
 
     The loader's warnings are emitted again on each cache hit.
@@ -79,7 +79,7 @@ def _size(data: Dataset) -> int:
     return 2**20 + sum(array.nbytes for part in (data.train, data.test) for array in part)
 
 
-def dealt(
+def load_and_partition(
     section: Section, seed: int, workers: int, borrowers: Sequence[int] = ()
 ) -> tuple[Dataset, Shards]:
     """Load the dataset and partition its training samples among the workers.
@@ -92,7 +92,7 @@ def dealt(
         If the dataset cannot be loaded or partitioned.
     """
     data, shards = deal(
-        dataset_of(section.data, seed),
+        load_dataset(section.data, seed),
         section.partition,
         workers=workers - len(borrowers),
         seeds=Seeds(seed),
@@ -116,13 +116,13 @@ def learning_of(
     ScenarioError
         If the batch sizes do not match the workers.
     """
-    data, shards = dealt(section, seed, workers, borrowers)
+    data, shards = load_and_partition(section, seed, workers, borrowers)
     model: Model = section.model(data.task)
     if section.distillation is not None:
         data, model = distill(section.distillation, data, model, seed)
     return Learning(
         data,
-        computed(section, model),
+        convert_to_backend(section, model),
         shards,
         Seeds(seed),
         batch=batch_sizes(section.batch_size, workers),
@@ -130,7 +130,7 @@ def learning_of(
     )
 
 
-def computed(section: Section, model: Model) -> Model:
+def convert_to_backend(section: Section, model: Model) -> Model:
     """Convert *model* to the backend selected by `learning.backend`.
 
     Raises
@@ -157,7 +157,7 @@ def distill(how: Distillation, data: Dataset, model: Model, seed: int) -> tuple[
         teacher = teacher_of(how, data, model, seed)
     except DataError as error:
         raise DataError(f'learning.distillation.teacher: {error}') from error
-    return distilled(
+    return prepare_distillation(
         data,
         model,
         teacher.model,
@@ -179,7 +179,7 @@ def teacher_of(how: Distillation, data: Dataset, model: Model, seed: int) -> Tra
 
     teacher = Trained.of(Path(how.teacher), seed)
     check_teacher(teacher.data, data)
-    checked(data.task, model, teacher.model)
+    check_student(data.task, model, teacher.model)
     return teacher
 
 

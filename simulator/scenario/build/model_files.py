@@ -15,12 +15,12 @@ from simulator.learning.data.files import archive, read
 from simulator.scenario.build.weights import SUFFIX, read_weights
 from simulator.traces import read_manifest
 
-__all__ = ['MODEL', 'kept_model', 'read_model']
+__all__ = ['MODEL', 'find_model_file', 'read_model']
 
 MODEL = 'model.npz'
 
 
-def kept_model(path: Path, seed: int) -> Path:
+def find_model_file(path: Path, seed: int) -> Path:
     """Return the checkpoint file that *path* refers to.
 
     Parameters
@@ -40,7 +40,7 @@ def kept_model(path: Path, seed: int) -> Path:
         return path
     if (path / MODEL).is_file():
         return path / MODEL
-    runs = _without_superseded(list(_finished(path)))
+    runs = _without_superseded(list(_finished_model_files(path)))
     if not runs:
         raise DataError(f'{path} contains no finished run with a {MODEL}. Run its scenario first.')
     same_seed = [file for file, manifest in runs if manifest['seed'] == seed]
@@ -73,7 +73,7 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
     }
 
 
-def _finished(path: Path) -> Iterator[tuple[Path, dict[str, Any]]]:
+def _finished_model_files(path: Path) -> Iterator[tuple[Path, dict[str, Any]]]:
     for file in sorted(path.rglob(MODEL)):
         try:
             manifest = read_manifest(file.parent)

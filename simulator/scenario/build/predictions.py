@@ -12,7 +12,7 @@ from simulator.training.approximate import Approximate
 from simulator.training.memory import Holding
 from simulator.training.plans.holdings import gpu_holdings
 
-__all__ = ['closed_forms', 'held_by', 'predicted']
+__all__ = ['closed_forms', 'memory_requirements', 'predict_metrics']
 
 
 _TRAFFIC = ('bytes', 'messages')
@@ -28,7 +28,7 @@ def closed_forms(scenario: Scenario, facts: RunInfo) -> dict[str, float]:
     return dict(closed_form(facts, **training.options)) if closed_form else {}
 
 
-def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, float]:
+def predict_metrics(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, float]:
     """Return a run's predicted metrics, keyed by name.
 
     Inexact predictions have the type `Approximate`.
@@ -37,7 +37,7 @@ def predicted(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, flo
     predictions = closed_forms(scenario, facts)
     if _attack_changes_traffic(scenario):
         predictions = {name: value for name, value in predictions.items() if name not in _TRAFFIC}
-    if held := held_by(scenario, facts):
+    if held := memory_requirements(scenario, facts):
         name = 'least_memory' if any(holding.least for holding in held) else 'peak_memory'
         predictions[name] = Approximate(max(holding.total for holding in held))
     for name in predictions.keys() & _inexact_predictions(scenario, facts):
@@ -68,7 +68,7 @@ def _attack_changes_traffic(scenario: Scenario) -> bool:
     return bool(timing.copies or timing.silence)
 
 
-def held_by(scenario: Scenario, facts: RunInfo) -> list[Holding]:
+def memory_requirements(scenario: Scenario, facts: RunInfo) -> list[Holding]:
     """Return the peak memory required per device, or [] if no model is trained."""
     holdings = scenario.training.properties.memory(facts, **scenario.training.options)
     if facts.deployment is not None:

@@ -17,9 +17,14 @@ from simulator.learning import Dataset, Model
 from simulator.learning.data.downloads import NotDownloadedError
 from simulator.learning.partitions import Shards
 from simulator.scenario.build.adversary import workers_without_data
-from simulator.scenario.build.cluster import devices_of, graph_of, link_settings_of, network_of
+from simulator.scenario.build.cluster import (
+    build_devices,
+    build_graph,
+    build_network,
+    link_settings_of,
+)
 from simulator.scenario.build.deployment import deployment_of
-from simulator.scenario.build.learning import dataset_of, dealt, scale_of
+from simulator.scenario.build.learning import load_and_partition, load_dataset, scale_of
 from simulator.scenario.schema import Cluster, Scenario
 from simulator.scenario.sections.batches import batch_sizes
 from simulator.seeds import Seeds
@@ -28,11 +33,11 @@ from simulator.training.memory import moments_of
 from simulator.training.plans.deployment import Deployment
 
 __all__ = [
+    'ClusterSetup',
     'LearningSetup',
-    'World',
     'facts_of',
     'gathered',
-    'grouped',
+    'group_gpus',
     'known_of',
     'reusing_worlds',
     'samples_a_round',
@@ -42,7 +47,7 @@ __all__ = [
 ]
 
 
-class World(NamedTuple):
+class ClusterSetup(NamedTuple):
     """The topology, links and devices of a run's cluster, before the simulation starts."""
 
     graph: nx.Graph[int]
@@ -61,7 +66,9 @@ class LearningSetup(NamedTuple):
     model: Model
 
 
-_last_world: ContextVar[list[tuple[Cluster, int, World]] | None] = ContextVar('world', default=None)
+_last_world: ContextVar[list[tuple[Cluster, int, ClusterSetup]] | None] = ContextVar(
+    'world', default=None
+)
 
 
 @contextmanager
@@ -78,7 +85,7 @@ def reusing_worlds() -> Iterator[None]:
         _last_world.reset(token)
 
 
-def world_of(cluster: Cluster, seed: int) -> World:
+def world_of(cluster: Cluster, seed: int) -> ClusterSetup:
     """Build the topology, links and devices of a run.
 
     Raises
@@ -92,18 +99,18 @@ def world_of(cluster: Cluster, seed: int) -> World:
     if last and last[0][:2] == (cluster, seed):
         return last[0][2]
     seeds = Seeds(seed)
-    graph = graph_of(cluster, seeds)
+    graph = build_graph(cluster, seeds)
     workers = sum(data.get('role') == 'worker' for _, data in graph.nodes(data=True))
     if not workers:
         raise TopologyError('The topology has no workers. At least one is required.')
-    network = network_of(cluster, graph, seeds)
-    world = World(graph, network, devices_of(cluster, graph, seeds), workers, {})
+    network = build_network(cluster, graph, seeds)
+    world = ClusterSetup(graph, network, build_devices(cluster, graph, seeds), workers, {})
     if last is not None:
         last[:] = [(cluster, seed, world)]
     return world
 
 
-def grouped(scenario: Scenario, world: World) -> World:
+def group_gpus(scenario: Scenario, world: ClusterSetup) -> ClusterSetup:
     """Return a view of the cluster in which each group of GPUs acts as one worker.
 
     The `parallelism` section defines the groups. Without it, *world* is returned unchanged.
@@ -111,17 +118,19 @@ def grouped(scenario: Scenario, world: World) -> World:
     deployment = deployment_of(scenario, world.graph, world.network, world.devices)
     if deployment is None:
         return world
-    return World(*deployment.grouped(world.graph), deployment.workers, {}, deployment)
+    return ClusterSetup(*deployment.grouped(world.graph), deployment.workers, {}, deployment)
 
 
-def known_of(scenario: Scenario) -> tuple[World, LearningSetup | None]:
+def known_of(scenario: Scenario) -> tuple[ClusterSetup, LearningSetup | None]:
     """Build the cluster, dataset and model descriptions for a validated run."""
-    world = grouped(scenario, world_of(scenario.cluster, scenario.seed))
+    world = group_gpus(scenario, world_of(scenario.cluster, scenario.seed))
     learning = scenario.learning
     if learning is None:
         return world, None
     borrowers = workers_without_data(scenario, world.graph)
-    data, shards = dealt(learning, scenario.seed, shards_of(scenario, world.workers), borrowers)
+    data, shards = load_and_partition(
+        learning, scenario.seed, shards_of(scenario, world.workers), borrowers
+    )
     return world, LearningSetup(data, shards, learning.model(data.task))
 
 
@@ -135,7 +144,7 @@ def scored_by(scenario: Scenario) -> str:
     if scenario.learning is None:
         return 'loss'
     try:
-        task = dataset_of(scenario.learning.data, scenario.seed).task
+        task = load_dataset(scenario.learning.data, scenario.seed).task
     except NotDownloadedError:  # only in `check`; a run uses the dataset's actual task
         return 'perplexity' if scenario.learning.data.builtin == 'shakespeare' else 'accuracy'
     if task.tokens and task.steps:
@@ -143,7 +152,7 @@ def scored_by(scenario: Scenario) -> str:
     return 'accuracy' if task.labels else 'loss'
 
 
-def gathered(scenario: Scenario, world: World, setup: LearningSetup | None) -> RunInfo:
+def gathered(scenario: Scenario, world: ClusterSetup, setup: LearningSetup | None) -> RunInfo:
     """Build the `RunInfo` for a run from its cluster, dataset and model."""
     return RunInfo.of(
         world.graph,

@@ -16,8 +16,8 @@ from simulator.errors import DataError, RunFolderError
 from simulator.learning import Dataset, Model
 from simulator.learning.arrays import Floats
 from simulator.learning.layout import restore
-from simulator.scenario.build.learning import dataset_of
-from simulator.scenario.build.model_files import kept_model, read_model
+from simulator.scenario.build.learning import load_dataset
+from simulator.scenario.build.model_files import find_model_file, read_model
 from simulator.scenario.schema import Scenario
 from simulator.traces import read_manifest, stored_format
 
@@ -50,7 +50,8 @@ class Trained(NamedTuple):
         Parameters
         ----------
         path : Path
-            A path that `kept_model` accepts. The run's scenario must be next to the checkpoint.
+            A path that `find_model_file` accepts. The run's scenario must be next to the
+            checkpoint.
         seed : int
             The seed of the run that needs the model.
 
@@ -59,7 +60,7 @@ class Trained(NamedTuple):
         DataError
             If the checkpoint is missing or incomplete.
         """
-        file = kept_model(path, seed)
+        file = find_model_file(path, seed)
         if not file.exists():
             raise DataError(f'{file} does not exist. Run the scenario that writes it first.')
         scenario = scenario_of(file.parent / 'scenario.yaml')
@@ -67,7 +68,7 @@ class Trained(NamedTuple):
             raise DataError(
                 f'The run in {file.parent} has no `learning` section, so it has no model.'
             )
-        data = dataset_of(scenario.learning.data, scenario.seed)
+        data = load_dataset(scenario.learning.data, scenario.seed)
         model: Model = scenario.learning.model(data.task)
         arrays = read_model(file)
         try:

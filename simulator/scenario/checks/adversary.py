@@ -19,7 +19,7 @@ from simulator.scenario.schema import WORKER_ROLES, Byzantine, Scenario
 from simulator.scenario.sections.attack_time import format_attack_time
 from simulator.seeds import Seeds
 from simulator.training.adversary import AttackTime, Role
-from simulator.training.facts import nodes_with
+from simulator.training.run_info import nodes_with
 
 __all__ = ['check_adversary']
 

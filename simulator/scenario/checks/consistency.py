@@ -17,7 +17,7 @@ import networkx as nx
 
 from simulator.catalogue import Choice, Violation
 from simulator.catalogue.problems import MISSING_KEY
-from simulator.cluster.outages import Names, named
+from simulator.cluster.outages import Names, resolve_nodes
 from simulator.errors import BosphorusError, ScenarioError, as_sentence
 from simulator.learning import Dataset, Model
 from simulator.learning.augmentation import check_images
@@ -33,28 +33,28 @@ from simulator.memory import total_memory
 from simulator.notices import warn
 from simulator.scenario.build.adversary import workers_without_data
 from simulator.scenario.build.cluster import links_named, nodes_named, uplinks_of
-from simulator.scenario.build.initial_model import check_start, is_to_come
-from simulator.scenario.build.learning import computed, dataset_of, teacher_of
-from simulator.scenario.build.predictions import closed_forms, held_by
+from simulator.scenario.build.initial_model import check_start, is_pending_run
+from simulator.scenario.build.learning import convert_to_backend, load_dataset, teacher_of
+from simulator.scenario.build.predictions import closed_forms, memory_requirements
 from simulator.scenario.build.setup import (
+    ClusterSetup,
     LearningSetup,
-    World,
     gathered,
-    grouped,
+    group_gpus,
     shards_of,
     world_of,
 )
 from simulator.scenario.checks.adversary import check_adversary
 from simulator.scenario.checks.checkpoint import check_checkpoint
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
-from simulator.scenario.checks.limits import misfits
+from simulator.scenario.checks.limits import limit_errors
 from simulator.scenario.checks.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.rules import check_rule_inputs
 from simulator.scenario.schema import Cluster, Learning, Overrides, Scenario
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.batches import batch_sizes
 from simulator.seeds import Seeds
-from simulator.training.memory import overfull
+from simulator.training.memory import memory_errors
 
 __all__ = ['check']
 
@@ -94,7 +94,7 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
         yield from problems
         if problems:
             return
-        world = grouped(scenario, world)
+        world = group_gpus(scenario, world)
     setup = None
     if scenario.learning is not None:
         parts = shards_of(scenario, world.workers)
@@ -184,7 +184,7 @@ def _non_default_keys(section: Section) -> set[str]:
     return {key for key in explicit if getattr(section, key) != fields[key].default}
 
 
-def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
+def _check_names(cluster: Cluster, world: ClusterSetup) -> Iterator[Violation]:
     """Check that all links and devices referenced in the `cluster` section exist."""
     network = world.network
     if cluster.link.upload is not None and not len(uplinks_of(network)):
@@ -219,10 +219,10 @@ def _check_names(cluster: Cluster, world: World) -> Iterator[Violation]:
                 yield Violation((*place, option), message)
 
 
-def _are_connected(world: World, names: Names) -> bool:
+def _are_connected(world: ClusterSetup, names: Names) -> bool:
     """Return whether the hosts in *names* are connected in the subgraph that *names* induces."""
     try:
-        nodes = named(names, world.network.nodes, 'node')
+        nodes = resolve_nodes(names, world.network.nodes, 'node')
     except ScenarioError:  # already reported
         return True
     hosts = [node for node in nodes if node < world.network.hosts]
@@ -253,7 +253,7 @@ def _check_learning(
     model = yield from _try_build(place, lambda: section.model(data.task))
     if model is None:
         return None
-    yield from _try_build(('learning', 'backend'), lambda: computed(section, model))
+    yield from _try_build(('learning', 'backend'), lambda: convert_to_backend(section, model))
     if 'dead_units' in scenario.evaluate.also:
         yield from _try_build(('evaluate', 'also'), lambda: check_hidden(model, data))
     if 'grams' in scenario.evaluate.also:
@@ -268,7 +268,7 @@ def _check_learning(
             ('learning', 'start'), lambda: check_start(section, scenario.seed, model, data)
         )
     distillation = section.distillation
-    if distillation is not None and not is_to_come(Path(distillation.teacher)):
+    if distillation is not None and not is_pending_run(Path(distillation.teacher)):
         place = ('learning', 'distillation', 'teacher')
         yield from _try_build(place, lambda: teacher_of(distillation, data, model, seeds.seed))
     return None if shards is None else LearningSetup(data, shards, model)
@@ -280,7 +280,7 @@ def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
     A dataset can only be missing here if downloads are disabled.
     """
     try:
-        return dataset_of(section.data, seed)
+        return load_dataset(section.data, seed)
     except NotDownloadedError as error:
         warn(
             f'{as_sentence(str(error))} The partition, the model and the training algorithm '
@@ -343,7 +343,7 @@ def _check_held_out(
     return None if result is None else result[1]
 
 
-def _check_max_norm(scenario: Scenario, world: World) -> Iterator[Violation]:
+def _check_max_norm(scenario: Scenario, world: ClusterSetup) -> Iterator[Violation]:
     """Reject a max-norm constraint if the model is sharded across servers.
 
     A server that holds only one shard cannot compute the norm of a neuron's incoming weights.
@@ -390,7 +390,7 @@ def _check_full_gradient(scenario: Scenario, setup: LearningSetup | None) -> Ite
 
 
 def _check_training(
-    scenario: Scenario, world: World, setup: LearningSetup | None, memory: float
+    scenario: Scenario, world: ClusterSetup, setup: LearningSetup | None, memory: float
 ) -> Iterator[Violation]:
     training, failed = scenario.training, False
     place = ('training', training.name)
@@ -398,14 +398,14 @@ def _check_training(
     for message in training.properties.check(facts, **training.options):
         failed = True
         yield Violation(place, message, at_key=True)
-    for message in () if failed else overfull(facts, held_by(scenario, facts)):
+    for message in () if failed else memory_errors(facts, memory_requirements(scenario, facts)):
         failed = True
         yield Violation(('parallelism',) if scenario.parallelism else place, message, at_key=True)
     if not failed:
         warn_of_ineffective_settings(scenario, facts)
         # The closed form also rejects settings that its algorithm does not support.
         predictions = yield from _try_build(place, lambda: closed_forms(scenario, facts))
-        for message in misfits(scenario, facts, predictions or {}, memory):
+        for message in limit_errors(scenario, facts, predictions or {}, memory):
             yield Violation(place, message, at_key=True)
 
 

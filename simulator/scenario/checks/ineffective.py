@@ -10,7 +10,7 @@ from pydantic import BaseModel
 
 from simulator.catalogue import Choice
 from simulator.cluster.device_presets import preset_name
-from simulator.compression import composed, is_sparse
+from simulator.compression import compose_stages, is_sparse
 from simulator.notices import warn
 from simulator.registry import CollectiveProperties
 from simulator.scenario.schema import Scenario
@@ -201,7 +201,7 @@ def _sparse_average(training: Choice) -> Iterator[Finding]:
         return
     key = f'training.{training.name}.sparse_average'
     is_mean = rule_of(options.get('aggregation')).name == 'mean'
-    if is_mean and is_sparse(composed(options['compression'], shapes=[(1, 1)]).form):
+    if is_mean and is_sparse(compose_stages(options['compression'], shapes=[(1, 1)]).form):
         if options.get('exchange', 'gather') != 'gather':
             reason = (
                 f'`exchange: {options["exchange"]}` does not track how many workers sent each '

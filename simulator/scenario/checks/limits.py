@@ -11,7 +11,7 @@ from simulator.scenario.schema import Scenario
 from simulator.training import RunInfo
 from simulator.units import format_bytes
 
-__all__ = ['Messages', 'least_seconds', 'message_memory', 'messages_at_once', 'misfits']
+__all__ = ['Messages', 'least_seconds', 'limit_errors', 'message_memory', 'messages_at_once']
 
 # Memory per message in bytes, measured with an all-to-all of 1500 ranks.
 IN_FLIGHT_BYTES = 300  # in flight
@@ -95,7 +95,7 @@ def least_seconds(scenario: Scenario, facts: RunInfo, figures: Mapping[str, floa
     return float(max(call_seconds * calls + working, sending, computing))
 
 
-def misfits(
+def limit_errors(
     scenario: Scenario, facts: RunInfo, figures: Mapping[str, float], memory: float
 ) -> Iterator[str]:
     """Yield an error if a run would exceed the simulated-time limit or the available memory.

@@ -10,8 +10,8 @@ from simulator.catalogue import Violation
 from simulator.scenario.build.cluster import device_profile_of
 from simulator.scenario.build.deployment import architecture_of, plan_of, site_size
 from simulator.scenario.schema import Evaluate, Scenario
-from simulator.training.facts import nodes_with
 from simulator.training.plans.validity import plan_errors
+from simulator.training.run_info import nodes_with
 
 __all__ = ['check_plan', 'check_requirements']
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from simulator.catalogue import Shape, dotted, violations
+from simulator.catalogue import Shape, format_path, violations
 from simulator.errors import Problem, did_you_mean
 from simulator.measures import (
     MEASURED_IN,
@@ -50,7 +50,9 @@ def read_comparison(
     except ValidationError as error:
         problems.extend(
             _problem(
-                violation.message, dotted(violation.place), file.trail(tuple(violation.place))[-1]
+                violation.message,
+                format_path(violation.place),
+                file.trail(tuple(violation.place))[-1],
             )
             for violation in violations(error, Shape(ScenarioFile))
         )

@@ -9,16 +9,16 @@ from typing import NamedTuple
 
 from pydantic import ValidationError
 
-from simulator.catalogue import Shape, Violation, dotted, violations
+from simulator.catalogue import Shape, Violation, format_path, violations
 from simulator.errors import Problem, ScenarioError, as_sentence
 from simulator.notices import collect_warnings
 from simulator.scenario.completion import Completed, complete_scenario
 from simulator.scenario.document import Node
-from simulator.scenario.inputs import RUNS, anchored
+from simulator.scenario.inputs import RUNS, resolve_paths
 from simulator.scenario.reading.comparison import misfits, read_comparison
 from simulator.scenario.reading.hints import with_suggestions, written_path
-from simulator.scenario.reading.key_scope import detour, having
-from simulator.scenario.reading.merge import merge, nested, settled
+from simulator.scenario.reading.key_scope import applies_to, replaced_component
+from simulator.scenario.reading.merge import drop_null_keys, merge, nest_node
 from simulator.scenario.reading.tuning import read_tuning
 from simulator.scenario.reading.vary import MAX_RUNS, Cell, read_grid, read_variants
 from simulator.scenario.schema import Scenario, ScenarioFile
@@ -29,7 +29,7 @@ from simulator.scenario.spelling import (
     split_key,
     standard_key,
     standard_path,
-    standardized,
+    standardize_names,
     written_keys,
 )
 
@@ -70,13 +70,13 @@ class Assigned(NamedTuple):
 
     def upon(self, tree: Node) -> Node:
         """Return *tree* with this override applied."""
-        change = nested(self.path, self.node, self.node.mark)
+        change = nest_node(self.path, self.node, self.node.mark)
         for place in ('vary',), ('search', 'over'):
-            change = _respelled(change, tree, place)
+            change = _respell_override(change, tree, place)
         return merge(tree, change, SHAPE)
 
 
-def _respelled(change: Node, tree: Node, place: tuple[str, ...]) -> Node:
+def _respell_override(change: Node, tree: Node, place: tuple[str, ...]) -> Node:
     """Rename the keys of an override to the aliases that the scenario file uses.
 
     Only the dotted keys in the section at *place* are renamed.
@@ -90,7 +90,7 @@ def _respelled(change: Node, tree: Node, place: tuple[str, ...]) -> Node:
         return replace(change, value={keys[key]: node for key, node in change.value.items()})
     if place[0] not in change.value or place[0] not in tree.value:
         return change
-    inner = _respelled(change.value[place[0]], tree.value[place[0]], place[1:])
+    inner = _respell_override(change.value[place[0]], tree.value[place[0]], place[1:])
     return replace(change, value={**change.value, place[0]: inner})
 
 
@@ -150,9 +150,9 @@ class _Expansion:
         self._runs = runs
         self._root = root
         shared = {key: node for key, node in root.value.items() if key not in RUN_KEYS}
-        self._base = standardized(replace(root, value=shared), SHAPE)
+        self._base = standardize_names(replace(root, value=shared), SHAPE)
         self._variants = read_variants(root.value.get('variants'), self.problems)
-        overrides = [nested(split_key(item.key), item.node, item.node.mark) for item in assigned]
+        overrides = [nest_node(split_key(item.key), item.node, item.node.mark) for item in assigned]
         self._written = {
             name: written_keys([replace(root, value=shared), variant, *overrides])
             for name, variant in self._variants.items()
@@ -212,7 +212,7 @@ class _Expansion:
         """
         bases = [merge(self._base, variant, SHAPE) for variant in self._variants.values()]
         concerned = {
-            key: having(bases, self._outermost_varied(key), SHAPE) for key in self._grid.keys
+            key: applies_to(bases, self._outermost_varied(key), SHAPE) for key in self._grid.keys
         }
         for number, name in enumerate(self._variants):
             others = {key for key, own in concerned.items() if not own[number]}
@@ -243,7 +243,7 @@ class _Expansion:
         replace their component.
         """
         for override in self._assigned * 2:  # a later key may select an earlier key's component
-            concerned = having(trees, override.path, SHAPE)
+            concerned = applies_to(trees, override.path, SHAPE)
             trees = [
                 override.upon(tree) if own else tree
                 for tree, own in zip(trees, concerned, strict=True)
@@ -253,9 +253,13 @@ class _Expansion:
     def _tuned(self, trees: list[Node]) -> list[list[str]]:
         """Return, for each run, the keys that the hyperparameter search tunes."""
         axes = self._tuning.axes if self._tuning is not None else ()
-        concerned = {key: having(trees, _path(key), SHAPE) for key in axes}
+        concerned = {key: applies_to(trees, _path(key), SHAPE) for key in axes}
         return [
-            [key for key in axes if concerned[key][k] and not detour(tree, _path(key), SHAPE)]
+            [
+                key
+                for key in axes
+                if concerned[key][k] and not replaced_component(tree, _path(key), SHAPE)
+            ]
             for k, tree in enumerate(trees)
         ]
 
@@ -292,7 +296,7 @@ class _Expansion:
         self.problems.extend(self._tuning.misfits(scenario))
         for key in tuned:
             for node in self._tuning.ends(key):
-                tried = merge(tree, nested(split_key(key), node, node.key or node.mark), SHAPE)
+                tried = merge(tree, nest_node(split_key(key), node, node.key or node.mark), SHAPE)
                 try:
                     self._validated(tried)
                 except ValidationError as error:
@@ -300,7 +304,7 @@ class _Expansion:
         return self._tuning.over(tuned, scenario, self._compare.get('by', ''))
 
     def _validated(self, tree: Node) -> Completed:
-        return complete_scenario(anchored(settled(tree, SHAPE), self._runs).plain())
+        return complete_scenario(resolve_paths(drop_null_keys(tree, SHAPE), self._runs).plain())
 
     def _violations(self, tree: Node) -> list[Violation]:
         try:
@@ -326,7 +330,7 @@ class _Expansion:
         tree = merge(self._base, self._variants[name], SHAPE)
         for key, node in cell.items():
             path, mark = _path(key), node.key or node.mark
-            if other := detour(tree, path, SHAPE):
+            if other := replaced_component(tree, path, SHAPE):
                 remedy = (
                     'Select the component in one of the `variants`, so that the key applies '
                     'only there.'
@@ -337,7 +341,7 @@ class _Expansion:
                 )
                 self.problems.append(Problem(message, f'vary.{key}', *mark))
                 continue
-            tree = merge(tree, nested(path, node, mark), SHAPE)
+            tree = merge(tree, nest_node(path, node, mark), SHAPE)
         return tree
 
     def _report_failed_checks(self) -> None:
@@ -374,4 +378,4 @@ def _problem(tree: Node, violation: Violation) -> Problem:
     # `digits` is short for `{digits: {}}`, so the value acts as the key.
     at_key = (violation.at_key or further) and [node.value] != [*further[:1]]
     mark = node.key if at_key and node.key is not None else node.mark
-    return Problem(violation.message, dotted(place), *mark)
+    return Problem(violation.message, format_path(place), *mark)

@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from simulator.catalogue import Shape, Violation, dotted
+from simulator.catalogue import Shape, Violation, format_path
 from simulator.catalogue.hints import question, valid
 from simulator.catalogue.problems import MISSING_KEY, UNKNOWN_KEY
 from simulator.scenario.document import Node
-from simulator.scenario.reading.merge import merge, nested
-from simulator.scenario.spelling import scenario_shape, standardized
+from simulator.scenario.reading.merge import merge, nest_node
+from simulator.scenario.spelling import scenario_shape, standardize_names
 
 __all__ = ['with_suggestions', 'written_path']
 
@@ -114,21 +114,21 @@ def _repairs(tree: Node, violation: Violation) -> Iterator[_Repair]:
     key, parent = str(place[-1]), _shape_at(violation.place[:-1])
     if violation.message.startswith(UNKNOWN_KEY):
         if key not in parent.without:
-            yield from _renamed(tree, place, parent.closest(key))
-            yield from _moved(tree, place, node)
+            yield from _try_renaming(tree, place, parent.closest(key))
+            yield from _try_moving(tree, place, node)
     elif (
         violation.message.startswith('Unknown ')
         and violation.at_key
         and parent.catalogue is not None
     ):
-        yield from _renamed(tree, place, parent.catalogue.closest(key))
+        yield from _try_renaming(tree, place, parent.catalogue.closest(key))
     elif violation.message.startswith('Unknown ') and isinstance(node.value, str):
         catalogue = _shape_at(violation.place).catalogue
         if guess := catalogue and catalogue.closest(node.value):
             yield _Repair(_with_node(tree, place, replace(node, value=guess)), guess=guess)
 
 
-def _renamed(tree: Node, place: Place, guess: str | None) -> Iterator[_Repair]:
+def _try_renaming(tree: Node, place: Place, guess: str | None) -> Iterator[_Repair]:
     parent = tree.trail(place)[-2]
     if guess is None:
         return
@@ -137,10 +137,10 @@ def _renamed(tree: Node, place: Place, guess: str | None) -> Iterator[_Repair]:
         return
     children = {guess if key == place[-1] else key: child for key, child in parent.value.items()}
     changed = _with_node(tree, place[:-1], replace(parent, value=children))
-    yield _Repair(standardized(changed, scenario_shape()), guess=guess)
+    yield _Repair(standardize_names(changed, scenario_shape()), guess=guess)
 
 
-def _moved(tree: Node, place: Place, node: Node) -> Iterator[_Repair]:
+def _try_moving(tree: Node, place: Place, node: Node) -> Iterator[_Repair]:
     key = str(place[-1])
     parent = tree.trail(place)[-2]
     siblings = {name: child for name, child in parent.value.items() if name != key}
@@ -154,7 +154,7 @@ def _moved(tree: Node, place: Place, node: Node) -> Iterator[_Repair]:
         if not known and _node_at(rest, path) is not None:
             yield _Repair(rest, destination=path, is_occupied=True)
         else:
-            moved = merge(rest, nested(path, node, node.key or node.mark), scenario_shape())
+            moved = merge(rest, nest_node(path, node, node.key or node.mark), scenario_shape())
             yield _Repair(moved, destination=path)
 
 
@@ -189,7 +189,7 @@ def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair
     key, parent = str(violation.place[-1]), _shape_at(violation.place[:-1])
     if key in parent.without:
         return violation
-    destinations = ' or '.join(dotted(repair.destination) for repair in repairs)
+    destinations = ' or '.join(format_path(repair.destination) for repair in repairs)
     if not repairs:
         owners = _components_with(key, violation.place)
         advice = f' It is an option of {", ".join(owners)}.' if owners else ''

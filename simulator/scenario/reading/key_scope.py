@@ -13,10 +13,10 @@ from typing import Any
 from simulator.catalogue import Choice, Shape
 from simulator.scenario.document import Node
 
-__all__ = ['detour', 'having']
+__all__ = ['applies_to', 'replaced_component']
 
 
-def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[bool]:
+def applies_to(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[bool]:
     """Return, for each run, whether the key at *path* applies to it.
 
     *trees* holds the parsed scenario of each run. A key applies to the runs that use every
@@ -25,11 +25,11 @@ def having(trees: Sequence[Node], path: Sequence[str], shape: Shape) -> list[boo
     """
     matches = [_has(tree, path, shape) for tree in trees]
     if not any(matches):
-        matches = [not detour(tree, path, shape) for tree in trees]
+        matches = [not replaced_component(tree, path, shape) for tree in trees]
     return matches if any(matches) else [True] * len(trees)
 
 
-def detour(tree: Node, path: Sequence[str], shape: Shape) -> str:
+def replaced_component(tree: Node, path: Sequence[str], shape: Shape) -> str:
     """Return the name of the component that setting the key at *path* would replace.
 
     For example, the result is `gossip` if the key is `training.diloco.steps` and *tree* selects

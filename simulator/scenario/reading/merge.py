@@ -13,9 +13,9 @@ from typing import Any
 
 from simulator.catalogue import Shape
 from simulator.scenario.document import Mark, Node, mapping
-from simulator.scenario.spelling import standardized
+from simulator.scenario.spelling import standardize_names
 
-__all__ = ['merge', 'nested', 'settled']
+__all__ = ['drop_null_keys', 'merge', 'nest_node']
 
 
 def merge(base: Node, over: Node, shape: Shape) -> Node:
@@ -33,10 +33,10 @@ def merge(base: Node, over: Node, shape: Shape) -> Node:
     >>> from simulator.scenario.document import parse
     >>> base, over = parse('{stop: {rounds: 9}, name: a}'), parse('{stop: {time: 1 s}, name: null}')
     >>> shape = Shape(dict[str, dict[str, str]])
-    >>> settled(merge(base, over, shape), shape).plain()
+    >>> drop_null_keys(merge(base, over, shape), shape).plain()
     {'stop': {'rounds': 9, 'time': '1 s'}}
     """
-    return _merge(base, standardized(over, shape), shape)
+    return _merge(base, standardize_names(over, shape), shape)
 
 
 def _merge(base: Node, over: Node, shape: Shape) -> Node:
@@ -75,31 +75,31 @@ def _without_overridden_parts(
     return joined
 
 
-def settled(node: Node, shape: Shape) -> Node:
+def drop_null_keys(node: Node, shape: Shape) -> Node:
     """Return *node* without the keys that are set to null.
 
     Unknown keys are kept, so that validation reports a misspelled key instead of dropping it.
     """
     if isinstance(node.value, list):
-        items = [settled(child, shape.at(k)) for k, child in enumerate(node.value)]
+        items = [drop_null_keys(child, shape.at(k)) for k, child in enumerate(node.value)]
         return replace(node, value=items)
     if not isinstance(node.value, dict):
         return node
     removable = () if shape.catalogue is not None else (*shape.names, *shape.spellings.parts)
     kept = {
-        key: settled(child, shape.at(key))
+        key: drop_null_keys(child, shape.at(key))
         for key, child in node.value.items()
         if child.value is not None or not (shape.is_free or key in removable)
     }
     return replace(node, value=kept)
 
 
-def nested(path: Sequence[str], node: Node, mark: Mark) -> Node:
+def nest_node(path: Sequence[str], node: Node, mark: Mark) -> Node:
     """Wrap *node* in nested mappings, one for each key in *path*.
 
     Examples
     --------
-    >>> nested(['stop', 'rounds'], Node(5), Mark()).plain()
+    >>> nest_node(['stop', 'rounds'], Node(5), Mark()).plain()
     {'stop': {'rounds': 5}}
     """
     for key in reversed(path):

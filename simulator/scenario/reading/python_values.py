@@ -22,7 +22,7 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.catalogue import Catalogue, Choice, Shape, dotted
+from simulator.catalogue import Catalogue, Choice, Shape, format_path
 from simulator.errors import PluginError, Problem, ScenarioError
 from simulator.recording.files import make_folder, write_arrays
 from simulator.registry import CATALOGUES, DATA
@@ -308,4 +308,4 @@ def _inline_yaml(value: Any) -> str:
 
 
 def _error(place: Place, message: str) -> ScenarioError:
-    return ScenarioError([Problem(message, dotted(place), 'scenario')])
+    return ScenarioError([Problem(message, format_path(place), 'scenario')])

@@ -9,7 +9,7 @@ from pathlib import Path
 from simulator.scenario.build.model_files import MODEL
 from simulator.scenario.schema import Learning as Section
 from simulator.scenario.spec import RunSpec
-from simulator.shipped import located
+from simulator.shipped import locate_scenario
 
 __all__ = ['to_run_before']
 
@@ -56,7 +56,7 @@ def _producer(scenario: Path, folder: Path) -> Path | str:
     Only the folder of *scenario* is searched. If no file matches, a generic description is
     returned.
     """
-    siblings = sorted(located(scenario).parent.glob('*.yaml'))
+    siblings = sorted(locate_scenario(scenario).parent.glob('*.yaml'))
     return next(
         (file for file in siblings if _produces(file, folder)), 'the scenario that produces it'
     )

@@ -9,7 +9,7 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from simulator.catalogue import Shape, dotted, violations
+from simulator.catalogue import Shape, format_path, violations
 from simulator.errors import Problem
 from simulator.measures import MEASURES, target_of
 from simulator.scenario.document import Node
@@ -144,7 +144,9 @@ def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
         search = _File.model_validate(file.plain()).search
     except ValidationError as error:
         problems.extend(
-            _problem(violation.message, dotted(violation.place), _nearest(file, violation.place))
+            _problem(
+                violation.message, format_path(violation.place), _nearest(file, violation.place)
+            )
             for violation in violations(error, Shape(ScenarioFile))
         )
         return None

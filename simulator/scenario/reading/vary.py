@@ -182,17 +182,17 @@ def _with_plugin_rules(variants: Mapping[str, Node]) -> dict[str, Node]:
             label = name.replace(PLUGIN_RULE, rule)
             if label.lower() in map(str.lower, variants):  # folder names may ignore case
                 label += ' (plug-in)'
-            expanded[label] = _substituted(node, rule)
+            expanded[label] = _substitute_rule(node, rule)
     return expanded
 
 
-def _substituted(node: Node, rule: str) -> Node:
+def _substitute_rule(node: Node, rule: str) -> Node:
     """Return *node* with every `PLUGIN_RULE` placeholder replaced by *rule*."""
     if isinstance(node.value, list):
-        return replace(node, value=[_substituted(item, rule) for item in node.value])
+        return replace(node, value=[_substitute_rule(item, rule) for item in node.value])
     if isinstance(node.value, dict):
         children = {
-            rule if key == PLUGIN_RULE else key: _substituted(child, rule)
+            rule if key == PLUGIN_RULE else key: _substitute_rule(child, rule)
             for key, child in node.value.items()
         }
         return replace(node, value=children)
@@ -220,8 +220,8 @@ def read_grid(
     )
     problems.extend(check_duplicate_keys('vary', axes))
     known = [*axes, *(key for entry in include for key in entry)]
-    include = [_respelled('vary.include', entry, known, values, problems) for entry in include]
-    exclude = [_respelled('vary.exclude', entry, known, values, problems) for entry in exclude]
+    include = [_respell_entry('vary.include', entry, known, values, problems) for entry in include]
+    exclude = [_respell_entry('vary.exclude', entry, known, values, problems) for entry in exclude]
     names = list(variants)
     for entry in include:
         problems.extend(_check_variant_name('vary.include.variant', entry, names))
@@ -239,7 +239,7 @@ def check_duplicate_keys(path: str, keys: Mapping[str, Node]) -> Iterator[Proble
             yield _problem(message, f'{path}.{key}', node, key=True)
 
 
-def _respelled(
+def _respell_entry(
     path: str,
     entry: Cell,
     known: Sequence[str],

@@ -17,7 +17,7 @@ DEFAULT_BATCH_SIZE = 32
 FULL = 'full'
 
 
-def _checked(data: object) -> object:
+def _check_sizes(data: object) -> object:
     sizes = [data]
     if isinstance(data, list):
         sizes = data
@@ -39,7 +39,7 @@ _SIZE = {'anyOf': [{'type': 'integer', 'minimum': 1, 'maximum': MAX_BATCH_SIZE},
 
 BatchSizes: TypeAlias = Annotated[
     Any,
-    BeforeValidator(_checked),
+    BeforeValidator(_check_sizes),
     TypeLabel('integer, full, list or mapping'),
     WithJsonSchema(
         {

@@ -34,15 +34,15 @@ def parse_interval(text: object) -> Every:
     if match := _COUNTED.fullmatch(text.strip()):
         count = float(match[1])
         if match[2] == 'step':
-            return _checked(Every(count, 'steps'), text, whole=True)
+            return _check_interval(Every(count, 'steps'), text, whole=True)
         if match[2] == 'round':
-            return _checked(Every(count, 'rounds'), text, whole=True)
-        return _checked(Every(count, 'epochs'), text)
+            return _check_interval(Every(count, 'rounds'), text, whole=True)
+        return _check_interval(Every(count, 'epochs'), text)
     try:
         seconds = parse_quantity(text, Seconds)
     except QuantityError:
         raise QuantityError(f'Expected an interval such as {_EXAMPLES}, found {text!r}.') from None
-    return _checked(Every(seconds, 'seconds'), text)
+    return _check_interval(Every(seconds, 'seconds'), text)
 
 
 def format_interval(every: Every) -> str:
@@ -59,7 +59,7 @@ def format_interval(every: Every) -> str:
     return f'{count} {every.unit[:-1] if count == 1 else every.unit}'
 
 
-def _checked(every: Every, text: str, *, whole: bool = False) -> Every:
+def _check_interval(every: Every, text: str, *, whole: bool = False) -> Every:
     if every.count <= 0:
         raise QuantityError(f'Expected an interval greater than 0, found {text!r}.')
     if whole and every.count != int(every.count):

@@ -27,7 +27,7 @@ from simulator.cluster.laws import ValueOrLaw
 from simulator.scenario.sections.base import Section
 from simulator.scenario.spelling import former_key
 
-__all__ = ['FIGURES', 'SEARCH_LAWS', 'Figure', 'Search', 'drawn', 'ends']
+__all__ = ['FIGURES', 'SEARCH_LAWS', 'Figure', 'Search', 'ends', 'sample_axis']
 
 Figure = Literal[
     'time_to_target', 'rounds_to_target', 'bytes_to_target', 'final_accuracy', 'final_loss',
@@ -146,7 +146,7 @@ class Search(Section):
             if len(distinct) == self.count:
                 break
             values = {
-                key: drawn(axis, seeds.stream('search', key=streams[key], trial=trial))
+                key: sample_axis(axis, seeds.stream('search', key=streams[key], trial=trial))
                 for key, axis in self.over.items()
             }
             distinct.setdefault(repr(values), (trial, values))
@@ -186,7 +186,7 @@ class Search(Section):
         return [(count, self.keep ** (k - last) * 1.0) for k, count in enumerate(counts)]
 
 
-def drawn(axis: Choice | list[Any], rng: np.random.Generator) -> Any:
+def sample_axis(axis: Choice | list[Any], rng: np.random.Generator) -> Any:
     """Sample a value for one tuned key from its list or distribution."""
     return axis[int(rng.integers(len(axis)))] if isinstance(axis, list) else axis(rng)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from simulator.catalogue import Shape, dotted
+from simulator.catalogue import Shape, format_path
 from simulator.scenario.schema import ScenarioFile
 
-__all__ = ['chosen', 'differences']
+__all__ = ['differences', 'drop_default_options']
 
 Place = tuple[str | int, ...]
 
@@ -34,11 +34,11 @@ def differences(resolved: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str
     by_variant: dict[str, dict[str, Any]] = {name: {} for name in resolved}
     for place, shape, values in _differing_paths(list(resolved.values()), SHAPE, ()):
         for name, value in zip(resolved, values, strict=True):
-            by_variant[name][dotted(place)] = _without_defaults(value, shape, values)
+            by_variant[name][format_path(place)] = _without_defaults(value, shape, values)
     return by_variant
 
 
-def chosen(resolved: Mapping[str, Any]) -> dict[str, Any]:
+def drop_default_options(resolved: Mapping[str, Any]) -> dict[str, Any]:
     """Return a copy of a scenario without the component options that have default values."""
     return dict(_without_defaults(resolved, SHAPE))
 

@@ -57,7 +57,7 @@ def sections(path: Path) -> list[Section]:
     inner = sorted(
         subfolder
         for subfolder in folder.rglob('*')
-        if subfolder.is_dir() and not _hidden(subfolder, folder)
+        if subfolder.is_dir() and not _is_hidden(subfolder, folder)
     )
     listing = [Section(_title(subfolder), _files(subfolder)) for subfolder in (folder, *inner)]
     if not any(section.files for section in listing):
@@ -75,7 +75,7 @@ def _title(folder: Path) -> str:
     return headings[0] if headings else folder.resolve().name.replace('_', ' ')
 
 
-def _hidden(folder: Path, top: Path) -> bool:
+def _is_hidden(folder: Path, top: Path) -> bool:
     inner = folder.relative_to(top).parts
     return (folder / 'manifest.json').exists() or any(part.startswith('.') for part in inner)
 

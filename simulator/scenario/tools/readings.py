@@ -14,9 +14,9 @@ from simulator.cluster.churn import read_trace
 from simulator.cluster.naming import links_named, nodes_named
 from simulator.learning import Dataset
 from simulator.learning.data.text import unknown
-from simulator.scenario.build.cluster import graph_of, uplinks_of
-from simulator.scenario.build.learning import dataset_of
-from simulator.scenario.build.setup import LearningSetup, World
+from simulator.scenario.build.cluster import build_graph, uplinks_of
+from simulator.scenario.build.learning import load_dataset
+from simulator.scenario.build.setup import ClusterSetup, LearningSetup
 from simulator.scenario.inputs import input_files
 from simulator.scenario.schema import Cluster
 from simulator.scenario.spec import RunSpec
@@ -28,7 +28,7 @@ LARGE_MAGNITUDE = 30.0
 """Input magnitude that triggers a warning; model initialization assumes values of about 1."""
 
 
-def cluster_reading(cluster: Cluster, world: World) -> dict[str, Any]:
+def cluster_reading(cluster: Cluster, world: ClusterSetup) -> dict[str, Any]:
     """Summarize a cluster's nodes and links, and the source of each value.
 
     Returns
@@ -105,9 +105,9 @@ def half_read(specs: Iterable[RunSpec]) -> list[str]:
         if input_files({'cluster': {'topology': cluster['topology']}}):
             topologies.setdefault(str(cluster['topology']), spec)
         if spec.scenario.learning and input_files({'learning': {'data': learning.get('data')}}):
-            warnings += _magnitude_warnings(dataset_of(spec.scenario.learning.data, spec.seed))
+            warnings += _magnitude_warnings(load_dataset(spec.scenario.learning.data, spec.seed))
     for spec in topologies.values():
-        warnings += _unused_attributes(graph_of(spec.scenario.cluster, Seeds(spec.seed)))
+        warnings += _unused_attributes(build_graph(spec.scenario.cluster, Seeds(spec.seed)))
     return list(dict.fromkeys(warnings))
 
 

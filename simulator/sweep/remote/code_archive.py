@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from simulator.catalogue.dependencies import modules_beside
 from simulator.recording.identity import PACKAGES, source_digest
 
-__all__ = ['PLUGINS', 'CodeArchive', 'packed', 'plugin_names', 'unpacked']
+__all__ = ['PLUGINS', 'CodeArchive', 'pack_files', 'plugin_names', 'unpack_files']
 
 PLUGINS = 'plugins.txt'
 """The file in the archive that lists its plug-ins, one per line."""
@@ -46,7 +46,7 @@ class CodeArchive(NamedTuple):
             for path in (plugin, *modules_beside(plugin).values()):
                 files[f'{folder}/{path.relative_to(plugin.parent).as_posix()}'] = path.read_bytes()
         files[PLUGINS] = '\n'.join(names).encode()
-        archive = packed(files)
+        archive = pack_files(files)
         return cls(sha256(archive).hexdigest()[:16], archive)
 
 
@@ -71,12 +71,12 @@ def _sources() -> Iterator[tuple[str, bytes]]:
                     yield f'{package}/{path.relative_to(place).as_posix()}', path.read_bytes()
 
 
-def packed(files: Mapping[str, bytes]) -> bytes:
+def pack_files(files: Mapping[str, bytes]) -> bytes:
     """Build a reproducible zip archive from a mapping of file names to contents.
 
     Examples
     --------
-    >>> unpacked(packed({'a/b.txt': b'text'}))
+    >>> unpack_files(pack_files({'a/b.txt': b'text'}))
     {'a/b.txt': b'text'}
     """
     out = io.BytesIO()
@@ -86,7 +86,7 @@ def packed(files: Mapping[str, bytes]) -> bytes:
     return out.getvalue()
 
 
-def unpacked(archive: bytes) -> dict[str, Any]:
+def unpack_files(archive: bytes) -> dict[str, Any]:
     """Read a zip archive into a dict that maps file names to contents."""
     with zipfile.ZipFile(io.BytesIO(archive)) as inside:
         return {name: inside.read(name) for name in inside.namelist()}

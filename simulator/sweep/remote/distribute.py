@@ -18,7 +18,7 @@ from simulator.errors import BosphorusError, RunFolderError, as_sentence
 from simulator.recording import Progress, RunFolder
 from simulator.sweep.environment import Environment
 from simulator.sweep.job import Job, Outcome, Watcher
-from simulator.sweep.remote.code_archive import CodeArchive, plugin_names, unpacked
+from simulator.sweep.remote.code_archive import CodeArchive, plugin_names, unpack_files
 from simulator.sweep.remote.job_archive import archive_of
 from simulator.sweep.supervisor import ATTEMPTS
 
@@ -206,7 +206,7 @@ def _store(job: Job, future: Any, attempts: int) -> Outcome:
             job, attempts, f'The run could not start on {result["worker"]}: {result["setup_error"]}'
         )
     try:
-        RunFolder(job.folder).adopt(unpacked(result['archive']), attempts)
+        RunFolder(job.folder).adopt(unpack_files(result['archive']), attempts)
     except RunFolderError as error:
         return Outcome.failure(job, result['error'] or str(error))
     return Outcome(job, result['status'], result['summary'], result['error'])

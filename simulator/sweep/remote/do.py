@@ -19,7 +19,7 @@ from typing import Any
 from simulator.errors import BosphorusError
 from simulator.recording.files import plain
 from simulator.recording.folder import reason
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.runner import execute
 from simulator.sweep.environment import Environment
 from simulator.sweep.one import perform
@@ -44,7 +44,7 @@ def main(place: Path | None) -> None:
     names = (home / PLUGINS).read_text(encoding='utf-8').splitlines()
     result: dict[str, Any]
     try:
-        with plugged([home / name for name in names]) as plugins:
+        with use_plugins([home / name for name in names]) as plugins:
             environment = Environment.local(plugins)
             if place is None:
                 relative = environment.renamed({home / name: Path(name) for name in names})

@@ -13,10 +13,10 @@ from simulator.catalogue import Shape
 from simulator.errors import DataError
 from simulator.recording import Identity
 from simulator.scenario import RunSpec
-from simulator.scenario.build.model_files import MODEL, kept_model
+from simulator.scenario.build.model_files import MODEL, find_model_file
 from simulator.scenario.inputs import SHAPE, companion_files, files_named
 from simulator.sweep.job import Job
-from simulator.sweep.remote.code_archive import packed
+from simulator.sweep.remote.code_archive import pack_files
 
 __all__ = ['FILES', 'JOB', 'archive_of', 'job_in']
 
@@ -50,7 +50,7 @@ def archive_of(job: Job, attempt: int = 1) -> bytes:
         'places': places,
         'attempt': attempt,
     }
-    return packed({JOB: pickle.dumps(data), **files})
+    return pack_files({JOB: pickle.dumps(data), **files})
 
 
 def _relative_names(path: Path, companions: list[Path]) -> dict[Path, str]:
@@ -66,7 +66,7 @@ def _files_for(path: Path, seed: int) -> list[Path]:
     A saved model is followed by the scenario and manifest that are needed to load it.
     """
     try:
-        file = kept_model(path, seed)  # resolve a folder of runs to one saved model
+        file = find_model_file(path, seed)  # resolve a folder of runs to one saved model
     except DataError:
         return []  # the run reports this itself
     if not file.is_file():
@@ -82,15 +82,15 @@ def job_in(place: Path) -> tuple[Job, int]:
     """
     data = pickle.loads((place / JOB).read_bytes())  # noqa: S301 - written by `archive_of`
     places = {name: str(place / relative) for name, relative in data['places'].items()}
-    spec = RunSpec.of(_relocated(data['resolved'], places), data['variant'], data['vary'])
+    spec = RunSpec.of(_relocate_paths(data['resolved'], places), data['variant'], data['vary'])
     job = Job(spec, place / 'folder', Identity(**data['identity']), data['fingerprint'])
     return job, data['attempt']
 
 
-def _relocated(data: Any, places: Mapping[str, str], shape: Shape = SHAPE) -> Any:
+def _relocate_paths(data: Any, places: Mapping[str, str], shape: Shape = SHAPE) -> Any:
     """Return a copy of a resolved scenario whose file paths point to the unpacked input files."""
     if isinstance(data, Mapping):
-        return {key: _relocated(value, places, shape.at(key)) for key, value in data.items()}
+        return {key: _relocate_paths(value, places, shape.at(key)) for key, value in data.items()}
     if isinstance(data, list):
-        return [_relocated(item, places, shape.at(index)) for index, item in enumerate(data)]
+        return [_relocate_paths(item, places, shape.at(index)) for index, item in enumerate(data)]
     return places.get(data, data) if shape.is_file and isinstance(data, str) else data

@@ -12,11 +12,11 @@ from simulator.aliases import Alias
 from simulator.catalogue import Choice
 from simulator.collectives import chunk_sizes, traffic
 from simulator.collectives.auto import AutoSchedule
-from simulator.training.algorithm import algorithm, chosen
+from simulator.training.algorithm import algorithm, choose_programs
 from simulator.training.algorithm_checks import uses_low_rank
 from simulator.training.collective_plan import Collective
 from simulator.training.exchange_rules import fits_exchange, gathering
-from simulator.training.facts import ELEMENT, RunInfo
+from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime import Message, Node, Programs, Steps
 
 __all__ = ['InnerSteps', 'all_reduce', 'enough', 'moshpit', 'predict']
@@ -154,7 +154,7 @@ def predict(
     return predicted
 
 
-@chosen(
+@choose_programs(
     uses=USES,
     vector_names={'worker': ()},
     valid=valid,

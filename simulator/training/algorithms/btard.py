@@ -10,9 +10,9 @@ import numpy as np
 from annotated_types import Ge, Gt
 
 from simulator.learning.arrays import Floats
-from simulator.robust.aggregation import cleaned
+from simulator.robust.aggregation import clean_vectors
 from simulator.training.algorithm import algorithm
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Node, Steps, joined
 
 __all__ = ['btard']
@@ -46,7 +46,7 @@ def centered_clip(radius: float, *parts: Floats) -> Floats:
     >>> centered_clip(1.0, *np.float32([[0.0], [0.2], [0.1], [50.0]])).round(3)
     array([0.433], dtype=float32)
     """
-    vectors = cleaned(parts).astype(np.float64)
+    vectors = clean_vectors(parts).astype(np.float64)
     center = np.median(vectors, axis=0)
     for _ in range(MAX_ITERATIONS):
         step = mean_clipped_difference(radius, center, vectors)
@@ -65,7 +65,9 @@ def fails_verification(
     to zero along a random direction.
     """
     along = rng.standard_normal(len(center))
-    product = mean_clipped_difference(radius, center, cleaned(parts).astype(np.float64)) @ along
+    product = (
+        mean_clipped_difference(radius, center, clean_vectors(parts).astype(np.float64)) @ along
+    )
     return not abs(product) <= TOLERANCE * radius * np.linalg.norm(along)
 
 

@@ -15,7 +15,7 @@ from simulator.training.algorithm import algorithm
 from simulator.training.algorithm_checks import uses_low_rank
 from simulator.training.algorithms.all_reduce import InnerSteps, enough, predict
 from simulator.training.exchange_rules import fits_exchange
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Steps
 
 __all__ = ['decoupled_diloco', 'demo', 'diloco', 'noloco', 'sparse_loco', 'streaming_diloco']

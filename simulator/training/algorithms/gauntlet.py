@@ -13,11 +13,11 @@ from simulator.robust.aggregation import problems
 from simulator.training.algorithm import algorithm
 from simulator.training.algorithms.all_reduce import InnerSteps
 from simulator.training.algorithms.diloco import SPARSE
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Node, Steps
 from simulator.units import Seconds
 
-__all__ = ['gauntlet', 'ranked']
+__all__ = ['gauntlet', 'update_ratings']
 
 Count = Annotated[int, Ge(1)]
 INITIAL_RATING = 25.0, 25 / 3, 0.0
@@ -30,7 +30,7 @@ its assigned data than on random data.
 NOISE = 25 / 6  # standard deviation of one performance (beta)
 
 
-def ranked(skills: Floats) -> Floats:
+def update_ratings(skills: Floats) -> Floats:
     """Update the peers' OpenSkill ratings from one ranking of their contributions.
 
     *skills* has shape (n, 2) and holds the mean and standard deviation of each peer's skill,
@@ -43,7 +43,7 @@ def ranked(skills: Floats) -> Floats:
 
     Examples
     --------
-    >>> ranked(np.array([[25, 25 / 3], [25, 25 / 3]])).round(2)
+    >>> update_ratings(np.array([[25, 25 / 3], [25, 25 / 3]])).round(2)
     array([[27.64,  8.07],
            [22.36,  8.07]])
     """
@@ -107,7 +107,7 @@ def evaluate(
         ratings[message.number, 2] = memory * ratings[message.number, 2] + (1 - memory) * own
     if loss_reductions:
         best_first = sorted(loss_reductions, key=lambda peer: -loss_reductions[peer])
-        ratings[best_first, :2] = ranked(ratings[best_first, :2])
+        ratings[best_first, :2] = update_ratings(ratings[best_first, :2])
 
 
 def best_contributions(

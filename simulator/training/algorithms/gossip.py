@@ -8,19 +8,19 @@ from functools import partial
 from typing import Annotated, Any
 
 from simulator.catalogue import Choice
-from simulator.compression import CompressionError, Compressor, composed
+from simulator.compression import CompressionError, Compressor, compose_stages
 from simulator.compression.compressor import contraction
 from simulator.errors import BosphorusError
 from simulator.notices import plural
 from simulator.registry import PROTOCOLS, TrainingProperties
-from simulator.robust.aggregation import promised, tolerance
+from simulator.robust.aggregation import describe_guarantees, tolerance
 from simulator.training.adversary import Role
-from simulator.training.algorithm import chosen, rule_errors
+from simulator.training.algorithm import choose_programs, rule_errors
 from simulator.training.attack_roles import attack_roles
-from simulator.training.facts import ELEMENT, RunInfo
 from simulator.training.gossip.mixing import gossip_problems
 from simulator.training.gossip.neighbors import Neighborhood, first_round
 from simulator.training.options import NEEDS, is_set
+from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime import Programs
 from simulator.training.usage import calls_by_host
 
@@ -148,7 +148,7 @@ def _compressor(facts: RunInfo, compression: Sequence[Choice], **context: Any) -
     Error feedback is omitted, because peers send differences.
     """
     stages = [stage for stage in compression if stage.name != 'error_feedback']
-    return composed(stages, workers=facts.workers, **context)
+    return compose_stages(stages, workers=facts.workers, **context)
 
 
 def predict(
@@ -225,7 +225,7 @@ def promises(
         return (tolerated or 0) - byzantine
 
     n, present = min(counts, key=margin)
-    guarantees = {'n': n, 'f': f} if rule is None else promised(rule, n, present)
+    guarantees = {'n': n, 'f': f} if rule is None else describe_guarantees(rule, n, present)
     return guarantees | {'rule': aggregation.plain(), 'liars': present}
 
 
@@ -240,7 +240,7 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     return attack_roles({'worker': calls}, declared, {'protocol': protocol, **options})
 
 
-@chosen(uses=USES, roles=roles, check=check, predict=predict, promises=promises)
+@choose_programs(uses=USES, roles=roles, check=check, predict=predict, promises=promises)
 def gossip(
     workers: int, *, protocol: Annotated[Choice, PROTOCOLS] = PROTOCOLS.choice('dpsgd')
 ) -> Programs:

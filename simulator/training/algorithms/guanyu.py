@@ -12,7 +12,7 @@ from simulator.catalogue.options import Options
 from simulator.registry import RULES
 from simulator.robust.aggregation import problems, tolerance
 from simulator.training.algorithm import algorithm
-from simulator.training.facts import ELEMENT, RunInfo
+from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime import Node, Steps
 
 __all__ = ['guanyu']

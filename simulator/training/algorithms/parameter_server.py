@@ -16,7 +16,7 @@ from simulator.errors import ScenarioError
 from simulator.registry import CLOCKS
 from simulator.robust.aggregation import problems
 from simulator.training.algorithm import algorithm
-from simulator.training.facts import ELEMENT, RunInfo
+from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime import Message, Node, Steps, joined
 from simulator.units import Seconds
 

@@ -10,10 +10,10 @@ import numpy as np
 
 from simulator.catalogue import Choice
 from simulator.robust.aggregation import inputs_of
-from simulator.training.facts import RunInfo
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.server import Server
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Node, Steps
 
 __all__ = ['effective_steps', 'fednova', 'scaffold']

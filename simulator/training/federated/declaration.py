@@ -10,8 +10,8 @@ from typing import Any, TypeVar, get_type_hints
 
 from simulator.catalogue.docs import read_doc
 from simulator.training.algorithm import Algorithm, algorithm
-from simulator.training.facts import RunInfo
 from simulator.training.federated.options import ClientOptions
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Node, Steps
 
 __all__ = ['federated']
@@ -104,11 +104,11 @@ def _with_keywords(program: Program[Options], options_type: type[Options]) -> Ca
     with_keywords.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     with_keywords.__module__ = program.__module__
     with_keywords.__name__ = with_keywords.__qualname__ = program.__name__
-    with_keywords.__doc__ = _documented(program, options_type)
+    with_keywords.__doc__ = _document_options(program, options_type)
     return with_keywords
 
 
-def _documented(program: Callable[..., Any], options_type: type) -> str:
+def _document_options(program: Callable[..., Any], options_type: type) -> str:
     """Return a function's docstring with a Parameters section generated from *options_type*."""
     descriptions: dict[str, str] = {}
     for base in reversed(options_type.__mro__[:-1]):

@@ -14,12 +14,12 @@ from simulator.learning.layout import normalization_layers
 from simulator.registry import SAMPLERS
 from simulator.robust.aggregation import inputs_of
 from simulator.training.algorithm_checks import uses_low_rank
-from simulator.training.facts import RunInfo
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.layers import SharedLayers, resolve_local_layers
 from simulator.training.federated.options import ClientOptions, Epochs, RoundOptions
 from simulator.training.federated.privacy import Privacy, PrivateMean
 from simulator.training.federated.server import Server
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Steps
 
 __all__ = ['client', 'ditto', 'fedavg', 'fedprox']

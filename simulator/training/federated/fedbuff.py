@@ -8,11 +8,11 @@ from typing import Annotated, Any
 
 from annotated_types import Ge, Le
 
-from simulator.training.facts import RunInfo
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.fedavg import client
 from simulator.training.federated.options import ClientOptions, CountOrFraction, client_count
 from simulator.training.federated.pool import ClientPool
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Steps
 
 __all__ = ['fedbuff']

@@ -13,12 +13,12 @@ from simulator.catalogue import Choice
 from simulator.registry import RULES
 from simulator.robust.aggregation import problems
 from simulator.training.algorithm import rule_errors
-from simulator.training.facts import RunInfo
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.fedavg import client
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.server import Server
 from simulator.training.options import MEAN
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Node, Steps, cut
 
 __all__ = ['hierarchical_fedavg']

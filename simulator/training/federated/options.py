@@ -11,10 +11,10 @@ from annotated_types import Ge, Gt, Le
 
 from simulator.aliases import Alias
 from simulator.catalogue import Choice, Plain
-from simulator.cluster.laws import Value, ValueOrLaw, drawn
+from simulator.cluster.laws import Value, ValueOrLaw, sample_values
 from simulator.notices import warn
 from simulator.registry import LAWS, SAMPLERS
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Node
 from simulator.units import Seconds, parse_percentage
 
@@ -128,7 +128,7 @@ class ClientOptions:
         """Return how many epochs a client trains next, or None if `local_steps` is set."""
         if not isinstance(self.local_epochs, Choice):
             return self.local_epochs
-        epochs = float(drawn(self.local_epochs, node.rng('number of epochs'), 1)[0])
+        epochs = float(sample_values(self.local_epochs, node.rng('number of epochs'), 1)[0])
         return min(max(epochs, MIN_LOCAL_EPOCHS), MAX_LOCAL_EPOCHS)
 
 

@@ -8,7 +8,7 @@ from typing import Any, Literal
 import numpy as np
 
 from simulator.catalogue import Choice
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.training.federated.sampling import Clients, sample
 from simulator.training.runtime import Message, Node, Steps
 
@@ -45,7 +45,7 @@ class ClientPool:
         self._node = node
         self._sampler = sampler
         self.ids = node.workers[part]
-        self.sizes = frozen(node.shard_sizes[part])
+        self.sizes = freeze_array(node.shard_sizes[part])
         self._numbers = {id_: number for number, id_ in enumerate(self.ids)}
         self._is_idle = np.ones(len(self.ids), bool)
         self._times_selected = np.zeros(len(self.ids), np.int64)
@@ -77,8 +77,11 @@ class ClientPool:
         available = np.flatnonzero(is_available)
         if not len(available):
             return None
-        history = frozen(self._times_selected.view()), frozen(self._response_times.view())
-        clients = Clients(frozen(available), self.sizes, *history, node.round)
+        history = (
+            freeze_array(self._times_selected.view()),
+            freeze_array(self._response_times.view()),
+        )
+        clients = Clients(freeze_array(available), self.sizes, *history, node.round)
         numbers = sample(self._sampler, clients, count, node.rng('client sampling'))
         return [self.ids[number] for number in numbers]
 

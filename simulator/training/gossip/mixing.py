@@ -25,7 +25,7 @@ from simulator.robust.aggregation import (
     ALONE,
     Context,
     Outcome,
-    cleaned,
+    clean_vectors,
     flops,
     inputs_of,
     on_updates,
@@ -34,7 +34,7 @@ from simulator.robust.aggregation import (
     tolerance,
 )
 from simulator.robust.aggregation.distances import distances_to
-from simulator.robust.aggregation.mean import average, combined
+from simulator.robust.aggregation.mean import average, weighted_sum
 from simulator.robust.aggregation.similarity import clip_factors, norms_of
 
 __all__ = [
@@ -44,7 +44,7 @@ __all__ = [
     'cs_plus',
     'gossip_problems',
     'median',
-    'mixed',
+    'mix_models',
     'nearest_neighbor_averaging',
     'needs_context',
     'self_centered_clipping',
@@ -63,7 +63,7 @@ MAX_VECTORS_FOR_LOOP = 4  # up to this many vectors, a loop is faster than a mat
 DISTANCE_FLOPS = lambda n, d, **_: 5.0 * n * d
 
 
-def mixed(
+def mix_models(
     choice: Choice, own: Floats, received: Sequence[Floats], weights: Weights, context: Context
 ) -> Outcome:
     """Combine a peer's model with its neighbors' models, using the gossip rule *choice*.
@@ -71,7 +71,7 @@ def mixed(
     In the selection of the outcome, index 0 is *own* and index k is ``received[k - 1]``.
     """
     if choice.builtin == 'balance':
-        return _balanced(own, received, context, **choice.options)
+        return _mix_balance(own, received, context, **choice.options)
     if choice.builtin and (rule := choice.properties.rule(**choice.options)) is not None:
         return _by_rule(own, received, context if needs_context(choice) else ALONE, rule)
     arguments = (context,) if needs_context(choice) else ()
@@ -172,7 +172,7 @@ def self_centered_clipping(
     """
     if not received:
         return own
-    differences = cleaned([own, *received])[1:] - own
+    differences = clean_vectors([own, *received])[1:] - own
     distances = np.sqrt(np.einsum('nd,nd->n', differences, differences, dtype=np.float64))
     mixing = np.asarray(weights, np.float64)
     limit = _radius(distances, mixing, f) if f else radius or 1.0
@@ -225,14 +225,14 @@ def cs_plus(
     """
     if not received:
         return own
-    differences = cleaned([own, *received])[1:] - own
+    differences = clean_vectors([own, *received])[1:] - own
     distances = norms_of(differences)
     mixing = np.asarray(weights, np.float64)
     order = np.argsort(-distances, kind='stable')
     farther_weight = np.cumsum(mixing[order]) - mixing[order]
     byzantine_weight = np.sort(mixing)[::-1][:f].sum()
     radius = distances[order][farther_weight >= 2 * byzantine_weight - 1e-9].max(initial=0.0)
-    return own + combined(step * mixing * clip_factors(distances, radius), differences)
+    return own + weighted_sum(step * mixing * clip_factors(distances, radius), differences)
 
 
 @MixProperties(flops=DISTANCE_FLOPS)
@@ -273,10 +273,10 @@ def balance(
     >>> balance(np.array([10.0]), [np.array([12.0]), np.array([99.0])], [0.3, 0.3], rounds=100)
     array([11.])
     """
-    return _balanced(own, received, context, gamma, kappa, alpha, rounds).vector
+    return _mix_balance(own, received, context, gamma, kappa, alpha, rounds).vector
 
 
-def _balanced(
+def _mix_balance(
     own: Floats,
     received: Sequence[Floats],
     context: Context,
@@ -288,7 +288,7 @@ def _balanced(
     horizon = rounds or context.rounds
     if horizon is None:
         raise ScenarioError(NEEDS_ROUNDS)
-    models = cleaned([own, *received])
+    models = clean_vectors([own, *received])
     decay = np.exp(-kappa * ((context.round or 1) - 1) / horizon)
     radius = gamma * decay * norms_of(models[:1])[0]
     selected = np.flatnonzero(distances_to(models, models[0]) <= radius)
@@ -333,7 +333,7 @@ def by_rule(
 
 
 def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Choice) -> Outcome:
-    models = cleaned([own, *received])
+    models = clean_vectors([own, *received])
     fitting = _with_feasible_f(rule, len(models))
     if fitting is None:
         return Outcome(own)

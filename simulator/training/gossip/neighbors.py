@@ -16,7 +16,7 @@ from annotated_types import Ge
 from simulator.catalogue import Choice
 from simulator.registry import TOPOLOGIES, OverlayProperties
 from simulator.seeds import Seeds
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from topologies.graphs import check_size
 from topologies.mixing import MIXINGS, host_graph, spectral_gap
 
@@ -170,7 +170,7 @@ def directed_ring(peers: int, rng: np.random.Generator, period: int) -> Graph:
     [(0, 1), (1, 2), (2, 0)]
     """
     order = rng.permutation(peers) if period else np.arange(peers)
-    return _directed(peers, zip(order.tolist(), np.roll(order, -1).tolist(), strict=True))
+    return _build_digraph(peers, zip(order.tolist(), np.roll(order, -1).tolist(), strict=True))
 
 
 @OverlayProperties(directed=True, counted=True)
@@ -202,7 +202,7 @@ def exponential(
     if one_peer and strides:
         strides = [strides[period % len(strides)]]
     check_size('exponential', nodes=peers, edges=peers * len(strides))
-    return _directed(peers, ((n, (n + s) % peers) for n in range(peers) for s in strides))
+    return _build_digraph(peers, ((n, (n + s) % peers) for n in range(peers) for s in strides))
 
 
 @OverlayProperties(directed=True, counted=True)
@@ -233,7 +233,7 @@ def random_out(
     return graph
 
 
-def _directed(peers: int, edges: Iterable[tuple[int, int]]) -> Graph:
+def _build_digraph(peers: int, edges: Iterable[tuple[int, int]]) -> Graph:
     graph: Graph = nx.empty_graph(peers, nx.DiGraph)
     graph.add_edges_from((one, two) for one, two in edges if one != two)
     return graph

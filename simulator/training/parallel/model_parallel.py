@@ -10,10 +10,10 @@ from simulator.placement import bounds
 from simulator.registry import PLACEMENTS, SCHEDULERS, TrainingProperties
 from simulator.training.checkpoints import Checkpoints
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
-from simulator.training.memory import Holding, of_part, overfull
+from simulator.training.memory import Holding, memory_errors, of_part
 from simulator.training.parallel.model_graph import Detail, graph_of
 from simulator.training.parallel.parts import check_grid, steps
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.placement import PlacedGraph, placement_errors
 
 __all__ = ['model_parallel']
@@ -26,7 +26,7 @@ def check(
     yield from check_grid(facts, [], 1, 'devices', 'model-parallel groups')
     if facts.profile.layers and facts.batch and facts.devices:
         held = list(memory(facts, placement))
-        if held[0].least and any(overfull(facts, held)):
+        if held[0].least and any(memory_errors(facts, held)):
             return  # no placement can fit, and the general memory check explains why
         graph = graph_of(facts.profile, facts.batch, detail=detail, moments=facts.moments)
         for error in placement_errors(graph, placement, facts):

@@ -12,7 +12,7 @@ from annotated_types import Ge
 from simulator.catalogue import Choice
 from simulator.catalogue.options import Options
 from simulator.errors import PlacementError
-from simulator.learning import Learning, frozen
+from simulator.learning import Learning, freeze_array
 from simulator.learning.arrays import Floats, Integers
 from simulator.learning.requests import GRADIENT
 from simulator.notices import warn
@@ -20,9 +20,9 @@ from simulator.registry import ALL_REDUCES, TrainingProperties
 from simulator.training.checkpoints import Checkpoints
 from simulator.training.collective_plan import Collective
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
 from simulator.training.memory import Holding, of_part
 from simulator.training.plans.plan import ParallelPlan
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.repeated import Executions, Program
 from topologies.order import ring_order
 
@@ -229,7 +229,7 @@ def steps(
             mean, checkpoints.optimizer_state, model, experiment.rate_factor(board.rounds)
         )
         samples = sum(learning.batch(k) for k in range(replicas))
-        board.round_done(frozen(updated), [loss for _, loss in results], samples)
+        board.round_done(freeze_array(updated), [loss for _, loss in results], samples)
         yield from checkpoints.after_round()
 
 

@@ -20,10 +20,10 @@ from simulator.learning.arrays import Floats
 from simulator.learning.profiles import LayerProfile, Profile
 from simulator.placement.executor import Rows
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
 from simulator.training.parallel import parts
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.schedules import pipeline_passes, stage_order
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.repeated import Program
 
 __all__ = ['leaving', 'order_of', 'pipeline', 'stages_of']

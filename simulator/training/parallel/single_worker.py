@@ -10,8 +10,8 @@ from simpy.events import Event
 from simulator.registry import TrainingProperties
 from simulator.training.checkpoints import Checkpoints
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
 from simulator.training.parallel.parts import steps
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.repeated import Executions, Program
 
 __all__ = ['single_worker']

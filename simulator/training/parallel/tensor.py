@@ -20,10 +20,10 @@ from simulator.learning.arrays import Floats, Integers
 from simulator.learning.profiles import Operator, Profile
 from simulator.registry import ALL_REDUCES, COLLECTIVES
 from simulator.training.approximate import Approximate
-from simulator.training.collective_plan import Collective, predicted
+from simulator.training.collective_plan import Collective, predict_collectives
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
 from simulator.training.parallel import parts
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.repeated import Program
 
 __all__ = ['Call', 'split_over', 'tensor_parallel']
@@ -329,7 +329,7 @@ class TensorParallel(parts.Plan):
             sent += times * sum(traffic(group.schedule, sizes).total for group, sizes in groups)
             messages += times * sum(len(group.schedule) for group, _ in groups)
             largest = max(sizes.max() for _, sizes in groups) * groups[0][0].schedule.chunks
-            call_seconds, _ = predicted([group for group, _ in groups], largest)
+            call_seconds, _ = predict_collectives([group for group, _ in groups], largest)
             seconds += times * call_seconds
             exact &= not isinstance(call_seconds, Approximate)
             exact &= all(sizes.min() * len(sizes) == largest for _, sizes in groups)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from simulator.training.facts import RunInfo
 from simulator.training.memory import Holding, of_part
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.memory import stage_memory
 from simulator.training.plans.validity import memory_remedy
+from simulator.training.run_info import RunInfo
 
 __all__ = ['gpu_holdings']
 

@@ -15,7 +15,7 @@ from simulator.catalogue import Choice
 from simulator.errors import AlgorithmError, StalledError, as_sentence
 from simulator.learning.arrays import Floats
 from simulator.registry import RULES
-from simulator.robust.aggregation import ALONE, Context, flops, nested, problems
+from simulator.robust.aggregation import ALONE, Context, flops, problems, unwrap_rules
 from simulator.robust.arrays import Indices
 from simulator.training.experiment import Experiment
 from simulator.training.options import MEAN, Settings
@@ -36,7 +36,7 @@ from simulator.training.runtime.rules import (
     weighted_mean,
 )
 from simulator.training.runtime.state import NodeState, Roster
-from simulator.training.runtime.statistics import aggregated
+from simulator.training.runtime.statistics import aggregate_statistics
 from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.vectors import Vector, samples_of, statistics_of
 from simulator.training.runtime.work import Work
@@ -107,7 +107,7 @@ class Aggregation:
         The count is not yet scaled to the size of the simulated model.
         """
         total = flops(choice, count, length)
-        if nested(choice)[-1].builtin != 'smea':
+        if unwrap_rules(choice)[-1].builtin != 'smea':
             return total
         search = flops(choice, count, 0)  # dominant cost, independent of model size
         return total - search + search / self._experiment.scale.parameters
@@ -265,7 +265,7 @@ class Aggregation:
         own_rule = None if rule is None else choice
         result = self._apply(node, own_rule, label, senders, factors, vectors, server_update)
         if carried := statistics_of(vectors):
-            result.statistics = aggregated(choice, carried, factors)
+            result.statistics = aggregate_statistics(choice, carried, factors)
         record_use(node, (), result)
         return busy(node, cost + training_cost, choice.name, 'aggregate', result)
 

@@ -15,7 +15,7 @@ from simulator.training.experiment import Experiment
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.vectors import Vector, cut
-from simulator.training.runtime.work import Work, finished
+from simulator.training.runtime.work import Work, finished_work
 from simulator.training.usage import Usage
 
 __all__ = ['Bucket', 'Buckets', 'buckets_of']
@@ -55,9 +55,9 @@ class Buckets:
     def parts(self, node: NodeState, vector: Vector | None) -> Iterable[tuple[slice, Work]]:
         """Return the slice of each gradient bucket, with a `Work` that ends when it is ready."""
         if not self.are_several or 'contribution' not in node.calls:
-            return [(slice(None), finished('contribution'))]
+            return [(slice(None), finished_work('contribution'))]
         if vector is None or (node.byzantine and not node.backward_pass):
-            return [(bucket.part, finished('contribution')) for bucket in self._buckets]
+            return [(bucket.part, finished_work('contribution')) for bucket in self._buckets]
         gradient, parts = node.backward_pass or (None, ())
         node.backward_pass = None
         if vector is not gradient:

@@ -16,11 +16,11 @@ import numpy as np
 
 from simulator.catalogue import Choice
 from simulator.catalogue.calls import defined_at
-from simulator.compression import Compressor, Packet, composed
+from simulator.compression import Compressor, Packet, compose_stages
 from simulator.compression.compressor import State, contraction
 from simulator.errors import PluginError
 from simulator.learning.arrays import chunks
-from simulator.registry.due import not_finite
+from simulator.registry.validators import not_finite
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.attacks.values import ValueAttacks
@@ -153,7 +153,7 @@ class Channel:
             layers = experiment.learning.model.layers
             arrays = [array for layer in layers for array in layer.arrays.values()]
             shapes = [array.shape for array in sorted(arrays, key=lambda array: array.place.start)]
-        compressor = composed(choices, shapes=shapes, workers=len(experiment.workers))
+        compressor = compose_stages(choices, shapes=shapes, workers=len(experiment.workers))
         for stage in choices:
             if stage.is_own:
                 _check_finite(stage, compressor, experiment.parameters)

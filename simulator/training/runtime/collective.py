@@ -23,7 +23,7 @@ from simulator.training.runtime.provenance import record_use
 from simulator.training.runtime.sender import Sender
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.vectors import Vector, cut, joined, mean
-from simulator.training.runtime.work import Steps, Work, finished
+from simulator.training.runtime.work import Steps, Work, finished_work
 from simulator.training.usage import Usage
 
 __all__ = ['Collectives']
@@ -111,7 +111,7 @@ class Collectives:
         rule = aggregation.choice
         self._usage.bypassed.add('mixing')
         if rule.name == 'mean':
-            return finished('mean')
+            return finished_work('mean')
         self._usage.applied.add('aggregation')
         aggregation.require(node, rule, count)
         flops = sum(aggregation.flops(rule, count, length) for length in lengths)

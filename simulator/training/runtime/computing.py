@@ -23,8 +23,8 @@ from simulator.training.runtime.optimizing import checked_optimizer, has_state, 
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.updates import keep_optimizer_state
-from simulator.training.runtime.vectors import Vector, checked, operand, samples_of
-from simulator.training.runtime.work import NUMBERS, Work, finished
+from simulator.training.runtime.vectors import Vector, check_vector, operand, samples_of
+from simulator.training.runtime.work import NUMBERS, Work, finished_work
 from simulator.training.usage import Usage
 
 __all__ = ['LocalTraining', 'TrainingRequest']
@@ -194,9 +194,9 @@ class LocalTraining:
             optimizer = checked_optimizer(request.optimizer)
         extras: list[Any] = []
         if request.correction is not None:
-            extras.append(operand(model, checked('train(correction=...)', request.correction)))
+            extras.append(operand(model, check_vector('train(correction=...)', request.correction)))
         if request.drift is not None:
-            extras.append(operand(model, checked('train(drift=...)', request.drift)))
+            extras.append(operand(model, check_vector('train(drift=...)', request.drift)))
         mu = request.proximal
         if not isinstance(mu, NUMBERS) or not 0 <= mu < np.inf:
             raise AlgorithmError(
@@ -205,7 +205,7 @@ class LocalTraining:
         if mu:
             anchor = model if request.anchor is None else request.anchor
             extras += (
-                operand(model, checked('train(anchor=...)', anchor)),
+                operand(model, check_vector('train(anchor=...)', anchor)),
                 np.full(1, mu, np.float32),
             )
         frozen_parts = () if request.layers is None else self._frozen_parts(request.layers)
@@ -253,7 +253,7 @@ class LocalTraining:
             return None
         if not node.rushes or node.spins >= MAX_RUSHED:
             return None
-        return finished(method, self._attacks.stand_in(node, method, model))
+        return finished_work(method, self._attacks.stand_in(node, method, model))
 
     def _gradient(self, node: NodeState, model: Vector, segment: Segment) -> Vector:
         gradient = self._graph.gradient(node.data_owner, model, segment[0], segment[1])

@@ -13,7 +13,7 @@ import numpy as np
 
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.state import NodeState
-from simulator.training.runtime.work import Work, finished
+from simulator.training.runtime.work import Work, finished_work
 
 __all__ = ['ComputeCosts']
 
@@ -83,7 +83,7 @@ class ComputeCosts:
         *flops* is scaled to the size of the simulated model.
         """
         if not flops and activity == 'compute':
-            return finished(name, result)
+            return finished_work(name, result)
         work = Work(name, result)
         cluster = self._cluster
         seconds = flops * self._experiment.scale.parameters / cluster.speeds[node.device]

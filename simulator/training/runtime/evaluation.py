@@ -8,7 +8,7 @@ from itertools import combinations
 import numpy as np
 
 from simulator.errors import StalledError
-from simulator.learning import frozen
+from simulator.learning import freeze_array
 from simulator.learning.arrays import Floats, chunks
 from simulator.learning.models import Evaluation
 from simulator.notices import warn
@@ -99,7 +99,7 @@ class Evaluator:
         self._graph.settle([*vectors, *also])
         values = [vector.value for vector in vectors]
         if self.is_sharded:
-            return [frozen(np.concatenate(values))]
+            return [freeze_array(np.concatenate(values))]
         if self._are_replicas and all(np.array_equal(value, values[0]) for value in values[1:]):
             return values[:1]
         return values
@@ -232,7 +232,7 @@ def average(models: Sequence[Floats]) -> Floats:
     total = np.zeros(models[0].shape)
     for chunk in chunks(len(models), models[0].nbytes):  # avoids copying all models at once
         total += np.sum(models[chunk], axis=0, dtype=np.float64)
-    return frozen(np.asarray(total / len(models), models[0].dtype))
+    return freeze_array(np.asarray(total / len(models), models[0].dtype))
 
 
 def distances(models: Sequence[Floats], center: Floats) -> Floats:

@@ -17,13 +17,13 @@ from simulator.collectives.shifts import direct
 from simulator.collectives.timed import Call, Group
 from simulator.compression import Factors as FactorsForm
 from simulator.compression import Floats as FloatsForm
-from simulator.compression import Packet, mean_over_senders, merged
-from simulator.learning import frozen
+from simulator.compression import Packet, mean_over_senders, merge_packets
+from simulator.learning import freeze_array
 from simulator.learning.arrays import Floats
 from simulator.training.exchange_rules import gathering
 from simulator.training.experiment import Experiment
-from simulator.training.facts import ELEMENT
 from simulator.training.options import Settings
+from simulator.training.run_info import ELEMENT
 from simulator.training.runtime.aggregation import Aggregation
 from simulator.training.runtime.attacks.forwarding import ForwardingAttacks, attacking_ranks
 from simulator.training.runtime.attacks.values import equivocates
@@ -32,8 +32,8 @@ from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.groups import Groups, enter
 from simulator.training.runtime.state import NodeState
-from simulator.training.runtime.statistics import Statistics, aggregated
-from simulator.training.runtime.vectors import Contribution, Vector, stacked
+from simulator.training.runtime.statistics import Statistics, aggregate_statistics
+from simulator.training.runtime.vectors import Contribution, Vector, stack_arrays
 from simulator.training.runtime.work import Steps
 
 __all__ = ['Counts', 'Exchange', 'ExchangeContext', 'exchange_of']
@@ -178,7 +178,7 @@ class Exchange:
             return
         rule = self.context.aggregation.choice
         weights = [entry.times for entry in senders] if rule.name == 'mean' else None
-        statistics = aggregated(rule, [entry.statistics for entry in senders], weights)
+        statistics = aggregate_statistics(rule, [entry.statistics for entry in senders], weights)
         for result in results:
             result.statistics = statistics
 
@@ -209,7 +209,7 @@ class Exchange:
         return [self._derive(getitem, means, rank, common=False) for rank in range(len(vectors))]
 
     def _mean(self, count: int, *vectors: Floats | None) -> Floats:
-        return np.asarray(apply(self.schedule, stacked(vectors))[0] / np.float32(count))
+        return np.asarray(apply(self.schedule, stack_arrays(vectors))[0] / np.float32(count))
 
     def _derive(self, function: Any, *operands: Any, common: bool = True) -> Vector:
         """Return a lazy result vector computed from *operands*.
@@ -325,7 +325,7 @@ class Scattered(Gathered):
         for part in np.array_split(mean, min(len(self.members), len(mean))):
             packet, _ = compressor.apply(part, compressor.init(len(part)), self._rng)
             decoded.append(packet.vector)
-        return frozen(np.concatenate(decoded))
+        return freeze_array(np.concatenate(decoded))
 
 
 class Merged(Exchange):
@@ -413,12 +413,12 @@ class Factored(Exchange):
         zeros = np.zeros((len(counts), self.length), np.float32)
         state, residuals = previous[1:] if previous else (self._compressor.init(self.length), zeros)
         carried = residuals if self._decay is None else residuals * self._decay
-        corrected = np.where(times > 0, stacked(vectors) + carried, zeros)
+        corrected = np.where(times > 0, stack_arrays(vectors) + carried, zeros)
         mean = corrected.sum(axis=0, dtype=np.float64) / sum(counts)
         packet, state = self._compressor.apply(mean.astype(np.float32), state, self._rng)
         if self._decay is not None:
             residuals = np.where(times > 0, corrected - times * packet.vector, residuals)
-        return frozen(packet.vector), state, residuals
+        return freeze_array(packet.vector), state, residuals
 
 
 def exchange_of(context: ExchangeContext, members: tuple[int, ...], length: int) -> Exchange:
@@ -450,4 +450,4 @@ def _merge(schedule: Schedule, scale: tuple[float, float], *inputs: Packed | Non
         vector=np.zeros_like(template.vector),
         indices=None if template.indices is None else template.indices[:0],
     )
-    return merged(schedule, [packed.packet if packed else empty for packed in inputs], scale)
+    return merge_packets(schedule, [packed.packet if packed else empty for packed in inputs], scale)

@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary, ref
 
 import numpy as np
 
-from simulator.learning import GradientPool, Learning, Optimizer, frozen
+from simulator.learning import GradientPool, Learning, Optimizer, freeze_array
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.batches import Indices
 from simulator.learning.requests import GRADIENT, compute_batch
@@ -106,7 +106,7 @@ class Graph:
         """Wrap an array in a constant `Vector`."""
         vector = Vector(self, next(self._numbers), None, (), len(value), weight, common=common)
         vector.level = DONE
-        vector.result = frozen(value)
+        vector.result = freeze_array(value)
         vector.statistics = self._initial_statistics if weight else None
         return vector
 

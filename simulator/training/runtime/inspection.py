@@ -18,7 +18,7 @@ from simulator.training.runtime.messages import Message, first_vector
 from simulator.training.runtime.state import Nodes, NodeState
 from simulator.training.runtime.vectors import (
     Vector,
-    checked,
+    check_vector,
     joint_statistics,
     samples_of,
     trained_statistics,
@@ -73,7 +73,9 @@ class Inspection:
     def loss(self, node: NodeState, model: Vector | Sequence[Vector], samples: Any) -> Work:
         """Start computing the loss of one or more models, and return a `Work` handle."""
         indices = self._data.indices(samples, 'loss')
-        models = [model] if isinstance(model, Vector) else [checked('loss', item) for item in model]
+        models = (
+            [model] if isinstance(model, Vector) else [check_vector('loss', item) for item in model]
+        )
         self._graph.settle(models)
         stack = np.stack([vector.value for vector in models])
         statistics = trained_statistics(models)
@@ -84,7 +86,7 @@ class Inspection:
     def evaluate(self, node: NodeState, model: Vector) -> Work:
         """Start evaluating *model* on the node's test split, and return a `Work` handle."""
         split = self._data.test_split(node)
-        statistics = trained_statistics([checked('evaluate', model)])
+        statistics = trained_statistics([check_vector('evaluate', model)])
         evaluation = self._learning.evaluate_on(split, model.value, statistics)
         scores = Scores(float(evaluation.loss), float(evaluation.accuracy))
         return self._costs.forward_passes(node, len(split.inputs), 'evaluate', scores)
@@ -111,7 +113,7 @@ class Inspection:
             raise AlgorithmError(
                 f"node.compute: `kind` must be 'model', 'change' or 'gradient', found {kind!r}."
             )
-        first = checked('compute', vectors[0] if vectors else None)
+        first = check_vector('compute', vectors[0] if vectors else None)
         is_lazy = pure or isinstance(function, np.ufunc)
         others = [np.array(item) if isinstance(item, np.ndarray) else item for item in vectors[1:]]
         is_shared = is_lazy and size is None and kind is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from simulator.learning import frozen
+from simulator.learning import freeze_array
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.graph import Graph
@@ -59,7 +59,7 @@ def create_roster(
         for worker in ids['worker']:
             rng = experiment.cluster.seeds.stream('initial', device=worker)
             initial_model = graph.constant(
-                frozen(experiment.learning.model.init(rng)), weight=1.0, common=False
+                freeze_array(experiment.learning.model.init(rng)), weight=1.0, common=False
             )
             nodes[worker].initial = nodes[worker].model = initial_model
     return Roster(nodes, ids['worker'], ids['server'])

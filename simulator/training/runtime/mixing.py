@@ -10,7 +10,7 @@ from typing import Any
 from simulator.errors import AlgorithmError
 from simulator.learning.arrays import Floats
 from simulator.robust.aggregation import ALONE, Context
-from simulator.training.gossip.mixing import median, mixed, needs_context
+from simulator.training.gossip.mixing import median, mix_models, needs_context
 from simulator.training.options import Settings
 from simulator.training.runtime.aggregation import Aggregation
 from simulator.training.runtime.channel import Channel
@@ -20,9 +20,9 @@ from simulator.training.runtime.messages import Message, first_vector
 from simulator.training.runtime.neighbors import Neighbors
 from simulator.training.runtime.rules import check_weights
 from simulator.training.runtime.state import NodeState
-from simulator.training.runtime.statistics import combined
+from simulator.training.runtime.statistics import combine_statistics
 from simulator.training.runtime.vectors import Vector, statistics_of
-from simulator.training.runtime.work import Work, finished
+from simulator.training.runtime.work import Work, finished_work
 
 __all__ = ['Mixing']
 
@@ -62,7 +62,7 @@ class Mixing:
     ) -> Work:
         """Start mixing the node's vector with the received vectors, as described in `Node.mix`."""
         if not messages:
-            return finished('mix', own)
+            return finished_work('mix', own)
         name = name or first_vector(messages[0])
         vectors = [getattr(message, name) for message in messages]
         if weights is None:
@@ -98,7 +98,7 @@ class Mixing:
         if carried := statistics_of([own, *vectors]):
             # The context describes the parameters, not the statistics.
             for_statistics = _median if self._needs_context else combine
-            result.statistics = combined(for_statistics, carried).scaled(carried[0].mass)
+            result.statistics = combine_statistics(for_statistics, carried).scaled(carried[0].mass)
         flops = self._flops(1 + len(messages), len(own))
         return self._costs.vector_operations(node, flops, self._combine.name, 'aggregate', result)
 
@@ -116,7 +116,7 @@ class Mixing:
         """
         if self._needs_context:
             context = replace(context, model=own)
-        model, selected = mixed(self._combine, own, received, weights, context)
+        model, selected = mix_models(self._combine, own, received, weights, context)
         if measured and selected is not None:
             self._aggregation.record_detection(measured, selected[selected > 0] - 1)
         return model

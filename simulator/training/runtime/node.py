@@ -42,7 +42,7 @@ from simulator.training.runtime.state import MAX_SPINS, NodeState, Roster
 from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.tasks import Tasks
 from simulator.training.runtime.updates import ModelUpdates
-from simulator.training.runtime.vectors import Contribution, Vector, checked, cut
+from simulator.training.runtime.vectors import Contribution, Vector, check_vector, cut
 from simulator.training.runtime.wire import Wire
 from simulator.training.runtime.work import NUMBERS, Steps, Work
 from simulator.training.usage import Usage
@@ -740,7 +740,7 @@ class Node:
 
         This is faster than reading the `value` of each vector separately.
         """
-        vectors = [checked('values', vector) for vector in vectors]
+        vectors = [check_vector('values', vector) for vector in vectors]
         self._services.graph.settle(vectors)
         return [vector.value for vector in vectors]
 
@@ -940,7 +940,7 @@ class Node:
             Required if any member passes None.
         """
         if vector is not None:
-            checked('all_reduce', vector)
+            check_vector('all_reduce', vector)
         self._services.usage.observe('collectives', 'all_reduce')
         steps = self._services.collectives.all_reduce(self._state, vector, group, brought)
         return self._collective('all_reduce', steps)
@@ -957,7 +957,7 @@ class Node:
 
     def reduce_scatter(self, vector: Vector, group: Group = None) -> Work:
         """Average the members' vectors, and return this node's slice of the result."""
-        checked('reduce_scatter', vector)
+        check_vector('reduce_scatter', vector)
         steps = self._services.collectives.reduce_scatter(self._state, vector, group)
         return self._collective('reduce_scatter', steps)
 
@@ -966,7 +966,7 @@ class Node:
     ) -> Work:
         """Broadcast a vector from *source* (by default, the first member) and return it."""
         if vector is not None:
-            checked('broadcast', vector)
+            check_vector('broadcast', vector)
         steps = self._services.collectives.broadcast(self._state, vector, group, source)
         return self._collective('broadcast', steps)
 

@@ -13,7 +13,7 @@ from traceback import walk_tb
 from types import GeneratorType
 from typing import Any
 
-from simulator.catalogue.calls import described_value, handed
+from simulator.catalogue.calls import described_value, format_arguments
 from simulator.errors import AlgorithmError, BosphorusError
 from simulator.tracebacks import is_own, near, place_of
 from simulator.training.runtime.state import NodeState
@@ -179,4 +179,4 @@ def _note_arguments(error: Exception) -> None:
     ]
     if frames and not hasattr(error, '__notes__'):
         names, *_, values = getargvalues(frames[0])
-        error.add_note(handed({name: values[name] for name in names if name in values}))
+        error.add_note(format_arguments({name: values[name] for name in names if name in values}))

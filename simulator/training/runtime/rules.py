@@ -23,13 +23,13 @@ from simulator.robust.aggregation import (
     Outcome,
     aggregate,
     inputs_of,
-    nested,
     on_updates,
     outcome,
+    unwrap_rules,
 )
 from simulator.robust.arrays import stacked_rows
 from simulator.training.runtime.quality import Quality
-from simulator.training.runtime.vectors import Vector, summed
+from simulator.training.runtime.vectors import Vector, sum_vectors
 
 __all__ = [
     'Inputs',
@@ -49,7 +49,7 @@ Key: TypeAlias = tuple[Any, int]
 @cache
 def takes_context(choice: Choice) -> bool:
     """Return whether a rule accepts a `Context` with the senders, round, layers and model."""
-    has_parameter = any(rule.is_own and 'context' in rule.context for rule in nested(choice))
+    has_parameter = any(rule.is_own and 'context' in rule.context for rule in unwrap_rules(choice))
     return has_parameter or needs_context(choice)
 
 
@@ -216,4 +216,4 @@ def weighted_mean(vectors: Sequence[Vector], weights: Sequence[float]) -> Vector
     """
     total = float(sum(weights))
     pairs = zip(vectors, weights, strict=True)
-    return summed([vector * (float(weight) / total) for vector, weight in pairs])
+    return sum_vectors([vector * (float(weight) / total) for vector, weight in pairs])

@@ -24,7 +24,14 @@ from simulator.learning.arrays import Floats
 from simulator.learning.requests import MEMORY
 from simulator.robust.aggregation import Context, aggregate, inputs_of, problems, promises
 
-__all__ = ['Statistics', 'aggregated', 'combined', 'newer', 'pooled', 'updated']
+__all__ = [
+    'Statistics',
+    'aggregate_statistics',
+    'combine_statistics',
+    'newer',
+    'pool_statistics',
+    'update_statistics',
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +60,7 @@ class Statistics:
         return replace(self, mass=self.mass * abs(factor))
 
 
-def combined(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> Statistics:
+def combine_statistics(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> Statistics:
     """Combine the running statistics of several vectors by applying *function* to them.
 
     The result has weight 1.
@@ -65,12 +72,12 @@ def combined(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> S
     return Statistics(estimate, 1.0, max(statistics.age for statistics in inputs))
 
 
-def pooled(inputs: Sequence[Statistics]) -> Statistics:
+def pool_statistics(inputs: Sequence[Statistics]) -> Statistics:
     """Return the weighted mean of the running statistics of vectors that are being summed."""
     masses = [statistics.mass for statistics in inputs]
     if not sum(masses):
         return inputs[0]
-    return combined(partial(_mean, masses), inputs).scaled(sum(masses))
+    return combine_statistics(partial(_mean, masses), inputs).scaled(sum(masses))
 
 
 def newer(first: Statistics, second: Statistics) -> Statistics:
@@ -81,15 +88,17 @@ def newer(first: Statistics, second: Statistics) -> Statistics:
     return replace(second, mass=first.mass) if second.age > first.age else first
 
 
-def updated(model: Statistics, update: Statistics, *, is_gradient: bool) -> Statistics:
+def update_statistics(model: Statistics, update: Statistics, *, is_gradient: bool) -> Statistics:
     """Return a model's running statistics after applying a gradient or model update."""
     fraction = 1 - MEMORY if is_gradient else min(1.0, update.mass / (model.mass or 1.0))
     if fraction > 1 - 1e-6:  # a mean's coefficients sum to 1 only up to rounding
         return Statistics(update.estimate, model.mass, max(model.age, update.age))
-    return combined(partial(_mean, (1 - fraction, fraction)), (model, update)).scaled(model.mass)
+    return combine_statistics(partial(_mean, (1 - fraction, fraction)), (model, update)).scaled(
+        model.mass
+    )
 
 
-def aggregated(
+def aggregate_statistics(
     rule: Choice, inputs: Sequence[Statistics], weights: Sequence[float] | Floats | None = None
 ) -> Statistics:
     """Aggregate the running statistics of several vectors with an aggregation rule.
@@ -101,8 +110,8 @@ def aggregated(
     """
     factors = None if weights is None else np.array(weights, float)
     if rule.builtin == 'mean':
-        return combined(partial(_mean, factors), inputs)
-    return combined(partial(_robust, rule, factors), inputs)
+        return combine_statistics(partial(_mean, factors), inputs)
+    return combine_statistics(partial(_robust, rule, factors), inputs)
 
 
 def _mean(weights: Any, *estimates: Floats) -> Floats:

@@ -12,7 +12,7 @@ from simulator.training.runtime.messages import NO_REMARKS, Content, Message, Se
 from simulator.training.runtime.sender import Sender, as_ids
 from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.wire import Wire
-from simulator.training.runtime.work import Work, finished
+from simulator.training.runtime.work import Work, finished_work
 
 __all__ = ['Tasks']
 
@@ -81,7 +81,7 @@ class Tasks:
         Its result holds the ids of the nodes in *ids* that are online at that time.
         """
         if online := self.online(ids):
-            return finished('wait_online', online)
+            return finished_work('wait_online', online)
         work = Work('wait_online')
         self._watchers.append((ids, work))
         return work

@@ -17,7 +17,7 @@ from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.vectors import (
     Vector,
-    checked,
+    check_vector,
     joint_statistics,
     operand,
     reject_work,
@@ -77,7 +77,7 @@ class ModelUpdates:
         else:
             self._usage.bypassed.add('server_optimizer')
             checked_optimizer(optimizer)
-        if checked('apply', vector).is_gradient:
+        if check_vector('apply', vector).is_gradient:
             optimizer = optimizer or self._experiment.optimizer
             factor *= self._experiment.rate_factor(node.done)
         elif vector.is_model():

@@ -16,11 +16,16 @@ import numpy as np
 
 from simulator.catalogue.calls import described_value
 from simulator.errors import AlgorithmError
-from simulator.learning import frozen
+from simulator.learning import freeze_array
 from simulator.learning.arrays import Floats
 from simulator.learning.requests import GradientRequest
-from simulator.training.facts import ELEMENT, Scale
-from simulator.training.runtime.statistics import Statistics, newer, pooled, updated
+from simulator.training.run_info import ELEMENT, Scale
+from simulator.training.runtime.statistics import (
+    Statistics,
+    newer,
+    pool_statistics,
+    update_statistics,
+)
 from simulator.training.runtime.work import Work
 
 __all__ = [
@@ -29,7 +34,7 @@ __all__ = [
     'UNBOUND',
     'Contribution',
     'Vector',
-    'checked',
+    'check_vector',
     'cut',
     'joined',
     'joint_statistics',
@@ -37,9 +42,9 @@ __all__ = [
     'operand',
     'reject_work',
     'samples_of',
-    'stacked',
+    'stack_arrays',
     'statistics_of',
-    'summed',
+    'sum_vectors',
     'trained_statistics',
     'wire_size',
 ]
@@ -139,7 +144,7 @@ class Vector:
 
         If *source* is None, the result has no running statistics.
         """
-        statistics = None if source is None else checked('with_statistics', source).statistics
+        statistics = None if source is None else check_vector('with_statistics', source).statistics
         if statistics is self.statistics:
             return self
         result = self.graph.derive(np.asarray, self, like=self, pure=False)
@@ -157,7 +162,7 @@ class Vector:
     def compute(self) -> None:
         """Evaluate the vector from its operands, which must already be evaluated."""
         result = self.function(*self.take_arguments())
-        self.result = frozen(result) if type(result) is np.ndarray else result
+        self.result = freeze_array(result) if type(result) is np.ndarray else result
         self.function = None
         self.level = DONE
 
@@ -242,7 +247,7 @@ class Vector:
         return f'<{self.kind} of {self.length} numbers>'
 
 
-def checked(method: str, argument: Any) -> Vector:
+def check_vector(method: str, argument: Any) -> Vector:
     """Check that an argument of ``node.<method>`` is a `Vector`, and return it."""
     if not isinstance(argument, Vector):
         reject_work(argument)
@@ -286,7 +291,7 @@ def mean(*vectors: Floats) -> Floats:
     return np.asarray(np.mean(vectors, axis=0), np.float32)
 
 
-def stacked(vectors: Sequence[Floats | None]) -> Floats:
+def stack_arrays(vectors: Sequence[Floats | None]) -> Floats:
     """Stack arrays as rows, with zeros in place of None."""
     template = next(vector for vector in vectors if vector is not None)
     return np.stack([np.zeros_like(template) if vector is None else vector for vector in vectors])
@@ -329,7 +334,7 @@ def _binary_operation(function: Callable[..., Any], left: Vector, right: Any) ->
     """
     is_additive = function in (operator.add, operator.sub)
     if is_additive and isinstance(right, Vector):
-        return summed((left, right), function)
+        return sum_vectors((left, right), function)
     right = operand(left, right)
     if is_additive and type(right) is float and right == 0.0:
         return left
@@ -373,13 +378,15 @@ def joint_statistics(
         return left.statistics or right.statistics
     if left.is_model() != right.is_model():
         model, update = (left, right) if left.is_model() else (right, left)
-        return updated(model.statistics, update.statistics, is_gradient=update.is_gradient)  # type: ignore[arg-type]
+        return update_statistics(
+            model.statistics, update.statistics, is_gradient=update.is_gradient
+        )  # type: ignore[arg-type]
     if function is operator.sub:
         return newer(left.statistics, right.statistics)
-    return pooled((left.statistics, right.statistics))
+    return pool_statistics((left.statistics, right.statistics))
 
 
-def summed(vectors: Sequence[Vector], function: Any = operator.add) -> Vector:
+def sum_vectors(vectors: Sequence[Vector], function: Any = operator.add) -> Vector:
     """Return the sum of *vectors*, or their difference if *function* is `operator.sub`.
 
     The result lists the contributions of all terms, without duplicates.

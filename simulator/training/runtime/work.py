@@ -9,7 +9,7 @@ import numpy as np
 
 from simulator.errors import AlgorithmError
 
-__all__ = ['NUMBERS', 'Steps', 'Work', 'finished']
+__all__ = ['NUMBERS', 'Steps', 'Work', 'finished_work']
 
 Steps: TypeAlias = Generator[Any, Any, Any]
 """A running program: a generator that yields a `Work` whenever it waits."""
@@ -75,7 +75,7 @@ class Work:
         return True
 
 
-def finished(name: str, result: Any = None) -> Work:
+def finished_work(name: str, result: Any = None) -> Work:
     """Return a `Work` object that has already finished with *result*."""
     work = Work(name, result)
     work.callbacks = None

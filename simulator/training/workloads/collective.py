@@ -17,9 +17,9 @@ from simulator.collectives import (
 from simulator.collectives.pipelined import PipelinedAllReduce
 from simulator.registry import COLLECTIVES, TrainingProperties
 from simulator.training.approximate import Approximate
-from simulator.training.collective_plan import LARGE, Collective, predicted
+from simulator.training.collective_plan import LARGE, Collective, predict_collectives
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.repeated import Executions, Program
 from simulator.units import Bytes, FlopCount
 
@@ -32,7 +32,7 @@ def predict(facts: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) -
     if algorithm.builtin == 'auto':
         seconds, total = _predict_auto(facts, size)
     else:
-        seconds, total = predicted([Collective.of(facts, algorithm, size)], size)
+        seconds, total = predict_collectives([Collective.of(facts, algorithm, size)], size)
     speeds = facts.devices.speed[facts.hosts] if facts.devices and options.get('work') else [0]
     if min(speeds) < max(speeds):  # ranks enter at different times
         seconds = Approximate(seconds)

@@ -22,7 +22,7 @@ from simulator.learning.models.steps import each_step
 from simulator.placement import Placement, Problem, fits
 from simulator.registry import OPTIMIZERS
 
-__all__ = ['Policy', 'features', 'grouped', 'learned', 'random_search']
+__all__ = ['Policy', 'features', 'group_operations', 'learned', 'random_search']
 
 Budget = Annotated[int, Ge(1), Le(1_000_000)]
 Groups = Annotated[int, Ge(1), Le(10_000)]
@@ -132,7 +132,7 @@ class _Trials:
     """
 
     def __init__(self, problem: Problem, groups: int):
-        self.problem, self.group = problem, grouped(problem, groups)
+        self.problem, self.group = problem, group_operations(problem, groups)
         allowed = np.ones((int(self.group.max()) + 1, len(problem.platform)), np.bool_)
         np.logical_and.at(allowed, self.group, problem.allowed)
         # Logits whose softmax is proportional to device speed.
@@ -246,7 +246,7 @@ def _reinforce_loss(weight: float) -> Loss:
     return Loss(lambda *arguments: slopes(*arguments)[0], slopes)
 
 
-def grouped(problem: Problem, most: int) -> Integers:
+def group_operations(problem: Problem, most: int) -> Integers:
     """Cluster the operations of a graph into groups, to reduce the size of the placement search.
 
     The result maps each colocation group to one of at most *most* groups, unless different device

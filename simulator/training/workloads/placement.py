@@ -30,7 +30,7 @@ from simulator.placement.schedulers import priorities
 from simulator.registry import OPERATION_GRAPHS, PLACEMENTS, SCHEDULERS, TrainingProperties
 from simulator.seeds import Seeds
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.repeated import Executions
 
 __all__ = ['PlacedGraph', 'placement', 'placement_errors', 'problem_of']

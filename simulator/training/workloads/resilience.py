@@ -12,14 +12,14 @@ from annotated_types import Ge, Le
 
 from simulator.aliases import Alias
 from simulator.catalogue import Choice
-from simulator.learning import Learning, frozen
+from simulator.learning import Learning, freeze_array
 from simulator.learning.arrays import Floats
 from simulator.registry import ATTACKS, RULES, TrainingProperties
-from simulator.robust.aggregation import constant, problems, promised
-from simulator.robust.attacks import sent
-from simulator.robust.resilience import Moments, attacked
+from simulator.robust.aggregation import constant, describe_guarantees, problems
+from simulator.robust.attacks import apply_attack
+from simulator.robust.resilience import Moments, replace_byzantine_rows
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime.rules import Rule
 
 __all__ = ['resilience']
@@ -80,7 +80,9 @@ def predict(
 @TrainingProperties(
     check=check,
     predict=predict,
-    promises=lambda facts, **of: promised(of['aggregation'], facts.workers, of['byzantine']),
+    promises=lambda facts, **of: describe_guarantees(
+        of['aggregation'], facts.workers, of['byzantine']
+    ),
     timeless=True,
 )
 def resilience(
@@ -126,13 +128,16 @@ def resilience(
     for _ in range(steps):
         mean = gradients(learning, parameters, workers).mean(axis=0)
         parameters, state = experiment.optimizer.update(mean, state, parameters)
-    scoreboard.parameters = parameters = frozen(np.asarray(parameters))
+    scoreboard.parameters = parameters = freeze_array(np.asarray(parameters))
     scoreboard.begin()
     bound = constant(aggregation, workers, byzantine)
     moments = Moments(full_gradient(learning, parameters), bound)
     rule = Rule(aggregation, seeds.stream('rule', shard=0), None)
-    attack_, rng = partial(sent, attack or ATTACKS.choice('sign_flip')), seeds.stream('attack')
-    received = partial(attacked, f=byzantine, rng=rng, rule=rule.trial, memory={})
+    attack_, rng = (
+        partial(apply_attack, attack or ATTACKS.choice('sign_flip')),
+        seeds.stream('attack'),
+    )
+    received = partial(replace_byzantine_rows, f=byzantine, rng=rng, rule=rule.trial, memory={})
     for draw in range(1, draws + 1):
         honest = gradients(learning, parameters, workers)
         moments.add(rule(('', 0), (), None, *received(honest, attack_, step=draw)), honest)

@@ -20,7 +20,7 @@ from simulator.placement.traces import Collective as Call
 from simulator.registry import ALL_REDUCES, COLLECTIVES, TrainingProperties
 from simulator.training.collective_plan import Collective
 from simulator.training.experiment import Experiment
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.repeated import Executions, Program
 from simulator.training.workloads.trace_queues import DeviceQueues, Mailbox
 from simulator.transport import Transport

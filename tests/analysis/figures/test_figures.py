@@ -21,8 +21,8 @@ from analysis.figures import (
     look,
     panel,
     step_diagram,
-    styled,
     topology,
+    use_report_style,
 )
 from analysis.figures.activity import LANES, lanes
 from analysis.figures.traffic import HOSTS
@@ -164,7 +164,7 @@ def busy(make, folder, devices, spans):
 def test_a_hundred_thousand_spans_stay_a_small_picture(make, tmp_path):
     run = busy(make, tmp_path / 'run', devices=100, spans=1000)
 
-    with styled():
+    with use_report_style():
         canvas, ax = panel()
         gantt(ax, run, until=1.0)
         picture = inline(canvas, 'gantt', 'many')
@@ -175,7 +175,7 @@ def test_a_hundred_thousand_spans_stay_a_small_picture(make, tmp_path):
 
 def test_svg_is_the_same_each_time_in_the_page_s_colours_and_without_addresses(groups):
     def draw():
-        with styled():
+        with use_report_style():
             canvas, ax = panel()
             learning(ax, groups)
             return inline(canvas, 'key', 'a < b & "c"')
@@ -195,7 +195,7 @@ def test_svg_is_the_same_each_time_in_the_page_s_colours_and_without_addresses(g
 
 def test_names_are_text_never_formulas_or_markup(groups, ax, make, tmp_path):
     run = read_run(make(tmp_path / 'run', manifest={'variant': '$\\frac{<b>&'}))
-    with styled():
+    with use_report_style():
         canvas, axes = panel()
         axes.set_title(group([run])[0].label)
         picture = inline(canvas, 'k', '')

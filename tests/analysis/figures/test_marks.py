@@ -5,8 +5,8 @@ import json
 import numpy as np
 import pytest
 
-from analysis.figures.marks import mark, metadata, plotted, trace
-from analysis.figures.style import fit, measure, panel, styled
+from analysis.figures.marks import mark, metadata, serialize_lines, trace
+from analysis.figures.style import fit, measure, panel, use_report_style
 from analysis.figures.svg import alone, inline
 
 
@@ -21,9 +21,9 @@ def drawn(x, y, *, log=False):
 
 
 def test_points_and_scales_are_told():
-    with styled():
+    with use_report_style():
         figure, ax = drawn([1.0, 2.0, 4.0], [0.1, 0.5, 0.9], log=True)
-        content = json.loads(plotted(figure))
+        content = json.loads(serialize_lines(figure))
 
     assert content['x'] == {'kind': 'seconds', 'log': 1, 'ends': pytest.approx(ax.get_xlim(), 1e-4)}
     assert content['y']['kind'] == 'share'
@@ -36,9 +36,9 @@ def test_points_and_scales_are_told():
 
 
 def test_long_lines_are_thinned_and_gaps_left_out():
-    with styled():
+    with use_report_style():
         figure, _ = drawn(np.arange(1000.0), np.where(np.arange(1000) % 10, 0.5, np.nan))
-        [line] = json.loads(plotted(figure))['lines']
+        [line] = json.loads(serialize_lines(figure))['lines']
 
     assert len(line['x']) == len(line['y']) <= 120
     assert (line['x'][0], line['x'][-1]) == (1, 999)
@@ -47,11 +47,11 @@ def test_long_lines_are_thinned_and_gaps_left_out():
 def test_a_figure_without_traces_tells_nothing():
     figure, ax = panel()
     ax.plot([1, 2], [3, 4])
-    assert plotted(figure) == ''
+    assert serialize_lines(figure) == ''
 
 
 def test_marks_become_attributes_that_markup_cannot_break():
-    with styled():
+    with use_report_style():
         figure, ax = panel(200, 100)
         [bar] = ax.barh(0, 1.0)
         mark(bar, variant=2, tip='"><script>x</script>: 1 s')
@@ -63,7 +63,7 @@ def test_marks_become_attributes_that_markup_cannot_break():
 
 
 def test_a_picture_alone_has_colours_and_no_data():
-    with styled():
+    with use_report_style():
         picture = alone(inline(drawn([1, 2], [0.1, 0.2])[0], 'key', 'a line'))
 
     assert 'var(' not in picture

@@ -13,7 +13,7 @@ from analysis.figures.style import (
     name_rows,
     panel,
     spans_decades,
-    styled,
+    use_report_style,
 )
 
 
@@ -77,7 +77,7 @@ def test_logarithmic_rates_have_ticks_at_round_bits():
 @given(st.text(alphabet='abcdefgh \n', min_size=1, max_size=40), st.integers(220, 500))
 @settings(max_examples=15)
 def test_no_label_leaves_the_figure(name, width):
-    with styled():
+    with use_report_style():
         figure, ax = panel(width, 200)
         ax.barh([0, 1], [1, 2])
         ax.set_yticks([0, 1], [name, 'b'])

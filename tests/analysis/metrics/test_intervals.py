@@ -6,7 +6,7 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from analysis.metrics.intervals import Intervals, accrued, union
+from analysis.metrics.intervals import Intervals, accumulate_amounts, union
 
 stretches = st.lists(
     st.tuples(st.integers(0, 3), st.integers(0, 50), st.integers(0, 12)), min_size=1, max_size=25
@@ -48,7 +48,7 @@ def test_what_came_together_grows_evenly_within_each_stretch(rows, instants):
     amount = np.arange(1.0, len(rows) + 1)
     at = np.sort(np.array(instants, float))
 
-    found = accrued(start, start + lasting, amount, at)
+    found = accumulate_amounts(start, start + lasting, amount, at)
 
     slow = [
         sum(a * (t >= s) if not d else a * np.clip((t - s) / d, 0, 1)

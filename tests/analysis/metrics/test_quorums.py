@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from analysis.figures.byzantine import cells_size, lie_picture, quorum_picture
-from analysis.figures.style import panel, styled
+from analysis.figures.style import panel, use_report_style
 from analysis.load import read_run
 from analysis.metrics.quorums import lie_spread, membership
 from tests.analysis.conftest import write_run
@@ -82,7 +82,7 @@ def test_pictures_have_a_cell_for_each_figure(made):
         (quorum_picture, membership(made), 8),
         (lie_picture, lie_spread(made), 4),
     ):
-        with styled():
+        with use_report_style():
             _, ax = panel()
             draw(ax, found)
             assert sum(len(a.get_path().vertices) // 5 for a in ax.patches) == cells

@@ -7,7 +7,7 @@ from itertools import pairwise
 import numpy as np
 from matplotlib.figure import Figure
 
-from analysis.figures.style import fit, styled
+from analysis.figures.style import fit, use_report_style
 from analysis.figures.style import panel as figure_of
 from analysis.load import load
 from analysis.report.details import answer, details
@@ -68,7 +68,7 @@ def test_names_along_an_axis_have_room(make_study):
     sizes = ('250 MB', '400 MB', '600 MB', '800 MB', '4 GB')
     study = make_study({('ring', size): [1.0] for size in sizes}, vary='cluster.device.memory')
     [panel] = answer(study).panels
-    with styled():
+    with use_report_style():
         _, ax = figure_of(*panel.size)
         panel.draw(ax)
         fit(ax)

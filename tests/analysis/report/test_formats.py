@@ -12,7 +12,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from analysis.figures.style import look, styled
+from analysis.figures.style import look, use_report_style
 from analysis.load import load
 from analysis.metrics import curve
 from analysis.report import write
@@ -111,7 +111,7 @@ def test_totals_are_a_frame_with_units_and_categories(make, tmp_path):
 def test_a_separate_figure_contains_its_title_and_legend():
     legend = [Mark(sample(1), '_ring', 1), Mark(swatch('down'), 'down')]
     subplot = Panel('key', partial(lambda ax: ax.plot([0, 1])), title='first panel')
-    with styled():
+    with use_report_style():
         canvas = standalone(Figure('key', 'Title', '', [subplot], legend), subplot)
         drawn = canvas.axes[0].get_legend()
         box = drawn.get_window_extent()

@@ -131,7 +131,7 @@ def test_each_shipped_scenario_has_a_headline(file, tmp_path, capsys):
 
 def short_runs(file: Path, folder: Path) -> Path:
     """Do two short runs of each variant and condition, few conditions of many."""
-    from simulator.registry.plugins import plugged
+    from simulator.registry.plugins import use_plugins
     from simulator.runner import execute
     from simulator.scenario import RunSpec
     from simulator.scenario import load as read
@@ -139,7 +139,7 @@ def short_runs(file: Path, folder: Path) -> Path:
     from simulator.sweep.plan import plan
 
     own = [each for each in (file.with_suffix('.py'),) if each.exists()]
-    with plugged(own) as plugins:
+    with use_plugins(own) as plugins:
         specs = read(file, sets=['vary.seed=[1, 2]'])
         cells = list(dict.fromkeys((spec.variant, str(spec.cell)) for spec in specs))
         kept = {cells[k] for k in np.linspace(0, len(cells) - 1, 12).round().astype(int)}

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from analysis.figures.marks import metadata, plotted
+from analysis.figures.marks import metadata, serialize_lines
 from analysis.figures.measured import along
-from analysis.figures.style import panel, styled
+from analysis.figures.style import panel, use_report_style
 from analysis.load import load
 from analysis.report.notes import notes
 from analysis.report.study import Study
@@ -153,10 +153,10 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
     [table] = crossings(study)
     assert table.rows[0].cells[1].text == '3.16 GB/s'
 
-    with styled():
+    with use_report_style():
         figure, ax = panel()
         along(ax, study.design, study.yardstick)
-        drawing = json.loads(plotted(figure))
+        drawing = json.loads(serialize_lines(figure))
     assert [line['at'] for line in drawing['lines']] == [list(rates)] * 2
     assert [metadata(line)['tip'] for line in ax.lines if 'tip' in metadata(line)] == [
         'tree overtakes ring at 3.16 GB/s'

@@ -16,15 +16,15 @@ from simulator.registry import (
     STRAGGLERS,
     TOPOLOGIES,
 )
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.robust.aggregation import aggregate
-from simulator.robust.attacks import View, sent
+from simulator.robust.attacks import View, apply_attack
 from simulator.seeds import Seeds
 
 VECTORS = np.ones((5, 3), np.float32)
 USES = {
     'aggregation': lambda: aggregate(RULES.read('mine'), VECTORS),
-    'attacks': lambda: sent(ATTACKS.read('mine'), View(VECTORS, VECTORS[:2])),
+    'attacks': lambda: apply_attack(ATTACKS.read('mine'), View(VECTORS, VECTORS[:2])),
     'optimizers': lambda: OPTIMIZERS.read('mine')(),  # noqa: PLW0108 - it is there later
     'stragglers': lambda: STRAGGLERS.read('mine')(Seeds(1), 4),
     'topologies': lambda: TOPOLOGIES.read({'mine': {'workers': 3}})(),  # noqa: PLW0108
@@ -148,7 +148,7 @@ def test_it_is_told_in_words(tmp_path, kind, handed, body, words):
     file = tmp_path / 'mine.py'
     table = f"BOSPHORUS = {{'{kind}': {{'mine': mine}}}}"
     file.write_text(f'import numpy as np\n\n\ndef mine({handed}):\n    {body}\n\n\n{table}\n')
-    with plugged([file]), pytest.raises(PluginError) as caught:
+    with use_plugins([file]), pytest.raises(PluginError) as caught:
         USES[kind]()
     assert words in str(caught.value)
 
@@ -161,7 +161,7 @@ def test_an_attack_may_send_what_is_not_finite_but_that_is_noted(tmp_path):
 
 BOSPHORUS = {'attacks': {'mine': mine}}""")
     rounds = iter(range(1, 9))
-    with plugged([file]), collected_doubts(lambda: f'in round {next(rounds)}') as doubts:
+    with use_plugins([file]), collected_doubts(lambda: f'in round {next(rounds)}') as doubts:
         for _ in range(2):
             USES['attacks']()
     [text] = doubts.values()
@@ -185,7 +185,7 @@ def mine(*, rate: float = 0.1):
 
 BOSPHORUS = {'optimizers': {'mine': mine}}""")
     few = np.zeros(3, np.float32)
-    with plugged([file]), collected_doubts(lambda: 'in round 7') as doubts, DIVERGENCE:
+    with use_plugins([file]), collected_doubts(lambda: 'in round 7') as doubts, DIVERGENCE:
         USES['optimizers']().update(few, (), few)
     [text] = doubts.values()
     assert text.endswith(

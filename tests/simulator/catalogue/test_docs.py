@@ -5,7 +5,7 @@ from typing import Annotated, Literal, TypeVar
 import pytest
 from annotated_types import Ge, Lt
 
-from simulator.catalogue import Catalogue, Choice, described, read_doc, typed
+from simulator.catalogue import Catalogue, Choice, describe_component, describe_type, read_doc
 from simulator.units import BytesPerSecond, Count
 
 RULES = Catalogue('rule', {'mean': lambda vectors: 0})
@@ -82,11 +82,11 @@ def test_nothing_written_nothing_read(thing):
     ],
 )
 def test_types_in_words(annotation, words):
-    assert typed(annotation) == words
+    assert describe_type(annotation) == words
 
 
 def test_everything_about_an_entry():
-    entry = described(Catalogue('rule', {'clip': clip}), 'clip')
+    entry = describe_component(Catalogue('rule', {'clip': clip}), 'clip')
     assert entry['options'][0] == {
         'name': 'radius',
         'aliases': [],

@@ -2,7 +2,7 @@
 
 import pytest
 
-from simulator.catalogue import Catalogue, Plugin, installed, load_plugin, packaged_plugins
+from simulator.catalogue import Catalogue, Plugin, install_plugins, load_plugin, packaged_plugins
 from simulator.errors import PluginError
 
 GOOD = """
@@ -34,7 +34,7 @@ def plugin(tmp_path):
 def test_an_entry_can_be_chosen_while_it_is_installed(plugin, rules):
     loaded = load_plugin(plugin(GOOD))
     assert list(rules) == ['mean']
-    with installed([loaded], {'aggregation': rules}):
+    with install_plugins([loaded], {'aggregation': rules}):
         choice = rules.read({'my_rule': {'f': 2, 'patience': '5 ms'}})
         assert choice('vectors') == (2, 0.005)
         assert rules.entry('my_rule').source == str(loaded.source)
@@ -82,7 +82,7 @@ def test_two_modules_of_one_name_are_refused(plugin, tmp_path, rules):
         plugins.append(load_plugin(plugin(text, f'{folder}a.py')))
     with (
         pytest.raises(PluginError, match=r'\. Rename one of the modules\.'),
-        installed(plugins, {'aggregation': rules}),
+        install_plugins(plugins, {'aggregation': rules}),
     ):
         pass
 
@@ -122,7 +122,7 @@ def test_nothing_stays_installed_when_one_clashes(plugin, rules):
     shadow = Plugin('shadow.py', {'aggregation': {'mean': lambda vectors: 1}})
     with (
         pytest.raises(PluginError, match=r"shadow\.py: The aggregation rule 'mean' is already"),
-        installed([good, shadow], {'aggregation': rules}),
+        install_plugins([good, shadow], {'aggregation': rules}),
     ):
         pass
     assert list(rules) == ['mean']
@@ -132,12 +132,12 @@ def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
     kinds = {'aggregation': rules}
     with (
         pytest.raises(PluginError, match=r"category 'agregation'\. Did you mean 'aggregation'"),
-        installed([Plugin('p.py', {'agregation': {}})], kinds),
+        install_plugins([Plugin('p.py', {'agregation': {}})], kinds),
     ):
         pass
     with (
         pytest.raises(PluginError, match=r"category 'rules'\. Did you mean 'aggregation'"),
-        installed([Plugin('p.py', {'rules': {}})], kinds),
+        install_plugins([Plugin('p.py', {'rules': {}})], kinds),
     ):
         pass
 
@@ -148,7 +148,7 @@ def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
         pytest.raises(
             PluginError, match=r"test_plugins\.py:\d+: aggregation rule 'untyped': .* has no type"
         ),
-        installed([Plugin('p.py', {'aggregation': {'untyped': untyped}})], kinds),
+        install_plugins([Plugin('p.py', {'aggregation': {'untyped': untyped}})], kinds),
     ):
         pass
 
@@ -160,7 +160,7 @@ def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
             PluginError,
             match=r'`f` has a default but is not keyword-only\. Add `\*,` before it',
         ),
-        installed([Plugin('p.py', {'aggregation': {'misplaced': misplaced}})], kinds),
+        install_plugins([Plugin('p.py', {'aggregation': {'misplaced': misplaced}})], kinds),
     ):
         pass
 
@@ -185,7 +185,7 @@ def rule(vectors, *, weights: list[float] = (1.0,), last: int = None, {option}):
 BOSPHORUS = {{'aggregation': {{'my_rule': rule}}}}
 """
     loaded = load_plugin(plugin(text))
-    with pytest.raises(PluginError) as refused, installed([loaded], {'aggregation': rules}):
+    with pytest.raises(PluginError) as refused, install_plugins([loaded], {'aggregation': rules}):
         pass
     place = "my_rules.py:6: aggregation rule 'my_rule': The default of option `f` is invalid. "
     assert str(refused.value).endswith(place + due)
@@ -205,7 +205,7 @@ def test_installed_packages_bring_their_own(tmp_path, monkeypatch, rules):
     [edited] = [p for p in packaged_plugins() if p.source == 'nice-rules 1.2']
     assert found.code.keys() == {'my_rule'}
     assert found.code != edited.code
-    with installed([found], {'aggregation': rules}):
+    with install_plugins([found], {'aggregation': rules}):
         assert 'my_rule' in rules
 
 
@@ -236,6 +236,6 @@ def test_a_broken_package_is_named(tmp_path, monkeypatch):
 )
 def test_what_clashes_is_told_with_its_line(plugin, rules, table, message):
     loaded = load_plugin(plugin(f'def rule(vectors):\n    """Mine."""\n\n\nBOSPHORUS = {table}\n'))
-    with pytest.raises(PluginError) as refused, installed([loaded], {'aggregation': rules}):
+    with pytest.raises(PluginError) as refused, install_plugins([loaded], {'aggregation': rules}):
         pass
     assert message in str(refused.value)

@@ -7,7 +7,7 @@ import pytest
 from annotated_types import Gt, MaxLen, MinLen
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from simulator.catalogue import Catalogue, Choice, Shape, dotted, violations
+from simulator.catalogue import Catalogue, Choice, Shape, format_path, violations
 from simulator.units import Seconds
 
 
@@ -48,7 +48,7 @@ def told(data):
     with pytest.raises(ValidationError) as refused:
         Section.model_validate(data)
     found = violations(refused.value, Shape(Section))
-    return [f'{dotted(fault.place)}: {fault.message}' for fault in found]
+    return [f'{format_path(fault.place)}: {fault.message}' for fault in found]
 
 
 @pytest.mark.parametrize(

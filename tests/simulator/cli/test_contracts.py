@@ -10,13 +10,13 @@ from click.testing import CliRunner
 from simulator.cli import main
 from simulator.cli.contracts import choices
 from simulator.contracts import CONTRACTS
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.shipped import home
 
 
 @pytest.mark.parametrize('file', sorted((home() / 'own').glob('*.py')), ids=lambda file: file.stem)
 def test_templates_keep_the_promises_of_their_kinds(file):
-    with plugged([file]) as plugins:
+    with use_plugins([file]) as plugins:
         for kind, choice, _ in choices(plugins[-1:], {}):
             if kind in CONTRACTS:
                 subject = CONTRACTS[kind].prepare(choice)

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from simulator.cli import main
 from simulator.cli.new import TEMPLATES
 from simulator.registry import CATALOGUES
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load
 
 
@@ -28,7 +28,7 @@ def test_what_is_written_adds_an_entry_of_the_name_and_a_scenario_uses_it(kind):
     text = Path('nearest_half.py').read_text() + Path('nearest_half.yaml').read_text()
     assert 'my_' not in text
     assert 'my-' not in text
-    with plugged([Path('nearest_half.py')]):
+    with use_plugins([Path('nearest_half.py')]):
         assert 'nearest_half' in CATALOGUES[kind]
         assert any('nearest_half' in str(spec.resolved) for spec in load('nearest_half.yaml'))
 

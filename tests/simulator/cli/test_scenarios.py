@@ -10,7 +10,7 @@ from simulator.cli import main
 from simulator.errors import ScenarioError
 from simulator.scenario import load
 from simulator.scenario.tools.folders import sections
-from simulator.shipped import home, located, shipped
+from simulator.shipped import home, list_shipped, locate_scenario
 
 
 @pytest.fixture(autouse=True)
@@ -33,7 +33,7 @@ def test_all_are_listed_with_their_questions():
 
 def test_a_name_that_is_no_file_is_a_shipped_scenario():
     assert {spec.scenario.name for spec in load('quickstart')} == {'quickstart'}
-    assert located(Path('graphs')) == home() / 'gossip' / 'graphs.yaml'
+    assert locate_scenario(Path('graphs')) == home() / 'gossip' / 'graphs.yaml'
     assert CliRunner().invoke(main, ['check', 'quickstart']).exit_code == 0
 
 
@@ -41,11 +41,13 @@ def test_a_folder_of_them_is_run_by_its_name():
     found = sections(Path('course'))
     assert found[0].title == 'A course on distributed deep learning'
     names = {str(file) for section in found for file in section.files}
-    assert {'stragglers/clocks', 'course/6_distributed_training/batches'} <= names <= {*shipped()}
+    assert (
+        {'stragglers/clocks', 'course/6_distributed_training/batches'} <= names <= {*list_shipped()}
+    )
 
 
 def test_a_file_wins():
-    text = shipped()['collectives/master'].read_text().replace('name: ', 'name: my-')
+    text = list_shipped()['collectives/master'].read_text().replace('name: ', 'name: my-')
     Path('quickstart').write_text(text)
     assert load('quickstart')[0].scenario.name.startswith('my-')
 
@@ -76,4 +78,4 @@ def test_a_copy_is_there_to_be_changed():
     assert again.exit_code == 2
     assert 'already exists' in again.stderr
     assert run('copy', 'quickstart', 'mine').exit_code == 0
-    assert Path('mine/quickstart.yaml').read_bytes() == shipped()['quickstart'].read_bytes()
+    assert Path('mine/quickstart.yaml').read_bytes() == list_shipped()['quickstart'].read_bytes()

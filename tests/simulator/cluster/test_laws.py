@@ -6,7 +6,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import TypeAdapter, ValidationError
 
-from simulator.cluster.laws import TIME_LAWS, ChanceOrLaw, RateOrLaw, TimeOrLaw, Value, drawn
+from simulator.cluster.laws import (
+    TIME_LAWS,
+    ChanceOrLaw,
+    RateOrLaw,
+    TimeOrLaw,
+    Value,
+    sample_values,
+)
 from simulator.registry import LAWS
 from simulator.seeds import Seeds
 
@@ -26,10 +33,10 @@ def rng():
 @pytest.mark.parametrize('name', LAWS)
 def test_every_law_draws_finite_positive_values_in_base_units(name):
     law = TypeAdapter(TimeOrLaw).validate_python({name: TIMES[name]})
-    values = drawn(law, rng(), 1000)
+    values = sample_values(law, rng(), 1000)
     assert values.shape == (1000,)
     assert ((values > 0) & (values < 0.1)).all()
-    assert np.array_equal(values, drawn(law, rng(), 1000))
+    assert np.array_equal(values, sample_values(law, rng(), 1000))
 
 
 @pytest.mark.parametrize('name', LAWS)
@@ -47,11 +54,15 @@ def test_laws_of_plug_ins_serve_every_quantity():
     LAWS.add({'twice': twice}, 'mine.py')
     try:
         assert (
-            drawn(TypeAdapter(TimeOrLaw).validate_python({'twice': {'value': '5 ms'}}), rng(), 1)
+            sample_values(
+                TypeAdapter(TimeOrLaw).validate_python({'twice': {'value': '5 ms'}}), rng(), 1
+            )
             == 0.01
         )
         assert (
-            drawn(TypeAdapter(ChanceOrLaw).validate_python({'twice': {'value': 0.25}}), rng(), 1)
+            sample_values(
+                TypeAdapter(ChanceOrLaw).validate_python({'twice': {'value': 0.25}}), rng(), 1
+            )
             == 0.5
         )
     finally:
@@ -77,14 +88,14 @@ def test_uniform_keeps_its_bounds(low, width, seed):
     law = TypeAdapter(TimeOrLaw).validate_python(
         {'uniform': {'low': f'{low} ns', 'high': f'{low + width} ns'}}
     )
-    values = drawn(law, np.random.default_rng(seed), 50)
+    values = sample_values(law, np.random.default_rng(seed), 50)
     assert (low * 1e-9 * (1 - 1e-12) <= values).all()
     assert (values <= (low + width) * 1e-9 * (1 + 1e-12)).all()
 
 
 def test_a_value_is_the_same_everywhere():
     rate = TypeAdapter(RateOrLaw).validate_python('8 b/s')
-    assert drawn(rate, rng(), 3).tolist() == [1.0, 1.0, 1.0]
+    assert sample_values(rate, rng(), 3).tolist() == [1.0, 1.0, 1.0]
 
 
 @pytest.mark.parametrize(

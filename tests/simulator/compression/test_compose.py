@@ -2,13 +2,13 @@ import numpy as np
 import pytest
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from simulator.catalogue import Catalogue, Shape, dotted, violations
+from simulator.catalogue import Catalogue, Shape, format_path, violations
 from simulator.compression import (
     Compression,
     CompressionError,
     Packet,
     Promises,
-    composed,
+    compose_stages,
     problems,
 )
 from simulator.compression.floats import identity
@@ -30,16 +30,18 @@ def told(*choices):
     """Return what a scenario's author reads."""
     with pytest.raises(ValidationError) as caught:
         Options.model_validate({'compression': list(choices)})
-    return [f'{dotted(f.place)}: {f.message}' for f in violations(caught.value, Shape(Options))]
+    return [
+        f'{format_path(f.place)}: {f.message}' for f in violations(caught.value, Shape(Options))
+    ]
 
 
 def test_none_is_identity():
-    assert composed([]).size(10) == composed(read('identity')).size(10) == 40
+    assert compose_stages([]).size(10) == compose_stages(read('identity')).size(10) == 40
 
 
 def test_each_stage_acts_on_what_the_one_before_sends():
     vector = np.float32([0.1, 1 / 3, 9, -5])
-    compressor = composed(read({'top_k': {'count': 3}}, 'float16', 'error_feedback'))
+    compressor = compose_stages(read({'top_k': {'count': 3}}, 'float16', 'error_feedback'))
     packet, state = compressor.apply(vector, compressor.init(4), np.random.default_rng(0))
     assert packet.vector.tolist() == [0, np.float16(1 / 3), 9, -5]
     assert packet.bytes == 4 + 1 + 2 * 3  # header, bitmap, halves
@@ -47,17 +49,21 @@ def test_each_stage_acts_on_what_the_one_before_sends():
 
 
 def test_promises_are_made_together():
-    both = composed(read({'random_k': {'fraction': 0.5}}, {'qsgd': {'levels': 1, 'chunk': 4}}))
+    both = compose_stages(
+        read({'random_k': {'fraction': 0.5}}, {'qsgd': {'levels': 1, 'chunk': 4}})
+    )
     assert both.promises.unbiased
     assert both.promises.error(100) == pytest.approx((1 + 1) * (1 + 2) - 1)
-    cut = composed(read({'top_k': {'fraction': 0.25}}, {'qsgd': {'levels': 4, 'chunk': 4}}))
+    cut = compose_stages(read({'top_k': {'fraction': 0.25}}, {'qsgd': {'levels': 4, 'chunk': 4}}))
     assert not cut.promises.unbiased
     assert cut.promises.error(100) == pytest.approx(0.75 + 0.25 / 4)
-    assert composed(read('sign', 'error_feedback')).promises == Promises(False, None, memory=True)
+    assert compose_stages(read('sign', 'error_feedback')).promises == Promises(
+        False, None, memory=True
+    )
 
 
 def test_costs_add_up():
-    flops = composed(read({'top_k': {'fraction': 0.1}}, 'float16', 'error_feedback')).flops
+    flops = compose_stages(read({'top_k': {'fraction': 0.1}}, 'float16', 'error_feedback')).flops
     assert flops(1000) == top_k().flops(1000) + 100 + 2000
 
 
@@ -88,7 +94,7 @@ def test_costs_add_up():
 def test_what_does_not_go_together_is_told_at_its_place(choices, place, words):
     assert any(f'compression[{place}]: ' in each and words in each for each in told(*choices))
     with pytest.raises(CompressionError, match=r'compression\['):
-        composed(read(*choices))
+        compose_stages(read(*choices))
 
 
 def test_a_share_and_a_count_contradict_each_other():
@@ -114,7 +120,7 @@ def test_a_list_can_be_written_and_read_again():
 
 def test_low_rank_needs_shapes():
     with pytest.raises(BosphorusError, match=r'powersgd: No value .* parameter `shapes`'):
-        composed(read('low_rank'))
+        compose_stages(read('low_rank'))
 
 
 def test_entries_of_plug_ins_are_codes_unless_they_say_otherwise():
@@ -127,9 +133,9 @@ def test_entries_of_plug_ins_are_codes_unless_they_say_otherwise():
         return identity()._replace(apply=apply, form=None)
 
     own = Catalogue('compressor', {'doubled': doubled}, CompressorProperties)
-    alone = composed([own.read('doubled')])
+    alone = compose_stages([own.read('doubled')])
     assert alone.apply(np.ones(3, np.float32), (), None)[0].bytes == 24
     assert alone.size(3) is None
     assert list(problems([*read('top_k'), own.read('doubled')])) == []
     with pytest.raises(CompressionError, match='must define a wire format'):
-        composed([*read('top_k'), own.read('doubled')])
+        compose_stages([*read('top_k'), own.read('doubled')])

@@ -8,13 +8,20 @@ from hypothesis import strategies as st
 from simulator.collectives import Ranks, apply
 from simulator.collectives.rings import ring
 from simulator.collectives.scattered import all_gather
-from simulator.compression import CompressionError, Scattered, added, composed, gathered, merged
+from simulator.compression import (
+    CompressionError,
+    Scattered,
+    compose_stages,
+    gather_packets,
+    merge_packets,
+    sum_packets,
+)
 from simulator.compression.floats import counted_overflows
 from simulator.registry import ALL_REDUCES, COLLECTIVES, COMPRESSORS
 
 
 def packets_of(vectors, *choices):
-    compressor = composed([COMPRESSORS.read(each) for each in choices])
+    compressor = compose_stages([COMPRESSORS.read(each) for each in choices])
     rng = np.random.default_rng(0)
     return [compressor.apply(v, compressor.init(len(v)), rng)[0] for v in vectors]
 
@@ -55,10 +62,10 @@ def test_merging_sends_what_encoding_what_is_held_gives(name, m, d, share):
     schedule = COLLECTIVES[name](Ranks(m))
     packets = packets_of(drawn(m, d), {'top_k': {'share': share}}, 'float16')
     sizes, vectors = by_encoding(schedule, packets)
-    result = merged(schedule, packets)
+    result = merge_packets(schedule, packets)
     assert result.sizes.tolist() == sizes
     np.testing.assert_array_equal(result.vectors, vectors)
-    np.testing.assert_array_equal(result.vectors, np.tile(added(packets), (m, 1)))
+    np.testing.assert_array_equal(result.vectors, np.tile(sum_packets(packets), (m, 1)))
 
 
 @settings(max_examples=25)
@@ -68,9 +75,9 @@ def test_merging_sends_what_encoding_what_is_held_gives(name, m, d, share):
 def test_merging_and_gathering_end_with_the_same_sum(m, d, seed, name):
     packets = packets_of(drawn(m, d, seed), {'threshold': {'value': 5.0}})
     total = sum(packet.vector for packet in packets)
-    exchange = merged(COLLECTIVES[name](Ranks(m)), packets)
+    exchange = merge_packets(COLLECTIVES[name](Ranks(m)), packets)
     np.testing.assert_array_equal(exchange.vectors, np.tile(total, (m, 1)))
-    gather = gathered(all_gather(Ranks(m), algorithm='bruck'), packets)
+    gather = gather_packets(all_gather(Ranks(m), algorithm='bruck'), packets)
     np.testing.assert_array_equal(gather.vectors, np.tile(total, (m, 1)))
     assert gather.sizes.sum() == (m - 1) * sum(packet.bytes for packet in packets)
 
@@ -83,14 +90,14 @@ def test_gathering_sends_packets_whole(algorithm):
         sum(packets[chunk].bytes for chunk in range(first, first + count))
         for first, count in zip(schedule.first_chunk, schedule.count, strict=True)
     ]
-    assert gathered(schedule, packets).sizes.tolist() == sizes
+    assert gather_packets(schedule, packets).sizes.tolist() == sizes
 
 
 @pytest.mark.parametrize('name', ['all_to_all', 'round_robin'])
 def test_sending_all_to_all_is_gathering_too(name):
     packets = packets_of(drawn(4, 30), 'sign')
     schedule = COLLECTIVES[name](Ranks(4))
-    result = gathered(schedule, packets)
+    result = gather_packets(schedule, packets)
     assert (result.sizes == packets[0].bytes).all()
     np.testing.assert_allclose(result.vectors[3], sum(packet.vector for packet in packets))
 
@@ -98,7 +105,7 @@ def test_sending_all_to_all_is_gathering_too(name):
 def test_the_same_entries_everywhere_do_not_grow_on_the_way():
     vectors = np.zeros((8, 800), np.float32)
     vectors[:, ::100] = 1
-    result = merged(ring(Ranks(8)), packets_of(vectors, {'top_k': {'count': 8}}))
+    result = merge_packets(ring(Ranks(8)), packets_of(vectors, {'top_k': {'count': 8}}))
     assert (result.sizes == 4 + 8).all()  # one entry of each chunk
     assert (result.vectors[:, ::100] == 8).all()
 
@@ -107,7 +114,7 @@ def test_the_same_entries_everywhere_do_not_grow_on_the_way():
 def test_dense_floats_are_added_on_the_way_without_headers(code, itemsize):
     vectors = np.random.default_rng(0).standard_normal((6, 50)).astype(np.float32)
     packets = packets_of(vectors, code)
-    result = merged(ring(Ranks(6)), packets)
+    result = merge_packets(ring(Ranks(6)), packets)
     assert result.sizes.sum() == 2 * 5 * 50 * itemsize
     # halves are rounded where they are added, so all ranks hold the same
     assert (result.vectors == result.vectors[0]).all()
@@ -118,14 +125,14 @@ def test_identity_is_the_plain_all_reduce_bit_by_bit():
     vectors = np.random.default_rng(0).standard_normal((6, 50)).astype(np.float32)
     for name in ALL_REDUCES:
         schedule = COLLECTIVES[name](Ranks(6))
-        result = merged(schedule, packets_of(vectors, 'identity'))
+        result = merge_packets(schedule, packets_of(vectors, 'identity'))
         assert result.vectors.tobytes() == apply(schedule, vectors).tobytes()
 
 
 def test_sums_of_halves_overflow_and_are_counted():
     vectors = np.full((4, 8), 30_000, np.float32)
     with counted_overflows() as overflows:
-        result = merged(ring(Ranks(4)), packets_of(vectors, 'float16'))
+        result = merge_packets(ring(Ranks(4)), packets_of(vectors, 'float16'))
     assert np.isinf(result.vectors).all()
     assert overflows == {'float16': 8}  # where the third vector is added to two; inf stays inf
 
@@ -133,25 +140,25 @@ def test_sums_of_halves_overflow_and_are_counted():
 def test_inf_and_nan_arrive():
     vectors = drawn(4, 20)
     vectors[2, 7], vectors[1, 3] = np.nan, np.inf
-    result = merged(ring(Ranks(4)), packets_of(vectors, {'top_k': {'count': 5}}))
+    result = merge_packets(ring(Ranks(4)), packets_of(vectors, {'top_k': {'count': 5}}))
     assert np.isnan(result.vectors[:, 7]).all()
     assert np.isinf(result.vectors[:, 3]).all()
 
 
 def test_what_can_not_be_added_on_the_way_is_refused():
     with pytest.raises(CompressionError, match='Only floating-point packets'):
-        merged(ring(Ranks(3)), packets_of(drawn(3, 9), 'sign'))
+        merge_packets(ring(Ranks(3)), packets_of(drawn(3, 9), 'sign'))
     mixed = packets_of(drawn(2, 9), 'identity') + packets_of(drawn(1, 9), 'float16')
     with pytest.raises(CompressionError, match='the same wire format'):
-        merged(ring(Ranks(3)), mixed)
+        merge_packets(ring(Ranks(3)), mixed)
 
 
 def test_wrong_numbers_and_schedules_are_refused():
     packets = packets_of(drawn(3, 9), 'sign')
     with pytest.raises(CompressionError, match='3 packets for 4 ranks'):
-        gathered(all_gather(Ranks(4)), packets)
+        gather_packets(all_gather(Ranks(4)), packets)
     with pytest.raises(CompressionError, match='must be an all-gather'):
-        gathered(ring(Ranks(3)), packets)
+        gather_packets(ring(Ranks(3)), packets)
 
 
 def test_plain_columns_will_do():
@@ -160,5 +167,5 @@ def test_plain_columns_will_do():
         ranks=2, chunks=1, inputs=False, step=np.zeros(2, int), source=pair, target=pair[::-1],
         first_chunk=np.zeros(2, int), count=np.ones(2, int), reduce=np.ones(2, bool),
     )  # fmt: skip
-    result = merged(columns, packets_of(drawn(2, 9), 'top_k'))
+    result = merge_packets(columns, packets_of(drawn(2, 9), 'top_k'))
     assert result.sizes.tolist() == [10, 10]  # header, bitmap, number

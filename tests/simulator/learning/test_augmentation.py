@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from simulator.errors import DataError
 from simulator.learning import Learning
-from simulator.learning.augmentation import Augmentation, augmented, warp_images
+from simulator.learning.augmentation import Augmentation, augment_shards, warp_images
 from simulator.learning.data.drawn import blobs
 from simulator.learning.data.shipped import digits
 from simulator.learning.models.linear import linear
@@ -49,7 +49,7 @@ def test_resizing_keeps_an_even_brightness_and_its_middle(scale):
 def test_copies_go_to_who_has_the_originals():
     how = Augmentation(copies=2, shift=1, rotate=10, resize=0.1)
     data, parts = digits(), [np.arange(0, 1442, 2), np.arange(1, 1442, 2)]
-    more, shards = augmented(data, parts, how, np.random.default_rng(1))
+    more, shards = augment_shards(data, parts, how, np.random.default_rng(1))
     for part, shard in zip(parts, shards, strict=True):
         assert (np.sort(shard % 1442) == np.repeat(part, 3)).all()
         assert (more.train.targets[shard] == data.train.targets[shard % 1442]).all()

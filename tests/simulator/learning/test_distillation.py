@@ -6,7 +6,7 @@ import pytest
 from simulator.errors import DataError
 from simulator.learning import Learning, Task
 from simulator.learning.data.shipped import digits
-from simulator.learning.distillation import distilled, tempered
+from simulator.learning.distillation import distillation_loss, prepare_distillation
 from simulator.learning.layout import check_vocabulary, layout
 from simulator.learning.models.linear import linear
 from simulator.learning.models.losses import CROSS_ENTROPY
@@ -29,7 +29,7 @@ def softmax(outputs):
 def test_training_targets_are_what_the_teacher_says_and_test_labels_stay():
     data, teacher = digits(), mlp(DIGITS)
     parameters = teacher.init(RNG)
-    told, _ = distilled(data, linear(DIGITS), teacher, parameters, temperature=3.0)
+    told, _ = prepare_distillation(data, linear(DIGITS), teacher, parameters, temperature=3.0)
     expected = softmax(teacher.outputs(parameters[None], data.train.inputs[None])[0] / 3)
     assert told.train.targets == pytest.approx(expected, abs=1e-6)
     assert (told.test.targets == data.test.targets).all()
@@ -38,7 +38,7 @@ def test_training_targets_are_what_the_teacher_says_and_test_labels_stay():
 def test_a_student_that_says_what_the_teacher_says_has_nothing_to_learn():
     data, model = digits(), linear(DIGITS)
     parameters = model.init(RNG)
-    told, student = distilled(data, model, model, parameters, temperature=2.0)
+    told, student = prepare_distillation(data, model, model, parameters, temperature=2.0)
     inputs, targets = told.train.inputs[None, :50], told.train.targets[None, :50]
     found = student.losses_and_gradients(parameters[None].astype(float), inputs, targets)
     assert np.abs(found.gradients).max() < 1e-6
@@ -48,7 +48,7 @@ def test_a_student_that_says_what_the_teacher_says_has_nothing_to_learn():
 
 @pytest.mark.parametrize('temperature', [0.5, 1.0, 4.0])
 def test_the_tempered_loss_has_these_slopes(temperature):
-    loss = tempered(temperature)
+    loss = distillation_loss(temperature)
     outputs, wanted = RNG.standard_normal((1, 2, 5)), softmax(RNG.standard_normal((1, 2, 5)))
     way = RNG.standard_normal(outputs.shape)
     ahead, behind = (loss.values(outputs + sign * 1e-6 * way, wanted) for sign in (1, -1))
@@ -60,7 +60,7 @@ def test_at_high_temperature_the_slope_is_that_of_squared_differences():
     outputs, wanted = RNG.standard_normal((2, 1, 1, 6))
     wanted -= wanted.mean()
     outputs -= outputs.mean()
-    slopes = tempered(1e4).slopes(outputs, softmax(wanted / 1e4))[1]
+    slopes = distillation_loss(1e4).slopes(outputs, softmax(wanted / 1e4))[1]
     assert slopes == pytest.approx((outputs - wanted) / 6, abs=1e-3)
 
 
@@ -68,7 +68,7 @@ def test_steps_without_a_target_stay_without(tmp_path):
     (tmp_path / 'short.txt').write_text('the last window has less than 50 letters. ' * 20)
     data = DATA['text'](RNG, path=str(tmp_path / 'short.txt'), length=50)
     model = transformer(data.task, width=8)
-    told, student = distilled(data, model, model, model.init(RNG))
+    told, student = prepare_distillation(data, model, model, model.init(RNG))
     missing = data.train.targets < 0
     assert missing.any()
     assert np.isnan(told.train.targets[missing]).all()
@@ -83,7 +83,7 @@ def test_counts_have_no_teacher():
     data = DATA['text'](RNG, samples=50, vocabulary=20)
     model = ngram(data.task, n=1)
     with pytest.raises(DataError, match='requires a built-in neural network'):
-        distilled(data, model, model, model.init(RNG))
+        prepare_distillation(data, model, model, model.init(RNG))
 
 
 def kept(model, parameters):

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from simulator.learning import Task
-from simulator.learning.arrays import frozen
+from simulator.learning.arrays import freeze_array
 from simulator.learning.data import Samples
 from simulator.learning.kernels import convolution as convolution_kernels
 from simulator.learning.kernels import lstm as lstm_kernels
@@ -140,7 +140,7 @@ def test_each_kernel_is_compiled_for_one_signature():
 @pytest.mark.parametrize('name', ['mlp', 'mlp with odd units'])
 def test_fused_sgd_steps_are_bitwise_gradient_then_update(name, shared):
     model, parameters, inputs, targets = problem(name)
-    starts = [frozen(parameters[0])] * 3 if shared else [*frozen(parameters)]
+    starts = [freeze_array(parameters[0])] * 3 if shared else [*freeze_array(parameters)]
     before = parameters.copy()
     samples = Samples(np.concatenate(inputs), targets.ravel())
     batches, factors = np.arange(21).reshape(3, 7), np.array([[1, 0.5, 0.3], [2, 1, 1], [1, 1, 0]])

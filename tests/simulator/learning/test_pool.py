@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from threadpoolctl import threadpool_limits
 
-from simulator.learning import GradientPool, frozen
+from simulator.learning import GradientPool, freeze_array
 from simulator.learning.arrays import CACHE
 from simulator.learning.data.shipped import digits
 from simulator.learning.models.linear import linear
@@ -13,7 +13,7 @@ from simulator.registry import OPTIMIZERS
 
 DIGITS = digits()
 MODEL = mlp(DIGITS.task, hidden=[16])
-POINTS = [frozen(MODEL.init(np.random.default_rng(seed))) for seed in range(3)]
+POINTS = [freeze_array(MODEL.init(np.random.default_rng(seed))) for seed in range(3)]
 
 
 @pytest.fixture(autouse=True, scope='module')
@@ -170,7 +170,7 @@ def test_local_steps_move_running_statistics_as_gradients_would():
 def test_large_models_are_computed_on_all_processors_to_the_same_bits():
     model = mlp(DIGITS.task, hidden=[9000])
     assert 2 * model.footprint(4) > CACHE  # no two workers fit
-    start, descent = frozen(model.init(np.random.default_rng(0))), OPTIMIZERS['momentum']()
+    start, descent = freeze_array(model.init(np.random.default_rng(0))), OPTIMIZERS['momentum']()
     batches = np.random.default_rng(1).integers(0, 1000, (3, 2, 4))
 
     def ends(workers):

@@ -12,7 +12,7 @@ from simulator.cli import main
 from simulator.contracts.learning import TASKS, draws, samples
 from simulator.errors import BosphorusError, DataError
 from simulator.learning import Task
-from simulator.learning.distillation import tempered
+from simulator.learning.distillation import distillation_loss
 from simulator.learning.models.layer import fixed, flatten
 from simulator.learning.models.losses import SQUARED_ERROR
 from simulator.learning.models.network import Network
@@ -121,7 +121,7 @@ def test_all_models_compute_the_same(name, task, options, dtype, within):
 @pytest.mark.torch
 def test_a_teacher_s_loss_stays():
     model = MODELS.choice('linear')(IMAGES)
-    model.training_loss = tempered(3.0)
+    model.training_loss = distillation_loss(3.0)
     rng = np.random.default_rng(0)
     given = model.init(rng)[None], rng.random((1, 5, 9, 7, 3)), rng.dirichlet(np.ones(4), (1, 5))
     wanted, found = (each.losses_and_gradients(*given) for each in (model, by_torch(model)))

@@ -5,7 +5,7 @@ import pytest
 
 from simulator.errors import DataError
 from simulator.learning import Task
-from simulator.learning.decoding import answers, continued
+from simulator.learning.decoding import answers, continue_prompt
 from simulator.learning.models.linear import linear
 from simulator.learning.models.ngram import ngram
 from simulator.learning.models.recurrent_networks import gru, lstm
@@ -55,7 +55,7 @@ def test_each_token_is_the_likeliest_after_those_before_it(make):
     rng = np.random.default_rng(1)
     model = make(NEXT)
     parameters = model.init(rng)
-    found = continued(model, parameters, NEXT, np.array([3, 1]), 7)
+    found = continue_prompt(model, parameters, NEXT, np.array([3, 1]), 7)
     assert found[:2].tolist() == [3, 1]
     for end in range(2, 9):
         seen = found[max(0, end - 6) : end]
@@ -81,8 +81,8 @@ def test_an_answer_is_told_its_own_words(options):
 def test_what_can_not_be_decoded_is_refused():
     model = ngram(NEXT)
     with pytest.raises(DataError, match='The prompt is empty'):
-        continued(model, model.init(None), NEXT, np.array([], int), 3)
+        continue_prompt(model, model.init(None), NEXT, np.array([], int), 3)
     with pytest.raises(DataError, match='sequence-to-sequence'):
         answers(model, model.init(None), NEXT, np.zeros((1, 6), int))
     with pytest.raises(DataError, match='does not predict next tokens'):
-        continued(model, model.init(None), Task((8, 8), 10), np.zeros(1, int), 3)
+        continue_prompt(model, model.init(None), Task((8, 8), 10), np.zeros(1, int), 3)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from simulator.errors import RunFolderError
-from simulator.recording.lock import locked
+from simulator.recording.lock import lock_folder
 
 fcntl = pytest.importorskip('fcntl')
 
@@ -33,7 +33,11 @@ def disable_flock(monkeypatch, code):
 
 def assert_exclusive_and_clean(folder):
     for _ in range(2):
-        with locked(folder), pytest.raises(RunFolderError, match='Another process'), locked(folder):
+        with (
+            lock_folder(folder),
+            pytest.raises(RunFolderError, match='Another process'),
+            lock_folder(folder),
+        ):
             pass
         assert not list(folder.iterdir())
 

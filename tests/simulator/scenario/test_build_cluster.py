@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from simulator.errors import ScenarioError
-from simulator.scenario.build.cluster import devices_of, graph_of, network_of, nodes_named
+from simulator.scenario.build.cluster import build_devices, build_graph, build_network, nodes_named
 from simulator.seeds import Seeds
 
 
@@ -15,9 +15,9 @@ def world(runs):
     def build(text='', seed=7):
         [spec] = runs(sets=[f'cluster={{{text}}}'], seed=seed)
         cluster, seeds = spec.scenario.cluster, Seeds(seed)
-        graph = graph_of(cluster, seeds)
-        network = network_of(cluster, graph, seeds)
-        return graph, network, devices_of(cluster, graph, seeds)
+        graph = build_graph(cluster, seeds)
+        network = build_network(cluster, graph, seeds)
+        return graph, network, build_devices(cluster, graph, seeds)
 
     return build
 

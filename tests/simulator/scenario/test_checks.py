@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.scenario import load_text
-from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.build.setup import facts_of
 
 STUDY = """\
@@ -145,7 +145,7 @@ def test_the_closed_form_of_a_ring():
     from simulator.scenario import load_text
 
     [spec] = load_text(STUDY)
-    figures = predicted(spec.scenario)
+    figures = predict_metrics(spec.scenario)
     assert figures['collective_seconds'] == pytest.approx(0.1414, rel=1e-9)
     assert figures['bytes'] == pytest.approx(1.4e9)
 
@@ -156,7 +156,7 @@ def test_the_closed_form_of_a_ring():
 )
 def test_traffic_is_not_predicted_where_some_add_to_it_or_keep_silent(runs, attack, counts):
     [spec] = runs(f'adversary: {{workers: {{count: 1, attack: {attack}}}}}')
-    assert ('bytes' in predicted(spec.scenario)) is counts
+    assert ('bytes' in predict_metrics(spec.scenario)) is counts
 
 
 def test_the_longest_route_may_be_between_any_two_workers():

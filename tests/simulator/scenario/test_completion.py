@@ -5,7 +5,7 @@ import pytest
 from scipy.stats import hypergeom
 
 from simulator.errors import ScenarioError
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load_text
 from simulator.scenario.build.adversary import adversary_of
 from simulator.scenario.build.setup import known_of
@@ -44,7 +44,7 @@ def rule_of(spec):
 @pytest.fixture
 def plugin(tmp_path):
     (tmp_path / 'rules.py').write_text(PLUGIN)
-    with plugged([tmp_path / 'rules.py']):
+    with use_plugins([tmp_path / 'rules.py']):
         yield
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from simulator.cluster.device_presets import GPUS, preset_name
 from simulator.errors import ScenarioError
-from simulator.scenario.build.cluster import device_profile_of, devices_of, graph_of
+from simulator.scenario.build.cluster import build_devices, build_graph, device_profile_of
 from simulator.scenario.load import load_text
 from simulator.scenario.schema import Scenario
 from simulator.scenario.sections.profile_file import format_profile, read_profile
@@ -28,7 +28,7 @@ def spec_with(device, *sets):
 
 def devices(spec):
     cluster = spec.scenario.cluster
-    return devices_of(cluster, graph_of(cluster, Seeds(0)), Seeds(0))
+    return build_devices(cluster, build_graph(cluster, Seeds(0)), Seeds(0))
 
 
 @pytest.mark.parametrize(

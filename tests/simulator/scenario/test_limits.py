@@ -6,7 +6,7 @@ from simulator.collectives import Ranks, stream
 from simulator.errors import ScenarioError
 from simulator.registry import COLLECTIVES
 from simulator.scenario import load_text
-from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.build.setup import facts_of
 from simulator.scenario.checks import check
 from simulator.scenario.checks.limits import message_memory, messages_at_once
@@ -46,7 +46,7 @@ def test_more_time_than_traces_hold(text, sets):
 def test_messages_that_do_not_fit_are_refused_with_what_helps():
     [spec] = load_text(STUDY)
     facts = facts_of(spec.scenario)
-    needed = message_memory(spec.scenario, facts, predicted(spec.scenario, facts))
+    needed = message_memory(spec.scenario, facts, predict_metrics(spec.scenario, facts))
     assert needed == 300 * 299 * (300 + 190 + 130)
     told = refused(STUDY, memory=0.9 * needed)
     assert (
@@ -70,7 +70,7 @@ def test_messages_at_once(training, under_way):
     sets = [f'training={training}', 'cluster.topology={complete: {workers: 4, servers: 1}}']
     [spec] = load_text(LEARNING, sets=sets)
     facts = facts_of(spec.scenario)
-    found = messages_at_once(spec.scenario, facts, predicted(spec.scenario, facts))
+    found = messages_at_once(spec.scenario, facts, predict_metrics(spec.scenario, facts))
     assert found.under_way == under_way
 
 

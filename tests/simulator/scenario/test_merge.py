@@ -4,7 +4,7 @@ import pytest
 
 from simulator.scenario.document import parse
 from simulator.scenario.reading.expand import SHAPE
-from simulator.scenario.reading.merge import merge, settled
+from simulator.scenario.reading.merge import drop_null_keys, merge
 
 BASE = """
 stop: {rounds: 5}
@@ -21,7 +21,7 @@ record: {messages: {every: 3}}
 
 
 def merged(over):
-    return settled(merge(parse(BASE), parse(over), SHAPE), SHAPE).plain()
+    return drop_null_keys(merge(parse(BASE), parse(over), SHAPE), SHAPE).plain()
 
 
 @pytest.mark.parametrize(

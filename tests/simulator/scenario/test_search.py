@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from simulator.scenario.sections.search import SEARCH_LAWS, Search, drawn
+from simulator.scenario.sections.search import SEARCH_LAWS, Search, sample_axis
 
 RATE = '{log_uniform: {low: 0.01, high: 1}}'
 
@@ -29,13 +29,13 @@ def test_rungs_shrink_as_their_share_grows(trials, keep, rungs):
 def test_laws_stay_between_their_ends():
     rng = np.random.default_rng(0)
     law = SEARCH_LAWS.read({'log_uniform': {'low': 1e-3, 'high': 10.0}})
-    values = [drawn(law, rng) for _ in range(2000)]
+    values = [sample_axis(law, rng) for _ in range(2000)]
     assert min(values) > 1e-3 and max(values) < 10
     # a decade is as likely as the next
     assert np.histogram(np.log10(values), bins=4, range=(-3, 1))[0].min() > 400
     law = SEARCH_LAWS.read({'integers': {'low': 2, 'high': 4}})
-    assert {drawn(law, rng) for _ in range(100)} == {2, 3, 4}
-    assert {drawn(['a', 'b'], rng) for _ in range(50)} == {'a', 'b'}
+    assert {sample_axis(law, rng) for _ in range(100)} == {2, 3, 4}
+    assert {sample_axis(['a', 'b'], rng) for _ in range(50)} == {'a', 'b'}
 
 
 def test_each_run_is_tuned_over_the_keys_that_concern_it(runs):

@@ -9,7 +9,7 @@ from simulator.errors import DataError
 from simulator.recording import Identity, RunFolder
 from simulator.runner import execute
 from simulator.scenario import RunSpec
-from simulator.scenario.build.model_files import kept_model, read_model
+from simulator.scenario.build.model_files import find_model_file, read_model
 from simulator.scenario.build.trained import Trained
 from simulator.scenario.build.weights import write_weights
 from simulator.scenario.checks import check
@@ -44,20 +44,20 @@ def test_a_folder_of_runs_stands_for_the_one_with_the_same_seed(tmp_path):
     for seed in (1, 2):
         done(tmp_path / 'runs' / f'seed {seed}', spec_of(seed))
     one, two = (tmp_path / 'runs' / f'seed {seed}' / 'model.npz' for seed in (1, 2))
-    assert kept_model(tmp_path / 'runs', 2) == two
-    assert kept_model(one.parent, 2) == kept_model(one, 2) == one
+    assert find_model_file(tmp_path / 'runs', 2) == two
+    assert find_model_file(one.parent, 2) == find_model_file(one, 2) == one
     with pytest.raises(DataError, match='2 runs, none with seed 3'):
-        kept_model(tmp_path / 'runs', 3)
+        find_model_file(tmp_path / 'runs', 3)
     done(tmp_path / 'runs' / 'again', spec_of(1))
     with pytest.raises(
         DataError, match=r'2 runs with seed 1\. Specify one of them, such as again, seed 1'
     ):
-        kept_model(tmp_path / 'runs', 1)
+        find_model_file(tmp_path / 'runs', 1)
 
 
 def test_a_folder_without_runs_is_told_of(tmp_path):
     with pytest.raises(DataError, match='no finished run with'):
-        kept_model(tmp_path, 0)
+        find_model_file(tmp_path, 0)
 
 
 def test_a_run_begins_with_the_layers_that_fit(tmp_path):

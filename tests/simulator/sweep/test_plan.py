@@ -8,7 +8,7 @@ import pytest
 from simulator.errors import PluginError
 from simulator.recording import identity
 from simulator.registry import CATALOGUES
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
 from simulator.sweep.plan import plan
 
@@ -104,7 +104,7 @@ def test_of_a_plug_in_the_entries_count_that_a_run_uses(tmp_path):
         """Return the ids of a run that uses built-in parts alone, and of one with a pair."""
         own.write_text(text)
         sizes.write_text(size)
-        with plugged([own]) as plugins:
+        with use_plugins([own]) as plugins:
             return number(plugins=plugins), number(plugins=plugins, sets=['cluster.topology=pair'])
 
     built_in, pair = ids(PLUGIN)
@@ -150,9 +150,9 @@ def test_plug_ins_hold_as_long_as_the_context(tmp_path):
         "def never(*, after: int = 3):\n    '''Do nothing.'''\n\n\n"
         "BOSPHORUS = {'aggregation': {'never': never}}\n"
     )
-    with plugged([file]) as plugins:
+    with use_plugins([file]) as plugins:
         assert [plugin.source for plugin in plugins][-1:] == [str(file)]
         assert 'never' in CATALOGUES['aggregation']
     assert 'never' not in CATALOGUES['aggregation']
-    with pytest.raises(PluginError, match=r'absent\.py'), plugged([tmp_path / 'absent.py']):
+    with pytest.raises(PluginError, match=r'absent\.py'), use_plugins([tmp_path / 'absent.py']):
         pass

@@ -13,13 +13,13 @@ from click.testing import CliRunner
 
 from simulator.cli import main
 from simulator.errors import BosphorusError
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.runner import execute
 from simulator.scenario import load
 from simulator.sweep import Watcher, sweep
 from simulator.sweep.plan import plan
 from simulator.sweep.remote import distribute
-from simulator.sweep.remote.code_archive import CodeArchive, packed, unpacked
+from simulator.sweep.remote.code_archive import CodeArchive, pack_files, unpack_files
 from simulator.sweep.remote.job_archive import archive_of, job_in
 from simulator.traces import read_manifest
 
@@ -95,7 +95,7 @@ def test_a_killed_worker_loses_nothing_and_runs_leave_what_they_leave_here(place
             killed.extend(client.run(os.getpid, workers=busy[:1]).values())
         os.kill(killed[0], signal.SIGKILL)
 
-    with plugged([place / 'first.py']) as plugins:
+    with use_plugins([place / 'first.py']) as plugins:
         jobs = plan(load(place / 'far.yaml'), place / 'there', plugins)
         far = partial(distribute, address=cluster.scheduler_address, plugins=[place / 'first.py'])
         log = Log(kill)
@@ -131,9 +131,9 @@ def test_processes_here_or_elsewhere_but_not_both(place):
 
 
 def test_a_job_archive_holds_the_files_of_a_run(place):
-    with plugged([place / 'first.py']) as plugins:
+    with use_plugins([place / 'first.py']) as plugins:
         [job, _] = plan(load(place / 'far.yaml'), place / 'runs', plugins)
-        files = unpacked(archive_of(job, attempt=3))
+        files = unpack_files(archive_of(job, attempt=3))
         for name, content in files.items():
             (place / 'open' / name).parent.mkdir(parents=True, exist_ok=True)
             (place / 'open' / name).write_bytes(content)
@@ -150,7 +150,7 @@ def test_a_code_archive_depends_on_contents_alone(place):
     assert CodeArchive.of().digest != CodeArchive.of([place / 'first.py']).digest
     (place / 'beside.py').write_text('import far')
     (place / 'second.py').write_text('import beside\nBOSPHORUS = {}')
-    files = unpacked(CodeArchive.of([place / 'first.py', place / 'second.py']).archive)
+    files = unpack_files(CodeArchive.of([place / 'first.py', place / 'second.py']).archive)
     assert {'simulator/runner.py', 'topologies/__init__.py', 'plugins/001/beside.py'} <= {*files}
     assert files['plugins.txt'] == b'plugins/000/first.py\nplugins/001/second.py'
-    assert packed({'a': b'1'}) == packed({'a': b'1'})
+    assert pack_files({'a': b'1'}) == pack_files({'a': b'1'})

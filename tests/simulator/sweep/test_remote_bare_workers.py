@@ -15,7 +15,7 @@ from click.testing import CliRunner
 
 import bosphorus
 from simulator.cli import main
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.runner import execute
 from simulator.scenario import load
 from simulator.sweep import sweep
@@ -126,7 +126,7 @@ def test_the_result_is_the_local_one_under_the_id_of_the_workers(address, comman
 
 def test_a_worker_rejects_a_run_whose_id_is_for_other_versions(address, command):
     files = [Path('rules.py')]
-    with plugged(files) as plugins:
+    with use_plugins(files) as plugins:
         jobs = plan(load('dask.yaml'), Path('runs'), plugins)
         remotely = partial(distribute, address=address, plugins=files)
         [outcome] = sweep(jobs, execute, elsewhere=remotely)

@@ -7,7 +7,7 @@ import pytest
 
 from simulator.scenario import load_text
 from simulator.sweep import Job, Outcome
-from simulator.sweep.search import rungs_of, shortened, tuned, write_trials
+from simulator.sweep.search import run_searches, rungs_of, shorten_run, write_trials
 
 SCENARIO = """\
 name: bowl
@@ -53,7 +53,7 @@ def specs():
 
 
 def test_the_best_setting_is_found_and_all_seeds_get_it(specs):
-    found, log = tuned(specs, Bowl())
+    found, log = run_searches(specs, Bowl())
     for one, other in (found[:2], found[2:]):
         assert one.resolved['learning']['optimizer'] == other.resolved['learning']['optimizer']
         assert (one.seed, other.seed) == (1, 2)
@@ -71,7 +71,7 @@ def test_the_best_setting_is_found_and_all_seeds_get_it(specs):
 
 def test_the_best_third_goes_on_for_three_times_as_long(specs):
     bowl = Bowl()
-    _, log = tuned(specs, bowl)
+    _, log = run_searches(specs, bowl)
     assert [len(batch) for batch in bowl.batches] == [54, 18, 6]  # both variants side by side
     assert [{run.scenario.stop.rounds for run in batch} for batch in bowl.batches] == [
         {10},
@@ -87,31 +87,31 @@ def test_the_best_third_goes_on_for_three_times_as_long(specs):
 
 
 def test_variants_are_tried_with_the_same_draws(specs):
-    _, log = tuned(specs, Bowl())
-    again = tuned(specs, Bowl())[1]
+    _, log = run_searches(specs, Bowl())
+    again = run_searches(specs, Bowl())[1]
     assert [trial.values for trial in log] == [trial.values for trial in again]
 
 
 def test_trials_without_a_figure_come_last_and_failures_do_not_end_the_search(specs):
-    found, log = tuned(specs, Bowl(blind=20, failing={'adam'}))
+    found, log = run_searches(specs, Bowl(blind=20, failing={'adam'}))
     assert found[0].tuned and found[2].tuned  # something is taken, and the runs will tell
     assert {trial.figure for trial in log if not trial.rung} == {None}
 
 
 def test_runs_without_a_search_stay(specs):
     plain = load_text(SCENARIO.partition('search:')[0])
-    found, log = tuned(plain, Bowl())
+    found, log = run_searches(plain, Bowl())
     assert found == plain and not log
 
 
 def test_stops_are_shortened(specs):
-    stop = shortened(specs[0], 1 / 9).scenario.stop
+    stop = shorten_run(specs[0], 1 / 9).scenario.stop
     assert (stop.rounds, stop.time) == (10, pytest.approx(1.0))
-    assert shortened(specs[0], 1.0) is specs[0]
+    assert shorten_run(specs[0], 1.0) is specs[0]
 
 
 def test_what_was_tried_is_a_table(specs, tmp_path):
-    _, log = tuned(specs, Bowl())
+    _, log = run_searches(specs, Bowl())
     write_trials(tmp_path / 'search.csv', log)
     rows = list(csv.DictReader((tmp_path / 'search.csv').open()))
     assert len(rows) == 78

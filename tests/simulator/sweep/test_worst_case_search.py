@@ -5,7 +5,7 @@ import pytest
 from simulator.errors import ScenarioError
 from simulator.scenario import load_text
 from simulator.sweep import Job, Outcome
-from simulator.sweep.search import rungs_of, tuned
+from simulator.sweep.search import run_searches, rungs_of
 
 SCENARIO = """\
 stop: {rounds: 9}
@@ -43,7 +43,7 @@ def search(specs):
         summary = {'val_accuracy': accuracy, 'test_accuracy': lr / 10}
         return Outcome(Job(run, None, None), 'finished', summary)
 
-    return *tuned(specs, lambda runs: [*map(outcome, runs)]), trials
+    return *run_searches(specs, lambda runs: [*map(outcome, runs)]), trials
 
 
 def test_one_setting_is_chosen_per_condition_by_its_worst_attack():

@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.registry import COLLECTIVES
-from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import run
 
@@ -53,7 +53,9 @@ def test_a_ring_by_topology_pays_for_one_hop(tmp_path):
     made = scenario(torus, {'ring': {'order': 'by_topology'}})
     summary = run(made, tmp_path / 'a')
     assert summary['collective']['seconds'] == pytest.approx(22 * (1e-3 + 1e-3), rel=1e-9)
-    assert summary['collective']['seconds'] == pytest.approx(predicted(made)['collective_seconds'])
+    assert summary['collective']['seconds'] == pytest.approx(
+        predict_metrics(made)['collective_seconds']
+    )
     assert run(scenario(torus, 'ring'), tmp_path / 'b')['collective']['seconds'] > 0.05
 
 
@@ -90,7 +92,7 @@ UNLIKE = {
 )
 def test_time_is_as_predicted_where_messages_share_links(tmp_path, topology, algorithm, rel):
     made = scenario(UNLIKE[topology], algorithm)
-    measured, foretold = run(made, tmp_path)['collective']['seconds'], predicted(made)
+    measured, foretold = run(made, tmp_path)['collective']['seconds'], predict_metrics(made)
     assert foretold['collective_seconds'] == pytest.approx(measured, rel=rel)
 
 
@@ -105,7 +107,7 @@ def test_time_is_as_predicted_where_messages_share_links(tmp_path, topology, alg
 def test_time_is_as_predicted_however_messages_travel(tmp_path, link_settings, rel):
     made = scenario({'fat_tree': {'workers': 16}}, 'halving_doubling', **link_settings)
     measured = run(made, tmp_path)['collective']['seconds']
-    assert predicted(made)['collective_seconds'] == pytest.approx(measured, rel=rel)
+    assert predict_metrics(made)['collective_seconds'] == pytest.approx(measured, rel=rel)
 
 
 def test_many_paths_make_a_collective_on_a_fat_tree_faster(tmp_path):

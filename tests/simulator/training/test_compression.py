@@ -5,7 +5,7 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
-from simulator.compression import composed, encode
+from simulator.compression import compose_stages, encode
 from simulator.registry import COMPRESSORS
 from simulator.training.runtime.channel import Compression
 
@@ -100,7 +100,7 @@ def test_sums_grow_as_they_are_merged(make_experiment, train):
     options = {'compression': [{'top_k': {'count': 1}}], 'algorithm': 'tree', 'exchange': 'merge'}
     train(experiment, 'all_reduce', **options)
     told = 4 + -(-experiment.parameters // 8)  # how many entries, and a bitmap that says which
-    one = composed([COMPRESSORS.read({'top_k': {'count': 1}})]).size(experiment.parameters)
+    one = compose_stages([COMPRESSORS.read({'top_k': {'count': 1}})]).size(experiment.parameters)
     assert sizes[0] == [one, one] == [told + 4] * 2
     assert told + 4 <= sizes[1][0] <= told + 8
     assert told + 4 <= min(sizes[2]) <= max(sizes[2]) <= told + 16
@@ -160,7 +160,7 @@ def test_compressing_costs_its_operations_on_the_device(make_experiment, train):
     plain, packed = make_experiment(sharing='none'), make_experiment(sharing='none')
     train(plain, 'parameter_server')
     train(packed, 'parameter_server', compression=['float16'])
-    compressor = composed([COMPRESSORS.read('float16')])
+    compressor = compose_stages([COMPRESSORS.read('float16')])
     d = packed.parameters
     work, saved = compressor.flops(d) / 1e6, (4 * d - compressor.size(d)) / 1e6
     assert work > 0

@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.errors import PluginError, ScenarioError
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load_text
 from tests.simulator.training.conftest import run
 
@@ -75,14 +75,14 @@ def own(tmp_path):
     ],
 )
 def test_algorithms_are_refused_that_would_be_misread(own, option, called, said):
-    with pytest.raises(PluginError) as refused, plugged(own(option, called)):
+    with pytest.raises(PluginError) as refused, use_plugins(own(option, called)):
         pass
     assert said in str(refused.value)
     assert 'own.py:' in str(refused.value)
 
 
 def test_steps_may_be_what_their_author_likes(own, tmp_path):
-    with plugged(own('steps: list[int] = (2, 4)')):
+    with use_plugins(own('steps: list[int] = (2, 4)')):
         [spec] = load_text(SCENARIO % '')
         assert run(spec.scenario, tmp_path / 'run')['rounds'] == 2
 
@@ -98,6 +98,6 @@ def test_steps_may_be_what_their_author_likes(own, tmp_path):
     ],
 )
 def test_ways_to_add_up_are_checked_as_of_shipped_algorithms(own, options, said):
-    with plugged(own('pause: float = 1.0')), pytest.raises(ScenarioError) as refused:
+    with use_plugins(own('pause: float = 1.0')), pytest.raises(ScenarioError) as refused:
         load_text(SCENARIO % options)
     assert said in str(refused.value)

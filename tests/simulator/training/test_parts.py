@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from simulator.registry import TOPOLOGIES
-from simulator.training.facts import RunInfo
 from simulator.training.parallel.parts import check_grid, grid_of
+from simulator.training.run_info import RunInfo
 
 
 def facts(**options):

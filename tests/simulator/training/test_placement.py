@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.errors import StalledError
-from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import messages, run, table
 
@@ -30,7 +30,7 @@ def test_figures_and_traces_agree(tmp_path):
     assert summary['rounds'] == 2
     assert summary['simulated_seconds'] == pytest.approx(2 * figures['makespan'])
     assert summary['bytes'] == pytest.approx(2 * figures['bytes'])
-    assert summary['predicted'] == predicted(made)
+    assert summary['predicted'] == predict_metrics(made)
     assert figures['makespan'] >= summary['predicted']['least_seconds']
     spans = table(tmp_path, 'spans')
     assert len(spans) == 2 * figures['operations'] == 60

@@ -10,7 +10,13 @@ from simulator.learning.models.linear import linear
 from simulator.learning.partitions import iid
 from simulator.registry import ATTACKS
 from simulator.seeds import Seeds
-from simulator.training.adversary import Adversary, Attackers, AttackPeriod, AttackTime, wanted
+from simulator.training.adversary import (
+    Adversary,
+    Attackers,
+    AttackPeriod,
+    AttackTime,
+    attack_test_samples,
+)
 
 
 def learning(data=blobs):
@@ -63,7 +69,7 @@ def test_they_attack_in_their_period_only():
     ids=str,
 )
 def test_what_an_attack_wants_of_test_samples(attack, count):
-    found = list(wanted(learning(digits), [ATTACKS.read(attack)]))
+    found = list(attack_test_samples(learning(digits), [ATTACKS.read(attack)]))
     assert len(found) == count
     for samples in found:
         assert len(np.unique(samples.targets)) == 1
@@ -77,6 +83,6 @@ def test_a_back_door_opens():
     model = fresh.initial
     for _ in range(60):
         model = model - 0.1 * np.mean([fresh.request(k, model).value for k in range(4)], axis=0)
-    [samples] = wanted(fresh, [ATTACKS.read(doors)])
+    [samples] = attack_test_samples(fresh, [ATTACKS.read(doors)])
     assert fresh.evaluate_on(samples, model).accuracy > 0.95
     assert fresh.evaluate_on(samples, fresh.initial).accuracy < 0.5

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from simulator.cli.check import check
 from simulator.notices import collect_warnings
 from simulator.registry import COLLECTIVES
-from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.schema import Scenario
 from simulator.training import collective_time
 from simulator.training.approximate import approximate_names
@@ -68,7 +68,7 @@ def test_a_time_that_is_not_marked_is_exact(tmp_path, topology, variation):
     [('star', 'master_worker'), ('star', 'double_binary_tree'), ('dumbbell', 'ring')],
 )
 def test_exact_predictions_are_not_marked(topology, algorithm):
-    assert approximate_names(predicted(scenario(topology, algorithm))) == []
+    assert approximate_names(predict_metrics(scenario(topology, algorithm))) == []
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ def test_exact_predictions_are_not_marked(topology, algorithm):
     ],
 )
 def test_settings_that_closed_forms_leave_out_mark_the_prediction(cluster, names):
-    predictions = predicted(scenario('star', 'ring', work='1 Mflop', **cluster))
+    predictions = predict_metrics(scenario('star', 'ring', work='1 Mflop', **cluster))
     assert approximate_names(predictions) == [*names, 'collective_seconds']
 
 
@@ -150,7 +150,7 @@ training: {{placement: {{graph: {{layered: {{levels: 4, width: 4}}}}, method: {m
 def test_no_time_is_predicted_where_routes_take_too_long_to_find(monkeypatch):
     monkeypatch.setattr(collective_time, 'MAX_SEARCHED', 10)
     with collect_warnings() as warnings:
-        predictions = predicted(scenario('torus', 'double_binary_tree'))
+        predictions = predict_metrics(scenario('torus', 'double_binary_tree'))
     assert predictions == {'bytes': 2 * 8 * 3e6}
     assert ['is not predicted' in warning for warning in warnings] == [True]
 

@@ -5,7 +5,7 @@ import pytest
 
 from simulator.contracts.runs import SMALL, figures
 from simulator.registry import RULES
-from simulator.training.facts import RunInfo
+from simulator.training.run_info import RunInfo
 from simulator.training.workloads.resilience import check, full_gradient, gradients, predict
 
 

@@ -5,7 +5,7 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import algorithm
-from simulator.compression import composed
+from simulator.compression import compose_stages
 from simulator.recording import Identity, RunFolder
 from simulator.registry import COMPRESSORS
 from simulator.runner import execute
@@ -112,7 +112,7 @@ def test_statistics_cost_four_bytes_each_whatever_the_compression(run, compressi
     summary, _ = run(scenario(training, servers=1, rounds=1))
     layers = learning_for(scenario(training)).model.layers
     shapes = [array.shape for layer in layers for array in layer.arrays.values()]
-    packet = composed([COMPRESSORS.read(name) for name in compression], shapes=shapes)
+    packet = compose_stages([COMPRESSORS.read(name) for name in compression], shapes=shapes)
     per_worker = 4 * PARAMETERS + packet.size(PARAMETERS) + 2 * (4 * 2 * UNITS)
     assert summary['bytes'] == pytest.approx(6 * per_worker)
 

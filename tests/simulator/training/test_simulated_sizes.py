@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from simulator.compression import composed
+from simulator.compression import compose_stages
 from simulator.learning.models import Task
 from simulator.learning.models.mlp import mlp
 from simulator.registry import COMPRESSORS, PROFILES
@@ -24,7 +24,7 @@ CHAINS = [
 
 
 def compressor_for(chain, shapes):
-    return composed([COMPRESSORS.read(name) for name in chain], shapes=shapes)
+    return compose_stages([COMPRESSORS.read(name) for name in chain], shapes=shapes)
 
 
 @pytest.mark.parametrize('profile', ['resnet50', 'llama_70b'])

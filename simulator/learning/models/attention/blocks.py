@@ -8,7 +8,7 @@ import numpy as np
 
 from simulator.learning.arrays import Floats
 from simulator.learning.models.layer import Context, Layer, Views, Vjp
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.splits import Composite
 
 Order = Literal['after', 'before']
@@ -33,7 +33,7 @@ class Region(NamedTuple):
     sees_source: bool = False
 
 
-@recorded('forward')
+@record_arguments('forward')
 def residual(layer: Layer, norm: Layer, order: Order, region: Region, steps: int) -> Layer:
     """Wrap a layer in a residual connection with normalization: norm(x + layer(x)).
 
@@ -78,9 +78,9 @@ def residual(layer: Layer, norm: Layer, order: Order, region: Region, steps: int
             inner, last = gradients[:split], gradients[split:]
             if order == 'before':
                 early, late = inner_pass.back(above, inner)
-                below = above + _required(norm_vjp(late, last, True))
+                below = above + _require_gradient(norm_vjp(late, last, True))
             else:
-                past = _required(norm_vjp(above, last, True))
+                past = _require_gradient(norm_vjp(above, last, True))
                 early, late = inner_pass.back(past, inner)
                 below = late + past
             return _put_back(upstream, below, early, region)
@@ -119,13 +119,13 @@ class _InnerPass:
         The source gradient is None if the layer does not receive the source steps.
         """
         assert self._vjp is not None  # noqa: S101 - set by the forward pass
-        below = _required(self._vjp(upstream, gradients, True))
+        below = _require_gradient(self._vjp(upstream, gradients, True))
         if not self._shown:
             return None, below
         return below[:, :, : self._shown], below[:, :, self._shown :]
 
 
-def _required(below: Floats | None) -> Floats:
+def _require_gradient(below: Floats | None) -> Floats:
     assert below is not None  # noqa: S101 - the gradient was requested
     return below
 
@@ -154,7 +154,7 @@ def _put_back(upstream: Floats, below: Floats, early: Floats | None, region: Reg
     return signal
 
 
-@recorded('forward')
+@record_arguments('forward')
 def on_region(layer: Layer, region: Region, steps: int) -> Layer:
     """Apply *layer* to a range of time steps, and pass the other steps through unchanged."""
     span = slice(region.first, region.last)
@@ -163,7 +163,7 @@ def on_region(layer: Layer, region: Region, steps: int) -> Layer:
         outputs, back = layer.forward(weights, samples[:, :, span], Context(context.training))
 
         def vjp(upstream: Floats, gradients: Views, wanted: bool) -> Floats | None:
-            below = _required(back(upstream[:, :, span], gradients, True))
+            below = _require_gradient(back(upstream[:, :, span], gradients, True))
             return _replace_steps(upstream, below, span)
 
         return _replace_steps(samples, outputs, span), vjp

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.learning.arrays import Floats
-from simulator.learning.models.dense import summed
+from simulator.learning.models.dense import sum_over_batch
 from simulator.learning.models.initialization import (
     Draw,
     Fans,
@@ -19,7 +19,7 @@ from simulator.learning.models.initialization import (
     zeros,
 )
 from simulator.learning.models.layer import Context, Layer, Views, Vjp, Weight
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.splits import Heads
 
 OutVjp = Callable[[Floats, Views], Floats]
@@ -28,7 +28,7 @@ Mask = NDArray[np.bool_] | None
 """Marks the keys that are not padding, (W, B, keys); None if there is no padding."""
 
 
-@recorded('forward')
+@record_arguments('forward')
 def attention(steps: int, width: int, heads: int, causal: bool, init: Initialization) -> Layer:
     """Return a multi-head self-attention layer, optionally *causal*.
 
@@ -78,7 +78,7 @@ def attention(steps: int, width: int, heads: int, causal: bool, init: Initializa
     )
 
 
-@recorded('forward')
+@record_arguments('forward')
 def cross_attention(source: int, steps: int, width: int, heads: int, init: Initialization) -> Layer:
     """Return a cross-attention layer in which the target sequence attends to the source.
 
@@ -136,7 +136,7 @@ def cross_attention(source: int, steps: int, width: int, heads: int, init: Initi
     )
 
 
-@recorded('forward')
+@record_arguments('forward')
 def global_attention(source: int, steps: int, width: int, draw: Draw) -> Layer:
     """Return a Luong attention layer, which appends a context vector to each decoder state.
 
@@ -259,7 +259,7 @@ def _project_output(attended: Floats, weights: Views) -> tuple[Floats, OutVjp]:
     def vjp(upstream: Floats, gradients: Views) -> Floats:
         above = upstream.reshape(workers, -1, matrix.shape[-1])
         np.matmul(rows.swapaxes(1, 2), above, out=gradients[0])
-        gradients[1][...] = summed(above)
+        gradients[1][...] = sum_over_batch(above)
         below: Floats = np.matmul(above, matrix.swapaxes(1, 2)).reshape(attended.shape)
         return below
 
@@ -276,7 +276,7 @@ def _projection_backward(
     """
     above = below.reshape(len(below), rows.shape[1], -1)
     np.matmul(rows.swapaxes(1, 2), above, out=gradients[0])
-    gradients[1][...] = summed(above)
+    gradients[1][...] = sum_over_batch(above)
     if not wanted:
         return None
     result: Floats = np.matmul(above, matrix.swapaxes(1, 2)).reshape(samples.shape)

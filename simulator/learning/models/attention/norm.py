@@ -8,10 +8,10 @@ from simulator.learning.arrays import Floats
 from simulator.learning.models.initialization import constant, zeros
 from simulator.learning.models.layer import Context, Layer, Shape, Views, Vjp, Weight
 from simulator.learning.models.normalization import EPSILON
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 
 
-@recorded('forward')
+@record_arguments('forward')
 def layer_norm(inputs: Shape) -> Layer:
     """Normalize each time step to mean 0 and variance 1, then apply a learned scale and shift.
 

@@ -10,7 +10,7 @@ import numpy as np
 from simulator.learning.arrays import Floats
 from simulator.learning.models.initialization import Draw, zeros
 from simulator.learning.models.layer import Views, Weight
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
@@ -39,7 +39,7 @@ class _Steps(NamedTuple):
     met: Floats
 
 
-@recorded('unroll')
+@record_arguments('unroll')
 def gru_cell(form: Form, draw: Callable[[int, int], Draw]) -> Cell:
     """Return a GRU cell with an update gate f and a reset gate r.
 
@@ -61,10 +61,10 @@ def gru_cell(form: Form, draw: Callable[[int, int], Draw]) -> Cell:
     def bias(units: int) -> Floats:
         return np.zeros(3 * units)
 
-    return Cell('gru', 3, 1, weights, bias, 8.0, _coupled if form == 'coupled' else _common)
+    return Cell('gru', 3, 1, weights, bias, 8.0, _unroll_coupled if form == 'coupled' else _common)
 
 
-def _coupled(incoming: Floats, weights: Views, start: Views, present: Present) -> Unrolled:
+def _unroll_coupled(incoming: Floats, weights: Views, start: Views, present: Present) -> Unrolled:
     units, states = room(incoming, 3)
     gating, proposing = weights[0][..., : 2 * units], weights[0][..., 2 * units :]
     kept = _Steps(incoming, states, np.empty_like(states[:, 1:]))

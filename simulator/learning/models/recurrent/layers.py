@@ -9,7 +9,7 @@ import numpy as np
 from simulator.learning.arrays import Floats
 from simulator.learning.models.initialization import Draw
 from simulator.learning.models.layer import Context, Forward, Layer, Views, Vjp, Weight
-from simulator.learning.models.recorded import Recorded, recorded
+from simulator.learning.models.recorded import Recorded, record_arguments
 from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from simulator.learning.kernels.lstm import CompiledLstm
 
 
-@recorded('forward')
+@record_arguments('forward')
 def recurrent(cell: Cell, steps: int, inputs: int, units: int, draw: Draw) -> Layer:
     """Return a recurrent layer that outputs its hidden state at each time step.
 
@@ -59,7 +59,7 @@ def recurrent(cell: Cell, steps: int, inputs: int, units: int, draw: Draw) -> La
     return _layer(cell.name, (steps, units), forward, _weights(cell, inputs, units, draw), cell)
 
 
-@recorded('forward')
+@record_arguments('forward')
 def encoder_decoder(
     cell: Cell, source: int, steps: int, inputs: int, units: int, draw: Draw
 ) -> Layer:

@@ -10,7 +10,7 @@ import numpy as np
 from simulator.learning.arrays import Floats
 from simulator.learning.models.initialization import Draw
 from simulator.learning.models.layer import Views, Weight
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
@@ -37,7 +37,7 @@ class _Gates(NamedTuple):
     candidate: Floats
 
 
-@recorded('unroll')
+@record_arguments('unroll')
 def lstm_cell(forget_bias: float, draw: Callable[[int, int], Draw]) -> Cell:
     """Return an LSTM cell.
 

@@ -11,7 +11,7 @@ from simulator.learning.arrays import Floats
 from simulator.learning.models.activations import CURVES, ActivationName
 from simulator.learning.models.initialization import Draw
 from simulator.learning.models.layer import Views, Weight
-from simulator.learning.models.recorded import recorded
+from simulator.learning.models.recorded import record_arguments
 from simulator.learning.models.recurrent.cell import (
     Cell,
     Present,
@@ -26,7 +26,7 @@ from simulator.learning.models.recurrent.cell import (
 
 
 @accepts_aliases
-@recorded('unroll')
+@record_arguments('unroll')
 def rnn_cell(activation: ActivationName, draw: Callable[[int, int], Draw]) -> Cell:
     """Return an Elman RNN cell: h_t = activation(W x_t + U h_{t-1} + b).
 

@@ -16,7 +16,7 @@ from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.rules import needs_context, stateless
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.summary import Summary
-from simulator.training.runtime.vectors import Vector, stacked
+from simulator.training.runtime.vectors import Vector, stack_arrays
 from simulator.training.scoreboard import Scoreboard
 
 __all__ = ['ForwardingAttacks', 'attacking_ranks', 'errors_by_slice']
@@ -57,7 +57,7 @@ class ForwardingAttacks:
         per_receiver = equivocates(members[attackers[0]])
 
         def means(count: int, _: Floats, *vectors: Floats | None) -> Floats:
-            inputs = stacked(vectors)
+            inputs = stack_arrays(vectors)
             present = [rank for rank, vector in enumerate(vectors) if vector is not None]
             senders = [rank for rank in present if rank not in attackers]
             honest = inputs[senders]

@@ -21,7 +21,7 @@ from simulator.errors import ScenarioError
 from simulator.learning.arrays import Floats
 from simulator.robust.arrays import stacked_rows
 from simulator.training.adversary import Adversary, Attackers
-from simulator.training.gossip.mixing import mixed
+from simulator.training.gossip.mixing import mix_models
 from simulator.training.runtime.aggregation import Aggregation
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.neighbors import Neighbors
@@ -253,7 +253,7 @@ class ValueAttacks:
                 mixing_weights = weights.tolist()
             senders = range(1 + len(vectors))  # the receiver's state is not known
             blank = replace(context, senders=senders, state={}, model=receiver)
-            return mixed(self._mixing, receiver, list(vectors), mixing_weights, blank).vector
+            return mix_models(self._mixing, receiver, list(vectors), mixing_weights, blank).vector
 
         def attack(receiver: Floats | None, model: Floats | None, *vectors: Floats) -> Floats:
             rows = stacked_rows(vectors)

@@ -13,7 +13,7 @@ from simulator.errors import DataError
 from simulator.notices import collect_warnings
 from simulator.registry import DATA
 from simulator.scenario import load_text
-from simulator.scenario.build.learning import dealt
+from simulator.scenario.build.learning import load_and_partition
 from simulator.scenario.inputs import input_files
 
 PIXELS = np.random.default_rng(0).integers(0, 256, (40, 6, 6), np.uint8)
@@ -103,7 +103,7 @@ def test_images_with_a_test_split(datasets, femnist, layout):
 def test_workers_get_whole_clients_and_the_files_are_inputs_of_the_run(femnist, key):
     femnist.save_to_disk('folder')
     [spec] = load_text(SCENARIO.replace('OPTIONS', f'{{{key}: folder, client: writer_id}}'))
-    data, shards = dealt(spec.scenario.learning, 0, 4)
+    data, shards = load_and_partition(spec.scenario.learning, 0, 4)
     assert [len(set(data.columns['writer_id'][shard])) for shard in shards] == [1] * 4
     assert '.arrow' in {file.suffix for file in input_files(spec.resolved)}
 

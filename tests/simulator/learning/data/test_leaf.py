@@ -40,13 +40,13 @@ def test_samples_know_their_users(write):
 
 def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, monkeypatch):
     from simulator.scenario import load_text
-    from simulator.scenario.build.learning import dealt
+    from simulator.scenario.build.learning import load_and_partition
 
     write(USERS)
     monkeypatch.chdir(tmp_path)
     [spec] = load_text(SCENARIO, 'a.yaml')
     assert spec.resolved['learning']['partition'] == {'column': {'name': 'user'}}
-    data, shards = dealt(spec.scenario.learning, 0, 3)
+    data, shards = load_and_partition(spec.scenario.learning, 0, 3)
     assert [len(set(data.columns['user'][shard])) for shard in shards] == [1, 1, 1]
     [spec] = load_text(SCENARIO, 'a.yaml', sets=['learning.partition=iid'])
     assert spec.resolved['learning']['partition'] == 'iid'

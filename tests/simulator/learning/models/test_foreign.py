@@ -12,7 +12,7 @@ from simulator.errors import DataError
 from simulator.learning import Learning, Task
 from simulator.learning.data.shipped import digits
 from simulator.learning.models.cnn import cnn
-from simulator.learning.models.foreign import TorchModel, modelled
+from simulator.learning.models.foreign import TorchModel, build_plugin_model
 from simulator.learning.models.mlp import mlp
 from simulator.learning.optimizers.descent import sgd
 from simulator.learning.partitions import iid
@@ -37,7 +37,7 @@ def net(task, *, width=16, dropout=0.0):
             nn.Linear(width, task.outputs),
         )
 
-    return modelled(build, task)
+    return build_plugin_model(build, task)
 
 
 TASK = Task((8, 8), 10)
@@ -142,7 +142,7 @@ class Masked(nn.Module):
 
 
 def test_buffers_that_stay_as_they_are_are_welcome():
-    model = modelled(Masked, TASK)
+    model = build_plugin_model(Masked, TASK)
     parameters = model.init(np.random.default_rng(0))[None]
     gradient = model.losses_and_gradients(parameters, *batch(workers=1)).gradients[0]
     by_pixel = np.abs(gradient[:640].reshape(10, 64)).sum(axis=0)
@@ -151,7 +151,7 @@ def test_buffers_that_stay_as_they_are_are_welcome():
 
 
 def test_one_unit_tells_two_classes_apart():
-    model = modelled(lambda: nn.Linear(4, 1), Task((4,), 2))
+    model = build_plugin_model(lambda: nn.Linear(4, 1), Task((4,), 2))
     inputs = np.random.default_rng(0).standard_normal((50, 4)).astype(np.float32)
     parameters = np.array([1, 0, 0, 0, 0], np.float32)
     assert model.evaluate(parameters, inputs, (inputs[:, 0] > 0).astype(int)).accuracy == 1
@@ -160,7 +160,7 @@ def test_one_unit_tells_two_classes_apart():
 def test_sequences_of_tokens_are_evaluated_by_their_targets():
     """Steps without a target count for nothing."""
     task = Task((3,), 5, tokens=5, steps=3)
-    model = modelled(lambda: nn.Embedding(5, 5), task)
+    model = build_plugin_model(lambda: nn.Embedding(5, 5), task)
     parameters = 9 * np.eye(5, dtype=np.float32).ravel()  # predicts what it sees
     tokens = np.array([[0, 1, 2], [3, 4, 0]])
     evaluated = model.evaluate(parameters, tokens, np.array([[0, 1, -1], [3, 0, -1]]))
@@ -170,7 +170,7 @@ def test_sequences_of_tokens_are_evaluated_by_their_targets():
 
 def test_running_statistics_are_refused():
     with pytest.raises(DataError, match='track_running_stats=False'):
-        modelled(lambda: nn.Sequential(nn.Flatten(), nn.BatchNorm1d(64)), TASK)
+        build_plugin_model(lambda: nn.Sequential(nn.Flatten(), nn.BatchNorm1d(64)), TASK)
 
 
 def test_a_loss_may_stand_beside_the_module():
@@ -179,7 +179,9 @@ def test_a_loss_may_stand_beside_the_module():
 
     parameters = np.zeros((1, 650), np.float32)
     flat = nn.Sequential(nn.Flatten(), nn.Linear(64, 10))
-    found = modelled(lambda: (flat, half), TASK).losses_and_gradients(parameters, *batch(1))
+    found = build_plugin_model(lambda: (flat, half), TASK).losses_and_gradients(
+        parameters, *batch(1)
+    )
     assert found.losses == pytest.approx(np.log(10) / 2)
 
 
@@ -273,7 +275,10 @@ def test_a_template_begins_a_module_and_its_scenario_runs(tmp_path, monkeypatch)
 
 def test_the_shipped_resnet_runs_in_its_scenario(tmp_path):
     plugin = home() / 'torch' / 'resnet18.py'
-    assert modelled(lambda: runpy.run_path(str(plugin))['ResNet18'](TASK), TASK).dimension > 11e6
+    assert (
+        build_plugin_model(lambda: runpy.run_path(str(plugin))['ResNet18'](TASK), TASK).dimension
+        > 11e6
+    )
     narrow = ['learning.model.resnet18.width=16', 'cluster.topology.star.workers=2']
     few = [word for each in [*narrow, 'stop.rounds=4'] for word in ('--set', each)]
     scenario = plugin.with_suffix('.yaml')

@@ -11,9 +11,9 @@ from simulator.cli import main
 from simulator.errors import DataError
 from simulator.learning import Learning, Task
 from simulator.learning.data.shipped import digits
-from simulator.learning.models.foreign import modelled
+from simulator.learning.models.foreign import build_plugin_model
 from simulator.learning.partitions import iid
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario.build.trained import Trained
 from simulator.scenario.build.weights import read_weights
 from simulator.seeds import Seeds
@@ -53,7 +53,7 @@ RANDOM = {
 
 @pytest.mark.parametrize('source', RANDOM)
 def test_randomness_follows_the_worker_s_stream_alone(source):
-    model = modelled(lambda: Rows(nn.Linear(8, 16), 16, RANDOM[source]), TASK)
+    model = build_plugin_model(lambda: Rows(nn.Linear(8, 16), 16, RANDOM[source]), TASK)
     assert model.noise == 1
     parameters = np.stack([model.init(np.random.default_rng(0))] * 3)
     images, labels = batch(3)
@@ -127,7 +127,7 @@ LAYERS = {
 @pytest.mark.parametrize('name', LAYERS)
 def test_flops_are_those_of_the_matrix_products(name):
     build, flops = LAYERS[name]
-    model = modelled(build, TASK)
+    model = build_plugin_model(build, TASK)
     head = 2 * build().out.weight.numel()
     assert model.layers[-1].flops == head
     assert model.forward_flops == flops + head
@@ -136,7 +136,7 @@ def test_flops_are_those_of_the_matrix_products(name):
 @pytest.mark.parametrize('name', LAYERS)
 def test_gradients_are_those_of_plain_autograd(name):
     module = LAYERS[name][0]()
-    model = modelled(LAYERS[name][0], TASK)
+    model = build_plugin_model(LAYERS[name][0], TASK)
     images, labels = batch(2)
     vector = nn.utils.parameters_to_vector(module.parameters()).detach().numpy()
     gradient = model.losses_and_gradients(np.stack([vector] * 2), images, labels).gradients[1]
@@ -186,7 +186,7 @@ def bosphorus(*arguments):
 
 
 def test_root_parameters_add_no_flops_and_frozen_ones_no_bytes(tuned):
-    model = modelled(tuned, TASK)
+    model = build_plugin_model(tuned, TASK)
     layers = [(layer.name, layer.parameters, layer.flops) for layer in model.layers]
     assert layers == [('Tuned', 1, 0), ('body', 0, 8192), ('head', 650, 1280)]
     assert (model.forward_flops, model.bytes) == (9472, 4 * 651)
@@ -195,7 +195,7 @@ def test_root_parameters_add_no_flops_and_frozen_ones_no_bytes(tuned):
 def test_frozen_parameters_follow_the_seed(tuned):
     def body(seed):
         learning = Learning.draw(
-            digits, iid, lambda task: modelled(tuned, task), workers=1, seeds=Seeds(seed)
+            digits, iid, lambda task: build_plugin_model(tuned, task), workers=1, seeds=Seeds(seed)
         )
         return learning.model.frozen_arrays()['body/weight']
 
@@ -220,7 +220,7 @@ def test_frozen_bfloat16_weights_are_loaded_kept_and_exported(tuned, tmp_path, l
     assert not trained.head.weight.equal(module.head.weight.float())
 
     [stored] = (tmp_path / 'runs').rglob('model.npz')
-    with plugged([tmp_path / 'own.py']):
+    with use_plugins([tmp_path / 'own.py']):
         model, parameters, *_ = Trained.of(stored, 0)
     images = batch(1)[0]
     expected = trained(torch.tensor(images[0])).detach().numpy()
@@ -229,7 +229,7 @@ def test_frozen_bfloat16_weights_are_loaded_kept_and_exported(tuned, tmp_path, l
 
 def test_a_module_that_is_all_frozen_is_rejected():
     with pytest.raises(DataError, match='requires_grad=True'):
-        modelled(lambda: nn.Linear(4, 2).requires_grad_(False), Task((4,), 2))
+        build_plugin_model(lambda: nn.Linear(4, 2).requires_grad_(False), Task((4,), 2))
 
 
 @pytest.mark.parametrize('dtype', ['bfloat16', 'float16', 'float32', 'float64'])

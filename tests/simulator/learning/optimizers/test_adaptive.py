@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from simulator.learning import frozen
+from simulator.learning import freeze_array
 from simulator.learning.optimizers.adaptive import adagrad, adam, adamw, rmsprop
 from simulator.registry import OPTIMIZERS
 
@@ -105,9 +105,9 @@ def test_adam_is_compiled_once_whoever_may_write_to_its_arrays():
     from simulator.learning import compiled
 
     init, update = adam(rate=0.1)
-    mine, shared = np.ones((2, 3)), frozen(np.ones((2, 3)))
+    mine, shared = np.ones((2, 3)), freeze_array(np.ones((2, 3)))
     _, state = update(mine, init(mine), mine)
     known = len(compiled.adam_step.signatures)
     update(shared, state, mine, np.ones((2, 1)))
-    update(mine, state, shared, frozen(np.ones((2, 1))))
+    update(mine, state, shared, freeze_array(np.ones((2, 1))))
     assert len(compiled.adam_step.signatures) == known

@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from simulator.registry import ATTACKS, RULES
-from simulator.robust.aggregation import constant, promised
+from simulator.robust.aggregation import constant, describe_guarantees
 from simulator.robust.aggregation.constants import krum_constant
 from simulator.robust.resilience import resilience
 
@@ -35,11 +35,15 @@ def test_the_constants_are_those_of_the_papers():
 
 
 def test_manifests_tell_the_constant_for_as_many_byzantine_nodes_as_told_or_else_there_are():
-    assert promised(choice('krum', 2), 9, byzantine=1)['constant'] == krum_constant(9, f=2)
-    assert promised(choice('krum', 2), 9, byzantine=3)['constant'] is None
-    assert promised(choice('geometric_median', 0), 9, byzantine=3)['constant'] == 4.0
-    assert promised(choice('geometric_median', 0), 9, byzantine=5)['constant'] is None  # 4 at most
-    assert promised(RULES.read('mean'), 9, byzantine=3)['constant'] is None
+    assert describe_guarantees(choice('krum', 2), 9, byzantine=1)['constant'] == krum_constant(
+        9, f=2
+    )
+    assert describe_guarantees(choice('krum', 2), 9, byzantine=3)['constant'] is None
+    assert describe_guarantees(choice('geometric_median', 0), 9, byzantine=3)['constant'] == 4.0
+    assert (
+        describe_guarantees(choice('geometric_median', 0), 9, byzantine=5)['constant'] is None
+    )  # 4 at most
+    assert describe_guarantees(RULES.read('mean'), 9, byzantine=3)['constant'] is None
 
 
 @given(st.sampled_from(TOLD), st.integers(7, 40), st.data())

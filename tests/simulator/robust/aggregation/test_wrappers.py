@@ -7,14 +7,14 @@ from simulator.errors import ScenarioError
 from simulator.registry import RULES, Promises
 from simulator.robust.aggregation import (
     Context,
+    accepted_indices,
     aggregate,
     flops,
     problems,
     promises,
-    selected,
     tolerance,
 )
-from simulator.robust.aggregation.wrappers import mixed
+from simulator.robust.aggregation.wrappers import mix_neighbors
 
 MEAN = RULES.choice('mean')
 
@@ -25,7 +25,7 @@ def wrapped(name, rule, **options):
 
 def test_mixing_replaces_each_by_the_mean_of_its_nearest(rng):
     vectors = rng.standard_normal((9, 30))
-    for vector, found in zip(vectors, mixed(vectors, 3), strict=True):
+    for vector, found in zip(vectors, mix_neighbors(vectors, 3), strict=True):
         nearest = np.argsort(np.linalg.norm(vectors - vector, axis=1))[:6]
         assert found == pytest.approx(vectors[nearest].mean(axis=0))
 
@@ -133,7 +133,7 @@ def test_a_plain_function_of_a_plug_in_is_given_clean_vectors_and_promises_nothi
     try:
         choice = RULES.read('first')
         assert aggregate(choice, [None, [1.0]], Context()).tolist() == [0.0]
-        assert tolerance(choice, 5) is selected(choice, np.ones((2, 1))) is None
+        assert tolerance(choice, 5) is accepted_indices(choice, np.ones((2, 1))) is None
         assert promises(choice) == Promises(False, False, False, False)
         assert (flops(choice, 5, 5), list(problems(choice, 5))) == (0.0, [])
         inside = wrapped('clipping', 'first', radius=1.0)

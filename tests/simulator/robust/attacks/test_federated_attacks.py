@@ -8,7 +8,7 @@ from numpy.linalg import norm
 
 from simulator.errors import ScenarioError
 from simulator.registry import ATTACKS, RULES
-from simulator.robust.attacks import Shard, View, poisoned
+from simulator.robust.attacks import Shard, View, poison_samples
 from simulator.robust.attacks.backdoors import dba, model_replacement, neurotoxin
 from simulator.robust.attacks.mimic import mimic
 from simulator.robust.attacks.untargeted import agr_tailored, mpaf
@@ -48,7 +48,7 @@ def test_a_single_attacker_poisons_and_is_measured_as_in_backdoor(rng, name):
     options = {'target': 7, 'fraction': 0.25, 'features': 3, 'value': 2.0}
     attack, plain = (ATTACKS.read({attack: options}) for attack in (name, 'backdoor'))
     for use in (
-        lambda choice: poisoned(choice, samples, np.random.default_rng(0)),
+        lambda choice: poison_samples(choice, samples, np.random.default_rng(0)),
         lambda choice: choice.properties.measures(samples, **choice.options),
     ):
         np.testing.assert_array_equal(use(attack).inputs, use(plain).inputs)

@@ -5,7 +5,7 @@ import pytest
 
 from simulator.registry import ATTACKS
 from simulator.robust.attacks import Shard
-from simulator.robust.attacks.poison import backdoor, label_flip, triggered
+from simulator.robust.attacks.poison import add_trigger, backdoor, label_flip
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def test_stamped_samples_carry_trigger_and_label_and_the_others_nothing(samples,
     assert (poisoned.targets[stamped] == 7).all()
     assert (poisoned.targets[~stamped] == samples.targets[~stamped]).all()
     assert (poisoned.inputs[~stamped] == samples.inputs[~stamped]).all()
-    assert (triggered(samples.inputs, 3, 2.0)[stamped] == poisoned.inputs[stamped]).all()
+    assert (add_trigger(samples.inputs, 3, 2.0)[stamped] == poisoned.inputs[stamped]).all()
 
 
 def test_a_model_learns_the_backdoor_and_keeps_its_accuracy(rng):
@@ -54,5 +54,5 @@ def test_a_model_learns_the_backdoor_and_keeps_its_accuracy(rng):
         return (np.hstack([inputs, np.ones((len(inputs), 1))]) @ model).argmax(axis=1)
 
     assert (predicted(clean.inputs) == labels).mean() > 0.9
-    stamped = predicted(triggered(clean.inputs, 2, 15.0))
+    stamped = predicted(add_trigger(clean.inputs, 2, 15.0))
     assert (stamped[labels != 2] == 2).mean() > 0.9

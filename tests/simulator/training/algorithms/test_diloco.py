@@ -3,13 +3,13 @@
 import numpy as np
 import pytest
 
-from simulator.compression import composed
+from simulator.compression import compose_stages
 from simulator.registry import KINDS
 
 
 def sized(name, d):
     """Return the bytes of a packet of d parameters, by an algorithm's own compression."""
-    return composed(KINDS.read(name).options['compression']).size(d)
+    return compose_stages(KINDS.read(name).options['compression']).size(d)
 
 
 def test_with_one_worker_and_an_outer_rate_of_1_it_is_the_inner_optimizer(make_experiment, train):

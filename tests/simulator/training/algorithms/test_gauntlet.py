@@ -9,7 +9,7 @@ from simulator.registry import ATTACKS, FAULTS
 from simulator.seeds import Seeds
 from simulator.traces import part_paths
 from simulator.training.adversary import Adversary, Attackers
-from simulator.training.algorithms.gauntlet import ranked
+from simulator.training.algorithms.gauntlet import update_ratings
 from tests.simulator.training.conftest import run, short_run
 
 BYZANTINE = (1, 4, 6)
@@ -17,7 +17,7 @@ BYZANTINE = (1, 4, 6)
 
 def test_ranked_peers_keep_their_order_and_the_sum_of_their_means():
     before = np.array([(20.0 + k, 5.0) for k in range(4)])
-    after = ranked(before)
+    after = update_ratings(before)
     gains = (after - before)[:, 0]
     assert (np.diff(gains) < 0).all()
     assert gains.sum() == pytest.approx(0.0, abs=1e-9)

@@ -4,7 +4,7 @@ from functools import cache
 
 import pytest
 
-from simulator.contracts.runs import FEATURES, SMALL, tried
+from simulator.contracts.runs import FEATURES, SMALL, try_scenario
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +34,7 @@ def outcome(variant, feature=None):
         'data': {'blobs': {'samples': 200}},
         'model': {'mlp': {'hidden': [4], 'batch_norm': True}},
     }
-    return tried(
+    return try_scenario(
         SMALL
         | sections
         | {

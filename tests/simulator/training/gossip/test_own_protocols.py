@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.errors import ScenarioError
-from simulator.registry.plugins import plugged
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load
 from simulator.shipped import home
 from tests.simulator.training.conftest import run
@@ -14,7 +14,7 @@ UNUSED = 'training.gossip.server_optimizer=nesterov'
 
 
 def test_an_option_that_a_protocol_never_uses_is_a_warning(tmp_path):
-    with plugged([OWN / 'my_protocol.py']):
+    with use_plugins([OWN / 'my_protocol.py']):
         specs = load(OWN / 'my_protocol.yaml', sets=[USED, UNUSED, 'stop.rounds=2'])
         scenario = next(spec.scenario for spec in specs if 'my_protocol' in spec.yaml)
         [warning] = run(scenario, tmp_path / 'run')['doubts']
@@ -30,7 +30,7 @@ def test_an_option_that_the_declared_calls_cannot_use_is_rejected(tmp_path):
     )
     plugin = tmp_path / 'my_protocol.py'
     plugin.write_text((OWN / 'my_protocol.py').read_text() + declaration)
-    with plugged([plugin]):
+    with use_plugins([plugin]):
         assert load(OWN / 'my_protocol.yaml', sets=[USED])
         with pytest.raises(ScenarioError, match='has no effect on my_protocol') as error:
             load(OWN / 'my_protocol.yaml', sets=[UNUSED])

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import messages, model, run
 
@@ -81,5 +81,5 @@ def test_what_the_check_lets_pass_fits_in_the_run(tmp_path, detail, needed):
 
 
 def test_memory_is_foretold_only_where_the_placement_is_known():
-    assert 'peak_memory' in predicted(scenario(placement='single'))
-    assert 'peak_memory' not in predicted(scenario(placement='critical_path'))
+    assert 'peak_memory' in predict_metrics(scenario(placement='single'))
+    assert 'peak_memory' not in predict_metrics(scenario(placement='critical_path'))

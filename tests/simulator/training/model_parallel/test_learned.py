@@ -16,7 +16,7 @@ from simulator.training.workloads.learned_placement import (
     FORBIDDEN_LOGIT,
     Policy,
     features,
-    grouped,
+    group_operations,
     learned,
     random_search,
 )
@@ -79,7 +79,7 @@ def test_at_first_devices_are_drawn_in_proportion_to_their_speed(policy):
 def test_groups_are_few_and_keep_kinds_apart():
     graph = layered(np.random.default_rng(0), levels=6, width=6, colocated=0.3)
     problem, _ = problem_of(graph)
-    group = grouped(problem, 8)
+    group = group_operations(problem, 8)
     assert group.max() + 1 <= 8
     told = features(problem, group)
     assert np.isfinite(told).all()
@@ -91,7 +91,7 @@ def test_no_group_has_much_more_than_its_share_of_the_work(seed):
     # joined by the heaviest edges alone, one group would get nearly all of these graphs
     graph = OPERATION_GRAPHS['encoder_decoder'](np.random.default_rng(seed))
     problem, _ = problem_of(graph)
-    group = grouped(problem, 64)
+    group = group_operations(problem, 64)
     work = np.bincount(group[problem.unit], graph.flops)
     assert len(work) == 64
     assert work.max() < 4 * work.mean()
@@ -99,7 +99,7 @@ def test_no_group_has_much_more_than_its_share_of_the_work(seed):
 
 def test_operations_without_work_are_grouped_too():
     problem, _ = problem_of(OperationGraph(list('abcdef'), 0.0, 0.0, 1.0, [0, 1], [1, 2]))
-    assert grouped(problem, 2).max() + 1 == 2
+    assert group_operations(problem, 2).max() + 1 == 2
 
 
 def test_where_tensors_are_large_it_learns_what_search_at_random_does_not_find():

@@ -5,7 +5,7 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
-from simulator.compression import composed
+from simulator.compression import compose_stages
 from simulator.errors import AlgorithmError
 from simulator.registry import COMPRESSORS
 from simulator.training.runtime import joined
@@ -95,7 +95,7 @@ def test_what_error_feedback_keeps_of_a_gradient_is_sent_later(play):
         return {'one': (yield node.gradient(node.model)), 'other': node.model * 0.0}
 
     sent, got = exchanged(play, gradients, compression=[TOP, FEEDBACK])
-    compressor = composed([TOP, FEEDBACK])
+    compressor = compose_stages([TOP, FEEDBACK])
     state = compressor.init(D)
     for before, after in zip(sent, got, strict=True):
         packet, state = compressor.apply(before['one'], state, np.random.default_rng(0))

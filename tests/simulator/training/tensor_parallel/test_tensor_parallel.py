@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from simulator.collectives import Ranks
 from simulator.notices import collect_warnings
 from simulator.registry import COLLECTIVES
-from simulator.scenario.build.predictions import predicted
+from simulator.scenario.build.predictions import predict_metrics
 from tests.simulator.training.conftest import messages, model, run, short_run, table
 
 ALPHA, BETA, SPEED = 10e-6, 8e-10, 1e9
@@ -96,7 +96,7 @@ def test_traffic_is_as_predicted(
     how['data_parallel'] = {'algorithm': algorithm}
     made = scenario(workers=degree * replicas, hidden=hidden, **how)
     summary = run(made, tmp_path_factory.mktemp('run'))
-    before = predicted(made)
+    before = predict_metrics(made)
     for name in ('bytes', 'messages'):
         assert summary[name] == pytest.approx(before[name])
         assert summary['predicted'][name] == before[name]
@@ -114,7 +114,7 @@ def test_who_shares_a_network_card_waits_for_it_as_predicted(tmp_path, algorithm
     how = {'degree': 8, 'algorithm': algorithm, 'neighbours': neighbours}
     made = scenario(hidden=(64, 64), cluster=cluster, **how)
     measured = run(made, tmp_path)['measured']['step_seconds']
-    assert predicted(made)['step_seconds'] == pytest.approx(measured, rel=1e-2)
+    assert predict_metrics(made)['step_seconds'] == pytest.approx(measured, rel=1e-2)
 
 
 SETUPS = {
@@ -249,7 +249,7 @@ def test_alone_a_device_holds_what_a_pipeline_of_one_stage_holds(tmp_path, name)
     learning = {'model': name, 'data': 'digits'}
     kinds = [{'tensor_parallel': {}}, {'pipeline': {'stages': 1}}]
     one, other = (
-        predicted(scenario(workers=1, learning=learning, kind=kind))['peak_memory']
+        predict_metrics(scenario(workers=1, learning=learning, kind=kind))['peak_memory']
         for kind in kinds
     )
     assert one == other

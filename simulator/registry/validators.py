@@ -18,7 +18,7 @@ from simulator.catalogue.calls import Doubt
 
 __all__ = [
     'a_function', 'a_graph', 'a_model', 'a_straggler', 'an_optimizer',
-    'attacked', 'figures', 'not_finite', 'nothing', 'one_vector', 'parts', 'values',
+    'check_attack_result', 'figures', 'not_finite', 'nothing', 'one_vector', 'parts', 'values',
 ]  # fmt: skip
 
 _MODEL = (
@@ -49,7 +49,7 @@ def one_vector(result: Any, vectors: Any, *_: Any) -> str | None:
                 f'{len(vectors) - 1} or a boolean mask'
             )
         result = result.vector
-    expected = _shaped(result, (np.shape(vectors[0])[0],), 'one vector, an array')
+    expected = _check_shape(result, (np.shape(vectors[0])[0],), 'one vector, an array')
     if expected is None and (problem := not_finite(result, vectors)):
         return f'finite values for finite input. In this result, {problem}'
     return expected
@@ -63,7 +63,7 @@ def _are_rows(selected: Any, count: int) -> bool:
     return rows.ndim == 1 and (is_valid or not rows.size)
 
 
-def attacked(result: Any, shown: Any, *_: Any) -> str | None:
+def check_attack_result(result: Any, shown: Any, *_: Any) -> str | None:
     """Check that an attack returns a result of the expected shape or type.
 
     An attack on values must return the vectors that the Byzantine nodes send. Any other attack must
@@ -99,7 +99,7 @@ def parts(result: Any, _: Any, labels: Any, workers: int) -> str | None:
 
 def values(result: Any, _: Any, size: int) -> str | None:
     """Check that a distribution returns the requested number of samples."""
-    return _shaped(result, (size,), 'an array')
+    return _check_shape(result, (size,), 'an array')
 
 
 def a_function(result: Any, *_: Any) -> str | None:
@@ -164,7 +164,7 @@ def a_model(result: Any, *_: Any) -> str | None:
     return f'{expected} {", ".join(missing[:3])}' if missing else None
 
 
-def _shaped(result: Any, shape: tuple[int, ...], what: str) -> str | None:
+def _check_shape(result: Any, shape: tuple[int, ...], what: str) -> str | None:
     expected = f'{what} of shape {shape}'
     try:
         return None if _numbers(result).shape == shape else expected
