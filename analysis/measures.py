@@ -223,8 +223,8 @@ class Criterion:
     --------
     In a notebook::
 
-        yardstick = Criterion(groups)
-        yardstick.title, yardstick.test(groups[0], groups[1]).p_value
+        criterion = Criterion(groups)
+        criterion.title, criterion.test(groups[0], groups[1]).p_value
     """
 
     def __init__(self, groups: Sequence[Group], by: str = '', *, under: str = ''):

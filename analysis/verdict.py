@@ -121,27 +121,27 @@ class Crossing(NamedTuple):
     high: float
 
 
-def evaluate(yardstick: Criterion, groups: Sequence[Group]) -> Verdict:
+def evaluate(criterion: Criterion, groups: Sequence[Group]) -> Verdict:
     """Rank the variants under a single experimental condition."""
-    return _verdicts(yardstick, [groups])[0]
+    return _verdicts(criterion, [groups])[0]
 
 
-def verdicts(yardstick: Criterion, design: Design) -> list[Verdict]:
+def verdicts(criterion: Criterion, design: Design) -> list[Verdict]:
     """Rank the variants under each experimental condition, correcting for multiple comparisons."""
-    return _verdicts(yardstick, [design.under(place) for place in range(len(design.conditions))])
+    return _verdicts(criterion, [design.under(place) for place in range(len(design.conditions))])
 
 
-def _verdicts(yardstick: Criterion, cases: Sequence[Sequence[Group]]) -> list[Verdict]:
-    orders = [yardstick.ranked(groups) for groups in cases]
-    p_values = hochberg([_winner_p_value(yardstick, order) for order in orders])
+def _verdicts(criterion: Criterion, cases: Sequence[Sequence[Group]]) -> list[Verdict]:
+    orders = [criterion.ranked(groups) for groups in cases]
+    p_values = hochberg([_winner_p_value(criterion, order) for order in orders])
     undecided = sum(p_value > ALPHA for p_value in p_values)
     return [
-        _verdict(yardstick, order, won=p_value <= ALPHA, families=max(1, undecided))
+        _verdict(criterion, order, won=p_value <= ALPHA, families=max(1, undecided))
         for order, p_value in zip(orders, p_values, strict=True)
     ]
 
 
-def _winner_p_value(yardstick: Criterion, order: Sequence[Group]) -> float:
+def _winner_p_value(criterion: Criterion, order: Sequence[Group]) -> float:
     """Return the p-value for the claim that the top-ranked variant is the best.
 
     It is the largest two-sided p-value against any other variant, or NaN if nothing could be
@@ -152,27 +152,27 @@ def _winner_p_value(yardstick: Criterion, order: Sequence[Group]) -> float:
     ----------
     .. [1] Hung & Fithian, "Rank verification for exponential families", arXiv:1610.03944.
     """
-    tests = [yardstick.test(group, order[0]) for group in order[1:]]
+    tests = [criterion.test(group, order[0]) for group in order[1:]]
     if all(isnan(test.p_value) for test in tests):
         return nan
-    return max(test.p_value if yardstick.is_worse(test) else 1.0 for test in tests)
+    return max(test.p_value if criterion.is_worse(test) else 1.0 for test in tests)
 
 
-def _verdict(yardstick: Criterion, order: Sequence[Group], *, won: bool, families: int) -> Verdict:
-    tests = {group: yardstick.test(group, order[0]) for group in order[1:]}
+def _verdict(criterion: Criterion, order: Sequence[Group], *, won: bool, families: int) -> Verdict:
+    tests = {group: criterion.test(group, order[0]) for group in order[1:]}
     behind = {group: test.contrast for group, test in tests.items()}
     if won:
         return Verdict(order, behind, frozenset(tests), tests, leaders=order[:1])
     if not any(test.significant for test in tests.values()):
         return Verdict(order, behind, frozenset(), tests, families=families)
     # the first variant was selected by the same data, so the family is that of all pairs
-    every_pair = {(b, a): yardstick.test(b, a) for a, b in combinations(order, 2)}
+    every_pair = {(b, a): criterion.test(b, a) for a, b in combinations(order, 2)}
     significant = {
         pair: test
         for pair, test in adjust_p_values(every_pair, families).items()
         if test.significant
     }
-    worse = {pair for pair, test in significant.items() if yardstick.is_worse(test)}
+    worse = {pair for pair, test in significant.items() if criterion.is_worse(test)}
     beaten = frozenset(group for group in tests if (group, order[0]) in worse)
     level = [group for group in order if group not in beaten]
     contested = [group for group in level if (group, order[0]) in significant]
@@ -180,16 +180,16 @@ def _verdict(yardstick: Criterion, order: Sequence[Group], *, won: bool, familie
     return Verdict(order, behind, beaten, tests, contested, level if separated else [], families)
 
 
-def leaders(yardstick: Criterion, groups: Sequence[Group]) -> list[Group]:
+def leaders(criterion: Criterion, groups: Sequence[Group]) -> list[Group]:
     """Return the best variant, or several if they are tied and significantly beat the rest."""
-    return list(evaluate(yardstick, groups).leaders)
+    return list(evaluate(criterion, groups).leaders)
 
 
-def leads(yardstick: Criterion, design: Design) -> list[Lead]:
+def leads(criterion: Criterion, design: Design) -> list[Lead]:
     """Return the ranges of the swept parameter in which one variant is significantly the best."""
     ranges: list[Lead] = []
     previous: Group | None = None
-    for condition, verdict in zip(design.conditions, verdicts(yardstick, design), strict=True):
+    for condition, verdict in zip(design.conditions, verdicts(criterion, design), strict=True):
         if (winner := verdict.winner) is not None:
             continues = previous is not None and previous.index == winner.index
             start = ranges.pop().start if continues else condition.value
@@ -198,7 +198,7 @@ def leads(yardstick: Criterion, design: Design) -> list[Lead]:
     return ranges
 
 
-def baseline_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
+def baseline_tests(criterion: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
     """Test each variant against the baseline variant under each condition.
 
     The result is keyed by (variant, condition). In a worst-case evaluation, each variant has a
@@ -210,19 +210,19 @@ def baseline_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int]
     if design.worst:
         cells = {(variant, 0): design.pooled(variant) for variant in range(len(design.variants))}
     tests = {
-        (variant, place): yardstick.test(cells[variant, place], cells[baseline, place])
+        (variant, place): criterion.test(cells[variant, place], cells[baseline, place])
         for variant, place in sorted(cells)
         if variant != baseline and (baseline, place) in cells
     }
     return adjust_p_values({cell: test for cell, test in tests.items() if test.contrast.seeds})
 
 
-def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
+def reference_tests(criterion: Criterion, design: Design) -> dict[tuple[int, int], Evidence]:
     """Test whether each variant's results change significantly from the baseline condition."""
     if (reference := design.reference) is None:
         return {}
     tests = {
-        (variant, place): yardstick.test(group, design.cells[variant, reference])
+        (variant, place): criterion.test(group, design.cells[variant, reference])
         for (variant, place), group in design.cells.items()
         if place != reference and (variant, reference) in design.cells
     }
@@ -230,7 +230,7 @@ def reference_tests(yardstick: Criterion, design: Design) -> dict[tuple[int, int
 
 
 def pair_tests(
-    yardstick: Criterion, design: Design
+    criterion: Criterion, design: Design
 ) -> dict[tuple[int, int], dict[float, Evidence]]:
     """Test every pair of variants at every swept value, correcting for multiple comparisons.
 
@@ -241,7 +241,7 @@ def pair_tests(
         pair: {} for pair in combinations(range(len(lines)), 2)
     }
     tests = {
-        (a, b, x): yardstick.test(lines[a][x], lines[b][x])
+        (a, b, x): criterion.test(lines[a][x], lines[b][x])
         for a, b in by_pair
         for x in sorted(lines[a].keys() & lines[b].keys())
     }
@@ -250,61 +250,61 @@ def pair_tests(
     return by_pair
 
 
-def pairs(yardstick: Criterion, design: Design) -> dict[tuple[int, int], list[Crossing]]:
+def pairs(criterion: Criterion, design: Design) -> dict[tuple[int, int], list[Crossing]]:
     """Return the crossover points of every pair of variants in a sweep."""
     return {
-        pair: _crossings(yardstick, design, pair, tests)
-        for pair, tests in pair_tests(yardstick, design).items()
+        pair: _crossings(criterion, design, pair, tests)
+        for pair, tests in pair_tests(criterion, design).items()
     }
 
 
-def select_crossovers(yardstick: Criterion, design: Design) -> list[Crossing]:
+def select_crossovers(criterion: Criterion, design: Design) -> list[Crossing]:
     """Select the crossover points to mark in a plot.
 
     If there are too many, only those at which the overall winner changes are kept.
     """
     crossings = [
         crossing
-        for pair_crossings in pairs(yardstick, design).values()
+        for pair_crossings in pairs(criterion, design).values()
         for crossing in pair_crossings
     ]
     if len(crossings) <= _MAX_MARKED:
         return crossings
-    changes = [{a.variant, b.variant} for a, b in pairwise(leads(yardstick, design))]
+    changes = [{a.variant, b.variant} for a, b in pairwise(leads(criterion, design))]
     return [crossing for crossing in crossings if {crossing.before, crossing.after} in changes]
 
 
-def ahead(yardstick: Criterion, design: Design, a: int, b: int) -> list[tuple[float, int]]:
+def ahead(criterion: Criterion, design: Design, a: int, b: int) -> list[tuple[float, int]]:
     """Determine which of two variants is significantly better at each swept value.
 
     The result is a list of (swept value, variant index) pairs. The index is -1 if neither variant
     is significantly better.
     """
     pair = min(a, b), max(a, b)
-    return _ahead(yardstick, pair, pair_tests(yardstick, design)[pair])
+    return _ahead(criterion, pair, pair_tests(criterion, design)[pair])
 
 
 def _ahead(
-    yardstick: Criterion, pair: tuple[int, int], tests: Mapping[float, Evidence]
+    criterion: Criterion, pair: tuple[int, int], tests: Mapping[float, Evidence]
 ) -> list[tuple[float, int]]:
     return [
-        (x, pair[yardstick.is_worse(test)] if test.significant else -1) for x, test in tests.items()
+        (x, pair[criterion.is_worse(test)] if test.significant else -1) for x, test in tests.items()
     ]
 
 
 def _crossings(
-    yardstick: Criterion, design: Design, pair: tuple[int, int], tests: Mapping[float, Evidence]
+    criterion: Criterion, design: Design, pair: tuple[int, int], tests: Mapping[float, Evidence]
 ) -> list[Crossing]:
-    decided = [(x, variant) for x, variant in _ahead(yardstick, pair, tests) if variant >= 0]
+    decided = [(x, variant) for x, variant in _ahead(criterion, pair, tests) if variant >= 0]
     return [
-        Crossing(before, after, *_locate_crossing(yardstick, design, pair, (start, end)))
+        Crossing(before, after, *_locate_crossing(criterion, design, pair, (start, end)))
         for (start, before), (end, after) in pairwise(decided)
         if before != after
     ]
 
 
 def _locate_crossing(
-    yardstick: Criterion, design: Design, pair: tuple[int, int], ends: tuple[float, float]
+    criterion: Criterion, design: Design, pair: tuple[int, int], ends: tuple[float, float]
 ) -> tuple[float, float, float]:
     """Estimate the crossover point of two variants in a given range, with a confidence interval."""
     lines = [{x: g for x, g in design.along(v) if ends[0] <= x <= ends[1]} for v in pair]
@@ -312,7 +312,7 @@ def _locate_crossing(
     seeds = set.intersection(
         *({run.seed for run in line[x].runs} for line in lines for x in places)
     )
-    gaps = np.array([_gaps(yardstick, lines[0][x], lines[1][x], sorted(seeds)) for x in places])
+    gaps = np.array([_gaps(criterion, lines[0][x], lines[1][x], sorted(seeds)) for x in places])
     # sizes and bandwidths are varied geometrically, so interpolate them on a log scale
     logarithmic = ends[0] > 0 and ends[1] >= 3 * ends[0]
     axis = [log(x) if logarithmic else x for x in places]
@@ -321,19 +321,19 @@ def _locate_crossing(
     if isnan(at):
         at = (axis[0] + axis[-1]) / 2
     by_seed = [_last_zero_crossing(axis, column) for column in gaps.T]
-    drawn = any(yardstick.drawn(line[places[0]]) for line in lines)
+    drawn = any(criterion.drawn(line[places[0]]) for line in lines)
     low, high = interval(by_seed) if drawn and np.isfinite(gaps).all() else (nan, nan)
     return (exp(at), exp(low), exp(high)) if logarithmic else (at, low, high)
 
 
 def _gaps(
-    yardstick: Criterion, first: Group, second: Group, seeds: Sequence[int]
+    criterion: Criterion, first: Group, second: Group, seeds: Sequence[int]
 ) -> NDArray[np.float64]:
     """Return the per-seed differences between two groups (log ratios for relative metrics)."""
-    by_seed = (yardstick.values(group) for group in (first, second))
+    by_seed = (criterion.values(group) for group in (first, second))
     a, b = (np.array([values[seed] for seed in seeds], float) for values in by_seed)
     with np.errstate(divide='ignore', invalid='ignore'):
-        return np.asarray(np.log(a) - np.log(b) if yardstick.relative else a - b)
+        return np.asarray(np.log(a) - np.log(b) if criterion.relative else a - b)
 
 
 def _last_zero_crossing(axis: Sequence[float], gaps: NDArray[np.float64]) -> float:

@@ -132,7 +132,7 @@ def _attempt(
                 note(folder, vocabulary=sha256('\n'.join(tokens).encode()).hexdigest())
         note_profile(folder, scenario, experiment.scale.large)
         note_adversary(folder, scenario, experiment)
-        warn_of_ineffective_settings(scenario, experiment.facts)
+        warn_of_ineffective_settings(scenario, experiment.info)
         stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
         with (
             collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}') as doubts,
@@ -185,7 +185,7 @@ def _with_parallelism_metrics(
 
     if scenario.timing_only:
         summary = {key: value for key, value in summary.items() if key not in OF_GRADIENTS}
-    return plan_summary(experiment, memory_requirements(scenario, experiment.facts)[0]) | summary
+    return plan_summary(experiment, memory_requirements(scenario, experiment.info)[0]) | summary
 
 
 def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
@@ -220,7 +220,7 @@ def timing_depends_on_values(scenario: Scenario, learning: Learning) -> bool:
     # Byzantine nodes are chosen at random, which matters if they attack timing or share a device. A
     # custom algorithm may also exclude them.
     attacked = any(
-        scenario.training.is_own
+        scenario.training.is_plugin
         or nodes.devices
         or any(attack.properties.acts_on == 'time' for attack in nodes.attacks)
         for _, nodes in scenario.adversary or ()
@@ -304,7 +304,7 @@ def build_learning(
     learning = learning_of(section, scenario.seed, shards_of(scenario, workers), borrowers)
     if section.start is not None:
         start_from(section, scenario.seed, learning)
-    if section.model.is_own:
+    if section.model.is_plugin:
         check_initial_loss(section.model, learning)
     return learning
 
@@ -399,7 +399,7 @@ def note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> 
         note(folder, byzantine=byzantine)
     if promises := scenario.training.properties.promises:
         attackers = tuple(experiment.adversary.among(experiment.workers))
-        facts = RunInfo(
+        info = RunInfo(
             len(experiment.workers),
             len(experiment.servers),
             byzantine=len(attackers),
@@ -407,7 +407,7 @@ def note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> 
             graph=experiment.cluster.graph,
             seed=experiment.cluster.seeds.seed,
         )
-        note(folder, promises=promises(facts, **scenario.training.options))
+        note(folder, promises=promises(info, **scenario.training.options))
 
 
 def _byzantine_summary(experiment: Experiment) -> dict[str, Any]:
@@ -460,12 +460,12 @@ def predict(scenario: Scenario, experiment: Experiment, rounds: int) -> dict[str
 
     *rounds* is the number of rounds that the run completed.
     """
-    facts = replace(experiment.facts, rounds=rounds)
-    predictions = predict_metrics(scenario, facts)
+    info = replace(experiment.info, rounds=rounds)
+    predictions = predict_metrics(scenario, info)
     if not predictions and scenario.training.properties.predict is None:
         return {'predicted': None}
     return {
         'predicted': {name: float(value) for name, value in predictions.items()},
         'approximate': approximate_names(predictions),
-        'formulas': formulas(scenario.training, facts, predictions),
+        'formulas': formulas(scenario.training, info, predictions),
     }

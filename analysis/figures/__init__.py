@@ -1,7 +1,7 @@
 """Plotting functions. Each takes matplotlib axes, draws on them and returns them.
 
-They work in a notebook; inside `use_report_style` they look as they do in a report. Their data comes from
-`analysis.metrics`.
+They work in a notebook; inside `use_report_style` they look as they do in a report. Their data
+comes from `analysis.metrics`.
 """
 
 from analysis.figures.activity import activity_bars, gantt

@@ -38,12 +38,12 @@ _DARK = 3  # first color that needs light text
 _SHORT = 9  # characters that fit in a cell
 
 
-def dots(ax: Axes, groups: Sequence[Group], yardstick: Criterion) -> Axes:
+def dots(ax: Axes, groups: Sequence[Group], criterion: Criterion) -> Axes:
     """Draw a dot plot of the metric, with one row per group and one marker per seed."""
-    kind = yardstick.measure.kind
+    kind = criterion.measure.kind
     for row, g in enumerate(groups):
         colour, _, marker = look(g.index)
-        values = {s: v for s, v in yardstick.values(g).items() if np.isfinite(v)}
+        values = {s: v for s, v in criterion.values(g).items() if np.isfinite(v)}
         for seed, value in values.items():
             [dot] = ax.plot(value, row, marker, color=colour, markersize=6, alpha=0.7)
             mark(dot, variant=g.index, tip=f'{g.label}, seed {seed}: {quantity(value, kind)}')
@@ -51,18 +51,18 @@ def dots(ax: Axes, groups: Sequence[Group], yardstick: Criterion) -> Axes:
             mean = float(np.mean(list(values.values())))
             [stroke] = ax.plot([mean] * 2, [row - 0.28, row + 0.28], color=colour, linewidth=2)
             mark(stroke, variant=g.index)
-        beside(ax, max(values.values(), default=0.0), row, yardstick.format_mean(g))
+        beside(ax, max(values.values(), default=0.0), row, criterion.format_mean(g))
     name_rows(ax, [g.label for g in groups])
-    finite = [v for g in groups for v in yardstick.values(g).values() if np.isfinite(v)]
+    finite = [v for g in groups for v in criterion.values(g).values() if np.isfinite(v)]
     log = spans_decades(finite)
     low, high = min(finite, default=0.0), max(finite, default=1.0) or 1.0
     # leave room on the right for the value labels
     ax.set_xlim((low / 1.3, high * (high / low) ** 0.3) if log else (min(0.0, low), 1.3 * high))
-    measure(ax, 'x', kind, yardstick.axis_label, log=log)
+    measure(ax, 'x', kind, criterion.axis_label, log=log)
     return ax
 
 
-def along(ax: Axes, design: Design, yardstick: Criterion) -> Axes:
+def along(ax: Axes, design: Design, criterion: Criterion) -> Axes:
     """Plot the metric against the swept parameter, with one line per variant.
 
     Dotted lines mark the points at which one variant overtakes another.
@@ -72,7 +72,7 @@ def along(ax: Axes, design: Design, yardstick: Criterion) -> Axes:
     for variant, name in enumerate(design.variants):
         colour, dash, marker = look(variant)
         line = design.along(variant)
-        means = [yardstick.mean(g) for _, g in line]
+        means = [criterion.mean(g) for _, g in line]
         means = [mean if np.isfinite(mean) else np.nan for mean in means]
         places = [x for x, _ in line]
         [drawing] = ax.plot(
@@ -80,7 +80,7 @@ def along(ax: Axes, design: Design, yardstick: Criterion) -> Axes:
         )
         trace(drawing, variant=variant, name=name, at=[names[x] for x in places])
         for x, g in line:
-            values = [v for v in yardstick.values(g).values() if not np.isnan(v)]
+            values = [v for v in criterion.values(g).values() if not np.isnan(v)]
             if values and min(values) < max(values) < np.inf:
                 [bar] = ax.plot([x, x], [min(values), max(values)], color=colour, alpha=0.45)
                 mark(bar, variant=variant)
@@ -89,8 +89,8 @@ def along(ax: Axes, design: Design, yardstick: Criterion) -> Axes:
     log = spans_decades(drawn, 1.0)
     if not log and min(drawn, default=0.0) >= 0:
         ax.set_ylim(bottom=0)
-    measure(ax, 'y', yardstick.measure.kind, yardstick.axis_label, log=log)
-    for crossing in select_crossovers(yardstick, design):
+    measure(ax, 'y', criterion.measure.kind, criterion.axis_label, log=log)
+    for crossing in select_crossovers(criterion, design):
         upright = ax.axvline(
             crossing.at, color=MUTED, linewidth=0.9, linestyle=(0, (1, 2)), zorder=1
         )

@@ -29,25 +29,25 @@ def worst_case_table(study: WorstCase) -> Table:
     design = study.design
     columns = [
         _column(study, design.under(condition), verdict)
-        for condition, verdict in enumerate(verdicts(study.yardstick, design))
+        for condition, verdict in enumerate(verdicts(study.criterion, design))
     ]
     rows = [
         Row(variant, _name(design, variant), [column.get(variant, Cell('–')) for column in columns])
         for variant in range(len(design.variants))
     ]
     note = _note(study, [cell for row in rows for cell in row.cells])
-    return Table(study.yardstick.heading, 'rule', _headings(design), rows, note)
+    return Table(study.criterion.heading, 'rule', _headings(design), rows, note)
 
 
 def _column(study: WorstCase, groups: list[Group], verdict: Verdict) -> dict[int, Cell]:
-    yardstick = study.yardstick
-    highest = yardstick.mean(verdict.order[0]) if len(verdict.order) > 1 else np.nan
+    criterion = study.criterion
+    highest = criterion.mean(verdict.order[0]) if len(verdict.order) > 1 else np.nan
     column = {}
-    for group, cell in zip(groups, metric_cells(yardstick, groups), strict=True):
+    for group, cell in zip(groups, metric_cells(criterion, groups), strict=True):
         by_attack = study.pooled.by_attack(group)
-        worst = min(by_attack, key=lambda attack: yardstick.mean(by_attack[attack]))
+        worst = min(by_attack, key=lambda attack: criterion.mean(by_attack[attack]))
         is_leader = group in verdict.leaders
-        mark = HIGHEST_MEAN if yardstick.mean(group) == highest and not is_leader else ''
+        mark = HIGHEST_MEAN if criterion.mean(group) == highest and not is_leader else ''
         column[group.index] = cell._replace(text=cell.text + mark, best=is_leader, detail=worst)
     return column
 
@@ -55,7 +55,7 @@ def _column(study: WorstCase, groups: list[Group], verdict: Verdict) -> dict[int
 def _note(study: WorstCase, cells: list[Cell]) -> str:
     attacks = [*dict.fromkeys(filter(None, study.pooled.attacks.values()))]
     names = join_items(attacks) if len(attacks) <= MAX_LISTED_ATTACKS else f'{len(attacks)} attacks'
-    counts = sorted({len(study.yardstick.values(group)) for group in study.groups})
+    counts = sorted({len(study.criterion.values(group)) for group in study.groups})
     seeds = ' to '.join(dict.fromkeys(map(str, (counts[0], counts[-1]))))
     sentences = [
         f'Lowest final test accuracy under {names}.',
@@ -90,7 +90,7 @@ def accuracy_by_attack(study: WorstCase) -> list[Table]:
     for (variant, condition), cell in sorted(design.cells.items()):
         for attack, group in study.pooled.by_attack(cell).items():
             cells = by_row.setdefault((variant, attack), [Cell('–')] * len(design.conditions))
-            [cells[condition]] = metric_cells(study.yardstick, [group])
+            [cells[condition]] = metric_cells(study.criterion, [group])
     rows = [
         Row(variant, _name(design, variant), [Cell(attack or 'none'), *cells])
         for (variant, attack), cells in by_row.items()
@@ -142,12 +142,12 @@ def heat_maps(study: WorstCase) -> Figure:
             Panel(f'worst-{variant}', draw, size, _name(design, variant), variant=variant)
         )
     caption = 'Mean over seeds. Darker is better; all panels share one scale from 0 to 1.'
-    return Figure('worst-case', study.yardstick.heading, caption, panels)
+    return Figure('worst-case', study.criterion.heading, caption, panels)
 
 
 def _accuracies(study: WorstCase, variant: int) -> dict[Place, float]:
     """Return an aggregation rule's mean accuracies, keyed by heat map row and column."""
-    design, mean = study.design, study.yardstick.mean
+    design, mean = study.design, study.criterion.mean
     accuracy = {}
     for index, condition in enumerate(design.conditions):
         if (group := design.cells.get((variant, index))) is None:

@@ -41,20 +41,20 @@ def caveat(tests: Sequence[Evidence]) -> str:
 
 def against_baseline(study: Study) -> list[Markup]:
     """Describe how each variant differs from the baseline variant across all conditions."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     if (baseline := design.baseline) is None:
         return []
-    if study.compared and not any(map(yardstick.arrived, study.compared)):
-        return [say('No variant {}.', yardstick.arrives)]
+    if study.compared and not any(map(criterion.arrived, study.compared)):
+        return [say('No variant {}.', criterion.arrives)]
     by_variant: dict[int, list[Evidence]] = {}
-    for (variant, _), test in baseline_tests(yardstick, design).items():
+    for (variant, _), test in baseline_tests(criterion, design).items():
         by_variant.setdefault(variant, []).append(test)
     if not by_variant:
         return []
 
     def mean_difference(variant: int) -> float:
         values = [test.contrast.value for test in by_variant[variant]]
-        return yardstick.key(sum(values) / len(values))
+        return criterion.key(sum(values) / len(values))
 
     by_result: dict[str, list[Markup]] = {}
     for variant in sorted(by_variant, key=mean_difference):
@@ -63,10 +63,10 @@ def against_baseline(study: Study) -> list[Markup]:
         by_result.setdefault(result, []).append(bold(design.variants[variant]))
     template = '{1} with {0}' if study.compared else '{0} {1}'
     parts = [say(template, shortlist(names), result) for result, names in by_result.items()]
-    value = f' ({yardstick.format_mean(study.compared[baseline])})' if study.compared else ''
+    value = f' ({criterion.format_mean(study.compared[baseline])})' if study.compared else ''
     name = bold(design.variants[baseline])
     template = '{} compared with the baseline, {}{}: {}.'
-    return [say(template, yardstick.title, name, value, _join_parts(parts))]
+    return [say(template, criterion.title, name, value, _join_parts(parts))]
 
 
 def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Evidence]) -> str:
@@ -75,26 +75,26 @@ def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Ev
     This happens if runs diverged or missed the target, or if a mean is zero. Returns '' for any
     other variant.
     """
-    yardstick, pooled = study.yardstick, study.design.pooled(variant)
-    if yardstick.diverged(pooled):
+    criterion, pooled = study.criterion, study.design.pooled(variant)
+    if criterion.diverged(pooled):
         return 'diverged'
     if not study.compared:
         return ''
-    value = yardstick.format_mean(pooled)
-    means = yardstick.mean(pooled), yardstick.mean(study.compared[baseline])
+    value = criterion.format_mean(pooled)
+    means = criterion.mean(pooled), criterion.mean(study.compared[baseline])
     if not np.isfinite(means[0]):
         result = f'{_success(study)} in {value}' if value != 'never' else _failure(study)
         return result + caveat(tests)
-    has_zero = yardstick.relative and 0 in means and any(means)
+    has_zero = criterion.relative and 0 in means and any(means)
     return value + caveat(tests) if has_zero or not tests[0].contrast.finite else ''
 
 
 def _success(study: Study) -> str:
-    return 'target reached' if study.yardstick.by.endswith('_to_target') else 'converged'
+    return 'target reached' if study.criterion.by.endswith('_to_target') else 'converged'
 
 
 def _failure(study: Study) -> str:
-    return 'target missed' if study.yardstick.by.endswith('_to_target') else 'diverged'
+    return 'target missed' if study.criterion.by.endswith('_to_target') else 'diverged'
 
 
 def _across_conditions(study: Study, tests: Sequence[Evidence]) -> str:
@@ -171,7 +171,7 @@ def _outcome(study: Study, test: Evidence) -> str:
     contrast = test.contrast
     if np.isnan(contrast.value):
         return f'{_failure(study)} like the baseline'
-    if study.yardstick.by.endswith(('_to_target', '_loss', '_perplexity')):
+    if study.criterion.by.endswith(('_to_target', '_loss', '_perplexity')):
         worse = contrast.value > contrast.neutral
         return f'{_failure(study) if worse else _success(study)} more often'
     return 'more than zero' if contrast.value > contrast.neutral else 'zero'
@@ -179,20 +179,20 @@ def _outcome(study: Study, test: Evidence) -> str:
 
 def against_reference(study: Study) -> list[Markup]:
     """Compare the results at the extremes of a sweep with those at its baseline value."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     if (reference := design.reference) is None:
         return []
-    tests = reference_tests(yardstick, design)
+    tests = reference_tests(criterion, design)
     changes = {end: _changes(study, tests, end, reference) for end in design.ends}
     if not any(changes.values()):
         return []
-    is_accuracy = yardstick.measure.kind == 'share' and yardstick.measure.best == 'highest'
+    is_accuracy = criterion.measure.kind == 'share' and criterion.measure.best == 'highest'
     if is_accuracy and len(design.conditions) > 2 > len(design.ends):
         return [_robustness(study, reference, design.ends[0])]
     sentence = Markup('')
     for end in filter(changes.get, design.ends):
         values = _matching_range(study, tests, end, reference)
-        opening = f'{yardstick.title} at {design.on(values)}, compared with the baseline of '
+        opening = f'{criterion.title} at {design.on(values)}, compared with the baseline of '
         opening = f'; at {values}' if sentence else opening + design.label(reference)
         sentence += say('{}: {}', opening, _join_parts(changes[end]))
     return [sentence + '.']
@@ -217,7 +217,7 @@ def _changes(study: Study, tests: Tests, place: int, reference: int) -> list[Mar
     """
     names = study.design.variants
     variants = [variant for variant in range(len(names)) if (variant, place) in tests]
-    variants.sort(key=lambda variant: study.yardstick.key(tests[variant, place].contrast.value))
+    variants.sort(key=lambda variant: study.criterion.key(tests[variant, place].contrast.value))
     return [
         (bold(names[variant]) + ' ' if names[variant] else Markup(''))
         + _change(study, tests[variant, place], variant, (place, reference))
@@ -227,10 +227,10 @@ def _changes(study: Study, tests: Tests, place: int, reference: int) -> list[Mar
 
 def _change(study: Study, test: Evidence, variant: int, places: tuple[int, int]) -> str:
     """Describe how one variant's metric changes from the baseline condition to another."""
-    yardstick, contrast = study.yardstick, test.contrast
+    criterion, contrast = study.criterion, test.contrast
     groups = [study.design.cells[variant, place] for place in places]
-    after, before = map(yardstick.format_mean, groups)
-    if any(yardstick.diverged(g) or not np.isfinite(yardstick.mean(g)) for g in groups):
+    after, before = map(criterion.format_mean, groups)
+    if any(criterion.diverged(g) or not np.isfinite(criterion.mean(g)) for g in groups):
         if after == before:
             return f'{_failure(study) if after == "never" else after} at both'
         return f'{after} instead of {before}{caveat([test])}'
@@ -240,12 +240,12 @@ def _change(study: Study, test: Evidence, variant: int, places: tuple[int, int])
         if test.significant or test.too_few_seeds:
             return f'{after} instead of {before}{caveat([test])}'
         return f'{after} (no significant difference)'
-    increase = yardstick.mean(groups[0]) - yardstick.mean(groups[1])
+    increase = criterion.mean(groups[0]) - criterion.mean(groups[1])
     opposed = (increase > 0) != (contrast.value > contrast.neutral)  # outliers dominate the mean
-    if yardstick.measure.kind == 'number' or not test.significant or opposed:
+    if criterion.measure.kind == 'number' or not test.significant or opposed:
         return _range(study, [test])
     ratio = f' ({by_how_much(contrast)})' if contrast.finite else ''
-    return f'{"+" if increase > 0 else "−"}{quantity(abs(increase), yardstick.measure.kind)}{ratio}'
+    return f'{"+" if increase > 0 else "−"}{quantity(abs(increase), criterion.measure.kind)}{ratio}'
 
 
 def _robustness(study: Study, reference: int, end: int) -> Markup:
@@ -279,9 +279,9 @@ def _tolerated_steps(
     conditions in *places* are tested in order until one fails, is inconclusive or was not run, so
     no correction for multiple comparisons is needed.
     """
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     start = design.cells[variant, reference]
-    threshold = {seed: RETAINED * value for seed, value in yardstick.values(start).items()}
+    threshold = {seed: RETAINED * value for seed, value in criterion.values(start).items()}
     passed = 0
     qualifier = ''
     for place in places:
@@ -289,8 +289,8 @@ def _tolerated_steps(
         if group is None:
             qualifier = qualifier or f' (not run at {design.label(place)})'
             break
-        drawn = yardstick.drawn(group) or yardstick.drawn(start)
-        test = paired_test(yardstick.values(group), threshold, drawn=drawn)
+        drawn = criterion.drawn(group) or criterion.drawn(start)
+        test = paired_test(criterion.values(group), threshold, drawn=drawn)
         if test.too_few_seeds:
             qualifier = caveat([test])
         elif not (test.p_value <= alpha or test.contrast.equal):

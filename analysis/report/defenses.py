@@ -69,7 +69,7 @@ def backdoor_sentence(study: Study) -> list[Markup]:
     template = 'The attack success rate ranged from {} (clean accuracy {}) to {} ({}).'
     ranked = success.ranked(groups)
     ends = [
-        yardstick.format_mean(g) for g in (ranked[0], ranked[-1]) for yardstick in (success, clean)
+        criterion.format_mean(g) for g in (ranked[0], ranked[-1]) for criterion in (success, clean)
     ]
     return [say(template, *ends)]
 

@@ -251,26 +251,26 @@ DETAILS: Final = (
 
 def answer(study: Study) -> Figure | None:
     """Return the report's main figure, shown below the headline."""
-    design, yardstick = study.design, study.yardstick
-    title = yardstick.heading
+    design, criterion = study.design, study.criterion
+    title = criterion.heading
     groups = study.compared
     if sweeps_epsilon(study) and (figure := epsilon_figure(study, main=True)):
         return figure
     if design.worst or not (groups or design.axis):
         return _heat_map_figure(study)
     if not groups:
-        draw = partial(along, design=design, yardstick=yardstick)
-        varying = [g for g in study.groups if yardstick.drawn(g)]
+        draw = partial(along, design=design, criterion=criterion)
+        varying = [g for g in study.groups if criterion.drawn(g)]
         caption = _seed_caption('Bars: minimum to maximum over seeds.', varying)
-        if select_crossovers(yardstick, design):
+        if select_crossovers(criterion, design):
             caption += ' Dotted lines mark crossings.'
-        legend = _variants(study, [g for g in design.groups if np.isfinite(yardstick.mean(g))])
+        legend = _variants(study, [g for g in design.groups if np.isfinite(criterion.mean(g))])
         return Figure('answer', title, caption.strip(), [Panel('answer', draw, FULL)], legend)
-    metric, target = _main_curve(yardstick), yardstick.target
+    metric, target = _main_curve(criterion), criterion.target
     panels = []
     drawn = [g for g in groups if metric in curve(g.first)][:LINES] if metric else []
     level = target.value if target is not None and metric == target.figure else None
-    for x in _axes(yardstick.by) if drawn else ():
+    for x in _axes(criterion.by) if drawn else ():
         if any(_has_x_values(x, g) for g in drawn):
             draw = partial(learning, groups=drawn, x=x, y=metric, target=level, legend=False)
             panels.append(Panel(f'answer-{x}', draw, FULL, f'by {AXES[x]}', x))
@@ -280,7 +280,7 @@ def answer(study: Study) -> Figure | None:
         )
         title = metric.replace('_', ' ').capitalize()
         return Figure('answer', title, caption.strip(), panels, _variants(study, drawn))
-    draw = partial(dots, groups=groups, yardstick=yardstick)
+    draw = partial(dots, groups=groups, criterion=criterion)
     size = (FULL[0], 70.0 + 30 * len(groups))
     caption = _seed_caption('One marker per seed; the vertical line is the mean.', groups)
     return Figure('answer', title, caption, [Panel('answer', draw, size)])
@@ -295,7 +295,7 @@ def details(study: Study) -> dict[str, list[Figure]]:
         sections['Clients'] = figures
     # a single device computes all the time and sends nothing
     first_seeds = [replace(g, runs=g.runs[:1]) for g in groups if len(hosts(g.first)) > 1]
-    shown = _main_curve(study.yardstick) if study.compared else ''
+    shown = _main_curve(study.criterion) if study.compared else ''
     for detail in DETAILS:
         with_data = [
             g for g in (first_seeds if detail.section in FIRST else groups) if detail.has(g)
@@ -365,29 +365,29 @@ def _activities(detail: Detail, groups: Sequence[Group]) -> list[Mark]:
 
 
 def _heat_map_figure(study: Study) -> Figure:
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     values = np.full((len(design.variants), len(design.conditions)), np.nan)
     instead: dict[tuple[int, int], str] = {}
     for place, g in design.cells.items():
-        values[place] = yardstick.mean(g)
-        if not np.isfinite(values[place]) or yardstick.diverged(g):
-            instead[place] = yardstick.format_mean(g)
+        values[place] = criterion.mean(g)
+        if not np.isfinite(values[place]) or criterion.diverged(g):
+            instead[place] = criterion.format_mean(g)
     labels = [c.label for c in design.conditions]
     draw = partial(
         heat_map, values=values.tolist(), rows=design.variants, columns=labels,
-        kind=yardstick.measure.kind, best=yardstick.measure.best, worst=design.worst,
+        kind=criterion.measure.kind, best=criterion.measure.best, worst=design.worst,
         by_column=not design.worst, instead=instead,
     )  # fmt: skip
     size = heat_map_size(len(design.variants), len(labels) + design.worst)
     caption = 'Darker is better' + (' within each column.' if not design.worst else '.')
-    return Figure('answer', yardstick.heading, caption, [Panel('answer', draw, size)])
+    return Figure('answer', criterion.heading, caption, [Panel('answer', draw, size)])
 
 
-def _main_curve(yardstick: Criterion) -> str:
+def _main_curve(criterion: Criterion) -> str:
     """Return the name of the curve to plot for the primary metric, or '' if there is none."""
-    if yardstick.target is not None and yardstick.by.endswith('_to_target'):
-        return yardstick.target.figure
-    return CURVES.get(yardstick.by, '')
+    if criterion.target is not None and criterion.by.endswith('_to_target'):
+        return criterion.target.figure
+    return CURVES.get(criterion.by, '')
 
 
 def _axes(by: str) -> list[Axis]:

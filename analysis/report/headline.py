@@ -28,9 +28,9 @@ ELSEWHERE = '; elsewhere, no variant was significantly ahead of all others'
 
 def headline(study: Study) -> list[Markup]:
     """Return the sentences that summarize the results of a study."""
-    if all(np.isnan(study.yardstick.mean(group)) for group in study.groups):
-        return [say('The runs are compared by {}, but no run recorded it.', study.yardstick.title)]
-    if study.unlike and study.yardstick.unlike(study.groups):
+    if all(np.isnan(study.criterion.mean(group)) for group in study.groups):
+        return [say('The runs are compared by {}, but no run recorded it.', study.criterion.title)]
+    if study.unlike and study.criterion.unlike(study.groups):
         return [capital(say('{}.', study.unlike))]
     sentences = against_reference(study) or against_baseline(study)
     if not sentences and study.compared:
@@ -51,9 +51,9 @@ def headline(study: Study) -> list[Markup]:
 
 def _worst_nodes(study: Study) -> list[Markup]:
     """Report the lowest accuracy among honest nodes, if the primary metric averages over nodes."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     one_condition = len(design.conditions) == 1 or len(design.ends) == 1
-    if yardstick.by != 'final_accuracy' or not yardstick.averaged or not one_condition:
+    if criterion.by != 'final_accuracy' or not criterion.averaged or not one_condition:
         return []
     place = design.ends[0] if design.ends else 0
     lowest = Criterion(study.groups, 'lowest_accuracy')
@@ -75,28 +75,28 @@ def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
 
     Variants that diverged or missed the target in some seeds are mentioned too.
     """
-    yardstick = study.yardstick
-    verdict = evaluate(yardstick, groups)
-    if not any(map(yardstick.arrived, verdict.order)):
-        return [say('No variant {}.', yardstick.arrives)]
-    censored = [group for group in verdict.order if not np.isfinite(yardstick.mean(group))]
-    counts = _success_counts(yardstick, censored)
+    criterion = study.criterion
+    verdict = evaluate(criterion, groups)
+    if not any(map(criterion.arrived, verdict.order)):
+        return [say('No variant {}.', criterion.arrives)]
+    censored = [group for group in verdict.order if not np.isfinite(criterion.mean(group))]
+    counts = _success_counts(criterion, censored)
     if len(verdict.order) == 1:
-        return counts or [_single_variant(yardstick, verdict.order[0], groups)]
+        return counts or [_single_variant(criterion, verdict.order[0], groups)]
     if verdict.winner is not None:
-        return [_winner(yardstick, verdict), *counts]
-    return [*counts, _no_winner(yardstick, verdict)]
+        return [_winner(criterion, verdict), *counts]
+    return [*counts, _no_winner(criterion, verdict)]
 
 
-def _single_variant(yardstick: Criterion, group: Group, groups: Sequence[Group]) -> Markup:
+def _single_variant(criterion: Criterion, group: Group, groups: Sequence[Group]) -> Markup:
     """Describe the result of a study in which only one variant recorded the primary metric."""
-    value = yardstick.format_mean(group)
-    before = quantity(yardstick.before(group), yardstick.measure.kind)
-    sentence = say('{}: {}', yardstick.title, value)
+    value = criterion.format_mean(group)
+    before = quantity(criterion.before(group), criterion.measure.kind)
+    sentence = say('{}: {}', criterion.title, value)
     if before == value:
         sentence += ', the same as before training'
     elif before != '–':
-        direction = 'up' if yardstick.mean(group) > yardstick.before(group) else 'down'
+        direction = 'up' if criterion.mean(group) > criterion.before(group) else 'down'
         sentence += f', {direction} from {before} before training'
     if (seeds := len({run.seed for run in group.runs})) > 1:
         sentence += f' (mean of {seeds} seeds)'
@@ -105,43 +105,43 @@ def _single_variant(yardstick: Criterion, group: Group, groups: Sequence[Group])
     return sentence + '.'
 
 
-def _winner(yardstick: Criterion, verdict: Verdict) -> Markup:
+def _winner(criterion: Criterion, verdict: Verdict) -> Markup:
     first, second = verdict.order[:2]
-    sentence = say('{} {}', bold(first), yardstick.wins)
-    if np.isfinite(yardstick.mean(first)):
-        sentence += f': {yardstick.format_mean(first)}'
-    if np.isfinite(yardstick.mean(second)):
-        sentence += say(', versus {} for {}', yardstick.format_mean(second), bold(second))
+    sentence = say('{} {}', bold(first), criterion.wins)
+    if np.isfinite(criterion.mean(first)):
+        sentence += f': {criterion.format_mean(first)}'
+    if np.isfinite(criterion.mean(second)):
+        sentence += say(', versus {} for {}', criterion.format_mean(second), bold(second))
     return say('{}{}.', sentence, format_test(verdict.tests[second]))
 
 
-def _no_winner(yardstick: Criterion, verdict: Verdict) -> Markup:
+def _no_winner(criterion: Criterion, verdict: Verdict) -> Markup:
     first, *rivals = verdict.level
     tests = [verdict.tests[group] for group in rivals]
-    names = [_with_value(yardstick, group) for group in verdict.level]
-    beaten = [_with_value(yardstick, group) for group in verdict.order if group in verdict.beaten]
+    names = [_with_value(criterion, group) for group in verdict.level]
+    beaten = [_with_value(criterion, group) for group in verdict.order if group in verdict.beaten]
     if all(test.contrast.equal for test in tests):
         equal = shortlist([bold(group) for group in verdict.level])
         sentence = say(
-            '{} had the same {}: {}.', equal, yardstick.title, yardstick.format_mean(first)
+            '{} had the same {}: {}.', equal, criterion.title, criterion.format_mean(first)
         )
     elif seeds := [test.contrast.seeds for test in tests if test.too_few_seeds]:
         template = '{} had the {} {}, followed by {}; {}.'
-        best = yardstick.measure.best
+        best = criterion.measure.best
         untested = _describe_untested(seeds[0])
-        return say(template, names[0], best, yardstick.title, shortlist(names[1:]), untested)
+        return say(template, names[0], best, criterion.title, shortlist(names[1:]), untested)
     elif verdict.contested:
         template = '{} had the better mean {}, but {} did better in the paired test, so {}.'
-        better = shortlist([_with_value(yardstick, group) for group in verdict.contested])
-        sentence = say(template, names[0], yardstick.title, better, 'there is no clear winner')
+        better = shortlist([_with_value(criterion, group) for group in verdict.contested])
+        sentence = say(template, names[0], criterion.title, better, 'there is no clear winner')
     elif len(tests) == 1:
         statistics = format_test(tests[0], interval=not tests[0].significant)
         template = '{} did not differ significantly in {}{}.'
-        sentence = say(template, series(names), yardstick.title, statistics)
+        sentence = say(template, series(names), criterion.title, statistics)
     else:  # the rivals may still differ from each other
         template = '{} was not significantly ahead of {} in {}{}.'
         statistics = format_test(tests[0], interval=False)
-        sentence = say(template, names[0], shortlist(names[1:]), yardstick.title, statistics)
+        sentence = say(template, names[0], shortlist(names[1:]), criterion.title, statistics)
     if beaten:
         random = any(verdict.behind[group].drawn for group in verdict.beaten)
         label = say('Significantly behind {}', bold(first)) if random else 'Behind'
@@ -172,19 +172,19 @@ def _more_seeds(undecided: Sequence[Verdict]) -> str:
     return f' At the observed effect size, naming a winner would take {amount} seeds.'
 
 
-def _with_value(yardstick: Criterion, group: Group) -> Markup:
+def _with_value(criterion: Criterion, group: Group) -> Markup:
     """Format a variant as `name (mean)`, omitting the mean if it is not finite."""
-    if not np.isfinite(yardstick.mean(group)):
+    if not np.isfinite(criterion.mean(group)):
         return bold(group)
-    return say('{} ({})', bold(group), yardstick.format_mean(group))
+    return say('{} ({})', bold(group), criterion.format_mean(group))
 
 
-def _success_counts(yardstick: Criterion, censored: Sequence[Group]) -> list[Markup]:
+def _success_counts(criterion: Criterion, censored: Sequence[Group]) -> list[Markup]:
     """Describe how many seeds of each variant reached the target or converged."""
-    verb = 'reached the target' if yardstick.by.endswith('_to_target') else 'converged'
+    verb = 'reached the target' if criterion.by.endswith('_to_target') else 'converged'
     by_count: dict[str, list[Markup]] = {}
     for group in censored:
-        finite = np.isfinite([*yardstick.values(group).values()])
+        finite = np.isfinite([*criterion.values(group).values()])
         by_count.setdefault(f'{finite.sum()} of {len(finite)}', []).append(bold(group))
     parts = [
         say('{} {}in {} seeds', shortlist(names), f'{verb} ' * (index == 0), fraction)
@@ -195,13 +195,13 @@ def _success_counts(yardstick: Criterion, censored: Sequence[Group]) -> list[Mar
 
 def _along_axis(study: Study) -> list[Markup]:
     """Describe which variant is best in each range of the swept parameter."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     if len(design.variants) == 1 or _all_equal(study):
         return [_trend(study)]
-    ranges = leads(yardstick, design)
+    ranges = leads(criterion, design)
     if not ranges:
         return [_describe_undecided(study), *_best_value(study)]
-    first = say('{} {}', bold(design.variants[ranges[0].variant]), yardstick.wins)
+    first = say('{} {}', bold(design.variants[ranges[0].variant]), criterion.wins)
     if ranges[0][1:] == (design.conditions[0].value, design.conditions[-1].value):
         return [say('{} at every {}.', first, design.axis_noun)]
     shown = ranges if len(ranges) <= MAX_NAMES else [ranges[0], ranges[-1]]
@@ -217,35 +217,35 @@ def _along_axis(study: Study) -> list[Markup]:
 
 def _trend(study: Study) -> Markup:
     """Describe how the metric changes with the swept parameter when the variants do not differ."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     groups = [group for _, group in design.along(0)]
-    values = [yardstick.format_mean(group) for group in groups]
+    values = [criterion.format_mean(group) for group in groups]
     same = ' was the same for all variants' if len(design.variants) > 1 else ''
     if len(set(values)) == 1:
         template = '{}{} at every {}: {}.'
-        return say(template, yardstick.title, same or ' was the same', design.axis_noun, values[0])
-    subject = f'{yardstick.title}{same and f"{same}; it"}'
+        return say(template, criterion.title, same or ' was the same', design.axis_noun, values[0])
+    subject = f'{criterion.title}{same and f"{same}; it"}'
     ends = values[0], design.where(0), values[-1], design.where(-1)
     sentence = say('{} went from {} {} to {} {}', subject, *ends)
-    winner = evaluate(yardstick, groups).winner
+    winner = evaluate(criterion, groups).winner
     if winner is not None and winner in groups[1:-1]:
         optimum = design.where(groups.index(winner))
-        sentence += say(' and was {} {}', yardstick.measure.best, optimum)
+        sentence += say(' and was {} {}', criterion.measure.best, optimum)
     return sentence + '.'
 
 
 def _rankings(study: Study) -> list[Verdict]:
     """Return the variant rankings, skipping conditions with fewer than two variants."""
-    return [verdict for verdict in verdicts(study.yardstick, study.design) if verdict.tests]
+    return [verdict for verdict in verdicts(study.criterion, study.design) if verdict.tests]
 
 
 def _best_value(study: Study) -> list[Markup]:
     """Describe the optimal value of the swept parameter if it is the same for all variants."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     optima = set[float]()
     for variant in range(len(design.variants)):
         line = {group: x for x, group in design.along(variant)}
-        winner = evaluate(yardstick, list(line)).winner
+        winner = evaluate(criterion, list(line)).winner
         if winner is None:
             return []
         optima.add(line[winner])
@@ -253,7 +253,7 @@ def _best_value(study: Study) -> list[Markup]:
         return []
     place = [condition.value for condition in design.conditions].index(optima.pop())
     template = 'For every variant, {} was {} {}.'
-    return [say(template, yardstick.title, yardstick.measure.best, design.where(place))]
+    return [say(template, criterion.title, criterion.measure.best, design.where(place))]
 
 
 def _range(design: Design, lead: Lead, phrase: Callable[[str], str] = str) -> str:
@@ -270,7 +270,7 @@ def _range(design: Design, lead: Lead, phrase: Callable[[str], str] = str) -> st
 
 
 def _describe_undecided(study: Study) -> Markup:
-    title = study.yardstick.title
+    title = study.criterion.title
     tests = _tests_against_best(study)
     if not tests:
         return Markup('Each condition has results for only one variant.')
@@ -286,36 +286,36 @@ def _describe_undecided(study: Study) -> Markup:
 
 def _best_means(study: Study) -> Markup:
     """Describe which variant has the best mean under each condition, without claiming a winner."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     by_variant: dict[int, dict[int, Group]] = {}
     for condition in range(len(design.conditions)):
-        if (group := _best_mean(yardstick, design.under(condition))) is not None:
+        if (group := _best_mean(criterion, design.under(condition))) is not None:
             by_variant.setdefault(group.index, {})[condition] = group
-    claim = f'had the {yardstick.measure.best} {yardstick.title}'
+    claim = f'had the {criterion.measure.best} {criterion.title}'
     if not by_variant:
-        if not any(map(yardstick.arrived, design.groups)):
-            return say('No variant {}', yardstick.arrives)
+        if not any(map(criterion.arrived, design.groups)):
+            return say('No variant {}', criterion.arrives)
         return say('No single variant {} under any condition', claim)
     parts: list[Markup] = []
     for variant, groups in sorted(by_variant.items(), key=lambda item: -len(item[1])):
-        by_mean = sorted(groups.values(), key=yardstick.mean)
-        values = ' to '.join(dict.fromkeys(map(yardstick.format_mean, (by_mean[0], by_mean[-1]))))
+        by_mean = sorted(groups.values(), key=criterion.mean)
+        values = ' to '.join(dict.fromkeys(map(criterion.format_mean, (by_mean[0], by_mean[-1]))))
         name = bold(design.variants[variant])
         subject = name if parts else say('{} {}', name, claim)
         parts.append(say('{} {} ({})', subject, _describe_conditions(design, list(groups)), values))
     return shortlist(parts)
 
 
-def _best_mean(yardstick: Criterion, groups: Sequence[Group]) -> Group | None:
+def _best_mean(criterion: Criterion, groups: Sequence[Group]) -> Group | None:
     """Return the group with the best mean, or None if no group is ahead.
 
     The result is None for a tie, a non-finite mean, or fewer than two groups with results.
     """
-    ranked = yardstick.ranked(groups)
-    if len(ranked) < 2 or not np.isfinite(yardstick.mean(ranked[0])):
+    ranked = criterion.ranked(groups)
+    if len(ranked) < 2 or not np.isfinite(criterion.mean(ranked[0])):
         return None
-    lead = yardstick.mean(ranked[0]) - yardstick.mean(ranked[1])
-    return None if abs(lead) <= SAME or yardstick.contrast(*ranked[:2]).equal else ranked[0]
+    lead = criterion.mean(ranked[0]) - criterion.mean(ranked[1])
+    return None if abs(lead) <= SAME or criterion.contrast(*ranked[:2]).equal else ranked[0]
 
 
 def _describe_conditions(design: Design, conditions: Sequence[int]) -> str:
@@ -341,13 +341,13 @@ def _by_condition(study: Study) -> list[Markup]:
 
     If there is only one variant, its best condition is described instead.
     """
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     if len(design.variants) == 1:
-        if reason := yardstick.unlike(study.groups):
-            return [say('{} is not comparable because {}.', yardstick.title, reason)]
+        if reason := criterion.unlike(study.groups):
+            return [say('{} is not comparable because {}.', criterion.title, reason)]
         return _single_condition(study, design.groups)
     won: dict[tuple[int, ...], list[str]] = {}
-    for condition, verdict in enumerate(verdicts(yardstick, design)):
+    for condition, verdict in enumerate(verdicts(criterion, design)):
         if 0 < len(verdict.leaders) <= MAX_NAMES:
             leaders = tuple(sorted(group.index for group in verdict.leaders))
             won.setdefault(leaders, []).append(design.phrase(condition))
@@ -362,7 +362,7 @@ def _by_condition(study: Study) -> list[Markup]:
         elif len(labels) >= MAX_NAMES:
             where = f'under {len(labels)} of {len(design.conditions)} conditions'
         tied = ' (statistically tied)' if len(leaders) > 1 else ''
-        parts.append(say('{}{} {} {}', names, tied, yardstick.wins, where))
+        parts.append(say('{}{} {} {}', names, tied, criterion.wins, where))
     if len(parts) > MAX_NAMES:
         parts[MAX_NAMES:] = [Markup('the table shows the other winners')]
     undecided = sum(map(len, won.values())) < len(_rankings(study))

@@ -204,7 +204,7 @@ def _learned_nothing(study: Study) -> Markup | None:
 
 def _unequal_samples(study: Study) -> Markup | None:
     """Warn if the compared variants processed different numbers of samples."""
-    by, cases = study.yardstick.by, _compared_groups(study)
+    by, cases = study.criterion.by, _compared_groups(study)
     if by == 'time_per_round' and not all(map(even, cases)):
         return message(
             'The variants process different numbers of samples per round. To compare equal work, '
@@ -232,9 +232,9 @@ def _compared_groups(study: Study) -> list[list[Group]]:
 
 
 def _incomparable(study: Study) -> Markup | None:
-    reason = '' if study.unlike else study.yardstick.unlike(study.groups)
+    reason = '' if study.unlike else study.criterion.unlike(study.groups)
     template = '{} is not comparable between conditions because {}.'
-    return say(template, study.yardstick.heading, reason) if reason else None
+    return say(template, study.criterion.heading, reason) if reason else None
 
 
 def _unequal_deltas(study: Study) -> Markup | None:

@@ -119,7 +119,7 @@ def _first_table(study: Study) -> Table:
     if worst_case := study.worst_case:
         return with_costs(worst_case_table(worst_case), worst_case.design)
     table = answers(study)
-    return with_costs(table, study.design) if study.yardstick.by == 'worst_accuracy' else table
+    return with_costs(table, study.design) if study.criterion.by == 'worst_accuracy' else table
 
 
 def _attack_tables(study: Study) -> list[Table]:

@@ -28,7 +28,7 @@ def sweeps_epsilon(study: Study) -> bool:
     """
     design = study.design
     return (
-        study.yardstick.by == 'final_accuracy'
+        study.criterion.by == 'final_accuracy'
         and bool(design.axis)
         and any('.privacy.' in key for group in study.groups for key in group.vary)
         and any(len(_budgets(study, variant)) > 1 for variant in range(len(design.variants)))
@@ -42,7 +42,7 @@ def _budgets(study: Study, variant: int) -> list[tuple[float, str]]:
     The list is empty if epsilon does not vary.
     """
     pairs = [
-        (epsilon, study.yardstick.format_mean(group))
+        (epsilon, study.criterion.format_mean(group))
         for _, group in study.design.along(variant)
         if (epsilon := epsilon_of(group)) is not None
     ]
@@ -67,7 +67,7 @@ def epsilon_sentence(study: Study) -> Markup:
     seeds = {len(group.runs) for group in study.groups}
     mean = f', mean of {min(seeds)} seeds' if len(seeds) == 1 and min(seeds) > 1 else ''
     template = '{} was {} (δ = {:g}{}).'
-    return say(template, study.yardstick.heading, shortlist(parts), delta, mean)
+    return say(template, study.criterion.heading, shortlist(parts), delta, mean)
 
 
 def epsilon_figure(study: Study, *, main: bool = False) -> Figure | None:

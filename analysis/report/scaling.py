@@ -30,12 +30,12 @@ class Point(NamedTuple):
 
 def scaling_curves(study: Study) -> dict[str, list[Point]]:
     """Return a scaling curve for each set of groups that differ only in their number of workers."""
-    yardstick = study.yardstick
-    if yardstick.by != 'throughput':
+    criterion = study.criterion
+    if criterion.by != 'throughput':
         return {}
     by_name: dict[str, list[Group]] = {}
     for group in study.design.groups:
-        if yardstick.mean(group) > 0 and group.first.rows('nodes'):
+        if criterion.mean(group) > 0 and group.first.rows('nodes'):
             by_name.setdefault(_curve_name(study, group), []).append(group)
     curves = {}
     for name, groups in by_name.items():
@@ -43,7 +43,7 @@ def scaling_curves(study: Study) -> dict[str, list[Point]]:
         if len(by_count) < max(2, len(groups)):
             continue
         fewest = min(by_count)
-        speedups = {n: yardstick.contrast(by_count[n], by_count[fewest]).value for n in by_count}
+        speedups = {n: criterion.contrast(by_count[n], by_count[fewest]).value for n in by_count}
         curves[name] = [
             Point(by_count[n], n, speedups[n], speedups[n] * fewest / n) for n in sorted(by_count)
         ]

@@ -60,7 +60,7 @@ class Study:
         return [g for g in self.groups if not g.first.finished]
 
     @cached_property
-    def yardstick(self) -> Criterion:
+    def criterion(self) -> Criterion:
         """The primary metric, by which the variants are ranked."""
         chosen = self._named_measure
         if chosen.by == 'worst_accuracy' and not self.design.worst:
@@ -208,7 +208,7 @@ class WorstCase(Study):
         return self.pooled.design
 
     @cached_property
-    def yardstick(self) -> Criterion:
+    def criterion(self) -> Criterion:
         """The accuracy under the worst attack."""
         return Criterion(self.groups, 'worst_accuracy')
 

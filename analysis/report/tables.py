@@ -135,16 +135,16 @@ Column = dict[int, Cell]
 
 def answers(study: Study) -> Table:
     """Return the main results table, with one row per variant and the primary metric first."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     columns: dict[str, Column] = {}
     if study.compared:
-        verdict = evaluate(yardstick, study.compared)
-        columns[yardstick.title] = _ranked_column(yardstick, study.compared, verdict)
+        verdict = evaluate(criterion, study.compared)
+        columns[criterion.title] = _ranked_column(criterion, study.compared, verdict)
     if len(design.conditions) > 1:
-        by_condition = verdicts(yardstick, design)
+        by_condition = verdicts(criterion, design)
         shows_epsilon = sweeps_epsilon(study)
         for place in _shown_conditions(len(design.conditions)):
-            column = _ranked_column(yardstick, design.under(place), by_condition[place])
+            column = _ranked_column(criterion, design.under(place), by_condition[place])
             for group in design.under(place) if shows_epsilon else ():
                 if (epsilon := epsilon_of(group)) is not None:
                     detail = f'ε = {number(epsilon)}'
@@ -171,7 +171,7 @@ def everything(study: Study) -> Table:
     groups = study.design.groups
     redundant = {'worst_accuracy', *(['time_per_epoch'] if even(groups) else [])}
     columns = {
-        study.yardstick.titled(by, 'target'): metric_cells(Criterion(groups, by), groups)
+        study.criterion.titled(by, 'target'): metric_cells(Criterion(groups, by), groups)
         for by in FIGURES
         if by not in redundant and applies(by, groups)
     }
@@ -197,7 +197,7 @@ def scaling(study: Study) -> list[Table]:
     """Return a table of throughput, speedup and scaling efficiency per worker count."""
     rows = []
     for name, points in scaling_curves(study).items():
-        throughputs = metric_cells(study.yardstick, [point.group for point in points])
+        throughputs = metric_cells(study.criterion, [point.group for point in points])
         for point, throughput in zip(points, throughputs, strict=True):
             cells = [
                 Cell(f'{point.workers:,}', estimate([point.workers])),
@@ -216,16 +216,16 @@ def scaling(study: Study) -> list[Table]:
 
 def crossings(study: Study) -> list[Table]:
     """Return a table of the swept values at which one variant overtakes another."""
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     if not design.axis or len(design.variants) < 2:
         return []
     names, write = design.variants, design.written
-    tests, by_pair = pair_tests(yardstick, design), pairs(yardstick, design)
+    tests, by_pair = pair_tests(criterion, design), pairs(criterion, design)
     rows = []
     for (a, b), pair_crossings in by_pair.items():
         title = f'{names[a]} vs. {names[b]}'
         if tests[a, b] and not pair_crossings:
-            text = _without_crossing(yardstick, (names[a], names[b]), [*tests[a, b].values()])
+            text = _without_crossing(criterion, (names[a], names[b]), [*tests[a, b].values()])
             rows.append(Row(None, title, [Cell(text), Cell('–'), Cell('–')]))
         for c in pair_crossings:
             ends = '–' if np.isnan(c.low) else f'{write(c.low)} to {write(c.high)}'
@@ -241,12 +241,12 @@ def crossings(study: Study) -> list[Table]:
 
 
 def _without_crossing(
-    yardstick: Criterion, names: tuple[str, str], tests: Sequence[Evidence]
+    criterion: Criterion, names: tuple[str, str], tests: Sequence[Evidence]
 ) -> str:
     """Describe which of two variants is better in a sweep that has no crossover point."""
     if decided := [test for test in tests if test.significant]:
         where = f'at {len(decided)} of {len(tests)} values'
-        leader = names[yardstick.is_worse(decided[0])]
+        leader = names[criterion.is_worse(decided[0])]
         return f'{leader}, {"throughout" if len(decided) == len(tests) else where}'
     if all(test.contrast.equal for test in tests):
         return 'no difference'
@@ -367,22 +367,22 @@ def frame(table: Table) -> pd.DataFrame:
     return pd.DataFrame(rows)
 
 
-def _ranked_column(yardstick: Criterion, groups: Sequence[Group], verdict: Verdict) -> Column:
+def _ranked_column(criterion: Criterion, groups: Sequence[Group], verdict: Verdict) -> Column:
     """Return the table cells of the primary metric, with the winning variant highlighted."""
-    cells = zip(groups, metric_cells(yardstick, groups), strict=True)
+    cells = zip(groups, metric_cells(criterion, groups), strict=True)
     return {group.index: cell._replace(best=verdict.winner is group) for group, cell in cells}
 
 
-def metric_cells(yardstick: Criterion, groups: Sequence[Group]) -> list[Cell]:
+def metric_cells(criterion: Criterion, groups: Sequence[Group]) -> list[Cell]:
     """Return one cell per group with the mean and standard deviation of a metric."""
-    samples = [[*yardstick.values(group).values()] for group in groups]
-    cells = _cells(samples, yardstick.measure.kind)
+    samples = [[*criterion.values(group).values()] for group in groups]
+    cells = _cells(samples, criterion.measure.kind)
     for index, group in enumerate(groups):
         cell = cells[index]
-        if np.isinf(samples[index]).any() or yardstick.diverged(group):
-            cells[index] = cell._replace(text=yardstick.format_mean(group))
-        elif yardstick.by == 'throughput' and cell.text != '–':
-            cells[index] = cell._replace(text=f'{cell.text} {yardstick.unit}')
+        if np.isinf(samples[index]).any() or criterion.diverged(group):
+            cells[index] = cell._replace(text=criterion.format_mean(group))
+        elif criterion.by == 'throughput' and cell.text != '–':
+            cells[index] = cell._replace(text=f'{cell.text} {criterion.unit}')
     return cells
 
 
@@ -402,11 +402,11 @@ def _cells(samples: Sequence[Sequence[float]], kind: Kind) -> list[Cell]:
 def _baseline_column(study: Study) -> dict[str, Column]:
     if (baseline := study.design.baseline) is None:
         return {}
-    tests = baseline_tests(study.yardstick, study.design)
+    tests = baseline_tests(study.criterion, study.design)
     undecided = sum(test.p_value > 0 and not test.significant for test in tests.values())
     column: Column = {}
     for (variant, _), test in tests.items():
-        censored = not np.isfinite(study.yardstick.mean(study.compared[variant]))
+        censored = not np.isfinite(study.criterion.mean(study.compared[variant]))
         if censored or not test.contrast.finite or test.contrast.equal:
             continue
         qualifier = caveat([test])
@@ -430,17 +430,17 @@ def _setting_columns(
 
 
 def _context_columns(study: Study) -> dict[str, Column]:
-    groups, yardstick = study.compared, study.yardstick
-    metrics = [by for by in CONTEXT if by != yardstick.by and applies(by, groups)]
-    if {'final_accuracy', 'final_perplexity'} & {yardstick.by, *metrics}:
+    groups, criterion = study.compared, study.criterion
+    metrics = [by for by in CONTEXT if by != criterion.by and applies(by, groups)]
+    if {'final_accuracy', 'final_perplexity'} & {criterion.by, *metrics}:
         metrics = [by for by in metrics if by != 'final_loss']
     if not any(FIGURES['bytes_sent'](run) for group in groups for run in group.runs):
         # Only traffic between workers counts, so a single group of GPUs would show 0 B.
         metrics = [by for by in metrics if by != 'bytes_sent']
-    target = f'{yardstick.target.value:g}' if yardstick.target else ''
+    target = f'{criterion.target.value:g}' if criterion.target else ''
     variants = [group.index for group in groups]
     return {
-        yardstick.titled(by, target): dict(
+        criterion.titled(by, target): dict(
             zip(variants, metric_cells(Criterion(groups, by), groups), strict=True)
         )
         for by in metrics[:MAX_EXTRA]
@@ -454,22 +454,22 @@ def _shown_conditions(count: int) -> list[int]:
 
 
 def _note(study: Study, *, bold: bool) -> str:
-    design, yardstick = study.design, study.yardstick
+    design, criterion = study.design, study.criterion
     counts = sorted({len(g.runs) for g in study.groups})
     seeds = f'{counts[0]} to {counts[-1]}' if len(counts) > 1 else f'{counts[0]}'
     by = f' by {design.axis}' if design.axis else ''
-    note = '' if study.compared else f'{yardstick.heading}{by}. '
+    note = '' if study.compared else f'{criterion.heading}{by}. '
     if sweeps_epsilon(study):
         note += f'Epsilon (ε) is reported{at_delta(deltas(study.groups))}. '
     if (count := len(design.conditions)) > MAX_CONDITIONS:
         note += f'{MAX_CONDITIONS} of {count} conditions are shown; see All metrics for the rest. '
-    if yardstick.averaged and yardstick.by != 'lowest_accuracy':
+    if criterion.averaged and criterion.by != 'lowest_accuracy':
         note += 'If honest nodes hold different models, accuracy is the mean over those nodes. '
-    deterministic = not any(map(yardstick.drawn, study.groups))
+    deterministic = not any(map(criterion.drawn, study.groups))
     if deterministic and not any(run.manifest.get('drawn', True) for run in study.runs):
         return f'{note}The results are deterministic: every seed gives these values.'
     if deterministic:
-        note += f'{yardstick.heading} does not depend on the seed. '
+        note += f'{criterion.heading} does not depend on the seed. '
         if not study.compared:  # the table shows no other metric
             return note.strip()
     if counts[-1] == 1:
@@ -477,7 +477,7 @@ def _note(study: Study, *, bold: bool) -> str:
     note += f'Mean ± standard deviation over {seeds} seeds.'
     if not bold or deterministic:
         return note
-    values = [value for g in study.groups for value in yardstick.values(g).values()]
+    values = [value for g in study.groups for value in criterion.values(g).values()]
     ranks = '; rank-sum tests for censored runs' if np.isinf(values).any() else ''
     return (
         f'{note} Bold: significantly better than every other variant (paired t-tests{ranks}; 5 % '

@@ -458,7 +458,7 @@ class Choice(Generic[P]):
         return self.entry.properties
 
     @property
-    def is_own(self) -> bool:
+    def is_plugin(self) -> bool:
         """Whether the component comes from a plug-in."""
         return bool(self.entry.source)
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from simulator.tracebacks import is_own
+from simulator.tracebacks import is_user_file
 
 __all__ = ['code_of_file', 'code_of_function', 'code_of_package', 'line_of', 'modules_beside']
 
@@ -98,7 +98,7 @@ def _content(value: Any) -> tuple[bytes, Iterable[Any]]:
     if isinstance(value, FunctionType):
         captured = [cell.cell_contents for cell in value.__closure__ or ()]
         captured += [value.__defaults__, value.__kwdefaults__]
-        if is_own(value.__code__.co_filename):
+        if is_user_file(value.__code__.co_filename):
             used = [value.__globals__.get(name) for name in value.__code__.co_names]
             return b'function', [value.__code__, *captured, *used]
         return value.__qualname__.encode(), captured

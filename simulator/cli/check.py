@@ -134,8 +134,8 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
         world, setup = known_of(scenario)
     except NotDownloadedError:
         return _describe_run_without_data(spec)
-    facts = gathered(scenario, world, setup)
-    predictions = predict_metrics(scenario, facts)
+    info = gathered(scenario, world, setup)
+    predictions = predict_metrics(scenario, info)
     timeless = scenario.training.properties.timeless
     shown = None if scenario.timing_only else setup
     if world.deployment is not None:  # show links and devices as they are, GPU by GPU
@@ -147,7 +147,7 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
         'predicted': predictions,
         'approximate': approximate_names(predictions),
         'samples_a_round': samples_a_round(scenario, setup),
-        'message_memory': message_memory(scenario, facts, predictions),
+        'message_memory': message_memory(scenario, info, predictions),
         'cluster': None if timeless else cluster_reading(scenario.cluster, world),
         'data': data_reading(shown) if shown else None,
         'model': account(shown.model) if shown else None,

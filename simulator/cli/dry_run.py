@@ -105,8 +105,8 @@ def _message_memory(scenario: Scenario) -> float:
     from simulator.scenario.build.setup import facts_of
     from simulator.scenario.checks.limits import message_memory
 
-    facts = facts_of(scenario)
-    return message_memory(scenario, facts, predict_metrics(scenario, facts))
+    info = facts_of(scenario)
+    return message_memory(scenario, info, predict_metrics(scenario, info))
 
 
 def _count(trials: Sequence[tuple[int, float]]) -> int:

@@ -1,8 +1,9 @@
 """Gradient compression: how vectors are encoded for transmission and decoded again.
 
 This package is pure NumPy and has no notion of time or networks. A `Compressor` is a pair of pure
-functions. `compose_stages` builds a compressor from the `compression` list of a scenario. `gather_packets` and
-`merge_packets` compute the traffic and the result of an all-reduce of compressed vectors.
+functions. `compose_stages` builds a compressor from the `compression` list of a scenario.
+`gather_packets` and `merge_packets` compute the traffic and the result of an all-reduce of
+compressed vectors.
 """
 
 from __future__ import annotations

@@ -253,8 +253,7 @@ def check_vectors(choice: Choice, rng: np.random.Generator) -> None:
     assert_reproducible(first, again, '`view.draws()`', inputs)
     due(
         first.shape == view.own.shape,
-        f'Expected one vector per Byzantine node, found {format_array(first)}. '
-        f'Input: {inputs}.',
+        f'Expected one vector per Byzantine node, found {format_array(first)}. Input: {inputs}.',
     )
 
 

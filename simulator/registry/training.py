@@ -36,15 +36,15 @@ class TrainingProperties(Properties):
     Attributes
     ----------
     check : callable
-        ``(facts, **options)``: yields the problems with a run; see `simulator.training.RunInfo`.
+        ``(info, **options)``: yields the problems with a run; see `simulator.training.RunInfo`.
     predict : callable, optional
-        ``(facts, **options) -> mapping``: closed-form predictions for a run.
+        ``(info, **options) -> mapping``: closed-form predictions for a run.
     memory : callable
-        ``(facts, **options)``: yields the devices' memory needs; see `simulator.training.memory`.
+        ``(info, **options)``: yields the devices' memory needs; see `simulator.training.memory`.
     promises : callable, optional
-        ``(facts, **options) -> plain data``: the aggregation's guarantees, for the manifest.
+        ``(info, **options) -> plain data``: the aggregation's guarantees, for the manifest.
     aggregated : callable
-        ``(facts, **options) -> int``: the number of vectors that the rule gets at once. The
+        ``(info, **options) -> int``: the number of vectors that the rule gets at once. The
         default is one per worker.
     too_few : str
         The remedy to suggest if the rule requires more vectors than `aggregated` returns, as an
@@ -90,7 +90,7 @@ class TrainingProperties(Properties):
     predict: Callable[..., Mapping[str, float]] | None = None
     memory: Callable[..., Iterable[Holding]] = nothing
     promises: Callable[..., dict[str, Any]] | None = None
-    aggregated: Callable[..., int] = lambda facts, **_: facts.workers
+    aggregated: Callable[..., int] = lambda info, **_: info.workers
     too_few: str = ''
     roles: Callable[..., Mapping[str, Role]] = lambda **_: {}
     shards: Callable[..., int] = lambda workers, **_: workers

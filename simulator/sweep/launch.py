@@ -123,10 +123,10 @@ def run_memory(jobs: Sequence[Job]) -> float:
     largest = 0.0
     for job in {job.configuration: job for job in jobs}.values():
         scenario = job.spec.scenario
-        facts = facts_of(scenario)
-        messages = message_memory(scenario, facts, predict_metrics(scenario, facts))
-        copies = (facts.workers + facts.servers) * (_MODEL_COPIES + facts.moments)
-        models = 4 * (facts.parameters or 0) * copies
+        info = facts_of(scenario)
+        messages = message_memory(scenario, info, predict_metrics(scenario, info))
+        copies = (info.workers + info.servers) * (_MODEL_COPIES + info.moments)
+        models = 4 * (info.parameters or 0) * copies
         inputs = sum(file.stat().st_size for file in input_files(job.spec.resolved))
         largest = max(largest, messages + models + inputs)
     return largest

@@ -214,60 +214,58 @@ class Algorithm:
     def _with_settings_names(self, function: Callable[..., Any]) -> Callable[..., Any]:
         return lambda *context, **options: function(*context, **self._normalized(options))
 
-    def _check(self, facts: RunInfo, **options: Any) -> Iterator[str]:
+    def _check(self, info: RunInfo, **options: Any) -> Iterator[str]:
         """Yield error messages for options that are incompatible with the cluster or the model.
 
         The aggregation rule is checked only if there are no other errors.
         """
         declared = self._declared
         if self._layout is not None and 'server' in self._hosts:
-            if facts.servers == 0:
+            if info.servers == 0:
                 yield (
                     'This algorithm requires a server, but the topology has none. Add a server, '
                     'for example with `topology: {star: {workers: 8, servers: 1}}`.'
                 )
                 return
             try:
-                self._layout.server_roles(facts.servers)
+                self._layout.server_roles(info.servers)
             except AlgorithmError as error:
                 yield str(error)
                 return
         shared = {name: value for name, value in options.items() if name not in self.own}
         errors = [
-            *declared.check(facts, **options),
-            *check_common(facts, shared, sharded=declared.sharded),
+            *declared.check(info, **options),
+            *check_common(info, shared, sharded=declared.sharded),
         ]
         if not errors and (rule := self._rule(options)):
-            count = declared.aggregated(facts, **options)
+            count = declared.aggregated(info, **options)
             errors = [as_sentence(problem) for problem in problems(rule, count)]
-            if errors and declared.too_few and not self._limited_by_workers(facts, count, options):
+            if errors and declared.too_few and not self._limited_by_workers(info, count, options):
                 errors = list(rule_errors(rule, count, declared.too_few))
         yield from errors
 
-    def _limited_by_workers(self, facts: RunInfo, count: int, options: Mapping[str, Any]) -> bool:
+    def _limited_by_workers(self, info: RunInfo, count: int, options: Mapping[str, Any]) -> bool:
         """Return whether the number of aggregated vectors is limited by the number of workers."""
-        larger = replace(facts, workers=facts.workers + 1)
-        return count == facts.workers and self._declared.aggregated(larger, **options) > count
+        larger = replace(info, workers=info.workers + 1)
+        return count == info.workers and self._declared.aggregated(larger, **options) > count
 
     def _rule(self, options: Mapping[str, Any]) -> Choice | None:
         return None if self._mixes else options.get('aggregation')
 
-    def _promises(self, facts: RunInfo, **options: Any) -> dict[str, Any]:
+    def _promises(self, info: RunInfo, **options: Any) -> dict[str, Any]:
         rule = self._rule(options)
         if rule is None or (rule.name == 'mean' and 'server' not in self._hosts):
             return {}  # a sum in transit has no single aggregator
-        return describe_guarantees(
-            rule, self._declared.aggregated(facts, **options), facts.byzantine
-        )
+        return describe_guarantees(rule, self._declared.aggregated(info, **options), info.byzantine)
 
     def _roles(self, **options: Any) -> dict[str, Role]:
         return attack_roles(self._calls or self._hosts, self._declared, options)
 
-    def _memory(self, facts: RunInfo, **options: Any) -> Iterator[Any]:
+    def _memory(self, info: RunInfo, **options: Any) -> Iterator[Any]:
         calls = self._calls or dict.fromkeys(self._hosts, frozenset[str]())
         steps = options.get(self._declared.steps_option or 'local_steps', 1)
         shared = {name: value for name, value in options.items() if name not in self.own}
-        return of_programs(facts, calls, shared, steps, sharded=self._declared.sharded)
+        return of_programs(info, calls, shared, steps, sharded=self._declared.sharded)
 
     def _steps_per_round(self, **options: Any) -> int | None:
         if name := self._declared.steps_option:

@@ -28,7 +28,7 @@ NEEDS_WHOLE_MODEL = (
 )
 
 
-def check_common(facts: RunInfo, options: Mapping[str, Any], *, sharded: bool) -> Iterator[str]:
+def check_common(info: RunInfo, options: Mapping[str, Any], *, sharded: bool) -> Iterator[str]:
     """Yield an error message for each shared option that is invalid for this run."""
     rule = options.get('aggregation')
     if rule and options.get('weighted'):
@@ -39,22 +39,22 @@ def check_common(facts: RunInfo, options: Mapping[str, Any], *, sharded: bool) -
                 'remove `weighted`.'
             )
     replicas = options.get('replicas', 0)
-    if replicas and replicas >= facts.servers:
+    if replicas and replicas >= info.servers:
         yield (
             f'`replicas: {replicas}` requires at least {replicas + 1} servers, but the '
-            f'topology has {facts.servers}. Add servers or reduce `replicas`.'
+            f'topology has {info.servers}. Add servers or reduce `replicas`.'
         )
-    shards = (options.get('shards') or facts.servers or 1) if sharded else 1
-    yield from _server_update_problems(rule, facts, shards)
+    shards = (options.get('shards') or info.servers or 1) if sharded else 1
+    yield from _server_update_problems(rule, info, shards)
     buckets = options.get('buckets', 1)
-    parameters = facts.parameters or inf
+    parameters = info.parameters or inf
     for name, count in {'shards': shards, 'buckets': buckets}.items():
         if count != 'layers' and count > parameters:
             yield (
                 f'`{name}` must be at most the number of model parameters ({parameters}), '
                 f'found {count}.'
             )
-    large = facts.scale.large
+    large = info.scale.large
     lacks_layers = large is not None and not large.layers
     if lacks_layers and buckets == 'layers':
         yield f'`buckets: layers` {NEEDS_LAYERS}'
@@ -68,14 +68,14 @@ def check_common(facts: RunInfo, options: Mapping[str, Any], *, sharded: bool) -
             )
 
 
-def _server_update_problems(rule: Choice | None, facts: RunInfo, shards: int) -> Iterator[str]:
+def _server_update_problems(rule: Choice | None, info: RunInfo, shards: int) -> Iterator[str]:
     """Yield an error message if *rule* requires a server update that no server can compute.
 
     Computing that update on the root dataset requires a server that holds the whole model.
     """
     if rule is None or rule.catalogue is not RULES or 'server_update' not in inputs_of(rule):
         return
-    if not facts.servers:
+    if not info.servers:
         yield f'{rule.name} {NEEDS_SERVER}'
     elif shards > 1:
         yield f'{rule.name} {NEEDS_WHOLE_MODEL}'

@@ -44,28 +44,28 @@ class Collective:
     """
 
     def __init__(
-        self, facts: RunInfo, algorithm: Choice, devices: list[int] | None = None, size: float = 0.0
+        self, info: RunInfo, algorithm: Choice, devices: list[int] | None = None, size: float = 0.0
     ):
-        self.facts, self.algorithm, self.size = facts, algorithm, size
-        self.devices = facts.hosts if devices is None else devices
+        self.info, self.algorithm, self.size = info, algorithm, size
+        self.devices = info.hosts if devices is None else devices
 
     @classmethod
-    def of(cls, facts: RunInfo, algorithm: Choice, size: float) -> Collective:
+    def of(cls, info: RunInfo, algorithm: Choice, size: float) -> Collective:
         """Return the plan for a collective over all workers, cached per cluster."""
-        if (algorithm, size) not in facts.plans:
-            facts.plans[algorithm, size] = cls(facts, algorithm, size=size)
-        plan: Collective = facts.plans[algorithm, size]
+        if (algorithm, size) not in info.plans:
+            info.plans[algorithm, size] = cls(info, algorithm, size=size)
+        plan: Collective = info.plans[algorithm, size]
         return plan
 
     @cached_property
     def ranks(self) -> Ranks:
         """The order of the ranks and their grouping in the network topology."""
-        graph, network, options = self.facts.graph, self.facts.network, self.algorithm.options
+        graph, network, options = self.info.graph, self.info.network, self.algorithm.options
         if graph is None or network is None:
-            return Ranks(self.facts.workers)
+            return Ranks(self.info.workers)
         if self.size and options.get('segments', 1) is None:
-            whole = Collective(self.facts, self.algorithm, self.devices)
-            alpha, beta = Timing(self.facts, [whole.pattern]).alpha_beta()
+            whole = Collective(self.info, self.algorithm, self.devices)
+            alpha, beta = Timing(self.info, [whole.pattern]).alpha_beta()
             return replace(whole.ranks, length=self.size * beta / alpha if alpha else np.inf)
         groups: Any = tuple(graph.nodes[device].get('group') for device in self.devices)
         order = None
@@ -140,11 +140,11 @@ def predict_collectives(groups: Sequence[Collective], size: float) -> tuple[floa
     bytes : float
         Bytes sent by one group; NaN if the collective has no closed form.
     """
-    first, facts = groups[0], groups[0].facts
-    timing = Timing(facts, [group.pattern for group in groups])
+    first, info = groups[0], groups[0].info
+    timing = Timing(info, [group.pattern for group in groups])
     prediction = Prediction(None, nan, nan)
     if (closed_form := first.algorithm.properties.predict) is not None:
-        costs = (*timing.alpha_beta(), 1.0 / facts.reduce)
+        costs = (*timing.alpha_beta(), 1.0 / info.reduce)
         prediction = closed_form(first.ranks, size, *costs, **first.algorithm.options)
     if first.algorithm.builtin == 'auto':  # simulated as flows, not per schedule row
         return nan, prediction.total_bytes

@@ -56,13 +56,13 @@ class Timing:
 
     Parameters
     ----------
-    facts : RunInfo
+    info : RunInfo
     patterns : sequence of Pattern or None
         One pattern per collective, or None if a collective has too many distinct steps to examine.
     """
 
-    def __init__(self, facts: RunInfo, patterns: Sequence[Pattern | None]):
-        self._facts = facts
+    def __init__(self, info: RunInfo, patterns: Sequence[Pattern | None]):
+        self._info = info
         self._patterns = [pattern for pattern in patterns if pattern is not None]
         self._costs: list[_Cost] | None = None
         self._too_slow = False
@@ -71,12 +71,12 @@ class Timing:
         ends = [step.rows[:2] for pattern in self._patterns for step in pattern.steps]
         if ends:  # in one call, routes from the same source share their search
             source, target = np.concatenate(ends, axis=1)
-            self._too_slow = facts.routes.search_cost(source, target) > MAX_SEARCHED
+            self._too_slow = info.routes.search_cost(source, target) > MAX_SEARCHED
             if self._too_slow:
                 return
-            facts.routes.between(np.arange(facts.routes.network.nodes), source, target)
+            info.routes.between(np.arange(info.routes.network.nodes), source, target)
         together = zip_longest(*(pattern.steps for pattern in self._patterns))
-        self._costs = [_cost(facts, list(filter(None, steps))) for steps in together]
+        self._costs = [_cost(info, list(filter(None, steps))) for steps in together]
 
     def alpha_beta(self) -> tuple[float, float]:
         """Return the latency (alpha, in seconds) and the inverse bandwidth (beta, in s/byte).
@@ -85,10 +85,10 @@ class Timing:
         route in use, so a ring on a torus is charged for one hop. If the routes were not looked up,
         the cluster-wide values are used.
         """
-        facts = self._facts
+        info = self._info
         if self._costs is None:
-            latency = _sampled_latency(facts) if self._too_slow else facts.latency
-            return latency, 1.0 / facts.bandwidth
+            latency = _sampled_latency(info) if self._too_slow else info.latency
+            return latency, 1.0 / info.bandwidth
         alpha = max((cost.latency for cost in self._costs), default=0.0)
         beta = max((cost.seconds_per_byte / cost.busiest for cost in self._costs), default=0.0)
         return alpha, beta
@@ -110,7 +110,7 @@ class Timing:
         if closed_form is not None:
             estimates.append((closed_form, self._closed_form_holds()))
         if self._costs is not None:
-            gamma = 1.0 / self._facts.reduce
+            gamma = 1.0 / self._info.reduce
             total = sum(
                 cost.repeats
                 * (cost.latency + chunk * (cost.seconds_per_byte + cost.reduced * gamma))
@@ -128,11 +128,11 @@ class Timing:
 
         This requires a star topology with identical links and fair bandwidth sharing.
         """
-        facts, network = self._facts, self._facts.routes.network
+        info, network = self._info, self._info.routes.network
         star = len(network.source) == 2 * network.hosts and network.nodes == network.hosts + 1
         star = star and bool((np.maximum(network.source, network.target) == network.hosts).all())
         equal = star and _equal(network.bandwidth) and _equal(network.latency)
-        return equal and facts.link_settings.sharing == 'fair'
+        return equal and info.link_settings.sharing == 'fair'
 
     def _steps_are_additive(self, costs: list[_Cost]) -> bool:
         """Return whether the collective's duration is exactly the sum of its step durations."""
@@ -141,7 +141,7 @@ class Timing:
         repeats = {tuple(step.repeats for step in pattern.steps) for pattern in self._patterns}
         if len(repeats) > 1:
             return False
-        fifo = self._facts.link_settings.sharing == 'fifo'
+        fifo = self._info.link_settings.sharing == 'fifo'
         if all(cost.uniform and (cost.exclusive or not fifo) for cost in costs):
             return True
         # In a ring, the same slowest transfer paces every step.
@@ -152,18 +152,18 @@ class Timing:
         )
 
     def _reduce_rates_are_equal(self) -> bool:
-        devices = self._facts.devices
-        return devices is None or _equal(devices.reduce[self._facts.hosts])
+        devices = self._info.devices
+        return devices is None or _equal(devices.reduce[self._info.hosts])
 
 
-def _cost(facts: RunInfo, steps: Sequence[Step]) -> _Cost:
+def _cost(info: RunInfo, steps: Sequence[Step]) -> _Cost:
     """Return the combined cost of *steps* that different groups execute concurrently."""
     source, target, chunks, reduces = np.concatenate([step.rows for step in steps], axis=1)
-    latency, seconds = facts.travel(source, target, chunks)
+    latency, seconds = info.travel(source, target, chunks)
     reduced = np.bincount(target, chunks * reduces).max()
     # Reductions delay all transfers equally if they are free, absent, or one per receiver.
     equal_delay = (
-        facts.reduce == np.inf or not reduces.any() or (reduces.all() and reduced == chunks[0])
+        info.reduce == np.inf or not reduces.any() or (reduces.all() and reduced == chunks[0])
     )
     equal_delay = bool(equal_delay) and _equal(chunks)
     has_bottleneck = ((latency == latency.max()) & (seconds == seconds.max())).any()
@@ -174,21 +174,21 @@ def _cost(facts: RunInfo, steps: Sequence[Step]) -> _Cost:
         busiest=float(max(np.bincount(ends, chunks).max() for ends in (source, target))),
         reduced=float(reduced),
         uniform=equal_delay and _equal(latency) and _equal(seconds),
-        exclusive=equal_delay and bool(has_bottleneck) and not _share_a_link(facts, source, target),
+        exclusive=equal_delay and bool(has_bottleneck) and not _share_a_link(info, source, target),
     )
 
 
-def _share_a_link(facts: RunInfo, source: Integers, target: Integers) -> bool:
+def _share_a_link(info: RunInfo, source: Integers, target: Integers) -> bool:
     """Return whether any two transfers compete for the same link."""
-    if facts.link_settings.sharing == 'none':
+    if info.link_settings.sharing == 'none':
         return False
-    return bool(np.bincount(facts.routes.links_between(source, target)).max(initial=0) > 1)
+    return bool(np.bincount(info.routes.links_between(source, target)).max(initial=0) > 1)
 
 
-def _sampled_latency(facts: RunInfo) -> float:
+def _sampled_latency(info: RunInfo) -> float:
     """Estimate the largest latency between workers from a small sample of routes."""
-    others = np.array(facts.hosts[1 :: max(1, facts.workers // 16)])
-    latency, _ = facts.travel(np.full_like(others, facts.hosts[0]), others, np.ones(len(others)))
+    others = np.array(info.hosts[1 :: max(1, info.workers // 16)])
+    latency, _ = info.travel(np.full_like(others, info.hosts[0]), others, np.ones(len(others)))
     return float(latency.max())
 
 

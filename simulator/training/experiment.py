@@ -78,7 +78,7 @@ class Experiment:
             self.gradient_flops = [
                 self.learning.gradient_flops(worker) * flops for worker in workers
             ]
-        self._facts: RunInfo | None = None
+        self._info: RunInfo | None = None
 
     def rate_factor(self, done: float) -> float:
         """Return the learning rate multiplier for the given number of completed rounds."""
@@ -95,15 +95,15 @@ class Experiment:
         return np.array([self.schedule(round_ - 1 + min(k, whole - 1) / whole) for k in steps])
 
     @property
-    def facts(self) -> RunInfo:
+    def info(self) -> RunInfo:
         """The `RunInfo` that describes this run's cluster and model.
 
         Its `rounds` field is not set.
         """
-        if self._facts is not None:  # `cached_property` would slow down access to all attributes
-            return self._facts
+        if self._info is not None:  # `cached_property` would slow down access to all attributes
+            return self._info
         cluster, learning = self.cluster, self.scoreboard.learning
-        self._facts = RunInfo.of(
+        self._info = RunInfo.of(
             *(cluster.graph, cluster.network, cluster.devices),
             link_settings=cluster.link_settings,
             scale=self.scale,
@@ -115,7 +115,7 @@ class Experiment:
             model=learning and learning.model,
             inputs=learning.data.train.inputs.shape[1:] if learning else (),
         )
-        return self._facts
+        return self._info
 
     def wire_bytes(self, elements: float) -> float:
         """Return the size in bytes of a message that contains *elements* parameters."""

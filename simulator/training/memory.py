@@ -41,12 +41,12 @@ class Holding(NamedTuple):
         return f'{self.who} requires {format_bytes(self.total)} at peak ({", ".join(parts)}{more})'
 
 
-def memory_errors(facts: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
+def memory_errors(info: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
     """Yield an error message for the first device with insufficient memory, if any."""
-    assert facts.devices is not None  # noqa: S101  # callers have a cluster
+    assert info.devices is not None  # noqa: S101  # callers have a cluster
     for holding in holdings:
         for device in holding.devices:
-            if (capacity := facts.devices.memory[device]) < holding.total:
+            if (capacity := info.devices.memory[device]) < holding.total:
                 yield (
                     f'Not enough memory: {holding}, but device {device} has '
                     f'{format_bytes(float(capacity))}. {holding.remedy}'
@@ -92,7 +92,7 @@ def of_part(
 
 
 def of_programs(
-    facts: RunInfo, calls: Calls, options: Mapping[str, Any], steps: Any, *, sharded: bool
+    info: RunInfo, calls: Calls, options: Mapping[str, Any], steps: Any, *, sharded: bool
 ) -> Iterator[Holding]:
     """Yield the memory requirements of an algorithm's workers and servers.
 
@@ -107,40 +107,40 @@ def of_programs(
     sharded : bool
         Whether each server keeps a slice of the model.
     """
-    assert facts.graph is not None  # noqa: S101 - callers have a cluster
-    profile = facts.profile
-    parameters = profile.parameters or facts.parameters or 0
+    assert info.graph is not None  # noqa: S101 - callers have a cluster
+    profile = info.profile
+    parameters = profile.parameters or info.parameters or 0
     outer = options.get('server_optimizer')
-    moments = facts.moments + moments_of(outer and outer())
+    moments = info.moments + moments_of(outer and outer())
     rule = options.get('aggregation')
     sums_on_arrival = rule is None or rule.name in {'mean', 'weighted'}
     trains_locally = steps != 1 or options.get('local_growth', 1.0) > 1
     has_servers = 'server' in calls
-    activations = profile.kept * (facts.batch or 1) if profile.layers else None
+    activations = profile.kept * (info.batch or 1) if profile.layers else None
     buffers = sum(stage.name == 'error_feedback' for stage in options.get('compression', ()))
     buffers += options.get('worker_momentum', 0) > 0
-    received = _count_received(facts, calls['worker'], options.get('overlay'), sums=sums_on_arrival)
+    received = _count_received(info, calls['worker'], options.get('overlay'), sums=sums_on_arrival)
     model_bytes = profile.element * parameters
     worker = {
-        **of_part(profile, parameters, facts.moments if has_servers else moments, activations),
+        **of_part(profile, parameters, info.moments if has_servers else moments, activations),
         'error feedback and momentum': ELEMENT * parameters * buffers,
         'model copy for local steps': model_bytes * trains_locally,
         'received vectors': model_bytes * received,
     }
     if has_servers and not trains_locally:  # the servers apply its gradients
         worker['optimizer'] = 0.0
-    yield Holding('each worker', facts.hosts, worker)
+    yield Holding('each worker', info.hosts, worker)
     if has_servers:
-        servers = nodes_with(facts.graph, 'server')
+        servers = nodes_with(info.graph, 'server')
         shards = (options.get('shards') or len(servers)) if sharded else 1
         shards_per_server = -(-shards // len(servers))
         server = of_part(profile, parameters * shards_per_server / shards, moments, 0)
-        server['gradients'] *= 1 if sums_on_arrival else facts.workers
+        server['gradients'] *= 1 if sums_on_arrival else info.workers
         server['copies'] = options.get('replicas', 0) * (server['weights'] + server['optimizer'])
         yield Holding('each server', servers, server)
 
 
-def _count_received(facts: RunInfo, calls: Collection[str], overlay: Any, *, sums: bool) -> int:
+def _count_received(info: RunInfo, calls: Collection[str], overlay: Any, *, sums: bool) -> int:
     """Return the number of received vectors that a worker must hold in memory at once.
 
     *sums* indicates that the worker sums the vectors as they arrive, which requires less memory.
@@ -148,8 +148,8 @@ def _count_received(facts: RunInfo, calls: Collection[str], overlay: Any, *, sum
     if 'mix' in calls:
         from simulator.training.gossip.neighbors import first_round
 
-        senders = max(first_round(facts, overlay).in_degrees, default=0)
+        senders = max(first_round(info, overlay).in_degrees, default=0)
         return min(senders, 1) if sums else senders
     if 'aggregate' in calls:
-        return facts.servers or (1 if sums else facts.workers)
-    return facts.workers if 'all_reduce' in calls and not sums else 0
+        return info.servers or (1 if sums else info.workers)
+    return info.workers if 'all_reduce' in calls and not sums else 0

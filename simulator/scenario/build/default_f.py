@@ -34,24 +34,24 @@ def default_f(scenario: Scenario) -> tuple[int, str]:
     if training.builtin == 'resilience':
         return training.options['byzantine'], COUNT
     try:
-        facts = _facts(scenario)
+        info = _info(scenario)
         if training.builtin == 'guanyu':
-            return _declared_by_guanyu(facts, training)
+            return _declared_by_guanyu(info, training)
         if scenario.adversary is None:
             warn(
                 'aggregation: `f` defaults to 0 because the scenario has no adversary. Set '
                 '`f` to tolerate Byzantine inputs.'
             )
-        if not facts.byzantine:
+        if not info.byzantine:
             return 0, COUNT
         aggregation = training.options.get('aggregation')
         if training.properties.federated:
-            return _per_round(facts, training)
+            return _per_round(info, training)
         if training.builtin == 'gossip' and aggregation is not None:
-            return _per_neighborhood(facts, training, aggregation)
+            return _per_neighborhood(info, training, aggregation)
     except BosphorusError:  # reported by the scenario checks, with its source position
         return 0, COUNT
-    return facts.byzantine, COUNT
+    return info.byzantine, COUNT
 
 
 def exceedance(f: int, *, clients: int, byzantine: int, sampled: int) -> float:
@@ -69,7 +69,7 @@ def exceedance(f: int, *, clients: int, byzantine: int, sampled: int) -> float:
     return samples / comb(clients, sampled)
 
 
-def _facts(scenario: Scenario) -> RunInfo:
+def _info(scenario: Scenario) -> RunInfo:
     seeds = Seeds(scenario.seed)
     graph = build_graph(scenario.cluster, seeds)
     workers = nodes_with(graph, 'worker')
@@ -84,23 +84,23 @@ def _facts(scenario: Scenario) -> RunInfo:
     )
 
 
-def _declared_by_guanyu(facts: RunInfo, training: Choice) -> tuple[int, str]:
+def _declared_by_guanyu(info: RunInfo, training: Choice) -> tuple[int, str]:
     from simulator.training.algorithms.guanyu import numbers_of
 
-    f, _ = numbers_of(facts.workers, 'workers', **training.options)
+    f, _ = numbers_of(info.workers, 'workers', **training.options)
     return f, 'the number of Byzantine workers that the quorums allow for'
 
 
-def _per_round(facts: RunInfo, training: Choice) -> tuple[int, str]:
+def _per_round(info: RunInfo, training: Choice) -> tuple[int, str]:
     """Return a bound on the number of Byzantine clients per round under uniform sampling."""
-    updates = training.properties.aggregated(facts, **training.options)
+    updates = training.properties.aggregated(info, **training.options)
     # Byzantine clients can answer first, so all selected clients count
     sampled = ceil(round(updates * training.options.get('over_selection', 1), 9))
-    if sampled >= facts.workers:
-        return facts.byzantine, COUNT
+    if sampled >= info.workers:
+        return info.byzantine, COUNT
 
     def risk(f: int) -> float:
-        return exceedance(f, clients=facts.workers, byzantine=facts.byzantine, sampled=sampled)
+        return exceedance(f, clients=info.workers, byzantine=info.byzantine, sampled=sampled)
 
     bound = next(f for f in range(sampled + 1) if risk(f) <= RISK)
     limit = _largest_f(training.options['aggregation'], updates)
@@ -117,22 +117,22 @@ def _per_round(facts: RunInfo, training: Choice) -> tuple[int, str]:
     return limit, f'the maximum that the rule allows; {_percent(risk(limit))} of rounds exceed it'
 
 
-def _per_neighborhood(facts: RunInfo, training: Choice, aggregation: Choice) -> tuple[int, str]:
+def _per_neighborhood(info: RunInfo, training: Choice, aggregation: Choice) -> tuple[int, str]:
     """Return the maximum number of Byzantine neighbors of any honest peer."""
     options = training.options
     protocol = options['protocol']
-    neighborhood = first_round(facts, options['overlay'])
-    attackers = set(facts.byzantine_at)
-    honest = [peer for peer in range(facts.workers) if peer not in attackers]
+    neighborhood = first_round(info, options['overlay'])
+    attackers = set(info.byzantine_at)
+    honest = [peer for peer in range(info.workers) if peer not in attackers]
     sources = [neighborhood.sources(peer) for peer in honest]
     if options['redraw_every']:  # any peers may become neighbors
-        counts = [min(facts.byzantine, len(neighbors)) for neighbors in sources]
+        counts = [min(info.byzantine, len(neighbors)) for neighbors in sources]
     else:
         counts = [len(attackers.intersection(neighbors)) for neighbors in sources]
     f = max(counts, default=0)
     received = min(neighborhood.in_degrees)
     if (partners := protocol.properties.partners) is not None:
-        max_partners = partners(facts.workers, **protocol.options)
+        max_partners = partners(info.workers, **protocol.options)
         f, received = int(min(f, max_partners)), int(min(received, max_partners))
     is_mix = aggregation.catalogue is MIXES
     rule = aggregation.properties.rule(**aggregation.options) if is_mix else aggregation

@@ -77,7 +77,7 @@ _TIMES: Final[Mapping[str, Formula]] = {
 
 
 def formulas(
-    training: Choice, facts: RunInfo, predicted: Mapping[str, float]
+    training: Choice, info: RunInfo, predicted: Mapping[str, float]
 ) -> dict[str, dict[str, Any]]:
     """Look up the textbook formula behind each predicted metric, where one exists.
 
@@ -85,7 +85,7 @@ def formulas(
     ----------
     training : Choice
         The training algorithm and its options.
-    facts : RunInfo
+    info : RunInfo
     predicted : mapping of str to float
         The result of the training algorithm's `predict` function.
 
@@ -99,14 +99,14 @@ def formulas(
     Examples
     --------
     >>> from simulator.registry import KINDS
-    >>> facts = RunInfo(workers=4, servers=1, parameters=10, rounds=3)
+    >>> info = RunInfo(workers=4, servers=1, parameters=10, rounds=3)
     >>> kind = KINDS.choice('parameter_server')
-    >>> formulas(kind, facts, {'bytes': 960.0})['bytes']
+    >>> formulas(kind, info, {'bytes': 960.0})['bytes']
     {'formula': '2 R n N', 'values': {'R': 3, 'n': 4, 'N': 40.0}}
     """
     algorithm = training.options.get('algorithm')
     name = algorithm.name if isinstance(algorithm, Choice) else ''
-    known = {**_values(training, facts), 'M': predicted.get('messages')}
+    known = {**_values(training, info), 'M': predicted.get('messages')}
     matches = {}
     for metric, value in predicted.items():
         for formula in _candidates(training.name, name, metric, known['R'] == 1):
@@ -120,23 +120,23 @@ def formulas(
     return matches
 
 
-def _values(training: Choice, facts: RunInfo) -> dict[str, Any]:
+def _values(training: Choice, info: RunInfo) -> dict[str, Any]:
     """Return the values of the formula variables, such as the number of workers, for a run.
 
     Unknown values are None.
     """
     options = training.options
     vector = options.get('bytes')
-    if vector is None and facts.parameters is not None:
-        vector = facts.parameters * BYTES_PER_PARAMETER * facts.scale.bytes
+    if vector is None and info.parameters is not None:
+        vector = info.parameters * BYTES_PER_PARAMETER * info.scale.bytes
     return {
-        'm': facts.workers,
-        'n': facts.workers,
-        's': facts.servers,
-        'R': options.get('repeat', facts.rounds),
+        'm': info.workers,
+        'n': info.workers,
+        's': info.servers,
+        'R': options.get('repeat', info.rounds),
         'N': vector,
-        'alpha': facts.latency,
-        'beta': 1 / facts.bandwidth,
+        'alpha': info.latency,
+        'beta': 1 / info.bandwidth,
         'p': options.get('stages'),
         'b': options.get('micro_batches'),
     }

@@ -21,37 +21,37 @@ _TRAFFIC = ('bytes', 'messages')
 _TIMES = ('collective_seconds', 'step_seconds', 'bubble_share')
 
 
-def closed_forms(scenario: Scenario, facts: RunInfo) -> dict[str, float]:
+def closed_forms(scenario: Scenario, info: RunInfo) -> dict[str, float]:
     """Return the closed-form predictions for a run, assuming that all nodes are honest."""
     training = scenario.training
     closed_form = training.properties.predict
-    return dict(closed_form(facts, **training.options)) if closed_form else {}
+    return dict(closed_form(info, **training.options)) if closed_form else {}
 
 
-def predict_metrics(scenario: Scenario, facts: RunInfo | None = None) -> dict[str, float]:
+def predict_metrics(scenario: Scenario, info: RunInfo | None = None) -> dict[str, float]:
     """Return a run's predicted metrics, keyed by name.
 
     Inexact predictions have the type `Approximate`.
     """
-    facts = facts or facts_of(scenario)
-    predictions = closed_forms(scenario, facts)
+    info = info or facts_of(scenario)
+    predictions = closed_forms(scenario, info)
     if _attack_changes_traffic(scenario):
         predictions = {name: value for name, value in predictions.items() if name not in _TRAFFIC}
-    if held := memory_requirements(scenario, facts):
+    if held := memory_requirements(scenario, info):
         name = 'least_memory' if any(holding.least for holding in held) else 'peak_memory'
         predictions[name] = Approximate(max(holding.total for holding in held))
-    for name in predictions.keys() & _inexact_predictions(scenario, facts):
+    for name in predictions.keys() & _inexact_predictions(scenario, info):
         predictions[name] = Approximate(predictions[name])
     return predictions
 
 
-def _inexact_predictions(scenario: Scenario, facts: RunInfo) -> set[str]:
+def _inexact_predictions(scenario: Scenario, info: RunInfo) -> set[str]:
     """Return the names of the metrics whose closed-form predictions are only approximate.
 
     Faults, packet loss, stragglers and jitter make predictions approximate.
     """
     cluster = scenario.cluster
-    if cluster.faults or (facts.network is not None and facts.network.loss.any()):
+    if cluster.faults or (info.network is not None and info.network.loss.any()):
         return {*_TRAFFIC, *_TIMES, 'busy_seconds'}
     if cluster.stragglers.name != 'none':
         return {*_TIMES, 'busy_seconds'}
@@ -68,9 +68,9 @@ def _attack_changes_traffic(scenario: Scenario) -> bool:
     return bool(timing.copies or timing.silence)
 
 
-def memory_requirements(scenario: Scenario, facts: RunInfo) -> list[Holding]:
+def memory_requirements(scenario: Scenario, info: RunInfo) -> list[Holding]:
     """Return the peak memory required per device, or [] if no model is trained."""
-    holdings = scenario.training.properties.memory(facts, **scenario.training.options)
-    if facts.deployment is not None:
-        holdings = gpu_holdings(facts.deployment, facts, holdings)
+    holdings = scenario.training.properties.memory(info, **scenario.training.options)
+    if info.deployment is not None:
+        holdings = gpu_holdings(info.deployment, info, holdings)
     return list(holdings)

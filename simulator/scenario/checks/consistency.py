@@ -1,7 +1,7 @@
 """Consistency checks between the sections of a scenario, applied to each run before it starts.
 
 A check examines one run and yields validation errors. Components contribute their own: a training
-algorithm's ``check(facts, **options)`` yields one message per error (see
+algorithm's ``check(info, **options)`` yields one message per error (see
 `simulator.training.RunInfo`), and any error that a component raises when it is built is reported
 too.
 """
@@ -365,7 +365,7 @@ def _check_max_norm(scenario: Scenario, world: ClusterSetup) -> Iterator[Violati
 
 def _check_clipping(training: Choice, section: Learning) -> Iterator[Violation]:
     """Yield an error if gradient clipping is combined with micro-batches."""
-    count = 1 if training.is_own else training.options.get('micro_batches', 1)
+    count = 1 if training.is_plugin else training.options.get('micro_batches', 1)
     for key in ('max_grad_norm', 'clip_value') if count > 1 else ():
         limit = getattr(section.regularization, key)
         if limit is not None:
@@ -394,18 +394,18 @@ def _check_training(
 ) -> Iterator[Violation]:
     training, failed = scenario.training, False
     place = ('training', training.name)
-    facts = gathered(scenario, world, setup)
-    for message in training.properties.check(facts, **training.options):
+    info = gathered(scenario, world, setup)
+    for message in training.properties.check(info, **training.options):
         failed = True
         yield Violation(place, message, at_key=True)
-    for message in () if failed else memory_errors(facts, memory_requirements(scenario, facts)):
+    for message in () if failed else memory_errors(info, memory_requirements(scenario, info)):
         failed = True
         yield Violation(('parallelism',) if scenario.parallelism else place, message, at_key=True)
     if not failed:
-        warn_of_ineffective_settings(scenario, facts)
+        warn_of_ineffective_settings(scenario, info)
         # The closed form also rejects settings that its algorithm does not support.
-        predictions = yield from _try_build(place, lambda: closed_forms(scenario, facts))
-        for message in limit_errors(scenario, facts, predictions or {}, memory):
+        predictions = yield from _try_build(place, lambda: closed_forms(scenario, info))
+        for message in limit_errors(scenario, info, predictions or {}, memory):
             yield Violation(place, message, at_key=True)
 
 

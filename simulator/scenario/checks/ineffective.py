@@ -23,12 +23,12 @@ Finding = tuple[str, str]
 """The key of a setting, and a clause that explains why it has no effect."""
 
 
-def warn_of_ineffective_settings(scenario: Scenario, facts: RunInfo) -> None:
+def warn_of_ineffective_settings(scenario: Scenario, info: RunInfo) -> None:
     """Warn about each setting that differs from its default and has no effect.
 
     The runtime reports the options of the training algorithm that its programs never used.
     """
-    if facts.graph is None:
+    if info.graph is None:
         return
     if scenario.training.properties.timeless:  # other cluster settings are rejected
         for key in ('routing', 'retransmit'):
@@ -39,16 +39,16 @@ def warn_of_ineffective_settings(scenario: Scenario, facts: RunInfo) -> None:
                 )
         return
     findings = (
-        *_links(scenario, facts.graph),
+        *_links(scenario, info.graph),
         *_devices(scenario),
-        *_learning(scenario, facts),
+        *_learning(scenario, info),
         *_adversary(scenario),
-        *_parallelism(scenario, facts),
+        *_parallelism(scenario, info),
         *_sparse_average(scenario.training),
     )
     for key, reason in findings:
         warn(f'`{key}` has no effect because {reason}.')
-    for message in _shadowed_by_topology(scenario, facts.graph):
+    for message in _shadowed_by_topology(scenario, info.graph):
         warn(message)
 
 
@@ -146,14 +146,14 @@ def _runs_collectives(options: Mapping[str, Any]) -> bool:
     )
 
 
-def _learning(scenario: Scenario, facts: RunInfo) -> Iterator[Finding]:
+def _learning(scenario: Scenario, info: RunInfo) -> Iterator[Finding]:
     learning, training = scenario.learning, scenario.training
     if learning is None:
         return
     if learning.start is None and _is_set(learning, 'start_layers'):
         yield 'learning.start_layers', '`learning.start` is not set'
-    shards = training.properties.shards(facts.workers, **training.options)
-    if shards == 1 and facts.workers > 1 and _is_set(learning, 'partition'):
+    shards = training.properties.shards(info.workers, **training.options)
+    if shards == 1 and info.workers > 1 and _is_set(learning, 'partition'):
         yield (
             'learning.partition',
             f'{training.name} trains one replica, which receives all the data',
@@ -174,11 +174,11 @@ def _adversary(scenario: Scenario) -> Iterator[Finding]:
             )
 
 
-def _parallelism(scenario: Scenario, facts: RunInfo) -> Iterator[Finding]:
-    if facts.deployment is None:
+def _parallelism(scenario: Scenario, info: RunInfo) -> Iterator[Finding]:
+    if info.deployment is None:
         return
-    plan = facts.deployment.plan
-    if facts.workers == 1 and not facts.servers and scenario.cluster.link.jitter is not None:
+    plan = info.deployment.plan
+    if info.workers == 1 and not info.servers and scenario.cluster.link.jitter is not None:
         yield 'cluster.link.jitter', 'it applies between workers, not to the GPUs of one worker'
     if plan.zero and plan.data == 1:
         yield 'parallelism.zero', 'it shards over the data-parallel group, and `data` is 1'

@@ -38,13 +38,13 @@ class Messages(NamedTuple):
         return per_message * self.under_way + QUEUED_BYTES * self.waiting
 
 
-def messages_at_once(scenario: Scenario, facts: RunInfo, figures: Mapping[str, float]) -> Messages:
+def messages_at_once(scenario: Scenario, info: RunInfo, figures: Mapping[str, float]) -> Messages:
     """Estimate the peak number of messages that the simulator holds in memory.
 
     Parameters
     ----------
     scenario : Scenario
-    facts : RunInfo
+    info : RunInfo
     figures : mapping of str to float
         The closed-form predictions for the run.
     """
@@ -53,10 +53,10 @@ def messages_at_once(scenario: Scenario, facts: RunInfo, figures: Mapping[str, f
     if isinstance(algorithm, Choice):
         from simulator.training.collective_plan import LARGE, Collective
 
-        steps = Collective.of(facts, algorithm, options.get('bytes', 0.0)).streamed.steps()
+        steps = Collective.of(info, algorithm, options.get('bytes', 0.0)).streamed.steps()
         whole = options.get('stream', False) is False
         return Messages(steps.at_once, steps.rows if whole else min(steps.rows, LARGE))
-    return Messages(figures.get('messages', 0.0) / (facts.rounds or 1))
+    return Messages(figures.get('messages', 0.0) / (info.rounds or 1))
 
 
 def _known_options(scenario: Scenario) -> Mapping[str, Any]:
@@ -67,56 +67,56 @@ def _known_options(scenario: Scenario) -> Mapping[str, Any]:
     training = scenario.training
     if training.properties.accepts_all_options:
         return {}
-    if training.is_own:  # options of a plug-in can mean anything
+    if training.is_plugin:  # options of a plug-in can mean anything
         return {name: value for name, value in training.options.items() if name == 'algorithm'}
     return training.options
 
 
-def message_memory(scenario: Scenario, facts: RunInfo, figures: Mapping[str, float]) -> float:
+def message_memory(scenario: Scenario, info: RunInfo, figures: Mapping[str, float]) -> float:
     """Estimate the peak memory required to hold a run's messages, in bytes.
 
     See `messages_at_once` for how the messages are counted.
     """
-    messages = messages_at_once(scenario, facts, figures)
+    messages = messages_at_once(scenario, info, figures)
     return messages.bytes(traced=bool(scenario.record.messages))
 
 
-def least_seconds(scenario: Scenario, facts: RunInfo, figures: Mapping[str, float]) -> float:
+def least_seconds(scenario: Scenario, info: RunInfo, figures: Mapping[str, float]) -> float:
     """Return a lower bound on a run's simulated time, from its computation and traffic."""
-    rounds = facts.rounds or 1
+    rounds = info.rounds or 1
     calls = _known_options(scenario).get('repeat', rounds)
     call_seconds = max((v for k, v in figures.items() if k.endswith('_seconds')), default=0.0)
     total_bytes = figures.get('bytes', 0.0)
-    sending = total_bytes / facts.network.bandwidth.sum() if facts.network and total_bytes else 0.0
-    flops = GRADIENT_COST * facts.model.forward_flops * facts.scale.flops if facts.model else 0.0
-    fastest = facts.devices.speed.max() if facts.devices else float('inf')
-    computing = rounds * (facts.batch or 1) * flops / fastest
+    sending = total_bytes / info.network.bandwidth.sum() if info.network and total_bytes else 0.0
+    flops = GRADIENT_COST * info.model.forward_flops * info.scale.flops if info.model else 0.0
+    fastest = info.devices.speed.max() if info.devices else float('inf')
+    computing = rounds * (info.batch or 1) * flops / fastest
     working = calls * _known_options(scenario).get('work', 0.0) / fastest
     return float(max(call_seconds * calls + working, sending, computing))
 
 
 def limit_errors(
-    scenario: Scenario, facts: RunInfo, figures: Mapping[str, float], memory: float
+    scenario: Scenario, info: RunInfo, figures: Mapping[str, float], memory: float
 ) -> Iterator[str]:
     """Yield an error if a run would exceed the simulated-time limit or the available memory.
 
     Parameters
     ----------
     scenario : Scenario
-    facts : RunInfo
+    info : RunInfo
     figures : mapping of str to float
         The closed-form predictions for the run.
     memory : float
         Bytes of memory available to the run.
     """
-    seconds = least_seconds(scenario, facts, figures)
+    seconds = least_seconds(scenario, info, figures)
     if scenario.stop.time is None and seconds >= HORIZON:
         yield (
             f'The run would take at least {seconds / (365.25 * 86400):.3g} simulated years, '
             'but traces are limited to 292 years. Use faster links and devices, or reduce '
             'the workload.'
         )
-    messages, traced = messages_at_once(scenario, facts, figures), bool(scenario.record.messages)
+    messages, traced = messages_at_once(scenario, info, figures), bool(scenario.record.messages)
     needed = messages.bytes(traced=traced)
     if needed > memory:
         without = messages.bytes(traced=False)

@@ -115,31 +115,31 @@ def valid(*, wait_for: int | None, late: Late, buckets: int | str, **options: An
             )
 
 
-def enough(facts: RunInfo, **options: Any) -> Iterator[str]:
+def enough(info: RunInfo, **options: Any) -> Iterator[str]:
     """Yield an error if `wait_for`, `group` or `quorum` exceeds the number of workers."""
     for name in ('wait_for', 'group', 'quorum'):
         count = options.get(name) or 0
-        if count > facts.workers:
+        if count > info.workers:
             yield (
-                f'`{name}` must be at most the number of workers ({facts.workers}), found {count}.'
+                f'`{name}` must be at most the number of workers ({info.workers}), found {count}.'
             )
 
 
 def predict(
-    facts: RunInfo, *, algorithm: Choice, aggregation: Choice, **options: Any
+    info: RunInfo, *, algorithm: Choice, aggregation: Choice, **options: Any
 ) -> dict[str, float]:
     """Predict the total bytes and messages of an all-reduce run.
 
     The result is empty unless the number of rounds is known and every round waits for all workers.
     """
-    if options.get('wait_for') not in {None, facts.workers} or options['compression']:
+    if options.get('wait_for') not in {None, info.workers} or options['compression']:
         return {}
     buckets = options.get('fragments') or options.get('buckets', 1)
-    if facts.rounds is None or facts.parameters is None or buckets == 'layers':
+    if info.rounds is None or info.parameters is None or buckets == 'layers':
         return {}
-    parts = chunk_sizes(facts.parameters, buckets, whole=True).tolist()
-    size = facts.parameters / len(parts) * ELEMENT * facts.scale.bytes
-    group = Collective(facts, algorithm, size=size)
+    parts = chunk_sizes(info.parameters, buckets, whole=True).tolist()
+    size = info.parameters / len(parts) * ELEMENT * info.scale.bytes
+    group = Collective(info, algorithm, size=size)
     schedule = group.schedule
     chunks_are_vectors = False
     if aggregation.name != 'mean':
@@ -148,9 +148,9 @@ def predict(
     if not chunks_are_vectors:
         parts = [chunk_sizes(part, schedule.chunks, whole=True) for part in parts]
     elements = sum(traffic(schedule, sizes).total for sizes in parts)
-    predicted = {'bytes': facts.rounds * elements * ELEMENT * facts.scale.bytes}
+    predicted = {'bytes': info.rounds * elements * ELEMENT * info.scale.bytes}
     if not isinstance(schedule, AutoSchedule):  # `auto` is simulated as flows, not messages
-        predicted['messages'] = float(facts.rounds * len(schedule) * len(parts))
+        predicted['messages'] = float(info.rounds * len(schedule) * len(parts))
     return predicted
 
 
@@ -160,7 +160,7 @@ def predict(
     valid=valid,
     check=enough,
     predict=predict,
-    aggregated=lambda facts, *, wait_for, **_: wait_for or facts.workers,
+    aggregated=lambda info, *, wait_for, **_: wait_for or info.workers,
     too_few='Increase `wait_for`.',
 )
 def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'drop') -> Programs:
@@ -206,20 +206,20 @@ def grid_side(workers: int, side: int | None, axes: int) -> int:
     return side or next(m for m in range(1, workers + 1) if m**axes >= workers)
 
 
-def shortest_row(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> int:
+def shortest_row(info: RunInfo, *, side: int | None, axes: int, **_: Any) -> int:
     """Return the number of workers in the smallest row of the Moshpit grid."""
-    members = range(facts.workers)
-    length = grid_side(facts.workers, side, axes)
+    members = range(info.workers)
+    length = grid_side(info.workers, side, axes)
     return min(
         len(row(members, member, length, axis)) for member in members for axis in range(axes)
     )
 
 
-def check_grid(facts: RunInfo, *, side: int | None, axes: int, **_: Any) -> Iterator[str]:
+def check_grid(info: RunInfo, *, side: int | None, axes: int, **_: Any) -> Iterator[str]:
     """Yield an error if the Moshpit grid is too small to hold all workers."""
-    if grid_side(facts.workers, side, axes) ** axes < facts.workers:
+    if grid_side(info.workers, side, axes) ** axes < info.workers:
         yield (
-            f'A {side}^{axes} grid cannot hold {facts.workers} workers. Increase `side` or `axes`.'
+            f'A {side}^{axes} grid cannot hold {info.workers} workers. Increase `side` or `axes`.'
         )
 
 

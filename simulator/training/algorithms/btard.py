@@ -83,12 +83,12 @@ def checks(peers: Sequence[int], validators: int, rng: np.random.Generator) -> d
     return dict(zip(shuffled[:validators], reversed(shuffled), strict=False))
 
 
-def check(facts: RunInfo, *, validators: int, **_: Any) -> Iterator[str]:
+def check(info: RunInfo, *, validators: int, **_: Any) -> Iterator[str]:
     """Yield an error if there are fewer than two workers per validator."""
-    if 2 * validators > facts.workers:
+    if 2 * validators > info.workers:
         yield (
             f'`validators: {validators}` requires at least {2 * validators} workers, found '
-            f'{facts.workers}. Reduce `validators` or add workers.'
+            f'{info.workers}. Reduce `validators` or add workers.'
         )
 
 

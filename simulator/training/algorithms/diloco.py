@@ -323,14 +323,14 @@ def merge(node: Node, changes: Sequence[Message], next_round: int) -> Steps:
         node.reply(message, fragment=fragment, next_round=next_round)
 
 
-def check(facts: RunInfo, **options: Any) -> Iterator[str]:
+def check(info: RunInfo, **options: Any) -> Iterator[str]:
     """Yield an error unless there is exactly one server and enough workers for the quorum."""
-    if facts.servers != 1:
+    if info.servers != 1:
         yield (
             'decoupled_diloco requires exactly one server (the synchronizer), but the '
-            f'topology has {facts.servers} servers.'
+            f'topology has {info.servers} servers.'
         )
-    yield from enough(facts, **options)
+    yield from enough(info, **options)
 
 
 @algorithm(

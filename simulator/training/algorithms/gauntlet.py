@@ -121,12 +121,12 @@ def best_contributions(
     return sorted(best, key=lambda message: message.source)
 
 
-def check(facts: RunInfo, **_: Any) -> Iterator[str]:
+def check(info: RunInfo, **_: Any) -> Iterator[str]:
     """Yield an error unless the topology has exactly one server, which is the validator."""
-    if facts.servers != 1:
+    if info.servers != 1:
         yield (
             'gauntlet requires exactly one server (the validator), but the topology has '
-            f'{facts.servers} servers.'
+            f'{info.servers} servers.'
         )
 
 
@@ -139,7 +139,7 @@ def check(facts: RunInfo, **_: Any) -> Iterator[str]:
     steps_option='inner_steps',
     vector_names={'worker': ('change',), 'server': ()},
     check=check,
-    aggregated=lambda facts, *, counted, **_: min(counted, facts.workers),
+    aggregated=lambda info, *, counted, **_: min(counted, info.workers),
     too_few='Increase `counted`.',
     defaults={'compression': SPARSE, 'sparse_average': 'senders'},
 )

@@ -33,10 +33,10 @@ RANDOMIZED_RULES = frozenset({'bucketing', 'dnc'})
 """Rules that need a random generator, which peers do not provide."""
 
 
-def check(facts: RunInfo, **options: Any) -> Iterator[str]:
+def check(info: RunInfo, **options: Any) -> Iterator[str]:
     """Yield an error for each conflict between the protocol, overlay and aggregation rule."""
     protocol, overlay, redraws = (options[name] for name in ('protocol', 'overlay', 'redraw_every'))
-    yield from _check_protocol(facts, **options)
+    yield from _check_protocol(info, **options)
     if overlay is None and redraws:
         yield '`redraw_every` requires an overlay. Set `overlay` or remove `redraw_every`.'
     if overlay is not None and overlay.options.get('one_peer') and not redraws:
@@ -45,7 +45,7 @@ def check(facts: RunInfo, **options: Any) -> Iterator[str]:
             'it, for example `redraw_every: 1`.'
         )
     try:
-        near = first_round(facts, overlay)
+        near = first_round(info, overlay)
     except BosphorusError as error:
         yield f'overlay {error}'
         return
@@ -59,17 +59,17 @@ def check(facts: RunInfo, **options: Any) -> Iterator[str]:
             'The workers do not form a connected graph, because servers do not forward '
             'gossip messages. Set `overlay`.'
         )
-    elif overlay is not None or facts.graph is not None:
+    elif overlay is not None or info.graph is not None:
         yield from _check_mix(near, protocol, options['aggregation'])
 
 
-def _check_protocol(facts: RunInfo, *, protocol: Choice, **options: Any) -> Iterator[str]:
+def _check_protocol(info: RunInfo, *, protocol: Choice, **options: Any) -> Iterator[str]:
     """Yield an error for each unsupported or missing option of the gossip protocol."""
     name, compression = protocol.name, options['compression']
     for option, why in protocol.properties.without.items():
         if is_set(option, options[option]):
             yield f'{name} does not support `{option}`, because it {why}. Remove `{option}`.'
-    if protocol.is_own and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
+    if protocol.is_plugin and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
         worker_calls = calls['worker']
         for option, value in options.items():
             functions = NEEDS.get(option, ())
@@ -79,8 +79,8 @@ def _check_protocol(facts: RunInfo, *, protocol: Choice, **options: Any) -> Iter
                     f'`node.{functions[0]}`. Remove `{option}`.'
                 )
     if protocol.options.get('consensus_step', 1) is None:
-        compressor = _compressor(facts, compression, shapes=[(1, 1)])
-        if contraction(compressor, facts.parameters or 1)[1] is None:
+        compressor = _compressor(info, compression, shapes=[(1, 1)])
+        if contraction(compressor, info.parameters or 1)[1] is None:
             names = ', '.join(stage.name for stage in compression)
             yield (
                 f'{name} cannot derive a default step size, because the compression ({names}) '
@@ -142,17 +142,17 @@ def _fewest_models(near: Neighborhood, protocol: Choice) -> int | None:
     return 1 + int(min(partners(len(near.degrees), **protocol.options), *near.in_degrees))
 
 
-def _compressor(facts: RunInfo, compression: Sequence[Choice], **context: Any) -> Compressor:
+def _compressor(info: RunInfo, compression: Sequence[Choice], **context: Any) -> Compressor:
     """Build the compressor for the models that peers exchange.
 
     Error feedback is omitted, because peers send differences.
     """
     stages = [stage for stage in compression if stage.name != 'error_feedback']
-    return compose_stages(stages, workers=facts.workers, **context)
+    return compose_stages(stages, workers=info.workers, **context)
 
 
 def predict(
-    facts: RunInfo, *, protocol: Choice, compression: Sequence[Choice], overlay: Any, **_: Any
+    info: RunInfo, *, protocol: Choice, compression: Sequence[Choice], overlay: Any, **_: Any
 ) -> dict[str, float]:
     """Predict the traffic and the spectral gap of a gossip run.
 
@@ -160,10 +160,10 @@ def predict(
     spectral gap measures how fast disagreement contracts per round without gradients, when every
     peer mixes with all its neighbors.
     """
-    if facts.rounds is None or facts.parameters is None:
+    if info.rounds is None or info.parameters is None:
         return {}
-    near = first_round(facts, overlay)
-    model = _packed_bytes(facts, compression)
+    near = first_round(info, overlay)
+    model = _packed_bytes(info, compression)
     metrics = near.gap(protocol.options.get('weights', 'metropolis'))
     properties = protocol.properties
     if (
@@ -173,31 +173,31 @@ def predict(
     ):
         return metrics
     max_partners = properties.partners(len(near.degrees), **protocol.options)
-    messages = facts.rounds * sum(min(max_partners, degree) for degree in near.degrees)
+    messages = info.rounds * sum(min(max_partners, degree) for degree in near.degrees)
     return metrics | {
         'bytes': messages * (model + properties.extra_bytes),
         'messages': float(messages),
     }
 
 
-def _packed_bytes(facts: RunInfo, compression: Sequence[Choice]) -> float | None:
+def _packed_bytes(info: RunInfo, compression: Sequence[Choice]) -> float | None:
     """Return the size in bytes of a model after compression.
 
     The result is None if the size depends on the model's values or layer shapes.
     """
-    length = facts.parameters or 0
+    length = info.parameters or 0
     if not compression:
-        return length * ELEMENT * facts.scale.bytes
+        return length * ELEMENT * info.scale.bytes
     try:
-        compressor = _compressor(facts, compression)
+        compressor = _compressor(info, compression)
     except CompressionError:
         return None
     size, kept = compressor.size(length), compressor.kept(length, 0)
-    return None if size is None else facts.scale.packet(compressor, length, size, kept)
+    return None if size is None else info.scale.packet(compressor, length, size, kept)
 
 
 def promises(
-    facts: RunInfo, *, protocol: Choice, aggregation: Choice, overlay: Choice | None, **options: Any
+    info: RunInfo, *, protocol: Choice, aggregation: Choice, overlay: Choice | None, **options: Any
 ) -> dict[str, Any]:
     """Return the robustness guarantees that the aggregation rule provides to honest peers.
 
@@ -207,14 +207,14 @@ def promises(
     is resampled, all Byzantine peers may reach the same peer.
     """
     rule, f = aggregation.properties.rule(**aggregation.options), aggregation.options.get('f')
-    near = first_round(facts, overlay)
-    byzantine = set(facts.byzantine_at)
+    near = first_round(info, overlay)
+    byzantine = set(info.byzantine_at)
     n = _fewest_models(near, protocol)
     if n is None or (rule is None and f is None):
         return {}
-    counts = [(n, min(facts.byzantine, n - 1))]
+    counts = [(n, min(info.byzantine, n - 1))]
     if protocol.name == 'dpsgd' and options['redraw_every'] is None:
-        honest = (near.sources(peer) for peer in range(facts.workers) if peer not in byzantine)
+        honest = (near.sources(peer) for peer in range(info.workers) if peer not in byzantine)
         counts = [
             (1 + len(peers), len(byzantine.intersection(peers))) for peers in honest
         ] or counts
@@ -236,7 +236,7 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     """
     uses = protocol.properties.uses
     calls = {call for call in USES if call != 'collect' or uses is None or call in uses}
-    declared = TrainingProperties(vector_names={} if protocol.is_own else {'worker': VECTORS})
+    declared = TrainingProperties(vector_names={} if protocol.is_plugin else {'worker': VECTORS})
     return attack_roles({'worker': calls}, declared, {'protocol': protocol, **options})
 
 

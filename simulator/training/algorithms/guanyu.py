@@ -43,9 +43,9 @@ def numbers_of(
     return f, nodes - f if wanted is None else wanted
 
 
-def check(facts: RunInfo, *, aggregation: Choice, **options: Any) -> Iterator[str]:
+def check(info: RunInfo, *, aggregation: Choice, **options: Any) -> Iterator[str]:
     """Yield an error for each violated GuanYu requirement on node counts and quorums."""
-    for role, n in (('servers', facts.servers), ('workers', facts.workers)):
+    for role, n in (('servers', info.servers), ('workers', info.workers)):
         f, q = numbers_of(n, role, **options)
         if n < 3 * f + 3:
             remedy = f' or set `byzantine: {{{role}: {n // 3 - 1}}}`' if n >= 3 else ''
@@ -76,19 +76,19 @@ def check(facts: RunInfo, *, aggregation: Choice, **options: Any) -> Iterator[st
         )
 
 
-def predict(facts: RunInfo, *, gather_every: int, **options: Any) -> dict[str, float]:
+def predict(info: RunInfo, *, gather_every: int, **options: Any) -> dict[str, float]:
     """Predict the total bytes and messages of a GuanYu run with a known number of rounds.
 
     The last step is assumed to complete. Each step sends n_ps * n_wr models and as many gradients.
     Each exchange between servers sends n_ps * (n_ps - 1) models.
     """
     compressed = options.get('compression') or options.get('compression_down')
-    if facts.rounds is None or facts.parameters is None or compressed:
+    if info.rounds is None or info.parameters is None or compressed:
         return {}
-    exchanges = facts.rounds // gather_every
-    messages = 2 * facts.rounds * facts.servers * facts.workers
-    messages += exchanges * facts.servers * (facts.servers - 1)
-    size = facts.parameters * ELEMENT * facts.scale.bytes
+    exchanges = info.rounds // gather_every
+    messages = 2 * info.rounds * info.servers * info.workers
+    messages += exchanges * info.servers * (info.servers - 1)
+    size = info.parameters * ELEMENT * info.scale.bytes
     return {'bytes': messages * size, 'messages': float(messages)}
 
 
@@ -129,7 +129,7 @@ def welcome(node: Node) -> Steps:
     notes_quorums=True,
     check=check,
     predict=predict,
-    aggregated=lambda facts, **options: numbers_of(facts.workers, 'workers', **options)[1],
+    aggregated=lambda info, **options: numbers_of(info.workers, 'workers', **options)[1],
     too_few=(
         'Enlarge the worker quorum (`quorum.workers`, at most the number of workers minus '
         '`byzantine.workers`).'

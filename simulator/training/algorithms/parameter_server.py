@@ -181,11 +181,11 @@ def asp(workers: int, *, damped: bool = False) -> ClockRule:
 
 
 def check(
-    facts: RunInfo, *, sync: Choice, buffer: int | None, buffer_staleness: int | None, **_: Any
+    info: RunInfo, *, sync: Choice, buffer: int | None, buffer_staleness: int | None, **_: Any
 ) -> Iterator[str]:
     """Yield an error if `sync` and `buffer` conflict with each other or with the worker count."""
     try:
-        rule = sync(facts.workers)
+        rule = sync(info.workers)
     except ScenarioError as error:  # the sync rule requires more workers than exist
         yield error.messages
         return
@@ -197,25 +197,23 @@ def check(
     elif rule.synchronous:
         reason = f'{sync.name} already collects {rule.collects} gradients per update'
         yield f'`buffer` requires an asynchronous `sync` mode, but {reason}. Remove `buffer`.'
-    elif buffer > facts.workers:
-        yield (f'`buffer` must be at most the number of workers ({facts.workers}), found {buffer}.')
+    elif buffer > info.workers:
+        yield (f'`buffer` must be at most the number of workers ({info.workers}), found {buffer}.')
 
 
-def predict(
-    facts: RunInfo, *, sync: Choice, shards: int | None, **options: Any
-) -> dict[str, float]:
+def predict(info: RunInfo, *, sync: Choice, shards: int | None, **options: Any) -> dict[str, float]:
     """Predict the total bytes and messages of a BSP run with a known number of rounds.
 
     Each worker transfers two model-sized vectors per round.
     """
-    if facts.rounds is None or facts.parameters is None or sync.name != 'bsp':
+    if info.rounds is None or info.parameters is None or sync.name != 'bsp':
         return {}
     if any(options.get(name) for name in ('compression', 'compression_down', 'replicas')):
         return {}
-    passes = 2 * facts.workers * facts.rounds
+    passes = 2 * info.workers * info.rounds
     return {
-        'bytes': passes * facts.parameters * ELEMENT * facts.scale.bytes,
-        'messages': float(passes * (shards or facts.servers)),
+        'bytes': passes * info.parameters * ELEMENT * info.scale.bytes,
+        'messages': float(passes * (shards or info.servers)),
     }
 
 
@@ -250,7 +248,7 @@ def worker(node: Node) -> Steps:
             '{timeout: 1 s}}`.'
         )
     },
-    aggregated=lambda facts, *, sync, buffer, **_: buffer or sync(facts.workers).collects,
+    aggregated=lambda info, *, sync, buffer, **_: buffer or sync(info.workers).collects,
     too_few=(
         'Aggregate more gradients per update (set `buffer` for `asp` and `ssp`, or '
         '`wait_for` for `backup`).'

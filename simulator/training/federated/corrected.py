@@ -34,13 +34,13 @@ class SgdOptions(RoundOptions):
                 'updates. Use `fedavg` or another rule.'
             )
 
-    def problems(self, facts: RunInfo) -> Iterator[str]:
+    def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error unless the local optimizer is SGD."""
-        yield from super().problems(facts)
-        if facts.optimizer is not None and facts.optimizer.builtin != 'sgd':
+        yield from super().problems(info)
+        if info.optimizer is not None and info.optimizer.builtin != 'sgd':
             yield (
                 'This algorithm requires `sgd` (with or without momentum) as '
-                f'`learning.optimizer`, found {facts.optimizer.name}. To use an adaptive '
+                f'`learning.optimizer`, found {info.optimizer.name}. To use an adaptive '
                 'optimizer, set it as `server_optimizer`.'
             )
 

@@ -54,8 +54,8 @@ def federated(
     def own(options: Mapping[str, Any]) -> Options:
         return options_type(**{name: options[name] for name in names})
 
-    def check(facts: RunInfo, **options: Any) -> Iterator[str]:
-        return own(options).problems(facts)
+    def check(info: RunInfo, **options: Any) -> Iterator[str]:
+        return own(options).problems(info)
 
     def decorate(server: Program[Options]) -> Algorithm:
         declared = {
@@ -69,7 +69,7 @@ def federated(
             'resolve': lambda **options: own(options).defaults(options),
             'valid': lambda **options: own(options).validate(options),
             'check': check,
-            'aggregated': lambda facts, **options: own(options).aggregated(facts),
+            'aggregated': lambda info, **options: own(options).aggregated(info),
             'too_few': 'Increase `clients_per_round`.',
             'federated': True,
             'if_withheld': lambda **options: own(options).if_withheld(),

@@ -88,13 +88,13 @@ class FedAvgOptions(PrivateOptions):
                 f'the clients. Remove `{name}` or `local_layers`.'
             )
 
-    def problems(self, facts: RunInfo) -> Iterator[str]:
+    def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error if `local_layers` does not match the layers of the model."""
-        yield from super().problems(facts)
-        if self.local_layers and facts.model is not None:
-            layers = [layer.name for layer in facts.model.layers if layer.parameters]
+        yield from super().problems(info)
+        if self.local_layers and info.model is not None:
+            layers = [layer.name for layer in info.model.layers if layer.parameters]
             try:
-                resolve_local_layers(self.local_layers, layers, normalization_layers(facts.model))
+                resolve_local_layers(self.local_layers, layers, normalization_layers(info.model))
             except ValueError as error:
                 yield f'local_layers: {error}'
 

@@ -45,15 +45,15 @@ class FedBuffOptions(ClientOptions):
                 '`sampling: poisson` requires synchronous rounds. Use `uniform` or `by_size`.'
             )
 
-    def problems(self, facts: RunInfo) -> Iterator[str]:
+    def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error if `concurrency` exceeds the number of clients."""
-        if (count := client_count(self.concurrency, facts.workers)) > facts.workers:
+        if (count := client_count(self.concurrency, info.workers)) > info.workers:
             yield (
-                f'`concurrency` must be at most the number of clients ({facts.workers}), '
+                f'`concurrency` must be at most the number of clients ({info.workers}), '
                 f'found {count}.'
             )
 
-    def aggregated(self, facts: RunInfo) -> int:
+    def aggregated(self, info: RunInfo) -> int:
         """Return the number of updates per aggregation, which is the buffer size."""
         return self.buffer_size
 

@@ -43,20 +43,20 @@ class HierarchicalOptions(RoundOptions):
     edge_rounds: Annotated[int, Ge(1), Le(10_000)] = 2
     cloud_aggregation: Annotated[Choice, RULES] = MEAN
 
-    def clients_per_server(self, facts: RunInfo) -> int:
+    def clients_per_server(self, info: RunInfo) -> int:
         """Return the minimum number of clients per edge server."""
-        return facts.workers // (facts.servers - 1)
+        return info.workers // (info.servers - 1)
 
-    def problems(self, facts: RunInfo) -> Iterator[str]:
+    def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error if there are too few clients or edge servers for the given options."""
-        edges = facts.servers - 1
-        if edges > facts.workers:
+        edges = info.servers - 1
+        if edges > info.workers:
             yield (
                 f'Each edge server requires at least one client, found {edges} edge servers '
-                f'and {facts.workers} clients. Add clients or remove edge servers.'
+                f'and {info.workers} clients. Add clients or remove edge servers.'
             )
             return
-        yield from super().problems(facts)
+        yield from super().problems(info)
         explanation = 'Here n is the number of edge servers.'
         for error in rule_errors(self.cloud_aggregation, edges, 'Add servers.', explanation):
             yield f'cloud_aggregation: {error}'

@@ -112,13 +112,13 @@ class ClientOptions:
                 '`local_growth`.'
             )
 
-    def problems(self, facts: RunInfo) -> Iterator[str]:
+    def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error for each option that conflicts with the cluster, model or optimizer."""
         yield from ()
 
-    def aggregated(self, facts: RunInfo) -> int:
+    def aggregated(self, info: RunInfo) -> int:
         """Return the number of updates per aggregation."""
-        return facts.workers
+        return info.workers
 
     def if_withheld(self) -> str:
         """Return a hint for runs that stall because clients withhold their updates."""
@@ -174,13 +174,13 @@ class RoundOptions(ClientOptions):
                 f'weighting: {rule.name} does not support weights. Set `weighting: uniform`.'
             )
 
-    def problems(self, facts: RunInfo) -> Iterator[str]:
+    def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error if a round requires more clients than exist.
 
         If only the over-selection exceeds the number of clients, issue a warning instead.
         """
-        yield from super().problems(facts)
-        clients = self.clients_per_server(facts)
+        yield from super().problems(info)
+        clients = self.clients_per_server(info)
         if (count := self.cohort_size(clients)) > clients:
             yield (
                 '`clients_per_round` must be at most the number of clients per server '
@@ -209,13 +209,13 @@ class RoundOptions(ClientOptions):
             f'{change} `over_selection` to select more clients than a round requires.'
         )
 
-    def aggregated(self, facts: RunInfo) -> int:
+    def aggregated(self, info: RunInfo) -> int:
         """Return the number of clients per round."""
-        return self.cohort_size(self.clients_per_server(facts))
+        return self.cohort_size(self.clients_per_server(info))
 
-    def clients_per_server(self, facts: RunInfo) -> int:
+    def clients_per_server(self, info: RunInfo) -> int:
         """Return the minimum number of clients per server."""
-        return facts.workers
+        return info.workers
 
     def cohort_size(self, clients: int) -> int:
         """Return the target number of updates per round, given the total number of clients."""

@@ -112,18 +112,18 @@ class Neighborhood:
         return {'spectral_gap': gap}
 
 
-def first_round(facts: RunInfo, overlay: Choice | None) -> Neighborhood:
+def first_round(info: RunInfo, overlay: Choice | None) -> Neighborhood:
     """Return the neighbor graph that is used in the first round."""
-    return neighborhood(facts, overlay, Seeds(facts.seed), 0)
+    return neighborhood(info, overlay, Seeds(info.seed), 0)
 
 
-def neighborhood(facts: RunInfo, overlay: Choice | None, seeds: Seeds, period: int) -> Neighborhood:
+def neighborhood(info: RunInfo, overlay: Choice | None, seeds: Seeds, period: int) -> Neighborhood:
     """Build the neighbor graph of the gossip peers.
 
     *period* is the number of times that the overlay has been resampled. Without an overlay, the
     graph is derived from the physical topology.
     """
-    graph, hosts = facts.graph, facts.hosts
+    graph, hosts = info.graph, info.hosts
     if overlay is not None and overlay.name != 'complete':
         return Neighborhood(overlay(len(hosts), seeds.stream('overlay', period=period), period))
     if overlay is not None or graph is None or _behind_one_switch(graph, hosts):

@@ -19,30 +19,28 @@ from simulator.training.workloads.placement import PlacedGraph, placement_errors
 __all__ = ['model_parallel']
 
 
-def check(
-    facts: RunInfo, *, placement: Choice, detail: Detail = 'layer', **_: Any
-) -> Iterator[str]:
+def check(info: RunInfo, *, placement: Choice, detail: Detail = 'layer', **_: Any) -> Iterator[str]:
     """Yield an error if the model cannot be placed on the workers or does not fit in memory."""
-    yield from check_grid(facts, [], 1, 'devices', 'model-parallel groups')
-    if facts.profile.layers and facts.batch and facts.devices:
-        held = list(memory(facts, placement))
-        if held[0].least and any(memory_errors(facts, held)):
+    yield from check_grid(info, [], 1, 'devices', 'model-parallel groups')
+    if info.profile.layers and info.batch and info.devices:
+        held = list(memory(info, placement))
+        if held[0].least and any(memory_errors(info, held)):
             return  # no placement can fit, and the general memory check explains why
-        graph = graph_of(facts.profile, facts.batch, detail=detail, moments=facts.moments)
-        for error in placement_errors(graph, placement, facts):
+        graph = graph_of(info.profile, info.batch, detail=detail, moments=info.moments)
+        for error in placement_errors(graph, placement, info):
             yield f'{error} Even with a perfect split, {held[0]}.' if held[0].least else error
 
 
-def memory(facts: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
+def memory(info: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
     """Yield the memory required on the highest-capacity device.
 
     With the `single` placement, this device holds the whole model. For other placements, the result
     is a lower bound.
     """
-    profile = facts.layered_profile
-    if profile.layers and facts.batch and facts.devices:
-        capacity = facts.devices.memory[facts.hosts]
-        whole = of_part(profile, profile.parameters or 0, facts.moments, profile.kept * facts.batch)
+    profile = info.layered_profile
+    if profile.layers and info.batch and info.devices:
+        capacity = info.devices.memory[info.hosts]
+        whole = of_part(profile, profile.parameters or 0, info.moments, profile.kept * info.batch)
         name, share = 'the only device used', 1.0
         if placement.name != 'single':
             name = "the largest device's share"
@@ -53,7 +51,7 @@ def memory(facts: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
             )
         held = {purpose: float(size * share) for purpose, size in whole.items()}
         remedy = 'Use more devices, smaller mini-batches, or devices with more memory.'
-        yield Holding(name, [facts.hosts[capacity.argmax()]], held, remedy, least=share < 1)
+        yield Holding(name, [info.hosts[capacity.argmax()]], held, remedy, least=share < 1)
 
 
 @TrainingProperties(check=check, memory=memory, shards=lambda workers, **_: 1)
@@ -90,8 +88,8 @@ def model_parallel(
     .. [1] Mirhoseini et al., "Device Placement Optimization with Reinforcement Learning", ICML
        2017.
     """
-    facts = experiment.facts
-    graph = graph_of(facts.layered_profile, facts.batch or 1, detail=detail, moments=facts.moments)
+    info = experiment.info
+    graph = graph_of(info.layered_profile, info.batch or 1, detail=detail, moments=info.moments)
     training = PlacedGraph(experiment, graph, placement, scheduler)
     checkpoints = Checkpoints(experiment, training.nodes)
     training.run(steps(training, checkpoints=checkpoints))

@@ -38,17 +38,15 @@ class DataParallel(Options):
     """All-reduce algorithm among the devices that hold the same part of the model."""
 
 
-def grid_of(
-    facts: RunInfo, devices: Sequence[int], width: int, *, parts_together: bool
-) -> Integers:
+def grid_of(info: RunInfo, devices: Sequence[int], width: int, *, parts_together: bool) -> Integers:
     """Arrange the workers in a grid with one row per replica and one column per model shard.
 
     The result has shape (replicas, width). *devices* lists all workers in rank order. By default,
     workers that are close in the topology are adjacent. With *parts_together*, the parts of a
     replica get consecutive ranks. Otherwise, the replicas of a part do.
     """
-    assert facts.graph is not None  # noqa: S101  # callers always have a cluster
-    order = np.array(devices or [facts.hosts[k] for k in ring_order(facts.graph, facts.hosts)])
+    assert info.graph is not None  # noqa: S101  # callers always have a cluster
+    order = np.array(devices or [info.hosts[k] for k in ring_order(info.graph, info.hosts)])
     layout = ParallelPlan(
         pipeline=width, data=len(order) // width, order='tp-pp-dp' if parts_together else 'tp-dp-pp'
     )
@@ -56,27 +54,27 @@ def grid_of(
 
 
 def check_grid(
-    facts: RunInfo, devices: list[int], width: int, name: str, kind: str
+    info: RunInfo, devices: list[int], width: int, name: str, kind: str
 ) -> Iterator[str]:
     """Yield an error if the workers cannot be divided into model replicas of *width* devices.
 
     *name* is the option that sets the width. *kind* is the plural noun for a replica's devices.
     """
-    if facts.workers % width:
+    if info.workers % width:
         yield (
-            f'{facts.workers} workers cannot be divided into {kind} of {width} devices. Set '
+            f'{info.workers} workers cannot be divided into {kind} of {width} devices. Set '
             f'`{name}` to a divisor of the number of workers.'
         )
-    if devices and sorted(devices) != facts.hosts:
+    if devices and sorted(devices) != info.hosts:
         yield (
-            f'devices: Expected each of the {facts.workers} workers exactly once, found {devices}.'
+            f'devices: Expected each of the {info.workers} workers exactly once, found {devices}.'
         )
-    if facts.model is not None and facts.batch is None:
+    if info.model is not None and info.batch is None:
         yield (
             'Splitting a model across devices requires the same mini-batch size on all '
             'workers. Set `learning.batch_size` to an integer.'
         )
-    if facts.model is not None and not facts.profile.layers:
+    if info.model is not None and not info.profile.layers:
         warn(
             '`learning.simulate_as` specifies only a model size, so the split uses the '
             'layers of the trained model, scaled to that size. Activations are not scaled, '
@@ -102,8 +100,8 @@ class Plan:
     kept: Sequence[float]  # peak activations that each part keeps for the backward pass
     micro_batches = 1
 
-    def __init__(self, facts: RunInfo, grid: Integers, data_parallel: DataParallel):
-        self.facts, self.grid, self.all_reduce = facts, grid, data_parallel.algorithm
+    def __init__(self, info: RunInfo, grid: Integers, data_parallel: DataParallel):
+        self.info, self.grid, self.all_reduce = info, grid, data_parallel.algorithm
 
     @classmethod
     def algorithm(cls) -> Callable[..., dict[str, Any]]:
@@ -111,7 +109,7 @@ class Plan:
         make_plan: Callable[..., Any] = cls
 
         def run(experiment: Experiment, **options: Any) -> dict[str, Any]:
-            plan = make_plan(experiment.facts, **options)
+            plan = make_plan(experiment.info, **options)
             training = cls.training(experiment, plan)
             replicas = len(plan.grid)
             checkpoints = Checkpoints(experiment, training.nodes, only_replica=replicas == 1)
@@ -120,21 +118,21 @@ class Plan:
 
         properties = TrainingProperties(
             check=cls.check,
-            predict=lambda facts, **options: make_plan(facts, **options).predict(),
-            memory=lambda facts, **options: make_plan(facts, **options).memory(),
+            predict=lambda info, **options: make_plan(info, **options).predict(),
+            memory=lambda info, **options: make_plan(info, **options).memory(),
             shards=lambda workers, **options: max(1, workers // (options[cls.width] or workers)),
         )
         return properties(update_wrapper(run, cls, updated=()))
 
     @classmethod
-    def check(cls, facts: RunInfo, **options: Any) -> Iterator[str]:
+    def check(cls, info: RunInfo, **options: Any) -> Iterator[str]:
         """Yield an error for each option that conflicts with the workers, model or batch size."""
-        width = options[cls.width] or facts.workers
-        errors = list(check_grid(facts, options['devices'], width, cls.width, cls.team))
+        width = options[cls.width] or info.workers
+        errors = list(check_grid(info, options['devices'], width, cls.width, cls.team))
         yield from errors
         if not errors:
             try:
-                cls(facts, **options)
+                cls(info, **options)
             except PlacementError as error:
                 yield str(error)
 
@@ -142,7 +140,7 @@ class Plan:
         """Yield the per-device memory requirement for each model shard or pipeline stage."""
         parts = zip(self.grid.T.tolist(), self.parameters, self.kept, strict=True)
         for number, (devices, parameters, kept) in enumerate(parts):
-            bytes_ = of_part(self.facts.layered_profile, parameters, self.facts.moments, kept)
+            bytes_ = of_part(self.info.layered_profile, parameters, self.info.moments, kept)
             yield Holding(self.part.format(number), devices, bytes_, self.remedy)
 
     @property
@@ -156,11 +154,11 @@ class Plan:
 
         Each value is a pair of the collective and its chunk sizes in bytes.
         """
-        element, all_reduces = self.facts.layered_profile.element, {}
+        element, all_reduces = self.info.layered_profile.element, {}
         for part, parameters in enumerate(self.parameters):
             if len(self.grid) > 1 and parameters:
                 devices, size = self.grid[:, part].tolist(), element * parameters
-                group = Collective(self.facts, self.all_reduce, devices, size)
+                group = Collective(self.info, self.all_reduce, devices, size)
                 all_reduces[part] = group, group.sizes([parameters], element)
         return all_reduces
 

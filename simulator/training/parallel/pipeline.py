@@ -223,7 +223,7 @@ class Pipeline(parts.Plan):
 
     def __init__(
         self,
-        facts: RunInfo,
+        info: RunInfo,
         *,
         stages: Number,
         micro_batches: Number = 1,
@@ -233,21 +233,21 @@ class Pipeline(parts.Plan):
         devices: parts.Devices = [],  # noqa: B006 - read, never written
         neighbors: Annotated[Literal['stages', 'replicas'], Alias(was='neighbours')] = 'stages',
     ):
-        batch = facts.batch or micro_batches
+        batch = info.batch or micro_batches
         if micro_batches > batch:
             raise PlacementError(
                 f'`micro_batches` must be at most the mini-batch size ({batch}), found '
                 f'{micro_batches}.'
             )
-        self.stages = stages_of(facts.layered_profile, stages, layers)
+        self.stages = stages_of(info.layered_profile, stages, layers)
         self.micro_batches = micro_batches
         self.samples = chunk_sizes(batch, micro_batches, whole=True).astype(int)
         plan = ParallelPlan(pipeline=stages, global_batch_size=micro_batches, schedule=schedule)
         self._passes = passes = pipeline_passes(plan)
         self.orders = np.stack([passes.backward, passes.micro_batch], 1).reshape(stages, -1, 2)
         self.held = self.orders[:, :, 0].argmax(axis=1)  # passes before the first backward one
-        grid = parts.grid_of(facts, devices, stages, parts_together=neighbors == 'stages')
-        super().__init__(facts, grid, data_parallel)
+        grid = parts.grid_of(info, devices, stages, parts_together=neighbors == 'stages')
+        super().__init__(info, grid, data_parallel)
         self.shape = *self.grid.shape, 2 * micro_batches  # of the passes
         self.parameters = [stage.parameters or 0 for stage in self.stages]
         kept = np.array([stage.kept for stage in self.stages]) * self.held * self.samples.max()
@@ -260,13 +260,13 @@ class Pipeline(parts.Plan):
         passes strictly in order, which bounds the activations that it keeps. The `watch` flag is
         set on the last pass of each stage. Tags are indices into `TAGS`.
         """
-        assert self.facts.devices is not None  # noqa: S101  # callers always have a cluster
+        assert self.info.devices is not None  # noqa: S101  # callers always have a cluster
         replica, stage, turn = np.indices(self.shape).reshape(3, -1)
         backward, part = self.orders[stage, turn].T
         device, samples = self.grid[replica, stage], self.samples[part]
         passes = np.arange(len(turn))
         flops, inputs = np.array([(s.flops or 0.0, s.inputs) for s in self.stages]).T
-        seconds = flops[stage] * (1 + backward) * samples / self.facts.devices.speed[device]
+        seconds = flops[stage] * (1 + backward) * samples / self.info.devices.speed[device]
         first_pass = len(self._passes.stage) * np.arange(len(self.grid))[:, None]
         before = (first_pass + self._passes.sender).ravel()
         after = (first_pass + self._passes.receiver).ravel()
@@ -276,7 +276,7 @@ class Pipeline(parts.Plan):
         return TaskGraph(
             np.append(device, device[before]),
             np.append(np.full(len(passes), -1), device[after]),
-            np.append(seconds, self.facts.layered_profile.element * numbers),
+            np.append(seconds, self.info.layered_profile.element * numbers),
             np.concatenate([later - 1, before, transfers]),
             np.concatenate([later, transfers, after]),
             tag=np.append(backward, 2 + backward[before]),
@@ -295,7 +295,7 @@ class Pipeline(parts.Plan):
 
     def predict(self) -> dict[str, float]:
         """Predict the bubble fraction without stragglers."""
-        links, network = self.facts.link_settings, self.facts.routes.network
+        links, network = self.info.link_settings, self.info.routes.network
         quiet = replace(network, loss=np.zeros_like(network.loss))
         fabric = Fabric(quiet, sharing=links.sharing, routing=links.routing)
         rows = Rows(fabric)

@@ -63,26 +63,26 @@ class GroupSteps(Executions):
             yield from checkpoints.after_round()
 
 
-def check(facts: RunInfo) -> Iterator[str]:
+def check(info: RunInfo) -> Iterator[str]:
     """Yield an error unless all GPUs form a single worker."""
-    if facts.deployment is None:
+    if info.deployment is None:
         yield (
             'single_worker requires a `parallelism` section. Add the section or use `all_reduce`.'
         )
-    elif facts.workers > 1:
-        size = facts.deployment.plan.gpus
+    elif info.workers > 1:
+        size = info.deployment.plan.gpus
         yield (
-            f'The cluster has {facts.workers} workers of {size} GPUs each, so a distributed '
+            f'The cluster has {info.workers} workers of {size} GPUs each, so a distributed '
             'training algorithm is required. Add one, such as `training: diloco`, or set '
-            f'`parallelism.data` to {facts.workers * facts.deployment.plan.data} to form a '
+            f'`parallelism.data` to {info.workers * info.deployment.plan.data} to form a '
             'single worker.'
         )
 
 
-def predict(facts: RunInfo) -> dict[str, float]:
+def predict(info: RunInfo) -> dict[str, float]:
     """Return the step time without stragglers or faults."""
-    assert facts.deployment is not None  # noqa: S101 - see `check`
-    return {'step_seconds': facts.deployment.simulate(0).seconds}
+    assert info.deployment is not None  # noqa: S101 - see `check`
+    return {'step_seconds': info.deployment.simulate(0).seconds}
 
 
 @TrainingProperties(check=check, predict=predict)

@@ -279,7 +279,7 @@ class TensorParallel(parts.Plan):
 
     def __init__(
         self,
-        facts: RunInfo,
+        info: RunInfo,
         *,
         degree: Annotated[int, Ge(1), Le(10_000)] | None = None,
         split: Way = 'alternating',
@@ -289,19 +289,19 @@ class TensorParallel(parts.Plan):
         devices: parts.Devices = [],  # noqa: B006 - read, never written
         neighbors: Annotated[Literal['blocks', 'replicas'], Alias(was='neighbours')] = 'blocks',
     ):
-        width, batch = degree or facts.workers, facts.batch or 1
-        sharded = split_over(facts.layered_profile, width, split)
+        width, batch = degree or info.workers, info.batch or 1
+        sharded = split_over(info.layered_profile, width, split)
         self.phases = [phase._replace(flops=batch * phase.flops) for phase in sharded.phases]
         self.calls = Counter(phase.call for phase in self.phases if phase.call is not None)
-        self._bytes = batch * facts.layered_profile.element
-        grid = parts.grid_of(facts, devices, width, parts_together=neighbors == 'blocks')
-        super().__init__(facts, grid, data_parallel)
+        self._bytes = batch * info.layered_profile.element
+        grid = parts.grid_of(info, devices, width, parts_together=neighbors == 'blocks')
+        super().__init__(info, grid, data_parallel)
         self.parameters = sharded.held.tolist()
         self.kept = (1.0 * sharded.kept * batch).tolist()
         order = algorithm.options.get('order', 'as_given') if gather == 'ring' else 'as_given'
         all_gather = COLLECTIVES.choice('all_gather', algorithm=gather, order=order)
         self.teams = {  # for each kind of call, one collective per replica
-            kind: [Collective(facts, choice, team) for team in self.grid.tolist()]
+            kind: [Collective(info, choice, team) for team in self.grid.tolist()]
             for kind, choice in (('all_reduce', algorithm), ('all_gather', all_gather))
         }
 
@@ -333,7 +333,7 @@ class TensorParallel(parts.Plan):
             seconds += times * call_seconds
             exact &= not isinstance(call_seconds, Approximate)
             exact &= all(sizes.min() * len(sizes) == largest for _, sizes in groups)
-        rounds, devices = self.facts.rounds, self.facts.devices
+        rounds, devices = self.info.rounds, self.info.devices
         figures = {} if rounds is None else {'bytes': rounds * sent, 'messages': rounds * messages}
         if devices is not None and not isnan(seconds):
             speed = devices.speed[self.grid]

@@ -14,7 +14,7 @@ __all__ = ['gpu_holdings']
 
 
 def gpu_holdings(
-    deployment: Deployment, facts: RunInfo, algorithm: Iterable[Holding]
+    deployment: Deployment, info: RunInfo, algorithm: Iterable[Holding]
 ) -> Iterator[Holding]:
     """Yield the per-GPU memory requirement of each pipeline stage, largest first.
 
@@ -23,10 +23,10 @@ def gpu_holdings(
     sharded over the GPUs of a worker.
     """
     model, plan, profile = deployment.model, deployment.plan, deployment.profile
-    training = sum(of_part(facts.profile, facts.profile.parameters or 0, facts.moments, 0).values())
+    training = sum(of_part(info.profile, info.profile.parameters or 0, info.moments, 0).values())
     extra, others = 0.0, []
     for holding in algorithm:
-        if list(holding.devices) == facts.hosts:
+        if list(holding.devices) == info.hosts:
             state = holding.total - holding.bytes.get('activations', 0.0)
             extra = max(state - training, 0.0) / plan.gpus
         else:
@@ -34,7 +34,7 @@ def gpu_holdings(
     ranks = plan.ranks()
     memories = [stage_memory(model, plan, profile, stage) for stage in range(plan.pipeline)]
     for stage in sorted(range(plan.pipeline), key=lambda stage: -memories[stage].total):
-        gpus = [host + rank for host in facts.hosts for rank in ranks[:, stage].ravel().tolist()]
+        gpus = [host + rank for host in info.hosts for rank in ranks[:, stage].ravel().tolist()]
         capacity = float(deployment.devices.memory[gpus].min()) - extra
         fits = memories[stage].total <= capacity
         yield Holding(

@@ -44,7 +44,7 @@ class Groups:
             return Ranks(len(members))
         devices = [experiment.workers[node.number] for node in nodes]
         size = experiment.wire_bytes(elements)
-        return Collective(experiment.facts, self._algorithm, devices, size).ranks
+        return Collective(experiment.info, self._algorithm, devices, size).ranks
 
     def abandon(self) -> None:
         """Abort every collective in progress."""

@@ -38,7 +38,7 @@ class Neighbors:
     def _build(self, period: int) -> Neighborhood:
         experiment = self._experiment
         overlay = self._settings.overlay
-        return neighborhood(experiment.facts, overlay, experiment.cluster.seeds, period)
+        return neighborhood(experiment.info, overlay, experiment.cluster.seeds, period)
 
     def targets(self, number: int, round_: int) -> Sequence[int]:
         """Return the ids of the workers that worker *number* sends to."""

@@ -530,8 +530,8 @@ class Node:
         services = self._services
         experiment = services.experiment
         compute = services.costs.slowest_steps(services.settings.steps(1))
-        transfer = experiment.wire_bytes(1 + experiment.parameters) / experiment.facts.bandwidth
-        return compute + experiment.facts.latency + transfer
+        transfer = experiment.wire_bytes(1 + experiment.parameters) / experiment.info.bandwidth
+        return compute + experiment.info.latency + transfer
 
     # Data
 

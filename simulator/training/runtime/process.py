@@ -15,7 +15,7 @@ from typing import Any
 
 from simulator.catalogue.calls import described_value, format_arguments
 from simulator.errors import AlgorithmError, BosphorusError
-from simulator.tracebacks import is_own, near, place_of
+from simulator.tracebacks import is_user_file, near, place_of
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.work import Steps, Work
 
@@ -111,7 +111,7 @@ class Process:
     @property
     def is_user_defined(self) -> bool:
         """Whether the program is still running and is suspended in user code."""
-        return bool(self._stack) and is_own(self._innermost_program.gi_code.co_filename)
+        return bool(self._stack) and is_user_file(self._innermost_program.gi_code.co_filename)
 
     @property
     def place(self) -> str:
@@ -175,7 +175,7 @@ class Process:
 def _note_arguments(error: Exception) -> None:
     """Add a note to *error* that lists the arguments with which the user's program was called."""
     frames = [
-        frame for frame, _ in walk_tb(error.__traceback__) if is_own(frame.f_code.co_filename)
+        frame for frame, _ in walk_tb(error.__traceback__) if is_user_file(frame.f_code.co_filename)
     ]
     if frames and not hasattr(error, '__notes__'):
         names, *_, values = getargvalues(frames[0])

@@ -379,8 +379,10 @@ def joint_statistics(
     if left.is_model() != right.is_model():
         model, update = (left, right) if left.is_model() else (right, left)
         return update_statistics(
-            model.statistics, update.statistics, is_gradient=update.is_gradient
-        )  # type: ignore[arg-type]
+            model.statistics,  # type: ignore[arg-type]
+            update.statistics,  # type: ignore[arg-type]
+            is_gradient=update.is_gradient,
+        )
     if function is operator.sub:
         return newer(left.statistics, right.statistics)
     return pool_statistics((left.statistics, right.statistics))

@@ -26,26 +26,26 @@ from simulator.units import Bytes, FlopCount
 __all__ = ['collective']
 
 
-def predict(facts: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) -> dict[str, float]:
+def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) -> dict[str, float]:
     """Predict the duration of one collective call, and the total bytes of all calls."""
     size = options['bytes']
     if algorithm.builtin == 'auto':
-        seconds, total = _predict_auto(facts, size)
+        seconds, total = _predict_auto(info, size)
     else:
-        seconds, total = predict_collectives([Collective.of(facts, algorithm, size)], size)
-    speeds = facts.devices.speed[facts.hosts] if facts.devices and options.get('work') else [0]
+        seconds, total = predict_collectives([Collective.of(info, algorithm, size)], size)
+    speeds = info.devices.speed[info.hosts] if info.devices and options.get('work') else [0]
     if min(speeds) < max(speeds):  # ranks enter at different times
         seconds = Approximate(seconds)
     predictions = {'bytes': total * repeat, 'collective_seconds': seconds}
     return {name: value for name, value in predictions.items() if not isnan(value)}
 
 
-def _predict_auto(facts: RunInfo, size: float) -> tuple[float, float]:
+def _predict_auto(info: RunInfo, size: float) -> tuple[float, float]:
     """Predict the duration and the traffic of one `auto` all-reduce, in seconds and bytes."""
-    if facts.workers < 2 or facts.graph is None or facts.devices is None:
+    if info.workers < 2 or info.graph is None or info.devices is None:
         return nan, nan
-    sharing, profile = facts.link_settings.sharing, facts.devices.profile
-    flows = PipelinedAllReduce(facts.graph, facts.routes, sharing, profile, facts.hosts)
+    sharing, profile = info.link_settings.sharing, info.devices.profile
+    flows = PipelinedAllReduce(info.graph, info.routes, sharing, profile, info.hosts)
     call = flows.transmission(size)
     return Approximate(call.seconds), float(call.sizes.sum())
 
@@ -83,7 +83,7 @@ def collective(
         Generate the schedule step by step, in bounded memory. By default this is done above eight
         million messages.
     """
-    group = Collective.of(experiment.facts, algorithm, bytes)
+    group = Collective.of(experiment.info, algorithm, bytes)
     whole = len(group.streamed) <= LARGE if stream is None else not stream
     whole |= algorithm.builtin == 'auto'  # it needs only a few flows per rank
     schedule = group.schedule if whole else group.streamed

@@ -36,18 +36,18 @@ from simulator.training.workloads.repeated import Executions
 __all__ = ['PlacedGraph', 'placement', 'placement_errors', 'problem_of']
 
 
-def problem_of(graph: OperationGraph, facts: RunInfo) -> Problem:
+def problem_of(graph: OperationGraph, info: RunInfo) -> Problem:
     """Build the placement problem for assigning the operations of *graph* to the workers."""
-    place: Any = facts.network, facts.devices, facts.hosts  # callers have a cluster
-    return Problem(graph, Platform.of(*place, routing=facts.link_settings.routing))
+    place: Any = info.network, info.devices, info.hosts  # callers have a cluster
+    return Problem(graph, Platform.of(*place, routing=info.link_settings.routing))
 
 
-def predict(facts: RunInfo, *, graph: Choice, **_: Any) -> dict[str, float]:
+def predict(info: RunInfo, *, graph: Choice, **_: Any) -> dict[str, float]:
     """Predict a lower bound on the runtime of any placement.
 
     See `simulator.placement.bounds`.
     """
-    return {'least_seconds': bounds(problem_of(_operations(graph, facts.seed), facts))['least']}
+    return {'least_seconds': bounds(problem_of(_operations(graph, info.seed), info))['least']}
 
 
 @lru_cache(maxsize=64)
@@ -60,36 +60,36 @@ class _NeedsExecutionsError(Exception):
     """Raised during validation to stop a placement method when it starts simulating candidates."""
 
 
-def placement_errors(operations: OperationGraph, method: Choice, facts: RunInfo) -> Iterator[str]:
+def placement_errors(operations: OperationGraph, method: Choice, info: RunInfo) -> Iterator[str]:
     """Yield an error if the placement that *method* produces does not fit into memory.
 
     A search-based method is stopped at its first trial, so only its starting point is checked.
     Plugins are not run.
     """
-    if not method.builtin or facts.devices is None:
+    if not method.builtin or info.devices is None:
         return
-    if np.isinf(facts.devices.memory[facts.hosts]).all():
+    if np.isinf(info.devices.memory[info.hosts]).all():
         return
 
     def stop(_placement: object) -> float:
         raise _NeedsExecutionsError
 
     try:
-        problem = replace(problem_of(operations, facts), seconds=stop)
-        check_placement(problem, method(problem, Seeds(facts.seed).stream('placement')))
+        problem = replace(problem_of(operations, info), seconds=stop)
+        check_placement(problem, method(problem, Seeds(info.seed).stream('placement')))
     except _NeedsExecutionsError:
         return
     except PlacementError as error:
         yield str(error)
 
 
-def check(facts: RunInfo, *, graph: Choice, method: Choice, **_: Any) -> Iterator[str]:
+def check(info: RunInfo, *, graph: Choice, method: Choice, **_: Any) -> Iterator[str]:
     """Yield an error if the placed graph does not fit into device memory."""
     try:
-        operations = _operations(graph, facts.seed)
+        operations = _operations(graph, info.seed)
     except BosphorusError:
         return  # `predict` reports what is wrong with the graph itself
-    yield from placement_errors(operations, method, facts)
+    yield from placement_errors(operations, method, info)
 
 
 @TrainingProperties(check=check, predict=predict, learns=False)
@@ -145,7 +145,7 @@ class PlacedGraph(Executions):
     ):
         cluster = experiment.cluster
         links, network = cluster.link_settings, cluster.network
-        problem = problem_of(graph, experiment.facts)
+        problem = problem_of(graph, experiment.info)
         quiet = Executor(
             problem, network, sharing=links.sharing, routing=links.routing, scheduler=scheduler
         )

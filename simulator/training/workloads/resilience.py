@@ -28,7 +28,7 @@ GRADIENT_BATCH_SIZE = 1024  # batch size for computing the full gradient
 
 
 def check(
-    facts: RunInfo,
+    info: RunInfo,
     *,
     aggregation: Choice,
     attack: Choice | None = None,
@@ -36,7 +36,7 @@ def check(
     **_: Any,
 ) -> Iterator[str]:
     """Yield an error for each option that conflicts with another or with the worker count."""
-    yield from problems(aggregation, facts.workers)
+    yield from problems(aggregation, info.workers)
     if byzantine and attack is None:
         yield (
             f'`byzantine: {byzantine}` requires an attack. Set `attack`, for example `attack: '
@@ -46,9 +46,9 @@ def check(
         yield (
             f'{attack.name} requires at least one Byzantine worker. Set `byzantine` to 1 or more.'
         )
-    if byzantine >= facts.workers:
+    if byzantine >= info.workers:
         yield (
-            f'`byzantine` must be less than the number of workers ({facts.workers}), found '
+            f'`byzantine` must be less than the number of workers ({info.workers}), found '
             f'{byzantine}.'
         )
     if attack is None:
@@ -67,21 +67,21 @@ def check(
 
 
 def predict(
-    facts: RunInfo, *, aggregation: Choice, byzantine: int = 0, **_: Any
+    info: RunInfo, *, aggregation: Choice, byzantine: int = 0, **_: Any
 ) -> dict[str, float]:
     """Return the published robustness constant of the aggregation rule.
 
     The constant bounds |E[F] - g| relative to the deviation of the gradients.
     """
-    value = constant(aggregation, facts.workers, byzantine)
+    value = constant(aggregation, info.workers, byzantine)
     return {} if value is None else {'constant': value}
 
 
 @TrainingProperties(
     check=check,
     predict=predict,
-    promises=lambda facts, **of: describe_guarantees(
-        of['aggregation'], facts.workers, of['byzantine']
+    promises=lambda info, **of: describe_guarantees(
+        of['aggregation'], info.workers, of['byzantine']
     ),
     timeless=True,
 )

@@ -32,14 +32,14 @@ Floats = NDArray[np.float64]
 
 
 def collective_schedule(
-    call: Call, facts: RunInfo, all_reduce: Choice, devices: list[int] | None = None
+    call: Call, info: RunInfo, all_reduce: Choice, devices: list[int] | None = None
 ) -> tuple[Schedule, Floats]:
     """Build the communication schedule for a collective call in a trace.
 
     Return the schedule and its chunk sizes in bytes. *devices* defaults to all workers.
     """
     kind, size = call
-    devices = facts.hosts if devices is None else devices
+    devices = info.hosts if devices is None else devices
     count = len(devices)
     vector = size * count if kind in ('all_gather', 'gather') else size
     if kind in ('all_to_all', 'gather', 'scatter'):  # one step of direct messages, rooted at rank 0
@@ -51,33 +51,33 @@ def collective_schedule(
         columns: Any = (zeros, source, target, chunk, zeros + 1, zeros > 0)
         return Schedule(count, count, *columns), chunk_sizes(vector, count)
     choice = all_reduce if kind in ('all_reduce', 'barrier') else COLLECTIVES.choice(kind)
-    schedule = Collective(facts, choice, devices, size=vector).schedule
+    schedule = Collective(info, choice, devices, size=vector).schedule
     return schedule, chunk_sizes(vector, schedule.chunks)
 
 
 def predict(
-    facts: RunInfo, *, path: str | list[str], all_reduce: Choice, repeat: int = 1
+    info: RunInfo, *, path: str | list[str], all_reduce: Choice, repeat: int = 1
 ) -> dict[str, float]:
     """Predict the total traffic and the compute time of a trace replay.
 
     The compute time is that of the busiest host thread or GPU stream on any worker.
     """
-    assert facts.devices is not None  # noqa: S101 - predictions need a cluster
-    plans = read_ranks(path, facts.workers)
+    assert info.devices is not None  # noqa: S101 - predictions need a cluster
+    plans = read_ranks(path, info.workers)
     calls = Counter[GroupCall]()
     sent = 0.0
     busy = 0.0
     for rank, plan in enumerate(plans):
         calls.update(call for call in plan.calls.values() if call.members[0] == rank)
         sent += sum(message.size for message in plan.trace.messages.values() if message.sends)
-        seconds = _durations(plan, float(facts.devices.speed[facts.hosts[rank]]))
+        seconds = _durations(plan, float(info.devices.speed[info.hosts[rank]]))
         busy = max(busy, _busiest_queue(plan, seconds)[1])
     for call, times in calls.items():
         if len(call.members) > 1:
-            devices = [facts.hosts[rank] for rank in call.members]
+            devices = [info.hosts[rank] for rank in call.members]
             sent += (
                 times
-                * traffic(*collective_schedule(call.collective, facts, all_reduce, devices)).total
+                * traffic(*collective_schedule(call.collective, info, all_reduce, devices)).total
             )
     return {'bytes': repeat * sent, 'busy_seconds': repeat * busy}
 
@@ -153,7 +153,7 @@ class _Replay(Executions):
             if len(call.members) > 1:
                 devices = [self.nodes[rank] for rank in call.members]
                 schedule, sizes = collective_schedule(
-                    call.collective, experiment.facts, all_reduce, devices
+                    call.collective, experiment.info, all_reduce, devices
                 )
                 self._calls[call] = self.group(devices, schedule, call.collective.kind), sizes
         self._seconds = [

@@ -108,7 +108,7 @@ def test_bold_marks_are_corrected_for_the_number_of_columns(study_of):
         accuracies |= {(rule, count, 'ipm'): [0.9] * 5 for rule in 'ab'}
     study = study_of(accuracies)
     worst = study.worst_case
-    assert 0.025 < worst.yardstick.test(*worst.design.under(0)).p_value < 0.05
+    assert 0.025 < worst.criterion.test(*worst.design.under(0)).p_value < 0.05
     assert not any(cell.best for row in content(study).table.rows for cell in row.cells)
 
 

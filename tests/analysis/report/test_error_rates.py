@@ -101,5 +101,5 @@ def test_ten_symmetric_variants_of_a_real_scenario_are_rarely_ranked(tmp_path):
     ranked = 0
     for block in range(20):
         study = Study(group(r for r in runs if (r.seed - 1) // 5 == block), (), ())
-        ranked += bool(evaluate(study.yardstick, study.groups).beaten)
+        ranked += bool(evaluate(study.criterion, study.groups).beaten)
     assert ranked <= 2  # 11 without the correction

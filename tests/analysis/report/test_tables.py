@@ -155,7 +155,7 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
 
     with use_report_style():
         figure, ax = panel()
-        along(ax, study.design, study.yardstick)
+        along(ax, study.design, study.criterion)
         drawing = json.loads(serialize_lines(figure))
     assert [line['at'] for line in drawing['lines']] == [list(rates)] * 2
     assert [metadata(line)['tip'] for line in ax.lines if 'tip' in metadata(line)] == [

@@ -141,7 +141,7 @@ def test_a_resolved_study_is_a_study_still():
 
 
 def test_the_closed_form_of_a_ring():
-    """facts.md: m = 8, 100 MB, 10 Gb/s, 50 us a link."""
+    """info.md: m = 8, 100 MB, 10 Gb/s, 50 us a link."""
     from simulator.scenario import load_text
 
     [spec] = load_text(STUDY)
@@ -172,11 +172,11 @@ def test_the_longest_route_may_be_between_any_two_workers():
 
 def test_facts_are_those_of_the_cluster_and_the_model(runs):
     more = 'vary: {learning.stands_for: [{parameters: 65k, flops: 1 Mflop}]}'
-    facts = facts_of(runs(more)[0].scenario)
-    assert (facts.workers, facts.servers, facts.parameters, facts.rounds) == (4, 1, 650, 3)
-    assert facts.latency == pytest.approx(1e-4)
-    assert facts.scale.bytes == 100
-    assert facts.scale.flops > 1
+    info = facts_of(runs(more)[0].scenario)
+    assert (info.workers, info.servers, info.parameters, info.rounds) == (4, 1, 650, 3)
+    assert info.latency == pytest.approx(1e-4)
+    assert info.scale.bytes == 100
+    assert info.scale.flops > 1
 
 
 def test_epochs_tell_rounds_too(runs):

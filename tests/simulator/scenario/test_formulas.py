@@ -21,16 +21,16 @@ def predicted(algorithm, workers=8, repeat=1):
         f'training: {{collective: {{algorithm: {algorithm}, bytes: 1 MB, repeat: {repeat}}}}}'
     )
     scenario = load_text(text)[0].scenario
-    facts = facts_of(scenario)
-    figures = scenario.training.properties.predict(facts, **scenario.training.options)
-    return scenario, facts, figures
+    info = facts_of(scenario)
+    figures = scenario.training.properties.predict(info, **scenario.training.options)
+    return scenario, info, figures
 
 
 @pytest.mark.parametrize('algorithm', ALL_REDUCES)
 def test_traffic_of_all_reduces(algorithm):
-    scenario, facts, figures = predicted(algorithm)
+    scenario, info, figures = predicted(algorithm)
 
-    found = formulas(scenario.training, facts, figures)
+    found = formulas(scenario.training, info, figures)
 
     assert COLLECTIVES.entry(algorithm).properties.predict
     assert found['bytes']['formula'] == ALL_REDUCES[algorithm]
@@ -38,22 +38,22 @@ def test_traffic_of_all_reduces(algorithm):
     assert ('note' in found['bytes']) is (
         algorithm in ('ring', 'direct', 'halving_doubling', 'torus_2d')
     )
-    assert not formulas(scenario.training, facts, {'bytes': figures['bytes'] * 1.01})
+    assert not formulas(scenario.training, info, {'bytes': figures['bytes'] * 1.01})
 
 
 def test_a_formula_for_powers_of_two_is_given_for_no_other_number():
-    scenario, facts, figures = predicted('butterfly', workers=3)
+    scenario, info, figures = predicted('butterfly', workers=3)
     assert figures['bytes'] == 4e6  # 2 (m - 1) N, by chance
-    assert 'bytes' not in formulas(scenario.training, facts, figures)
+    assert 'bytes' not in formulas(scenario.training, info, figures)
 
 
 @pytest.mark.parametrize('algorithm', ALL_REDUCES)
 @pytest.mark.parametrize(('workers', 'repeat'), [(2, 1), (8, 4)])
 def test_no_formula_that_is_right_by_chance(algorithm, workers, repeat):
     """Four calls among eight ranks send 2 R (m - 1) N bytes, which is m (m - 1) N too."""
-    scenario, facts, figures = predicted(algorithm, workers, repeat)
+    scenario, info, figures = predicted(algorithm, workers, repeat)
 
-    found = formulas(scenario.training, facts, figures)['bytes']['formula']
+    found = formulas(scenario.training, info, figures)['bytes']['formula']
 
     assert found.replace('R ', '') == ALL_REDUCES[algorithm]
     assert ('R' in found) is (repeat > 1)

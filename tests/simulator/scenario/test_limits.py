@@ -45,8 +45,8 @@ def test_more_time_than_traces_hold(text, sets):
 
 def test_messages_that_do_not_fit_are_refused_with_what_helps():
     [spec] = load_text(STUDY)
-    facts = facts_of(spec.scenario)
-    needed = message_memory(spec.scenario, facts, predict_metrics(spec.scenario, facts))
+    info = facts_of(spec.scenario)
+    needed = message_memory(spec.scenario, info, predict_metrics(spec.scenario, info))
     assert needed == 300 * 299 * (300 + 190 + 130)
     told = refused(STUDY, memory=0.9 * needed)
     assert (
@@ -69,8 +69,8 @@ def test_messages_that_do_not_fit_are_refused_with_what_helps():
 def test_messages_at_once(training, under_way):
     sets = [f'training={training}', 'cluster.topology={complete: {workers: 4, servers: 1}}']
     [spec] = load_text(LEARNING, sets=sets)
-    facts = facts_of(spec.scenario)
-    found = messages_at_once(spec.scenario, facts, predict_metrics(spec.scenario, facts))
+    info = facts_of(spec.scenario)
+    found = messages_at_once(spec.scenario, info, predict_metrics(spec.scenario, info))
     assert found.under_way == under_way
 
 

@@ -82,11 +82,11 @@ def train():
         experiment.finish()
         experiment.recorder.close()
         summary = {**experiment.scoreboard.summary(), **(extra or {})}
-        facts = replace(experiment.facts, rounds=experiment.scoreboard.rounds)
+        info = replace(experiment.info, rounds=experiment.scoreboard.rounds)
         predict = choice.properties.predict
-        predicted = predict(facts, **choice.options) if predict else {}
+        predicted = predict(info, **choice.options) if predict else {}
         model = experiment.scoreboard.parameters
-        return SimpleNamespace(summary=summary, predicted=predicted, model=model, facts=facts)
+        return SimpleNamespace(summary=summary, predicted=predicted, model=model, info=info)
 
     return run
 

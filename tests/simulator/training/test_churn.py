@@ -189,7 +189,7 @@ def test_when_all_copies_are_gone_the_run_ends(make_experiment, train):
 def test_as_many_replicas_as_servers_are_refused(make_experiment, train):
     checked = train(make_experiment(), 'parameter_server')
     choice = KINDS.read({'parameter_server': {'replicas': 1}})
-    assert list(choice.properties.check(checked.facts, **choice.options)) == [
+    assert list(choice.properties.check(checked.info, **choice.options)) == [
         (
             '`replicas: 1` requires at least 2 servers, but the topology has 1. '
             'Add servers or reduce `replicas`.'

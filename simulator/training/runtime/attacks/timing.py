@@ -63,7 +63,7 @@ class TimingAttacks:
             clock.timeout(timing.delay).callbacks.append(release)
         elif inbox.deadline > clock.now:
             route = map(np.atleast_1d, (node.device, target.device, size))
-            latency, transfer = self._experiment.facts.travel(*route)
+            latency, transfer = self._experiment.info.travel(*route)
             slack = inbox.deadline - clock.now - float(latency[0] + transfer[0]) - MARGIN
             clock.timeout(max(0.0, slack)).callbacks.append(release)
         else:

@@ -11,7 +11,7 @@ from simulator.robust.aggregation import Context, Needs, rule
 from simulator.robust.aggregation.krum import krum
 from simulator.robust.aggregation.mean import mean
 
-# the table of `facts`: how many vectors a rule needs for f Byzantine ones
+# the table of `info`: how many vectors a rule needs for f Byzantine ones
 TABLE = {
     'geometric_median': (2, 1),
     'median': (2, 1),

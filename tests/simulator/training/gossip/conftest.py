@@ -93,12 +93,12 @@ def gossip(experiment, protocol='dpsgd', **options):
     experiment.finish()
     experiment.recorder.close()
     summary = {**experiment.scoreboard.summary(), **extra}
-    facts = replace(experiment.facts, rounds=experiment.scoreboard.rounds)
+    info = replace(experiment.info, rounds=experiment.scoreboard.rounds)
     nodes = [runtime.nodes[each] for each in runtime.workers]
     return SimpleNamespace(
         summary=summary,
-        predicted=choice.properties.predict(facts, **choice.options),
-        problems=list(choice.properties.check(facts, **choice.options)),
+        predicted=choice.properties.predict(info, **choice.options),
+        problems=list(choice.properties.check(info, **choice.options)),
         runtime=runtime,
         nodes=nodes,
         models=np.stack([each.model.value for each in nodes if each.model]),

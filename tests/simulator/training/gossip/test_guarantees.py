@@ -6,45 +6,45 @@ from simulator.registry import KINDS, TOPOLOGIES
 from simulator.training import RunInfo
 
 
-def promises(facts, **options):
+def promises(info, **options):
     choice = KINDS.read({'gossip': options})
-    return choice.properties.promises(facts, **choice.options)
+    return choice.properties.promises(info, **choice.options)
 
 
-def facts(workers=6, attacked=(0, 2), topology=None):
+def info(workers=6, attacked=(0, 2), topology=None):
     graph = TOPOLOGIES[topology](workers=workers) if topology else None
     return RunInfo(workers, byzantine=len(attacked), byzantine_at=tuple(attacked), graph=graph)
 
 
 @pytest.mark.parametrize('aggregation', ['weighted', {'self_centred_clipping': {'radius': 1.0}}])
 def test_what_follows_no_rule_promises_nothing(aggregation):
-    assert promises(facts(), aggregation=aggregation) == {}
+    assert promises(info(), aggregation=aggregation) == {}
 
 
 def test_clipping_by_f_tells_how_many_byzantine_nodes_it_was_told_of():
-    found = promises(facts(), aggregation={'self_centred_clipping': {'f': 1}})
+    found = promises(info(), aggregation={'self_centred_clipping': {'f': 1}})
     assert (found['n'], found['liars'], found['f']) == (6, 2, 1)
 
 
 def test_where_all_are_neighbours_all_byzantine_nodes_meet():
-    found = promises(facts(), aggregation={'trimmed_mean': {'f': 2}})
+    found = promises(info(), aggregation={'trimmed_mean': {'f': 2}})
     assert (found['n'], found['liars'], found['f'], found['tolerance']) == (6, 2, 2, 2)
     assert found['rule'] == {'trimmed_mean': {'f': 2}}
 
 
 @pytest.mark.parametrize(('attacked', 'most'), [((0, 2), 2), ((0, 3), 1), ((0, 1), 1), ((), 0)])
 def test_on_a_ring_it_matters_where_they_stand(attacked, most):
-    found = promises(facts(attacked=attacked, topology='ring'), aggregation='median')
+    found = promises(info(attacked=attacked, topology='ring'), aggregation='median')
     assert (found['n'], found['tolerance'], found['liars']) == (3, 1, most)
 
 
 def test_an_overlay_drawn_anew_may_bring_all_byzantine_nodes_together():
     options = {'aggregation': 'median', 'overlay': 'ring', 'redraw_every': 1}
-    assert promises(facts(attacked=(0, 3)), **options)['liars'] == 2
+    assert promises(info(attacked=(0, 3)), **options)['liars'] == 2
 
 
 def test_a_rule_inside_is_told():
     aggregation = {'krum': {'f': 1}}  # short for by_rule
-    found = promises(facts(attacked=(4,)), aggregation=aggregation)
+    found = promises(info(attacked=(4,)), aggregation=aggregation)
     assert (found['f'], found['tolerance'], found['liars']) == (1, 1, 1)
     assert found['rule'] == aggregation

@@ -172,17 +172,17 @@ def test_how_a_peer_combines_can_be_replaced(tools):
 )
 def test_what_does_not_fit_is_refused(options, message):
     choice = KINDS.read({'gossip': options})
-    facts = RunInfo(workers=6, parameters=10)
-    problems = list(choice.properties.check(facts, **choice.options))
+    info = RunInfo(workers=6, parameters=10)
+    problems = list(choice.properties.check(info, **choice.options))
     assert any(message in problem for problem in problems), problems
 
 
 def test_workers_that_servers_keep_apart_are_refused(tools):
     graph = TOPOLOGIES['ring'](workers=4, servers=1)
     graph.remove_edge(1, 2)
-    facts = RunInfo(workers=4, servers=1, parameters=10, graph=graph)
+    info = RunInfo(workers=4, servers=1, parameters=10, graph=graph)
     choice = KINDS.read('gossip')
-    problems = list(choice.properties.check(facts, **choice.options))
+    problems = list(choice.properties.check(info, **choice.options))
     assert problems == [
         (
             'The workers do not form a connected graph, because servers do not forward gossip '

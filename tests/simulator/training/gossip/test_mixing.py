@@ -184,8 +184,8 @@ def problems(topology_facts, protocol, aggregation, overlay=None):
 )
 def test_too_few_neighbors_are_told_of(tools, protocol, aggregation, words):
     cluster = tools.make('ring', workers=6).cluster
-    facts = RunInfo.of(cluster.graph, cluster.network, cluster.devices, parameters=5, rounds=1)
-    found = problems(facts, protocol, aggregation)
+    info = RunInfo.of(cluster.graph, cluster.network, cluster.devices, parameters=5, rounds=1)
+    found = problems(info, protocol, aggregation)
     assert found == [] if words is None else words in found[0]
 
 
@@ -199,9 +199,9 @@ def test_too_few_neighbors_are_told_of(tools, protocol, aggregation, words):
 )
 def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, overlay, words):
     cluster = tools.make('star', workers=8).cluster
-    facts = RunInfo.of(cluster.graph, cluster.network, cluster.devices, parameters=5, rounds=1)
+    info = RunInfo.of(cluster.graph, cluster.network, cluster.devices, parameters=5, rounds=1)
     rule, protocol = {'trimmed_mean': {'f': 2}}, {'epidemic': {'receivers': 2}}
-    [found] = problems(facts, protocol, rule, overlay)
+    [found] = problems(info, protocol, rule, overlay)
     assert found.startswith('trimmed_mean requires n >= 2f + 1')
     assert found.endswith(f'{words}.')
 
