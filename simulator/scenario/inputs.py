@@ -64,15 +64,16 @@ def resolve_paths(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
     return node
 
 
-def input_files(resolved: Mapping[str, Any]) -> list[Path]:
+def input_files(resolved: Mapping[str, Any] | str, shape: Shape = SHAPE) -> list[Path]:
     """Return the input files of a run, in the order in which its scenario lists them.
 
-    Missing files are skipped; the run itself reports them.
+    Missing files are skipped; the run itself reports them. With another *shape*, *resolved* is a
+    part of a scenario.
     """
-    seed = int(resolved.get('seed', 0))
+    seed = int(resolved.get('seed', 0)) if isinstance(resolved, Mapping) else 0
     files = [
         file
-        for path in files_named(resolved)
+        for path in files_named(resolved, shape)
         for file in (_resolve_checkpoint(path, seed), *companion_files(path))
     ]
     return [file for file in files if file.is_file()]

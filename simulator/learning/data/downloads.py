@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from simulator.errors import DataError
 from simulator.files import read_bytes
 from simulator.files.compressed import check_expansion, gunzip
+from simulator.files.digests import Digests, content_digests
 from simulator.notices import warn
 
 __all__ = [
@@ -40,12 +41,15 @@ TORCHVISION_ROOTS = ('data', '~/data')
 SYSTEM_ROOT = '/usr/share/datasets'
 """Where Debian's dataset packages install."""
 
+ARCHIVE_SUFFIXES = ('.zip', '.tar.gz', '.tar.bz2')
+
 SLOW_SECONDS = 2.0
 RETRY_SECONDS = 60.0
 """How long a slow download failure is cached, so that a sweep does not repeat it in every run."""
 
 _slow_failures: dict[Hashable, tuple[float, str]] = {}
 _ALLOWED: ContextVar[bool] = ContextVar('downloads_allowed', default=True)
+_LOOKUPS: ContextVar[list[Lookup] | None] = ContextVar('dataset_lookups', default=None)
 
 
 class NotDownloadedError(DataError):
@@ -79,6 +83,30 @@ class Source(NamedTuple):
     downloads: tuple[Download, ...]
     size: str
     folders: tuple[str, ...] = ()
+
+
+class Lookup(NamedTuple):
+    """The arguments of a call to `read_files`, and the hashes of the files that it found."""
+
+    source: Source
+    names: Sequence[str]
+    root: str | None
+    digests: Digests
+
+    def is_current(self) -> bool:
+        """Return whether the same search would find the same files with the same contents."""
+        return content_digests(_locate(self.source, self.names, self.root)) == self.digests
+
+
+@contextmanager
+def recorded_lookups() -> Iterator[list[Lookup]]:
+    """Yield a list that receives a `Lookup` for each call to `read_files` in the block."""
+    lookups: list[Lookup] = []
+    token = _LOOKUPS.set(lookups)
+    try:
+        yield lookups
+    finally:
+        _LOOKUPS.reset(token)
 
 
 @contextmanager
@@ -144,15 +172,37 @@ def read_files(source: Source, names: Sequence[str], root: str | None) -> list[t
     DataError
         If a file is damaged, or the download fails.
     """
-    user_folders = [*_subfolders(source, Path(root)), Path(root)] if root else []
-    for folder in [*user_folders, *_default_folders(source)]:
-        if files := _read_folder(source, names, folder):
-            if root and folder not in user_folders:
-                warn(
-                    f'{source.name}: The files were not found in `root`, so a copy from one '
-                    'of the default folders is used instead.'
-                )
-            return files
+    paths = _locate(source, names, root)
+    if not paths:
+        _download_all(source)
+        paths = _files_in(source, names, cache_folder() / source.name)
+    elif root and paths[0].parent not in _user_folders(source, root):
+        warn(
+            f'{source.name}: The files were not found in `root`, so a copy from one '
+            'of the default folders is used instead.'
+        )
+    if (lookups := _LOOKUPS.get()) is not None:
+        lookups.append(Lookup(source, names, root, content_digests(paths)))
+    if paths and paths[0].name.endswith(ARCHIVE_SUFFIXES):
+        files = _read_archive(paths[0], names)
+    else:
+        files = [(str(path), read_bytes(str(path), DataError)) for path in paths]
+    return [
+        (path, gunzip(path, raw, DataError) if raw.startswith(b'\x1f\x8b') else raw)
+        for path, raw in files
+    ]
+
+
+def _locate(source: Source, names: Sequence[str], root: str | None) -> list[Path]:
+    """Return the dataset's files in the first folder that has them all, or an empty list."""
+    for folder in [*_user_folders(source, root), *_default_folders(source)]:
+        if paths := _files_in(source, names, folder):
+            return paths
+    return []
+
+
+def _download_all(source: Source) -> None:
+    """Download a dataset into the cache, if downloads are allowed."""
     if not downloads_allowed():
         raise NotDownloadedError(
             f'{source.name} is not available locally and will be downloaded by the first run '
@@ -167,7 +217,10 @@ def read_files(source: Source, names: Sequence[str], root: str | None) -> list[t
     for download in source.downloads:
         with cache_slow_failure(download):
             _download(source, download, folder)
-    return _read_folder(source, names, folder)
+
+
+def _user_folders(source: Source, root: str | None) -> list[Path]:
+    return [*_subfolders(source, Path(root)), Path(root)] if root else []
 
 
 def _subfolders(source: Source, root: Path) -> list[Path]:
@@ -192,23 +245,16 @@ def _is_file(path: Path) -> bool:
     return os.path.isfile(path)  # noqa: PTH113 - False, not an error, in an unreadable folder
 
 
-def _read_folder(source: Source, names: Sequence[str], folder: Path) -> list[tuple[str, bytes]]:
-    """Read a dataset's files from *folder*, either directly or from a downloaded archive.
+def _files_in(source: Source, names: Sequence[str], folder: Path) -> list[Path]:
+    """Return a dataset's files in *folder*, or else its downloaded archive.
 
     Return an empty list if any file is missing.
     """
     paths = [next(filter(_is_file, [folder / name, folder / f'{name}.gz']), None) for name in names]
-    archive = folder / source.downloads[0].name
     if all(paths):
-        files = [(str(path), read_bytes(str(path), DataError)) for path in paths]
-    elif archive.name.endswith(('.zip', '.tar.gz', '.tar.bz2')) and _is_file(archive):
-        files = _read_archive(archive, names)
-    else:
-        return []
-    return [
-        (path, gunzip(path, raw, DataError) if raw.startswith(b'\x1f\x8b') else raw)
-        for path, raw in files
-    ]
+        return list(filter(None, paths))
+    archive = folder / source.downloads[0].name
+    return [archive] if archive.name.endswith(ARCHIVE_SUFFIXES) and _is_file(archive) else []
 
 
 def _read_archive(path: Path, names: Sequence[str]) -> list[tuple[str, bytes]]:

@@ -6,9 +6,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import numpy as np
-
-from simulator.catalogue import Choice
 from simulator.errors import DataError
 from simulator.learning import Dataset, Learning, Model, Regularization
 from simulator.learning import regularization as regularization_
@@ -17,7 +14,7 @@ from simulator.learning.borrowed import with_borrowers
 from simulator.learning.distillation import check_student, prepare_distillation
 from simulator.learning.learning import deal
 from simulator.learning.partitions import Shards
-from simulator.notices import collect_warnings, warn
+from simulator.scenario.build.datasets import load_dataset
 from simulator.scenario.schema import Distillation
 from simulator.scenario.schema import Learning as Section
 from simulator.scenario.sections.batches import batch_sizes
@@ -36,47 +33,6 @@ __all__ = [
     'scale_of',
     'teacher_of',
 ]
-
-
-CACHE_BYTES = 256 * 2**20
-"""Capacity of the dataset cache, in bytes."""
-
-# Datasets and their loaders' warnings, by seed. The seed is None if the loader used no randomness.
-_cache: dict[tuple[Choice, int | None], tuple[Dataset, list[str]]] = {}
-
-
-def load_dataset(choice: Choice, seed: int) -> Dataset:
-    """Load a dataset, using a cache shared by all runs.
-
-    The loader's warnings are emitted again on each cache hit.
-    """
-    key = choice, None if (choice, None) in _cache else seed
-    dataset, warnings = _cache.pop(key, (None, []))
-    if dataset is None:
-        rng = Seeds(seed).stream('data')
-        before = _state(rng)
-        with collect_warnings() as warnings:
-            dataset = choice(rng)
-        if _state(rng) == before:
-            key = choice, None
-    for message in warnings:
-        warn(message)
-    _cache[key] = dataset, warnings  # most recently used last
-    while len(_cache) > 1 and sum(_size(data) for data, _ in _cache.values()) > CACHE_BYTES:
-        del _cache[next(iter(_cache))]
-    return dataset
-
-
-def _state(rng: np.random.Generator) -> str:
-    return repr(rng.bit_generator.state)
-
-
-def _size(data: Dataset) -> int:
-    """Estimate the memory usage of a cached dataset, in bytes.
-
-    The estimate includes 1 MiB of overhead, which limits the number of small datasets in the cache.
-    """
-    return 2**20 + sum(array.nbytes for part in (data.train, data.test) for array in part)
 
 
 def load_and_partition(

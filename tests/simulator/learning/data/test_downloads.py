@@ -42,7 +42,7 @@ def empty_machine(tmp_path, monkeypatch):
     monkeypatch.setenv('BOSPHORUS_CACHE', str(tmp_path / 'cache'))
     monkeypatch.delenv('BOSPHORUS_DATA', raising=False)
     monkeypatch.setattr(downloads, 'SYSTEM_ROOT', str(tmp_path / 'system'))
-    monkeypatch.setattr('simulator.scenario.build.learning._cache', {})
+    monkeypatch.setattr('simulator.scenario.build.datasets._cache', {})
     monkeypatch.setattr(downloads, '_slow_failures', {})
 
 

@@ -1,0 +1,98 @@
+"""Load datasets through a cache that is keyed by the contents of their files."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, NamedTuple
+
+import numpy as np
+
+from simulator.catalogue import Choice, Entry, Shape
+from simulator.files.digests import Digests, content_digests
+from simulator.learning import Dataset
+from simulator.learning.data.downloads import Lookup, recorded_lookups
+from simulator.notices import collect_warnings, warn
+from simulator.scenario.inputs import input_files
+from simulator.seeds import Seeds
+
+__all__ = ['load_dataset']
+
+CACHE_BYTES = 256 * 2**20
+"""Capacity of the dataset cache, in bytes."""
+
+
+class _Loaded(NamedTuple):
+    """A dataset, its loader's warnings, and everything that it was loaded from.
+
+    Attributes
+    ----------
+    entry : Entry
+        The loader. A plug-in gets a new entry each time it is installed.
+    files : Digests
+        The files that the loader's options name.
+    lookups : list of Lookup
+        The searches for the files of a standard dataset.
+    """
+
+    dataset: Dataset
+    warnings: list[str]
+    entry: Entry
+    files: Digests
+    lookups: list[Lookup]
+
+    def is_current(self, choice: Choice, files: Digests) -> bool:
+        """Return whether *choice* would load the same dataset, given its current *files*."""
+        return (
+            self.entry is choice.entry
+            and self.files == files
+            and all(lookup.is_current() for lookup in self.lookups)
+        )
+
+
+# Datasets by seed, most recently used last. The seed is None if the loader used no randomness.
+_cache: dict[tuple[Choice, int | None], _Loaded] = {}
+
+
+def load_dataset(choice: Choice, seed: int) -> Dataset:
+    """Load a dataset, using a cache shared by all runs.
+
+    A dataset is loaded again if its files or its plug-in have changed. The loader's warnings are
+    emitted again on each cache hit.
+    """
+    files = content_digests(_named_files(choice))
+    key = choice, None if (choice, None) in _cache else seed
+    loaded = _cache.pop(key, None)
+    is_cacheable = True
+    if loaded is None or not loaded.is_current(choice, files):
+        loaded = None  # frees the outdated arrays before the new ones are allocated
+        rng = Seeds(seed).stream('data')
+        before = _state(rng)
+        with collect_warnings() as warnings, recorded_lookups() as lookups:
+            loaded = _Loaded(choice(rng), warnings, choice.entry, files, lookups)
+        key = choice, None if _state(rng) == before else seed
+        # A file may have changed while it was being read.
+        is_cacheable = loaded.is_current(choice, content_digests(_named_files(choice)))
+    for message in loaded.warnings:
+        warn(message)
+    if is_cacheable:
+        _cache[key] = loaded
+    while len(_cache) > 1 and sum(_size(item.dataset) for item in _cache.values()) > CACHE_BYTES:
+        del _cache[next(iter(_cache))]
+    return loaded.dataset
+
+
+def _named_files(choice: Choice) -> list[Path]:
+    """Return the files that the options of *choice* name, with their companion files."""
+    return input_files(choice.plain(), Shape(Annotated[Choice, choice.catalogue]))
+
+
+def _state(rng: np.random.Generator) -> str:
+    return repr(rng.bit_generator.state)
+
+
+def _size(data: Dataset) -> int:
+    """Estimate the memory usage of a cached dataset, in bytes.
+
+    The estimate includes 1 MiB of overhead, which limits the number of small datasets in the cache.
+    """
+    return 2**20 + sum(array.nbytes for part in (data.train, data.test) for array in part)
