@@ -53,7 +53,7 @@ def check(
     from simulator.learning.data.downloads import without_downloads
     from simulator.memory import rare_collections
     from simulator.registry.plugins import use_plugins
-    from simulator.scenario.build.setup import reusing_worlds
+    from simulator.scenario.build.cluster import reuse_clusters
 
     plugin_files = [file for file in files if file.suffix == '.py']
     scenarios = [file for file in files if file not in plugin_files]
@@ -71,7 +71,7 @@ def check(
         if any(finding['outcome'] == 'failed' for finding in findings):
             sys.exit(2)
         return
-    with use_plugins(plugins), without_downloads(), reusing_worlds(), rare_collections():
+    with use_plugins(plugins), without_downloads(), reuse_clusters(), rare_collections():
         loaded = _load_all(scenarios, sets, seed)
         if as_json:
             summaries = [_as_data(path, specs) for path, specs in loaded]
@@ -124,29 +124,31 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
     from simulator.learning.data.downloads import NotDownloadedError
     from simulator.learning.models import account
     from simulator.scenario.build.predictions import predict_metrics
-    from simulator.scenario.build.setup import gathered, known_of, samples_a_round
+    from simulator.scenario.build.run_info import samples_per_round
+    from simulator.scenario.build.setup import build_setup
     from simulator.scenario.checks.limits import message_memory
     from simulator.scenario.tools.readings import cluster_reading, data_reading
     from simulator.training.approximate import approximate_names
 
     scenario = spec.scenario
+    setup = build_setup(scenario)
     try:
-        world, setup = known_of(scenario)
+        learning = setup.learning
     except NotDownloadedError:
         return _describe_run_without_data(spec)
-    info = gathered(scenario, world, setup)
+    info = setup.info
     predictions = predict_metrics(scenario, info)
     timeless = scenario.training.properties.timeless
-    shown = None if scenario.timing_only else setup
-    if world.deployment is not None:  # show links and devices as they are, GPU by GPU
-        world = world._replace(network=world.deployment.network, devices=world.deployment.devices)
+    shown = None if scenario.timing_only else learning
+    # With `parallelism`, show the links and devices as they are, GPU by GPU.
+    world = setup.cluster._replace(network=setup.hardware.network, devices=setup.hardware.devices)
     return {
         'variant': spec.variant,
         'vary': dict(spec.vary),
         'seed': spec.seed,
         'predicted': predictions,
         'approximate': approximate_names(predictions),
-        'samples_a_round': samples_a_round(scenario, setup),
+        'samples_a_round': samples_per_round(scenario, learning),
         'message_memory': message_memory(scenario, info, predictions),
         'cluster': None if timeless else cluster_reading(scenario.cluster, world),
         'data': data_reading(shown) if shown else None,
@@ -157,7 +159,7 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
 
 def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
     """Return a partial summary of a run whose dataset has not been downloaded."""
-    from simulator.scenario.build.setup import world_of
+    from simulator.scenario.build.cluster import build_cluster_setup
     from simulator.scenario.tools.readings import cluster_reading
 
     cluster = spec.scenario.cluster
@@ -169,7 +171,7 @@ def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
         'approximate': [],
         'samples_a_round': 0,
         'message_memory': 0.0,
-        'cluster': cluster_reading(cluster, world_of(cluster, spec.seed)),
+        'cluster': cluster_reading(cluster, build_cluster_setup(cluster, spec.seed)),
         'data': None,
         'model': None,
         'warnings': list(spec.warnings),

@@ -53,10 +53,10 @@ def plan(
     import json
 
     from simulator.registry.plugins import use_plugins
-    from simulator.scenario.build.setup import reusing_worlds
+    from simulator.scenario.build.cluster import reuse_clusters
     from simulator.scenario.tools.planning import best_plans, load_open_scenario
 
-    with use_plugins(plugins), reusing_worlds():
+    with use_plugins(plugins), reuse_clusters():
         result, workers = best_plans(load_open_scenario(file, sets), top)
     rows = [_as_data(ranked, workers) for ranked in result.ranking]
     counts = {key: getattr(result, key) for key in ('possible', 'fitting', 'simulated')}

@@ -59,7 +59,7 @@ MOVED: dict[str, str] = {
     'simulator.scenario.completion:WORKER_ROLES': 'simulator.scenario.schema',
     'simulator.registry.due': 'simulator.registry.validators',
     'simulator.training.facts': 'simulator.training.run_info',
-    'simulator.scenario.known:World': 'simulator.scenario.build.setup:ClusterSetup',
+    'simulator.scenario.known:World': 'simulator.scenario.build.cluster:ClusterSetup',
     'simulator.scenario.known:grouped': 'simulator.scenario.build.setup:group_gpus',
     'simulator.scenario.chosen:having': 'simulator.scenario.reading.key_scope:applies_to',
     'simulator.scenario.chosen:detour': 'simulator.scenario.reading.key_scope:replaced_component',
@@ -236,6 +236,17 @@ MOVED: dict[str, str] = {
     'simulator.robust.attacks:poisoned': 'simulator.robust.attacks:poison_samples',
     'simulator.robust.attacks:sent': 'simulator.robust.attacks:apply_attack',
     'simulator.tracebacks:is_own': 'simulator.tracebacks:is_user_file',
+    'simulator.scenario.known:world_of': 'simulator.scenario.build.cluster:build_cluster_setup',
+    'simulator.scenario.known:reusing_worlds': 'simulator.scenario.build.cluster:reuse_clusters',
+    'simulator.scenario.known:facts_of': 'simulator.scenario.build.setup:build_run_info',
+    'simulator.scenario.known:shards_of': 'simulator.scenario.build.setup:count_shards',
+    'simulator.scenario.known:samples_a_round': (
+        'simulator.scenario.build.run_info:samples_per_round'
+    ),
+    'simulator.scenario.known:known_of': 'simulator.compatibility.restored.builders',
+    'simulator.scenario.known:gathered': 'simulator.compatibility.restored.builders',
+    'simulator.scenario.build.learning:learning_of': 'simulator.compatibility.restored.builders',
+    'simulator.scenario.learning_setup:learning_of': 'simulator.compatibility.restored.builders',
     # Released in 871748b
     'analysis.figures.marks:told': 'analysis.figures.marks:metadata',
     'analysis.metrics.robustness:told': 'analysis.metrics.robustness:configured_f',

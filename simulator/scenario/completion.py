@@ -11,6 +11,7 @@ from copy import deepcopy
 from typing import Any, NamedTuple
 
 from simulator.catalogue import Shape, format_path
+from simulator.errors import BosphorusError
 from simulator.scenario.schema import WORKER_ROLES, Scenario
 from simulator.scenario.spelling import scenario_shape
 
@@ -51,13 +52,28 @@ def complete_scenario(data: Mapping[str, Any]) -> Completed:
         return Completed(scenario, {})
     from simulator.scenario.build.default_f import default_f
 
-    f, meaning = default_f(scenario)
+    # The checks report an invalid plan, which has no workers to count.
+    f, meaning = (0, '') if _has_invalid_plan(scenario) else default_f(scenario)
     note = {
         'value': f,
         'meaning': meaning,
         'keys': [format_path((*place, 'f')) for place in places],
     }
     return Completed(Scenario.model_validate(_with_f(data, places, f)), note)
+
+
+def _has_invalid_plan(scenario: Scenario) -> bool:
+    """Return whether the `parallelism` section cannot group the cluster's GPUs into workers."""
+    if scenario.parallelism is None:
+        return False
+    from simulator.scenario.build.setup import build_setup
+    from simulator.scenario.checks.parallelism import check_plan, check_requirements
+
+    try:
+        graph = build_setup(scenario).hardware.graph
+        return any(check_requirements(scenario, graph)) or any(check_plan(scenario, graph))
+    except BosphorusError:
+        return True
 
 
 def _missing_f(data: Any, shape: Shape, place: Place) -> Iterator[Place]:

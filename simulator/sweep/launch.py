@@ -116,14 +116,14 @@ def run_memory(jobs: Sequence[Job]) -> float:
     The estimate covers messages, model copies and input files.
     """
     from simulator.scenario.build.predictions import predict_metrics
-    from simulator.scenario.build.setup import facts_of
+    from simulator.scenario.build.setup import build_run_info
     from simulator.scenario.checks.limits import message_memory
     from simulator.scenario.inputs import input_files
 
     largest = 0.0
     for job in {job.configuration: job for job in jobs}.values():
         scenario = job.spec.scenario
-        info = facts_of(scenario)
+        info = build_run_info(scenario)
         messages = message_memory(scenario, info, predict_metrics(scenario, info))
         copies = (info.workers + info.servers) * (_MODEL_COPIES + info.moments)
         models = 4 * (info.parameters or 0) * copies

@@ -42,6 +42,8 @@ class Experiment:
         The scenario's optimizer, with its options.
     deployment : Deployment, optional
         With `parallelism`: the GPUs of each worker. `groups` has one `GpuGroup` per worker.
+    run_info : RunInfo, optional
+        The description of the run from its scenario; see `info`.
     workers, servers : list of int
         The devices of each role. Data shard i is on ``workers[i]``.
     participants : set of int
@@ -60,6 +62,7 @@ class Experiment:
     findings: Findings = field(default_factory=Findings)
     optimizer_choice: Choice | None = None
     deployment: Deployment | None = None
+    run_info: RunInfo | None = None
 
     def __post_init__(self) -> None:
         self.cluster = cluster = self.scoreboard.cluster
@@ -78,7 +81,6 @@ class Experiment:
             self.gradient_flops = [
                 self.learning.gradient_flops(worker) * flops for worker in workers
             ]
-        self._info: RunInfo | None = None
 
     def rate_factor(self, done: float) -> float:
         """Return the learning rate multiplier for the given number of completed rounds."""
@@ -96,14 +98,14 @@ class Experiment:
 
     @property
     def info(self) -> RunInfo:
-        """The `RunInfo` that describes this run's cluster and model.
+        """The `RunInfo` that describes this run.
 
-        Its `rounds` field is not set.
+        An experiment that was built without a scenario describes only its cluster and model.
         """
-        if self._info is not None:  # `cached_property` would slow down access to all attributes
-            return self._info
+        if self.run_info is not None:
+            return self.run_info
         cluster, learning = self.cluster, self.scoreboard.learning
-        self._info = RunInfo.of(
+        self.run_info = RunInfo.of(
             *(cluster.graph, cluster.network, cluster.devices),
             link_settings=cluster.link_settings,
             scale=self.scale,
@@ -115,7 +117,7 @@ class Experiment:
             model=learning and learning.model,
             inputs=learning.data.train.inputs.shape[1:] if learning else (),
         )
-        return self._info
+        return self.run_info
 
     def wire_bytes(self, elements: float) -> float:
         """Return the size in bytes of a message that contains *elements* parameters."""

@@ -18,7 +18,14 @@ from simulator.training.adversary import Adversary, Attackers, AttackPeriod, Rol
 from simulator.training.run_info import nodes_with
 from topologies.cuts import hosts_at_the_cut
 
-__all__ = ['adversary_of', 'roles_of', 'workers_without_data']
+__all__ = [
+    'adversary_of',
+    'byzantine_workers',
+    'configured_roles',
+    'roles_of',
+    'select_devices',
+    'workers_without_data',
+]
 
 
 def roles_of(training: Choice[TrainingProperties]) -> dict[str, Role]:
@@ -52,6 +59,23 @@ def adversary_of(scenario: Scenario, graph: nx.Graph[int], seeds: Seeds) -> Adve
     return Adversary([group for group in attackers if group.devices], seeds)
 
 
+def byzantine_workers(scenario: Scenario, graph: nx.Graph[int]) -> tuple[int, ...]:
+    """Return the indices of the Byzantine workers.
+
+    Invalid roles are skipped, because `check_adversary` reports them.
+    """
+    roles = roles_of(scenario.training)
+    devices: set[int] = set()
+    for role, section in configured_roles(scenario.adversary):
+        if role in roles:
+            with suppress(ScenarioError):
+                devices.update(
+                    select_devices(role, section, graph, roles[role], Seeds(scenario.seed))
+                )
+    workers = nodes_with(graph, 'worker')
+    return tuple(number for number, device in enumerate(workers) if device in devices)
+
+
 def workers_without_data(scenario: Scenario, graph: nx.Graph[int]) -> list[int]:
     """Return the indices of the Byzantine workers that receive no training data.
 
@@ -70,6 +94,7 @@ def workers_without_data(scenario: Scenario, graph: nx.Graph[int]) -> list[int]:
 
 
 def configured_roles(section: Adversaries | None) -> Iterator[tuple[str, Byzantine]]:
+    """Yield the name and settings of each role that the `adversary` section sets."""
     if section is not None:
         for role in type(section).model_fields:
             if (settings := getattr(section, role)) is not None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import replace
-from typing import Any
+from functools import cached_property
+from typing import Any, NamedTuple
 
 import networkx as nx
 import numpy as np
@@ -15,10 +18,16 @@ from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.laws import drawn_kinds, sample_values
 from simulator.cluster.naming import links_named, nodes_named
 from simulator.cluster.network import Network
+from simulator.errors import TopologyError
 from simulator.scenario.schema import Cluster
 from simulator.seeds import Seeds
+from simulator.training.plans.deployment import Deployment
+from simulator.training.run_info import nodes_with
 
 __all__ = [
+    'ClusterBuilder',
+    'ClusterSetup',
+    'build_cluster_setup',
     'build_devices',
     'build_graph',
     'build_network',
@@ -26,10 +35,86 @@ __all__ = [
     'link_settings_of',
     'links_named',
     'nodes_named',
+    'reuse_clusters',
+    'shared_builder',
     'uplinks_of',
 ]
 
 Floats = NDArray[np.float64]
+
+
+class ClusterSetup(NamedTuple):
+    """The topology, links and devices of a run's cluster, before the simulation starts."""
+
+    graph: nx.Graph[int]
+    network: Network
+    devices: Devices
+    workers: int
+    plans: dict[Any, Any] | None = None  # cache of the collectives planned on it
+    deployment: Deployment | None = None  # with `parallelism`: the GPUs of each worker
+
+
+class ClusterBuilder:
+    """Builds the graph of a cluster, and then its links and devices, each on first use."""
+
+    def __init__(self, section: Cluster, seeds: Seeds):
+        self.section, self.seeds = section, seeds
+
+    @cached_property
+    def graph(self) -> nx.Graph[int]:
+        """The topology."""
+        return build_graph(self.section, self.seeds)
+
+    @cached_property
+    def setup(self) -> ClusterSetup:
+        """The topology with its links and devices."""
+        workers = len(nodes_with(self.graph, 'worker'))
+        if not workers:
+            raise TopologyError('The topology has no workers. At least one is required.')
+        network = build_network(self.section, self.graph, self.seeds)
+        devices = build_devices(self.section, self.graph, self.seeds)
+        return ClusterSetup(self.graph, network, devices, workers, {})
+
+
+_LAST_BUILDER: ContextVar[list[ClusterBuilder] | None] = ContextVar('last_builder', default=None)
+
+
+@contextmanager
+def reuse_clusters() -> Iterator[None]:
+    """Make `shared_builder` keep its most recent result for the duration of a `with` block.
+
+    Use it only around code that does not modify the cluster, and only while input files do not
+    change.
+    """
+    token = _LAST_BUILDER.set([])
+    try:
+        yield
+    finally:
+        _LAST_BUILDER.reset(token)
+
+
+def shared_builder(section: Cluster, seed: int) -> ClusterBuilder:
+    """Return a builder for a cluster that will be inspected but not simulated."""
+    last = _LAST_BUILDER.get()
+    if last and (last[0].section, last[0].seeds.seed) == (section, seed):
+        return last[0]
+    builder = ClusterBuilder(section, Seeds(seed))
+    if last is not None:
+        last[:] = [builder]
+    return builder
+
+
+def build_cluster_setup(cluster: Cluster, seed: int) -> ClusterSetup:
+    """Build the topology, links and devices of a cluster, for inspection.
+
+    Raises
+    ------
+    TopologyError
+        If the topology is unsuitable for a run.
+    ScenarioError
+        If an override refers to a missing link or device.
+    """
+    return shared_builder(cluster, seed).setup
 
 
 def build_graph(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:

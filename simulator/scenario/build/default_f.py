@@ -10,12 +10,10 @@ from simulator.errors import BosphorusError
 from simulator.notices import warn
 from simulator.registry import MIXES
 from simulator.robust.aggregation import tolerance
-from simulator.scenario.build.adversary import adversary_of
-from simulator.scenario.build.cluster import build_graph
+from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.schema import Scenario
-from simulator.seeds import Seeds
 from simulator.training.gossip.neighbors import first_round
-from simulator.training.run_info import RunInfo, nodes_with
+from simulator.training.run_info import RunInfo
 
 __all__ = ['default_f', 'exceedance']
 
@@ -34,7 +32,7 @@ def default_f(scenario: Scenario) -> tuple[int, str]:
     if training.builtin == 'resilience':
         return training.options['byzantine'], COUNT
     try:
-        info = _info(scenario)
+        info = build_run_info(scenario)
         if training.builtin == 'guanyu':
             return _declared_by_guanyu(info, training)
         if scenario.adversary is None:
@@ -67,21 +65,6 @@ def exceedance(f: int, *, clients: int, byzantine: int, sampled: int) -> float:
         for count in range(f + 1, min(byzantine, sampled) + 1)
     )
     return samples / comb(clients, sampled)
-
-
-def _info(scenario: Scenario) -> RunInfo:
-    seeds = Seeds(scenario.seed)
-    graph = build_graph(scenario.cluster, seeds)
-    workers = nodes_with(graph, 'worker')
-    attackers = tuple(adversary_of(scenario, graph, seeds).among(workers))
-    return RunInfo(
-        len(workers),
-        len(nodes_with(graph, 'server')),
-        byzantine=len(attackers),
-        byzantine_at=attackers,
-        graph=graph,
-        seed=scenario.seed,
-    )
 
 
 def _declared_by_guanyu(info: RunInfo, training: Choice) -> tuple[int, str]:

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from simulator.scenario.build.trained import Trained
 
 __all__ = [
+    'assemble_learning',
     'convert_to_backend',
-    'learning_of',
     'load_and_partition',
     'load_dataset',
     'regularization_of',
@@ -60,20 +60,18 @@ def load_and_partition(
     return with_borrowers(data, shards, borrowers, Seeds(seed))
 
 
-def learning_of(
-    section: Section, seed: int, workers: int, borrowers: Sequence[int] = ()
+def assemble_learning(
+    section: Section, seed: int, data: Dataset, shards: Shards, model: Model
 ) -> Learning:
-    """Build the model and partition the dataset among the workers.
+    """Initialize the model and the workers' batches.
 
     Raises
     ------
     DataError
-        If the dataset cannot be partitioned, or the model does not fit it.
+        If the teacher or the backend does not fit the model.
     ScenarioError
         If the batch sizes do not match the workers.
     """
-    data, shards = load_and_partition(section, seed, workers, borrowers)
-    model: Model = section.model(data.task)
     if section.distillation is not None:
         data, model = distill(section.distillation, data, model, seed)
     return Learning(
@@ -81,7 +79,7 @@ def learning_of(
         convert_to_backend(section, model),
         shards,
         Seeds(seed),
-        batch=batch_sizes(section.batch_size, workers),
+        batch=batch_sizes(section.batch_size, len(shards)),
         regularization=regularization_of(section),
     )
 

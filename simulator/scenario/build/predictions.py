@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from simulator.robust.attacks import HONEST
-from simulator.scenario.build.setup import (
-    facts_of,
-)
+from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.schema import Scenario
 from simulator.training import RunInfo
 from simulator.training.approximate import Approximate
@@ -16,8 +14,6 @@ __all__ = ['closed_forms', 'memory_requirements', 'predict_metrics']
 
 
 _TRAFFIC = ('bytes', 'messages')
-
-
 _TIMES = ('collective_seconds', 'step_seconds', 'bubble_share')
 
 
@@ -33,7 +29,7 @@ def predict_metrics(scenario: Scenario, info: RunInfo | None = None) -> dict[str
 
     Inexact predictions have the type `Approximate`.
     """
-    info = info or facts_of(scenario)
+    info = info or build_run_info(scenario)
     predictions = closed_forms(scenario, info)
     if _attack_changes_traffic(scenario):
         predictions = {name: value for name, value in predictions.items() if name not in _TRAFFIC}

@@ -21,7 +21,6 @@ from simulator.cluster.outages import Names, resolve_nodes
 from simulator.errors import BosphorusError, ScenarioError, as_sentence
 from simulator.learning import Dataset, Model
 from simulator.learning.augmentation import check_images
-from simulator.learning.borrowed import with_borrowers
 from simulator.learning.data import with_validation
 from simulator.learning.data.downloads import NotDownloadedError
 from simulator.learning.held_out import hold_out
@@ -31,19 +30,11 @@ from simulator.learning.partitions import Shards
 from simulator.learning.probe import check_grams, check_hidden
 from simulator.memory import total_memory
 from simulator.notices import warn
-from simulator.scenario.build.adversary import workers_without_data
-from simulator.scenario.build.cluster import links_named, nodes_named, uplinks_of
+from simulator.scenario.build.cluster import ClusterSetup, links_named, nodes_named, uplinks_of
 from simulator.scenario.build.initial_model import check_start, is_pending_run
 from simulator.scenario.build.learning import convert_to_backend, load_dataset, teacher_of
 from simulator.scenario.build.predictions import closed_forms, memory_requirements
-from simulator.scenario.build.setup import (
-    ClusterSetup,
-    LearningSetup,
-    gathered,
-    group_gpus,
-    shards_of,
-    world_of,
-)
+from simulator.scenario.build.setup import LearningSetup, RunSetup, build_setup
 from simulator.scenario.checks.adversary import check_adversary
 from simulator.scenario.checks.checkpoint import check_checkpoint
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
@@ -75,40 +66,20 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     """
     yield from _check_sections(scenario)
     yield from check_checkpoint(scenario)
-    cluster, seed = scenario.cluster, scenario.seed
-    # Overrides are checked one at a time, so that each error is reported.
-    without_overrides = cluster.model_copy(update={'overrides': Overrides()})
-    topology = ('cluster', 'topology', cluster.topology.name)
-    world = yield from _try_build(topology, lambda: world_of(without_overrides, seed))
-    if world is None:
+    setup = yield from _check_cluster(scenario)
+    if setup is None:
         return
-    name_errors = list(_check_names(cluster, world))
-    yield from name_errors
-    if not name_errors and cluster.overrides != Overrides():
-        world = world_of(cluster, seed)
-    stragglers = ('cluster', 'stragglers', cluster.stragglers.name)
-    hosts = world.network.hosts
-    yield from _try_build(stragglers, lambda: cluster.stragglers(Seeds(seed), hosts))
-    if scenario.parallelism is not None:
-        problems = [*check_requirements(scenario, world.graph), *check_plan(scenario, world.graph)]
-        yield from problems
-        if problems:
-            return
-        world = group_gpus(scenario, world)
-    setup = None
+    learning = None
     if scenario.learning is not None:
-        parts = shards_of(scenario, world.workers)
-        borrowers = workers_without_data(scenario, world.graph)
-        setup = yield from _check_learning(scenario, scenario.learning, parts, borrowers)
-        yield from _check_max_norm(scenario, world)
+        learning = yield from _check_learning(setup, scenario.learning)
+        yield from _check_max_norm(scenario, setup.cluster)
         yield from check_rule_inputs(scenario.training, scenario.learning, scenario.stop)
         yield from _check_clipping(scenario.training, scenario.learning)
-        yield from _check_full_gradient(scenario, setup)
-    data = setup.data if setup else None
-    yield from check_adversary(scenario, world.graph, Seeds(seed), data)
-    if setup is not None or not scenario.training.properties.learns:
-        memory = total_memory() if memory is None else memory
-        yield from _check_training(scenario, world, setup, memory)
+        yield from _check_full_gradient(scenario, learning)
+    data = learning.data if learning else None
+    yield from check_adversary(scenario, setup.graph, Seeds(scenario.seed), data)
+    if learning is not None or not scenario.training.properties.learns:
+        yield from _check_training(setup, total_memory() if memory is None else memory)
 
 
 def _check_sections(scenario: Scenario) -> Iterator[Violation]:
@@ -184,6 +155,36 @@ def _non_default_keys(section: Section) -> set[str]:
     return {key for key in explicit if getattr(section, key) != fields[key].default}
 
 
+def _check_cluster(scenario: Scenario) -> Generator[Violation, None, RunSetup | None]:
+    """Check that the cluster can be built, and return the setup for the remaining checks."""
+    cluster = scenario.cluster
+    # Overrides are checked one at a time, so that each error is reported.
+    without_overrides = cluster.model_copy(update={'overrides': Overrides()})
+    setup = build_setup(scenario.model_copy(update={'cluster': without_overrides}))
+    topology = ('cluster', 'topology', cluster.topology.name)
+    hardware = yield from _try_build(topology, lambda: setup.hardware)
+    if hardware is None:
+        return None
+    name_errors = list(_check_names(cluster, hardware))
+    yield from name_errors
+    if not name_errors and cluster.overrides != Overrides():
+        setup = build_setup(scenario)
+    stragglers = ('cluster', 'stragglers', cluster.stragglers.name)
+    hosts = hardware.network.hosts
+    yield from _try_build(stragglers, lambda: cluster.stragglers(Seeds(scenario.seed), hosts))
+    if (yield from _try_build(('cluster', 'link', 'jitter'), lambda: setup.link_settings)) is None:
+        return None
+    if scenario.parallelism is not None:
+        problems = [
+            *check_requirements(scenario, hardware.graph),
+            *check_plan(scenario, hardware.graph),
+        ]
+        yield from problems
+        if problems:
+            return None
+    return setup
+
+
 def _check_names(cluster: Cluster, world: ClusterSetup) -> Iterator[Violation]:
     """Check that all links and devices referenced in the `cluster` section exist."""
     network = world.network
@@ -240,17 +241,18 @@ def _check_exists(
 
 
 def _check_learning(
-    scenario: Scenario, section: Learning, workers: int, borrowers: Sequence[int]
+    setup: RunSetup, section: Learning
 ) -> Generator[Violation, None, LearningSetup | None]:
     """Check that the dataset, the model and the per-worker shards can be built."""
+    scenario, workers = setup.scenario, setup.shard_count
     seeds = Seeds(scenario.seed)
     place = ('learning', 'data', section.data.name)
     data = yield from _try_build(place, lambda: _dataset_if_present(section, seeds.seed))
     if data is None:
         return None
-    shards = yield from _check_data_splits(section, data, seeds, workers, borrowers)
+    shards = yield from _check_partition(setup, section, data)
     place = ('learning', 'model', section.model.name)
-    model = yield from _try_build(place, lambda: section.model(data.task))
+    model = yield from _try_build(place, lambda: setup.model)
     if model is None:
         return None
     yield from _try_build(('learning', 'backend'), lambda: convert_to_backend(section, model))
@@ -271,7 +273,7 @@ def _check_learning(
     if distillation is not None and not is_pending_run(Path(distillation.teacher)):
         place = ('learning', 'distillation', 'teacher')
         yield from _try_build(place, lambda: teacher_of(distillation, data, model, seeds.seed))
-    return None if shards is None else LearningSetup(data, shards, model)
+    return None if shards is None else setup.learning
 
 
 def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
@@ -302,10 +304,24 @@ def _check_batch_norm(section: Learning, model: Model, workers: int) -> Iterator
         yield Violation(('learning', 'batch_size'), message, at_key=True)
 
 
-def _check_data_splits(
-    section: Learning, data: Dataset, seeds: Seeds, workers: int, borrowers: Sequence[int]
+def _check_partition(
+    setup: RunSetup, section: Learning, data: Dataset
 ) -> Generator[Violation, None, Shards | None]:
     """Check that the dataset can be split, augmented, partitioned and batched."""
+    try:
+        batch_sizes(section.batch_size, setup.shard_count)
+        return setup.partition[1]
+    except BosphorusError as error:
+        seeds = Seeds(setup.scenario.seed)
+        errors = list(_find_split_errors(section, data, seeds, setup.shard_count, setup.borrowers))
+        yield from errors or [Violation(('learning',), _message_of(error, 'learning'), at_key=True)]
+        return None
+
+
+def _find_split_errors(
+    section: Learning, data: Dataset, seeds: Seeds, workers: int, borrowers: Sequence[int]
+) -> Iterator[Violation]:
+    """Repeat the steps of a failed partition one by one, to find the keys that caused it."""
     validation = section.validation
     if validation is not None:
         rng = seeds.stream('validation')
@@ -315,7 +331,7 @@ def _check_data_splits(
         data = split or data
     if section.augmentation is not None:
         yield from _try_build(('learning', 'augmentation'), lambda: check_images(data))
-    sizes = yield from _try_build(
+    yield from _try_build(
         ('learning', 'batch_size'), lambda: batch_sizes(section.batch_size, workers)
     )
     place = ('learning', 'partition', section.partition.name)
@@ -324,13 +340,12 @@ def _check_data_splits(
         place, lambda: deal(data, section.partition, workers=owners, seeds=seeds)[1]
     )
     if shards is not None and (section.server_samples or section.client_test_fraction):
-        shards = yield from _check_held_out(section, data, shards, seeds)
-    return with_borrowers(data, shards, borrowers, seeds)[1] if shards and sizes else None
+        yield from _check_held_out(section, data, shards, seeds)
 
 
 def _check_held_out(
     section: Learning, data: Dataset, shards: Shards, seeds: Seeds
-) -> Generator[Violation, None, Shards | None]:
+) -> Iterator[Violation]:
     """Check that the workers have enough samples for the requested held-out sets.
 
     These are set by `server_samples` and `client_test_fraction`.
@@ -339,8 +354,7 @@ def _check_held_out(
     result = yield from _try_build(('learning', 'server_samples'), lambda: split(0.0))
     if result is not None:
         place = ('learning', 'client_test_fraction')
-        result = yield from _try_build(place, lambda: split(section.client_test_fraction))
-    return None if result is None else result[1]
+        yield from _try_build(place, lambda: split(section.client_test_fraction))
 
 
 def _check_max_norm(scenario: Scenario, world: ClusterSetup) -> Iterator[Violation]:
@@ -389,12 +403,10 @@ def _check_full_gradient(scenario: Scenario, setup: LearningSetup | None) -> Ite
         yield Violation(('learning', 'model', section.model.name), message, at_key=True)
 
 
-def _check_training(
-    scenario: Scenario, world: ClusterSetup, setup: LearningSetup | None, memory: float
-) -> Iterator[Violation]:
+def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
+    scenario, info = setup.scenario, setup.info
     training, failed = scenario.training, False
     place = ('training', training.name)
-    info = gathered(scenario, world, setup)
     for message in training.properties.check(info, **training.options):
         failed = True
         yield Violation(place, message, at_key=True)

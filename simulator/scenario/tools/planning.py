@@ -11,8 +11,8 @@ from typing import Any
 from simulator.catalogue import Violation
 from simulator.catalogue.problems import MISSING_KEY
 from simulator.errors import BosphorusError, Problem, ScenarioError
+from simulator.scenario.build.cluster import build_cluster_setup
 from simulator.scenario.build.deployment import deployment_of, site_size
-from simulator.scenario.build.setup import world_of
 from simulator.scenario.checks.parallelism import check_requirements
 from simulator.scenario.load import load
 from simulator.scenario.schema import Scenario
@@ -42,7 +42,7 @@ def _check(scenario: Scenario) -> Iterator[Violation]:
         yield Violation(('parallelism',), message, at_key=True)
         return
     try:
-        world = world_of(scenario.cluster, scenario.seed)
+        world = build_cluster_setup(scenario.cluster, scenario.seed)
     except BosphorusError as error:
         yield Violation(('cluster',), str(error), at_key=True)
     else:
@@ -59,7 +59,7 @@ def best_plans(scenario: Scenario, top: int) -> tuple[SearchResult, int]:
     ScenarioError
         If no plan is possible, or none fits in memory.
     """
-    section, world = scenario.parallelism, world_of(scenario.cluster, scenario.seed)
+    section, world = scenario.parallelism, build_cluster_setup(scenario.cluster, scenario.seed)
     deployment = deployment_of(scenario, world.graph, world.network, world.devices)
     assert section is not None  # noqa: S101 - see `_check`
     assert deployment is not None  # noqa: S101

@@ -14,9 +14,9 @@ from simulator.cluster.churn import read_trace
 from simulator.cluster.naming import links_named, nodes_named
 from simulator.learning import Dataset
 from simulator.learning.data.text import unknown
-from simulator.scenario.build.cluster import build_graph, uplinks_of
+from simulator.scenario.build.cluster import ClusterSetup, build_graph, uplinks_of
 from simulator.scenario.build.learning import load_dataset
-from simulator.scenario.build.setup import ClusterSetup, LearningSetup
+from simulator.scenario.build.setup import LearningSetup
 from simulator.scenario.inputs import input_files
 from simulator.scenario.schema import Cluster
 from simulator.scenario.spec import RunSpec

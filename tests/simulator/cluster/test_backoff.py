@@ -8,7 +8,8 @@ from simulator.cluster.fabric import Fabric
 from simulator.cluster.network import Network
 from simulator.recording import Recorder
 from simulator.recording.options import NOTHING
-from simulator.runner import build_cluster
+from simulator.scenario.build.experiment import build_cluster
+from simulator.scenario.build.setup import build_setup
 from simulator.scenario.schema import Scenario
 from simulator.seeds import Seeds
 from simulator.transport import Transport
@@ -90,7 +91,7 @@ def test_a_cap_that_is_never_reached_gives_plain_doubling(tmp_path):
 def test_a_permanent_outage_drops_a_message_after_all_attempts(tmp_path):
     scenario = ring_with({'link_down': {'links': '3-4', 'at': '0 s'}})
     with Recorder(tmp_path, NOTHING) as recorder:
-        cluster = build_cluster(scenario, Seeds(0), recorder)
+        cluster = build_cluster(build_setup(scenario, Seeds(0)), recorder)
         dropped = []
         cluster.clock.on_loss = lambda _: dropped.append(cluster.clock.now)
         Transport(cluster).send(0, 3, 100.0)

@@ -4,7 +4,7 @@ import pytest
 
 from simulator.scenario import load_text
 from simulator.scenario.build.predictions import predict_metrics
-from simulator.scenario.build.setup import facts_of
+from simulator.scenario.build.setup import build_run_info
 
 STUDY = """\
 name: study
@@ -167,12 +167,12 @@ def test_the_longest_route_may_be_between_any_two_workers():
         'overrides: {links: {1..2-4: {latency: 10 ms}}}}\n'
         'training: {collective: {algorithm: all_to_all, bytes: 1 B}}'
     )
-    assert facts_of(load_text(text)[0].scenario).latency == pytest.approx(0.02)
+    assert build_run_info(load_text(text)[0].scenario).latency == pytest.approx(0.02)
 
 
 def test_facts_are_those_of_the_cluster_and_the_model(runs):
     more = 'vary: {learning.stands_for: [{parameters: 65k, flops: 1 Mflop}]}'
-    info = facts_of(runs(more)[0].scenario)
+    info = build_run_info(runs(more)[0].scenario)
     assert (info.workers, info.servers, info.parameters, info.rounds) == (4, 1, 650, 3)
     assert info.latency == pytest.approx(1e-4)
     assert info.scale.bytes == 100
@@ -182,7 +182,7 @@ def test_facts_are_those_of_the_cluster_and_the_model(runs):
 def test_epochs_tell_rounds_too(runs):
     """1442 samples in batches of 4 x 32."""
     epochs = ['stop={epochs: 2}', 'stop.rounds=']
-    assert facts_of(runs(sets=epochs)[0].scenario).rounds == 23
+    assert build_run_info(runs(sets=epochs)[0].scenario).rounds == 23
     four = [*epochs, 'training.parameter_server.local_steps=4']
-    assert facts_of(runs(sets=four)[0].scenario).rounds == 6
-    assert facts_of(runs(sets=[*epochs, 'stop.loss=0.5'])[0].scenario).rounds is None
+    assert build_run_info(runs(sets=four)[0].scenario).rounds == 6
+    assert build_run_info(runs(sets=[*epochs, 'stop.loss=0.5'])[0].scenario).rounds is None

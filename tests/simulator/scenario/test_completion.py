@@ -8,7 +8,7 @@ from simulator.errors import ScenarioError
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load_text
 from simulator.scenario.build.adversary import adversary_of
-from simulator.scenario.build.setup import known_of
+from simulator.scenario.build.setup import build_setup
 from simulator.scenario.tools.editors import scenario_schema
 from simulator.seeds import Seeds
 
@@ -135,7 +135,8 @@ def test_a_bound_beyond_the_rules_tolerance_is_lowered_with_a_warning():
 
 
 def shards_by_role(spec):
-    world, setup = known_of(spec.scenario)
+    built = build_setup(spec.scenario)
+    world, setup = built.cluster, built.learning
     adversary = adversary_of(spec.scenario, world.graph, Seeds(spec.seed))
     attackers = adversary.among(range(world.workers))
     honest = [shard for worker, shard in enumerate(setup.shards) if worker not in attackers]

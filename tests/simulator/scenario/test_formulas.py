@@ -5,7 +5,7 @@ import pytest
 from simulator.registry import COLLECTIVES
 from simulator.scenario import load_text
 from simulator.scenario.build.formulas import formulas
-from simulator.scenario.build.setup import facts_of
+from simulator.scenario.build.setup import build_run_info
 
 ALL_REDUCES = {
     'all_to_all': 'm (m − 1) N', 'master_worker': '2 (m − 1) N', 'tree': '2 (m − 1) N',
@@ -21,7 +21,7 @@ def predicted(algorithm, workers=8, repeat=1):
         f'training: {{collective: {{algorithm: {algorithm}, bytes: 1 MB, repeat: {repeat}}}}}'
     )
     scenario = load_text(text)[0].scenario
-    info = facts_of(scenario)
+    info = build_run_info(scenario)
     figures = scenario.training.properties.predict(info, **scenario.training.options)
     return scenario, info, figures
 
@@ -66,6 +66,6 @@ def test_the_bubble_of_equal_stages_has_a_formula():
         'training: {pipeline: {stages: 4, micro_batches: 2}}'
     )
     scenario = load_text(text)[0].scenario
-    found = formulas(scenario.training, facts_of(scenario), {'bubble_share': 0.6})
+    found = formulas(scenario.training, build_run_info(scenario), {'bubble_share': 0.6})
     assert found['bubble_share']['values'] == {'p': 4, 'b': 2}
-    assert not formulas(scenario.training, facts_of(scenario), {'bubble_share': 0.7})
+    assert not formulas(scenario.training, build_run_info(scenario), {'bubble_share': 0.7})

@@ -7,7 +7,7 @@ from simulator.errors import ScenarioError
 from simulator.registry import COLLECTIVES
 from simulator.scenario import load_text
 from simulator.scenario.build.predictions import predict_metrics
-from simulator.scenario.build.setup import facts_of
+from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.checks import check
 from simulator.scenario.checks.limits import message_memory, messages_at_once
 
@@ -45,7 +45,7 @@ def test_more_time_than_traces_hold(text, sets):
 
 def test_messages_that_do_not_fit_are_refused_with_what_helps():
     [spec] = load_text(STUDY)
-    info = facts_of(spec.scenario)
+    info = build_run_info(spec.scenario)
     needed = message_memory(spec.scenario, info, predict_metrics(spec.scenario, info))
     assert needed == 300 * 299 * (300 + 190 + 130)
     told = refused(STUDY, memory=0.9 * needed)
@@ -69,7 +69,7 @@ def test_messages_that_do_not_fit_are_refused_with_what_helps():
 def test_messages_at_once(training, under_way):
     sets = [f'training={training}', 'cluster.topology={complete: {workers: 4, servers: 1}}']
     [spec] = load_text(LEARNING, sets=sets)
-    info = facts_of(spec.scenario)
+    info = build_run_info(spec.scenario)
     found = messages_at_once(spec.scenario, info, predict_metrics(spec.scenario, info))
     assert found.under_way == under_way
 

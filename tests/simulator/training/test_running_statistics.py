@@ -9,7 +9,8 @@ from simulator.compression import compose_stages
 from simulator.recording import Identity, RunFolder
 from simulator.registry import COMPRESSORS
 from simulator.runner import execute
-from simulator.scenario.build.learning import learning_of
+from simulator.scenario.build.experiment import build_learning
+from simulator.scenario.build.setup import build_setup
 from simulator.scenario.schema import Scenario
 
 UNITS = 16
@@ -46,7 +47,7 @@ def run(tmp_path):
 
 
 def learning_for(plain):
-    return learning_of(Scenario.model_validate(plain).learning, 0, 6)
+    return build_learning(build_setup(Scenario.model_validate(plain)))
 
 
 def by_hand(plain, rounds, local_steps, workers=range(6)):

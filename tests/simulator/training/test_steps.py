@@ -3,7 +3,7 @@
 import pytest
 
 from simulator.registry import KINDS
-from simulator.scenario.build.setup import facts_of
+from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import run, table
 
@@ -34,7 +34,7 @@ def test_algorithms_stop_and_evaluate_at_equal_work(tmp_path, training, servers,
     assert summary['rounds'] == rounds
     in_transit = 'streaming_diloco' in training  # its last step overlaps the last exchange
     assert summary['samples'] == (24 - in_transit) * 3 * 5
-    assert facts_of(scenario).rounds == rounds
+    assert build_run_info(scenario).rounds == rounds
     metrics = table(tmp_path, 'metrics')
     assert metrics.step[metrics.metric == 'test_loss'].tolist() == [0, rounds // 2, rounds]
 

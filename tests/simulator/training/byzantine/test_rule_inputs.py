@@ -5,7 +5,7 @@ import pytest
 
 from simulator.errors import PluginError
 from simulator.plugin import Outcome, RuleProperties
-from simulator.scenario.build.setup import known_of
+from simulator.scenario.build.setup import build_setup
 from tests.simulator.training.byzantine.conftest import scenario
 from tests.simulator.training.conftest import messages
 
@@ -76,7 +76,7 @@ def test_the_server_update_is_a_workers_update_on_the_root_data(simulate, instal
     install(custom)
     case = {'server_samples': 20, 'batch_size': 20}
     simulate(server('custom', local_steps=steps), **case)
-    setup = known_of(scenario(server('custom'), **case))[1]
+    setup = build_setup(scenario(server('custom'), **case)).learning
     root = setup.data.held_out.server
     inputs, targets = (array[root][None] for array in setup.data.train)
     assert len(calls) == 3
@@ -93,7 +93,7 @@ def test_the_server_update_takes_simulated_time(simulate):
         rule = {'aflguard': {'server_update_every': every}}
         return simulate(server(rule), rounds=4, **ROOT).simulated_seconds
 
-    forward = known_of(scenario('parameter_server'))[1].model.forward_flops
+    forward = build_setup(scenario('parameter_server')).learning.model.forward_flops
     assert seconds(1) - seconds(2) == pytest.approx(2 * 3 * 32 * forward / 10e6)
 
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from simulator.scenario.build.setup import known_of
+from simulator.scenario.build.setup import build_setup
 from simulator.scenario.schema import Scenario
 from simulator.training import Scoreboard
 from tests.simulator.training.conftest import run, table
@@ -62,7 +62,7 @@ def simulate(tmp_path, monkeypatch):
         used = tasks[tasks['value'] == 1]
         return SimpleNamespace(
             scenario=case,
-            setup=known_of(case)[1],
+            setup=build_setup(case).learning,
             summary=summary,
             warnings=' '.join(summary.get('doubts', [])),
             folder=folder,

@@ -7,9 +7,10 @@ import pytest
 from click.testing import CliRunner
 
 from simulator.cli import main
+from simulator.scenario.build.cluster import build_cluster_setup
 from simulator.scenario.build.deployment import deployment_of
 from simulator.scenario.build.predictions import predict_metrics
-from simulator.scenario.build.setup import facts_of, world_of
+from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.load import load, load_text
 from simulator.scenario.tools.planning import best_plans, load_open_scenario
 from simulator.training.plans.layout import Layout
@@ -46,7 +47,7 @@ def test_pruning_keeps_the_ranking_of_the_exhaustive_search(file):
     assert [entry.plan for entry in pruned.ranking] == [
         entry.plan for entry in exhaustive.ranking[:5]
     ]
-    world = world_of(scenario.cluster, 0)
+    world = build_cluster_setup(scenario.cluster, 0)
     deployment = deployment_of(scenario, world.graph, world.network, world.devices)
     for candidate, step in exhaustive.ranking:
         layout = Layout(deployment.layout(0).gpus, candidate)
@@ -61,7 +62,7 @@ def test_given_keys_stay_fixed_and_the_best_plan_runs_as_ranked(file):
     assert speeds == sorted(speeds, reverse=True)
     assert {entry['parallelism']['tensor'] for entry in plans} == {2}
     (spec,) = load_text(OPEN, sets=[f'parallelism={json.dumps(plans[0]["parallelism"])}'])
-    figures = predict_metrics(spec.scenario, facts_of(spec.scenario))
+    figures = predict_metrics(spec.scenario, build_run_info(spec.scenario))
     assert figures['step_seconds'] == pytest.approx(plans[0]['step_seconds'])
     assert figures['peak_memory'] == pytest.approx(plans[0]['peak_memory_bytes'])
 
@@ -85,5 +86,5 @@ def test_the_shipped_best_plan_is_what_the_search_finds():
     path = Path(__file__).parents[4] / 'scenarios' / 'parallelism' / 'llama3_70b.yaml'
     [best] = best_plans(load_open_scenario(path), 1)[0].ranking
     shipped = load(path)[0].scenario
-    seconds = predict_metrics(shipped, facts_of(shipped))['step_seconds']
+    seconds = predict_metrics(shipped, build_run_info(shipped))['step_seconds']
     assert seconds == pytest.approx(best.step.seconds, rel=0.02)

@@ -1,0 +1,165 @@
+"""Turn a `RunSetup` into the objects that change while a run is simulated."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import numpy as np
+
+from simulator.catalogue import Choice
+from simulator.catalogue.calls import defined_at
+from simulator.cluster.cluster import Cluster
+from simulator.cluster.profiles import apply_profiles
+from simulator.errors import DataError, PluginError
+from simulator.learning import Learning, Optimizer, Samples, Schedule
+from simulator.learning.probe import Probe
+from simulator.measures import target_of
+from simulator.recording import Progress, Recorder
+from simulator.registry.validators import not_finite
+from simulator.scenario.build.initial_model import start_from
+from simulator.scenario.build.learning import assemble_learning, regularization_of
+from simulator.scenario.build.setup import RunSetup
+from simulator.scenario.schema import Learning as LearningSection
+from simulator.seeds import Seeds
+from simulator.training import Experiment, Scoreboard
+from simulator.training.adversary import attack_test_samples
+
+__all__ = ['build_cluster', 'build_experiment', 'build_learning']
+
+
+def build_experiment(
+    setup: RunSetup, recorder: Recorder, progress: Callable[[Progress], None] | None = None
+) -> Experiment:
+    """Build the `Experiment`, which holds everything that the training algorithm needs to run."""
+    scenario, info = setup.scenario, setup.info
+    cluster = build_cluster(setup, recorder)
+    learning = build_learning(setup)
+    validation = scenario.learning and scenario.learning.validation
+    scoreboard = Scoreboard(
+        cluster,
+        scenario.stop,
+        scenario.evaluate.every,
+        learning=learning,
+        progress=progress,
+        target=target_of(scenario.model_dump()),
+        patience=validation.patience if validation else None,
+        keep=validation.keep if validation else 'last',
+        timing_only=scenario.timing_only,
+    )
+    experiment = Experiment(
+        scoreboard,
+        optimizer=_optimizer(scenario.learning, learning),
+        optimizer_choice=scenario.learning.optimizer if scenario.learning else None,
+        scale=info.scale,
+        schedule=_schedule(scenario.learning),
+        adversary=setup.adversary,
+        deployment=setup.cluster.deployment,
+        run_info=info,
+    )
+    if learning is not None:
+        track_attack_success(experiment, learning)
+    if learning is not None and scenario.evaluate.also:
+        rng = Seeds(scenario.seed).stream('probe')
+        track_extra_metrics(scoreboard, Probe(learning, scenario.evaluate.also, rng))
+    return experiment
+
+
+def build_cluster(setup: RunSetup, recorder: Recorder) -> Cluster:
+    """Build the simulated cluster in its initial state, with its faults scheduled."""
+    scenario, seeds = setup.scenario, setup.seeds
+    section = scenario.cluster
+    graph, network, devices, *_ = setup.cluster
+    cluster = Cluster(
+        graph,
+        network,
+        devices,
+        recorder,
+        link_settings=setup.link_settings,
+        straggler=section.stragglers(seeds, network.hosts),
+        seeds=seeds,
+    )
+    if scenario.checkpoint is not None:
+        cluster.checkpointing = scenario.checkpoint.settings()
+        cluster.spare_nodes = scenario.checkpoint.spare_nodes
+    apply_profiles(cluster)
+    for fault in section.faults:
+        fault(cluster, seeds)
+    return cluster
+
+
+def build_learning(setup: RunSetup) -> Learning | None:
+    """Build the initial model and the workers' batches, or return None if no model is trained.
+
+    Raises
+    ------
+    DataError
+        If the data cannot be partitioned, or the initial checkpoint is for a different model.
+    """
+    section, seed = setup.scenario.learning, setup.scenario.seed
+    if section is None or setup.learning is None:
+        return None
+    learning = assemble_learning(section, seed, *setup.learning)
+    if section.start is not None:
+        start_from(section, seed, learning)
+    if section.model.is_plugin:
+        check_initial_loss(section.model, learning)
+    return learning
+
+
+def check_initial_loss(choice: Choice, learning: Learning) -> None:
+    """Raise `PluginError` if a plug-in model's initial loss or gradient is not finite."""
+    model, start, train = learning.model, learning.initial[None], learning.data.train
+    noise = np.full((1, 4, model.noise), 0.5, np.float32) if model.noise else None
+    batch, where = (train.inputs[None, :4], train.targets[None, :4]), defined_at(choice.function)
+    try:
+        with np.errstate(all='ignore'):
+            result = model.losses_and_gradients(start, *batch, noise)
+    except DataError as error:
+        raise PluginError(f'{where}{choice.name} (model): {error}') from error
+    for what, numbers in (('loss', result.losses), ('gradient', result.gradients)):
+        if problem := not_finite(numbers, start):
+            raise PluginError(
+                f'{where}{choice.name} (model): The initial {what} has non-finite '
+                f'values ({problem}).'
+            )
+
+
+def track_attack_success(experiment: Experiment, learning: Learning) -> None:
+    """Register callbacks that record each targeted attack's success rate at every evaluation."""
+    attacks = [
+        attack for nodes in experiment.adversary.by_role.values() for attack in nodes.on('data')
+    ]
+    board = experiment.scoreboard
+    for samples in attack_test_samples(learning, attacks):
+
+        def record(samples: Samples = samples) -> None:
+            if board.parameters is not None:
+                evaluation = learning.evaluate_on(samples, board.parameters)
+                board.figure('attack_success_rate', float(evaluation.accuracy))
+
+        board.observers.append(record)
+
+
+def track_extra_metrics(scoreboard: Scoreboard, probe: Probe) -> None:
+    """Register a callback that records the `evaluate.also` metrics at every evaluation."""
+
+    def record() -> None:
+        if scoreboard.parameters is not None:
+            for name, value in probe(scoreboard.parameters):
+                scoreboard.metric(name, value)
+
+    scoreboard.observers.append(record)
+
+
+def _optimizer(section: LearningSection | None, learning: Learning | None) -> Optimizer | None:
+    if section is None or learning is None:
+        return None
+    return regularization_of(section).optimizer(section.optimizer(), learning.model)
+
+
+def _schedule(section: LearningSection | None) -> Schedule | None:
+    # A constant learning rate needs no multipliers, and local steps are faster without them.
+    if section is None or section.lr_schedule.name == 'constant':
+        return None
+    schedule: Schedule = section.lr_schedule()
+    return schedule

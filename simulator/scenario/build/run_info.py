@@ -1,0 +1,120 @@
+"""Describe a `RunSetup` as the `RunInfo` that the callbacks of components receive."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+from math import ceil
+from typing import TYPE_CHECKING, Any
+
+from simulator.scenario.build.adversary import byzantine_workers
+from simulator.scenario.build.learning import scale_of
+from simulator.scenario.schema import Scenario
+from simulator.scenario.sections.batches import batch_sizes
+from simulator.training import RunInfo
+from simulator.training.memory import moments_of
+from simulator.training.run_info import nodes_with
+
+if TYPE_CHECKING:
+    from simulator.scenario.build.setup import LearningSetup, RunSetup
+
+__all__ = ['describe_run', 'samples_per_round']
+
+
+def describe_run(setup: RunSetup) -> RunInfo:
+    """Return the `RunInfo` of a run.
+
+    Fields that need the links or the dataset are filled in on first use. The default `f` of a rule
+    is chosen before the run is checked, so it must not wait for a dataset or fail with one.
+    """
+    section, graph = setup.scenario.learning, setup.graph
+    attackers = byzantine_workers(setup.scenario, graph)
+    info = _LazyRunInfo.__new__(_LazyRunInfo)
+    vars(info).update(
+        _setup=setup,
+        graph=graph,
+        seed=setup.scenario.seed,
+        workers=len(nodes_with(graph, 'worker')),
+        servers=len(nodes_with(graph, 'server')),
+        byzantine=len(attackers),
+        byzantine_at=attackers,
+        optimizer=section.optimizer if section else None,
+    )
+    return info
+
+
+def _lazy(read: Callable[[RunSetup], Any]) -> Any:
+    """Return a field of `_LazyRunInfo` whose value *read* takes from the setup on first use."""
+    return cached_property(lambda info: read(vars(info)['_setup']))
+
+
+class _LazyRunInfo(RunInfo):
+    network = _lazy(lambda setup: setup.cluster.network)
+    devices = _lazy(lambda setup: setup.cluster.devices)
+    deployment = _lazy(lambda setup: setup.cluster.deployment)
+    plans = _lazy(lambda setup: {} if setup.cluster.plans is None else setup.cluster.plans)
+    link_settings = _lazy(lambda setup: setup.link_settings)
+    model = _lazy(lambda setup: setup.learning and setup.learning.model)
+    parameters = _lazy(lambda setup: setup.learning and setup.learning.model.dimension)
+    inputs = _lazy(
+        lambda setup: setup.learning.data.train.inputs.shape[1:] if setup.learning else ()
+    )
+    scale = _lazy(
+        lambda setup: scale_of(
+            setup.scenario.learning, setup.learning.model if setup.learning else None
+        )
+    )
+    moments = _lazy(lambda setup: _count_moments(setup.scenario))
+    batch = _lazy(lambda setup: _common_batch_size(setup.scenario, setup.learning))
+    rounds = _lazy(lambda setup: _round_limit(setup.scenario, setup.learning))
+
+
+def _count_moments(scenario: Scenario) -> int:
+    return moments_of(scenario.learning.optimizer()) if scenario.learning else 0
+
+
+def _common_batch_size(scenario: Scenario, setup: LearningSetup | None) -> int | None:
+    """Return the batch size if all workers use the same size, and None otherwise."""
+    if setup is None or scenario.learning is None:
+        return None
+    shards = setup.shards
+    sizes = batch_sizes(scenario.learning.batch_size, len(shards))
+    distinct = {
+        len(shard) if size is None else size for shard, size in zip(shards, sizes, strict=True)
+    }
+    return distinct.pop() if len(distinct) == 1 else None
+
+
+def _round_limit(scenario: Scenario, setup: LearningSetup | None) -> int | None:
+    """Return the round limit that the stop conditions imply, or None if it is unknown."""
+    stop = scenario.stop
+    options = scenario.training.options
+    if stop.accuracy is not None or stop.loss is not None:
+        return None
+    if stop.steps is None and (stop.rounds is not None or stop.epochs is None):
+        return stop.rounds
+    if options.get('local_growth', 1.0) != 1.0:
+        return None
+    limits = [stop.rounds] if stop.rounds else []
+    if stop.steps is not None:
+        steps = scenario.training.properties.steps_per_round(**options)
+        if not steps:
+            return stop.rounds
+        limits.append(ceil(stop.steps / steps))
+    if stop.epochs is not None and setup and (samples := samples_per_round(scenario, setup)):
+        limits.append(ceil(stop.epochs * len(setup.data.train.inputs) / samples))
+    return min(limits, default=None)
+
+
+def samples_per_round(scenario: Scenario, setup: LearningSetup | None) -> int:
+    """Return the number of samples processed in the first round, or 0 if it is unknown."""
+    if setup is None or scenario.learning is None:
+        return 0
+    steps = scenario.training.properties.steps_per_round(**scenario.training.options)
+    if steps is None:
+        return 0
+    sizes = batch_sizes(scenario.learning.batch_size, len(setup.shards))
+    return steps * sum(
+        len(shard) if size is None else size
+        for shard, size in zip(setup.shards, sizes, strict=True)
+    )
