@@ -14,8 +14,10 @@ def main() -> None:
     """
     atexit.register(gc.freeze)  # collecting every module at exit takes a tenth of a second
     try:
+        from simulator._host import claim_process
         from simulator.memory import rare_collections
 
+        claim_process()
         with rare_collections():  # imports create many objects and no garbage
             from simulator.cli import main as command
 

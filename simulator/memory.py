@@ -6,9 +6,10 @@ import gc
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
+from simulator._host import process_wide
 from simulator.errors import as_sentence
 from simulator.units import format_bytes
 
@@ -160,7 +161,7 @@ def _fields(file: Path) -> dict[str, int]:
     return {line.split()[0].rstrip(':'): int(line.split()[1]) for line in lines if line}
 
 
-@contextmanager
+@process_wide
 def rare_collections() -> Iterator[None]:
     """Run the garbage collector less often inside a `with` block.
 

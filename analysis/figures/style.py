@@ -159,9 +159,18 @@ def use_report_style() -> Iterator[None]:
     Characters of other scripts come from the installed fonts. Missing glyphs cause no warning,
     because in HTML the browser renders the text.
     """
+
+    def is_relevant(record: logging.LogRecord) -> bool:
+        return 'font weight' not in record.getMessage()  # some fallback fonts have only one weight
+
+    logger = logging.getLogger('matplotlib.font_manager')
     with mpl.rc_context({**_RC, 'font.family': font_families()}), warnings.catch_warnings():
         warnings.filterwarnings('ignore', r'Glyph .* missing')
-        yield
+        logger.addFilter(is_relevant)
+        try:
+            yield
+        finally:
+            logger.removeFilter(is_relevant)
 
 
 @cache
@@ -169,10 +178,6 @@ def font_families() -> list[str]:
     """Return the main font, followed by the installed fallback fonts."""
     from matplotlib.font_manager import fontManager
 
-    # some fallback fonts have only one weight; silence the warning about that
-    logging.getLogger('matplotlib.font_manager').addFilter(
-        lambda record: 'font weight' not in record.getMessage()
-    )
     installed = {font.name for font in fontManager.ttflist}
     return ['DejaVu Sans', *(name for name in _SCRIPTS if name in installed)]
 

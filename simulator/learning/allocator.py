@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Lock
 
+from simulator._host import owns_process
 from simulator.learning.arrays import HEAP
 
 __all__ = ['reusing_large_blocks']
@@ -42,7 +43,8 @@ def reusing_large_blocks(largest: int) -> Iterator[None]:
     try:
         libc.mallopt(_MMAP_MAX, 0)
         libc.mallopt(_TRIM_THRESHOLD, -1)
-        libc.mallopt(_ARENA_MAX, 1)  # per-thread arenas always unmap large blocks
+        if owns_process():  # glibc cannot undo this setting
+            libc.mallopt(_ARENA_MAX, 1)  # per-thread arenas always unmap large blocks
         yield
     finally:
         # This disables glibc's dynamic thresholds, so set the values that `reuse_freed_memory`

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from simulator._host import raised_by_handler
 from simulator.catalogue import Plugin, install_plugins, load_plugin, packaged_plugins
 from simulator.errors import PluginError, exit_called
 from simulator.registry import CATALOGUES
@@ -28,11 +30,22 @@ def use_plugins(
     PluginError
         If a plug-in cannot be loaded, conflicts with an existing component, or calls `exit`.
     """
-    plugins = [*packaged_plugins(), *(load_plugin(file) for file in files)]
-    if functions:
-        plugins.append(in_memory(functions))
-    with install_plugins(plugins, CATALOGUES):
+    with ExitStack() as stack:
+        # Loading a file appends its folder, so that its functions can import local modules lazily.
+        for folder in {str(Path(file).parent.resolve()) for file in files}.difference(sys.path):
+            stack.callback(_remove_from_path, folder)
+        plugins = [*packaged_plugins(), *(load_plugin(file) for file in files)]
+        if functions:
+            plugins.append(in_memory(functions))
+        stack.enter_context(install_plugins(plugins, CATALOGUES))
         try:
             yield plugins
         except SystemExit as error:
+            if raised_by_handler(error):
+                raise
             raise PluginError(exit_called(error)) from error
+
+
+def _remove_from_path(folder: str) -> None:
+    if folder in sys.path:
+        sys.path.remove(folder)

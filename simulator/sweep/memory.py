@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import signal
+import ctypes
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from multiprocessing import parent_process
-from types import FrameType
 
 from simulator.memory import free_memory, total_memory
 
@@ -17,28 +16,35 @@ _MIN_FREE_FRACTION = 0.02  # a run is stopped when less of the memory is free
 _INTERVAL = 0.25  # seconds between checks
 
 
+class _LowMemoryError(MemoryError):
+    """Raised in the thread of a run. Another thread can pass only a class, without arguments."""
+
+    def __str__(self) -> str:
+        return f'Less than {_MIN_FREE_FRACTION:.0%} of total memory is free.'
+
+
 @contextmanager
 def watched_memory() -> Iterator[None]:
     """Monitor free memory during a `with` block, and raise `MemoryError` if it runs low.
 
+    No signal is used, because signals belong to the calling program and reach only its main thread.
     This has no effect in worker processes: the supervisor replaces a killed worker and restarts
     its run while the others continue.
     """
-    main = threading.main_thread()
-    is_main = threading.current_thread() is main and parent_process() is None
-    if not is_main or not hasattr(signal, 'pthread_kill'):
+    if parent_process() is not None:
         yield
         return
+    thread = ctypes.c_ulong(threading.get_ident())
     stopped = threading.Event()
     reserve = _MIN_FREE_FRACTION * total_memory()
 
     def watch() -> None:
         while not stopped.wait(_INTERVAL):
             if free_memory() < reserve:
-                signal.pthread_kill(main.ident or 0, signal.SIGUSR1)
+                error = ctypes.py_object(_LowMemoryError)
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, error)
                 return
 
-    before = signal.signal(signal.SIGUSR1, _raise_memory_error)
     watcher = threading.Thread(target=watch, daemon=True, name='watched-memory')
     watcher.start()
     try:
@@ -46,8 +52,3 @@ def watched_memory() -> Iterator[None]:
     finally:
         stopped.set()
         watcher.join()
-        signal.signal(signal.SIGUSR1, before)
-
-
-def _raise_memory_error(_signal: int, _frame: FrameType | None) -> None:
-    raise MemoryError(f'Less than {_MIN_FREE_FRACTION:.0%} of total memory is free.')

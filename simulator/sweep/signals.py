@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
 
+from simulator._host import claim_process
+
 __all__ = ['end_with_parent', 'obey_parent', 'stoppable']
 
 
@@ -23,9 +25,13 @@ def _stop_once(number: int, frame: FrameType | None) -> None:
 
 @contextmanager
 def stoppable() -> Iterator[None]:
-    """Treat SIGTERM like Ctrl-C, so that a sweep stopped by a job scheduler can be resumed."""
-    if threading.current_thread() is not threading.main_thread():
-        yield  # only the main thread can set handlers
+    """Treat SIGTERM like Ctrl-C, so that a sweep stopped by a job scheduler can be resumed.
+
+    If the calling program handles or ignores SIGTERM itself, that stays in effect.
+    """
+    is_main = threading.current_thread() is threading.main_thread()  # others cannot set handlers
+    if not is_main or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        yield
         return
     before = signal.signal(signal.SIGTERM, _stop)
     try:
@@ -39,6 +45,7 @@ def obey_parent() -> None:
 
     The parent process handles Ctrl-C.
     """
+    claim_process()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, _stop_once)
 

@@ -39,7 +39,7 @@ from simulator.learning.arrays import CACHE, Floats
 from simulator.learning.models.model import Array, Evaluation, Gradients, Part
 from simulator.learning.models.torch_flops import flops_per_sample
 from simulator.learning.task import Task
-from simulator.learning.torch_backend.device import AT_ONCE, Device
+from simulator.learning.torch_backend.device import AT_ONCE, Device, reproducible_torch
 
 __all__ = ['TorchModel', 'build_plugin_model']
 
@@ -52,7 +52,10 @@ _NUMPY: Any = np.random
 
 def build_plugin_model(call: Callable[[], Any], task: Task) -> Any:
     """Call a model factory, and wrap the result in a `TorchModel` if it is a PyTorch module."""
-    result = call()
+    torch = sys.modules.get('torch')
+    # This module is only inspected, so its initialization must not advance the caller's generator.
+    with torch.random.fork_rng(devices=[]) if torch else nullcontext():
+        result = call()
     module = result[0] if isinstance(result, tuple) and result else result
     torch = sys.modules.get('torch')  # torch is already imported if a module exists
     if torch is None or not isinstance(module, torch.nn.Module):
@@ -94,6 +97,7 @@ class TorchModel:
         buffers, such as a mask, are supported.
     """
 
+    @reproducible_torch()
     def __init__(self, build: Callable[[], Any], task: Task):
         self._on = Device()
         self._torch = torch = self._on.torch
@@ -120,15 +124,15 @@ class TorchModel:
         self.forward_flops = sum(layer.flops for layer in self.layers)
         self.statistics = np.empty(0, np.float32)
         self._module.to(self._on.place)
-        # vmap falls back to a loop over workers for a few operators, and warns about each one.
-        warnings.filterwarnings('ignore', 'There is a performance drop because', UserWarning)
         self._gradients = torch.func.vmap(torch.func.grad_and_value(self._batch_loss))
 
+    @reproducible_torch()
     def init(self, rng: np.random.Generator) -> Floats:
         """Return the trainable parameters of a newly initialized module, seeded from *rng*."""
         trainable = _parameters(self._initialized(rng), trainable=True)
         return np.concatenate([tensor.numpy().ravel() for tensor in trainable.values()])
 
+    @reproducible_torch()
     def init_frozen(self, rng: np.random.Generator) -> None:
         """Initialize the frozen parameters, seeded from *rng*.
 
@@ -156,6 +160,7 @@ class TorchModel:
         """Yield nothing, because a module's internal activations are not exposed."""
         yield from ()
 
+    @reproducible_torch()
     def outputs(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Floats:
@@ -163,6 +168,7 @@ class TorchModel:
         pairs = zip(parameters, inputs, strict=True)
         return np.stack([self._predict(*pair).cpu().numpy() for pair in pairs])
 
+    @reproducible_torch()
     def losses_and_gradients(
         self,
         parameters: Floats,
@@ -176,10 +182,14 @@ class TorchModel:
         if self.noise:
             gradients, losses = self._seeded_gradients(stacks, noise)
         else:
-            gradients, losses = self._gradients(*stacks)
+            with warnings.catch_warnings():
+                # vmap loops over the workers for a few operators, and warns about each one.
+                warnings.filterwarnings('ignore', 'There is a performance drop', UserWarning)
+                gradients, losses = self._gradients(*stacks)
         losses, gradients = (tensor.detach().cpu().numpy() for tensor in (losses, gradients))
         return Gradients(losses, gradients, np.empty((len(parameters), 0), np.float32))
 
+    @reproducible_torch()
     def evaluate(
         self,
         parameters: Floats,

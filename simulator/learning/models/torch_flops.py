@@ -48,7 +48,7 @@ def _count(module: Any, layers: Sequence[str], inputs: Any) -> dict[str, int]:
             stack.enter_context(submodule.register_forward_hook(ledger.leave))
         stack.enter_context(_unfused_recurrence(torch))
         stack.enter_context(torch.random.fork_rng(devices=[]))
-        torch.manual_seed(0)
+        torch.default_generator.manual_seed(0)
         # Training mode also disables the fused transformer kernels, which the counter misses.
         module.train()
         with counter, torch.no_grad():

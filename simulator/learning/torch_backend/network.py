@@ -17,7 +17,7 @@ from simulator.learning.models.layer import Context, sequence
 from simulator.learning.models.model import Array
 from simulator.learning.models.network import Network, token_mask
 from simulator.learning.torch_backend.composite import translate_layer
-from simulator.learning.torch_backend.device import AT_ONCE, Device, Tensor
+from simulator.learning.torch_backend.device import AT_ONCE, Device, Tensor, reproducible_torch
 
 __all__ = ['TorchNetwork', 'by_torch']
 
@@ -73,6 +73,7 @@ class TorchNetwork(Network):
         """
         return super().footprint(batch) * (CACHE / AT_ONCE if self._on.is_gpu else 1)
 
+    @reproducible_torch()
     def _predict(self, parameters: Floats, samples: NDArray[Any], running: Floats) -> Floats:
         with self._on.torch.no_grad():
             statistics = _views(self._on.tensor(running), self._statistics)
@@ -81,6 +82,7 @@ class TorchNetwork(Network):
         outputs: Floats = predictions.cpu().numpy()
         return outputs
 
+    @reproducible_torch()
     def _fill(
         self,
         result: Gradients,

@@ -14,6 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 from uuid import uuid4
 
+from simulator._host import owns_process
 from simulator.errors import BosphorusError, RunFolderError, as_sentence
 from simulator.recording import Progress, RunFolder
 from simulator.sweep.environment import Environment
@@ -138,7 +139,8 @@ def _connect(address: str, timeout: float) -> Any:
         raise BosphorusError(
             f'--on requires Dask ({error}). Install it with `pip install dask distributed`.'
         ) from error
-    logging.getLogger('distributed').setLevel(logging.CRITICAL)  # we report errors ourselves
+    if owns_process():  # the command line reports errors itself
+        logging.getLogger('distributed').setLevel(logging.CRITICAL)
     try:
         return Client(address, timeout=timeout, set_as_default=False)
     except (OSError, ValueError) as error:

@@ -110,9 +110,12 @@ def epsilon_by_round(rate: float, noise_multiplier: float, delta: float) -> Call
     logger = logging.getLogger('absl')  # it logs each order that it skips; the bound stays valid
     level = logger.level
     logger.setLevel(logging.ERROR)
+    placeholder = logging.NullHandler()  # absl configures the root logger if that has no handler
+    logging.root.addHandler(placeholder)
     try:
         accountant.compose(dp_accounting.PoissonSampledDpEvent(rate, gaussian))
     finally:
+        logging.root.removeHandler(placeholder)
         logger.setLevel(level)
     orders = accountant.orders
     per_round = accountant.rdp  # Renyi divergences add up over rounds

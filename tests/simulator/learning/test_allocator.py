@@ -11,6 +11,7 @@ MEASURE = """
 import json, resource
 from concurrent.futures import ThreadPoolExecutor
 import numpy as np
+from simulator._host import claim_process
 from simulator.learning.allocator import reusing_large_blocks
 
 SIZE = 80_000_000
@@ -24,6 +25,7 @@ def kept_after_freeing():
     np.ones(SIZE, np.uint8)
     return round((resident() - before) / SIZE)
 
+claim_process()
 start = resident()
 with reusing_large_blocks(1000):
     kept = {'small model': kept_after_freeing()}
