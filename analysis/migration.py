@@ -56,6 +56,7 @@ def migrate_summary(run: Run) -> dict[str, Any]:
     summary = dict(run.summary)
     if has_averaged_accuracy(run.scenario) and summary.get('test_loss') is not None:
         summary['doubts'] = [AVERAGED_LOSS]
+        summary['doubt_kinds'] = ['averaged_loss']
     if summary.get('test_accuracy') is not None:
         summary |= _accuracies_and_target(run)
     if run.rows('links'):

@@ -2,16 +2,29 @@
 
 Components call `warn`. Warnings issued while a scenario is loaded and validated are printed by
 ``check`` and ``run`` before any run starts. Warnings issued while a run is built and executed are
-stored in its summary and shown in the report.
+stored in its summary and shown in the report. Code that reacts to a warning reads its kind, never
+its text.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from itertools import chain, repeat
+from typing import Any
 
-__all__ = ['BosphorusWarning', 'collect_warnings', 'plural', 'preview', 'warn']
+from simulator._diagnostics import OTHER, Diagnostic, kind_of
+
+__all__ = [
+    'BosphorusWarning',
+    'collect_warnings',
+    'plural',
+    'preview',
+    'stored_warnings',
+    'summarize_warnings',
+    'warn',
+]
 
 
 class BosphorusWarning(UserWarning):
@@ -20,20 +33,35 @@ class BosphorusWarning(UserWarning):
     ``run(progress=False)`` issues these warnings instead of printing them.
     """
 
+    @property
+    def kind(self) -> str:
+        """A stable identifier of the cause, such as ``'no_effect'``."""
+        return kind_of(self.args[0]) if self.args else OTHER
+
 
 _COLLECTORS: ContextVar[tuple[list[str], ...]] = ContextVar('warning_collectors', default=())
 
 
-def warn(message: str) -> None:
+def warn(message: str, kind: str | None = None) -> None:
     """Report a warning to the user without stopping the run.
 
     Write complete sentences on one line that say what happened and how to change it. Refer to a
     file by its name without the folder, because the message is stored with the run. Repeated
     messages are reported once. Outside `collect_warnings`, the call has no effect.
+
+    Parameters
+    ----------
+    message : str
+    kind : str, optional
+        A short, stable identifier of the cause, such as ``'no_effect'``, for code that reacts to
+        the warning. A run's summary lists it in `doubt_kinds`. The default is ``'other'``.
     """
+    if kind is not None and not (isinstance(kind, str) and kind.isidentifier()):
+        raise ValueError(f"`kind` must be an identifier such as 'no_effect', found {kind!r:.60}.")
+    notice = Diagnostic(message, kind or kind_of(message))
     for messages in _COLLECTORS.get():
-        if message not in messages:
-            messages.append(message)
+        if notice not in messages:
+            messages.append(notice)
 
 
 @contextmanager
@@ -60,6 +88,25 @@ def collect_warnings(*, propagate: bool = True) -> Iterator[list[str]]:
         yield messages
     finally:
         _COLLECTORS.reset(token)
+
+
+def summarize_warnings(messages: Sequence[str]) -> dict[str, list[str]]:
+    """Return the keys of a run's summary that hold its warnings, or none without warnings.
+
+    Examples
+    --------
+    >>> summarize_warnings([Diagnostic('`f` has no effect.', 'no_effect'), 'Mind the step.'])
+    {'doubts': ['`f` has no effect.', 'Mind the step.'], 'doubt_kinds': ['no_effect', 'other']}
+    """
+    if not messages:
+        return {}
+    return {'doubts': [*map(str, messages)], 'doubt_kinds': [*map(kind_of, messages)]}
+
+
+def stored_warnings(summary: Mapping[str, Any]) -> list[Diagnostic]:
+    """Return the warnings in a run's summary. Runs stored without kinds get ``'other'``."""
+    kinds = chain(summary.get('doubt_kinds') or (), repeat(OTHER))
+    return list(map(Diagnostic, summary.get('doubts') or (), kinds))
 
 
 def plural(count: int, noun: str) -> str:

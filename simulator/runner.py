@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -20,7 +20,7 @@ from simulator.learning.models import account
 from simulator.learning.models.ngram import Ngram
 from simulator.learning.profiles import Profile
 from simulator.memory import rare_collections
-from simulator.notices import collect_warnings
+from simulator.notices import collect_warnings, summarize_warnings, warn
 from simulator.recording import Progress, Recorder
 from simulator.recording.folder import note, save_model
 from simulator.recording.identity import file_digest
@@ -110,10 +110,10 @@ def _attempt(
         warn_of_ineffective_settings(scenario, experiment.info)
         stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
         with (
-            collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}') as doubts,
+            collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}'),
             reusing_large_blocks(stack_bytes),
         ):
-            algorithm_metrics = scenario.training(experiment)
+            algorithm_metrics = dict(scenario.training(experiment) or {})
         # Message losses are sampled inside the kernel, and some faults cause them.
         is_random = seeds.drawn or bool(cluster.network.loss.any() or scenario.cluster.faults)
         is_timing_random = is_random or (
@@ -122,10 +122,14 @@ def _attempt(
         note(folder, drawn=is_random or learns, times_drawn=is_timing_random)
         experiment.finish()
         summary = experiment.scoreboard.summary()
+        returned = algorithm_metrics.pop('doubts', None) or ()
+        for message in [returned] if isinstance(returned, str) else returned:
+            warn(message)
+        _warn_about_training(scenario, experiment.scoreboard)
     if experiment.scoreboard.parameters is not None and not scenario.timing_only:
         save_model(folder, **experiment.scoreboard.model())
     rounds = experiment.scoreboard.rounds
-    summary |= _byzantine_summary(experiment) | (algorithm_metrics or {})
+    summary |= _byzantine_summary(experiment) | algorithm_metrics
     if experiment.deployment is not None:
         summary = _with_parallelism_metrics(scenario, experiment, summary)
     # These belong in the manifest. The run may have revised the guarantees recorded at its start.
@@ -135,17 +139,7 @@ def _attempt(
         note(folder, **notes)
     if overflows:
         summary['overflows'] = dict(overflows)
-    notices = [*warnings, *doubts.values(), *summary.pop('doubts', ())]
-    trains = learns and not scenario.training.properties.timeless
-    if trains and rounds and not experiment.scoreboard.samples:
-        notices.append(
-            "No worker's update was used. A timeout may be shorter than the time needed to "
-            'transfer an update.'
-        )
-    if learning is not None:
-        notices += [*_ngram_warnings(experiment.scoreboard), *unknown(learning.data)]
-    if notices:
-        summary['doubts'] = notices
+    summary |= summarize_warnings(warnings)
     return {**summary, **predict(scenario, experiment, rounds)}
 
 
@@ -163,8 +157,24 @@ def _with_parallelism_metrics(
     return plan_summary(experiment, memory_requirements(scenario, experiment.info)[0]) | summary
 
 
-def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
-    """Yield a warning if training has scaled down the counts of an n-gram model.
+def _warn_about_training(scenario: Scenario, scoreboard: Scoreboard) -> None:
+    """Warn if a finished run has not trained its model as intended."""
+    if scoreboard.learning is None:
+        return
+    trains = not scenario.timing_only and not scenario.training.properties.timeless
+    if trains and scoreboard.rounds and not scoreboard.samples:
+        warn(
+            "No worker's update was used. A timeout may be shorter than the time needed to "
+            'transfer an update.',
+            kind='no_updates',
+        )
+    _warn_about_ngram_counts(scoreboard)
+    for message in unknown(scoreboard.learning.data):
+        warn(message, kind='unknown_tokens')
+
+
+def _warn_about_ngram_counts(scoreboard: Scoreboard) -> None:
+    """Warn if training has scaled down the counts of an n-gram model.
 
     The threshold is a total count of less than half the number of training tokens.
     """
@@ -177,10 +187,11 @@ def _ngram_warnings(scoreboard: Scoreboard) -> Iterator[str]:
     tokens = (learning.data.train.targets >= 0).sum() / learning.samples_per_epoch
     share = parameters[learning.model.layers[0].place].sum() / (scoreboard.samples * tokens)
     if 2 * share < 1:
-        yield (
+        warn(
             'The trained n-gram counts are less than half of the true counts, so smoothing '
             'has a stronger effect than intended. To get the true counts, use `sgd` with the '
-            'learning rate set to the number of workers.'
+            'learning rate set to the number of workers.',
+            kind='ngram_counts',
         )
 
 

@@ -18,7 +18,9 @@ from analysis.report.study import Study
 from analysis.report.words import bold, message, say, series, shortlist
 from analysis.statistics import SAME
 from analysis.text import number
+from simulator.errors import as_sentence
 from simulator.measures import is_attack_key
+from simulator.notices import stored_warnings
 
 __all__ = ['notes', 'proxy_notice']
 
@@ -40,12 +42,14 @@ def _warnings(study: Study) -> list[Markup]:
     by_text = defaultdict[str, dict[Group, None]](dict)
     for group in study.groups:
         for run in group.runs:
-            for text in run.summary.get('doubts') or ():
-                by_text[str(text).removesuffix('.')][group] = None
+            for text in stored_warnings(run.summary):
+                by_text[as_sentence(text)][group] = None
     return [
-        say('{}.', message(text))
+        say('{}', message(text))
         if len(groups) == len(study.groups)
-        else say('{} (applies to {}).', message(text), _variant_names(study, [*groups]))
+        else say(
+            '{} (applies to {}).', message(text.removesuffix('.')), _variant_names(study, [*groups])
+        )
         for text, groups in by_text.items()
     ]
 

@@ -88,7 +88,7 @@ def read_file(path: str, overrides: Overrides, system: str | None = None) -> Seq
             f'{preview(systems, 10)}.'
         )
     if system and not systems:
-        warn('--system has no effect, because the file has no `system` column.')
+        warn('--system has no effect, because the file has no `system` column.', kind='no_effect')
     if len(systems) > 1:
         return [row for row in rows if isinstance(row, CollectiveRow) and row.system == system]
     return rows
@@ -116,10 +116,14 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
     if len(runs) + len(calls) < FEW_ROWS:
         warn(
             f'Found only {plural(len(runs) + len(calls), "measurement")}. Most constants keep '
-            'their preset values, and the cross-validated error is unreliable.'
+            'their preset values, and the cross-validated error is unreliable.',
+            kind='few_measurements',
         )
     if unmeasured := sum(isinstance(row, TrainingRow) for row in rows) - len(runs):
-        warn(f'Skipped {plural(unmeasured, "row")} without a measured time or memory.')
+        warn(
+            f'Skipped {plural(unmeasured, "row")} without a measured time or memory.',
+            kind='skipped_input',
+        )
     device = _device(runs, calls, overrides)
     result = Calibration(GPUS[device])
     if calls:
@@ -141,7 +145,10 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
 
 def _usable_calls(calls: Sequence[CollectiveRow]) -> list[CollectiveRow]:
     if others := sorted({row.operation for row in calls} - set(OPERATIONS)):
-        warn(f'Skipped the operations {preview(others)}. Only {", ".join(OPERATIONS)} are modeled.')
+        warn(
+            f'Skipped the operations {preview(others)}. Only {", ".join(OPERATIONS)} are modeled.',
+            kind='skipped_input',
+        )
     return [row for row in calls if row.operation in OPERATIONS and row.seconds and row.gpus > 1]
 
 
@@ -154,7 +161,8 @@ def _device(
     if len({GPUS[row.device].peak_flops for row in runs}) > 1:
         warn(
             'The rows mix GPU generations, which differ in efficiency. Calibrate each '
-            'generation separately.'
+            'generation separately.',
+            kind='mixed_devices',
         )
     names = [row.device for row in runs]
     for label in (row.device or row.system for row in calls if not runs):
@@ -163,7 +171,8 @@ def _device(
     if not names:
         warn(
             'The GPU is not specified or matches no preset, so h100_80gb is assumed. Use '
-            '--device to select a preset.'
+            '--device to select a preset.',
+            kind='assumed_value',
         )
     return Counter(names or ['h100_80gb']).most_common(1)[0][0]
 
@@ -181,7 +190,8 @@ def _bandwidths(
             warn(
                 f'Assuming a network link of {format_quantity(network, BytesPerSecond)} per '
                 'GPU, the lowest standard rate that is consistent with the measured times. '
-                'Use the same rate in scenarios, or pass --network-bandwidth.'
+                'Use the same rate in scenarios, or pass --network-bandwidth.',
+                kind='assumed_value',
             )
     elif achieved > 1.05 * network:
         raise DataError(

@@ -59,7 +59,10 @@ def read_nccl_log(path: str, overrides: Overrides) -> list[CollectiveRow]:
             name = operation or _operation(reduces, bus_ratio, gpus)
             rows.append(CollectiveRow(name, gpus, per_node, size, seconds, device=device))
     if skipped:
-        warn(f'{Path(path).name}: Skipped {plural(skipped, "incomplete result line")}.')
+        warn(
+            f'{Path(path).name}: Skipped {plural(skipped, "incomplete result line")}.',
+            kind='skipped_input',
+        )
     return _with_inferred_operations(path, rows)
 
 
@@ -84,7 +87,10 @@ def _layout(place: str, hosts: dict[int, str], overrides: Overrides) -> tuple[in
             )
         gpus, per_node = len(hosts), counts.pop()
         if overrides.gpus not in (None, gpus):
-            warn(f'--gpus {overrides.gpus} is ignored, because the log lists {gpus} ranks.')
+            warn(
+                f'--gpus {overrides.gpus} is ignored, because the log lists {gpus} ranks.',
+                kind='no_effect',
+            )
         return gpus, per_node
     if overrides.gpus is None or overrides.gpus_per_node is None:
         raise DataError(

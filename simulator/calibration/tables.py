@@ -131,7 +131,7 @@ def _cells(
 ) -> list[_RowParser]:
     records = table.records(required, optional)
     if unused := [name for name in records[0] if name not in required and name not in optional]:
-        warn(f'{table.name}: Ignored the columns {preview(unused)}.')
+        warn(f'{table.name}: Ignored the columns {preview(unused)}.', kind='skipped_input')
     return [_RowParser(table, *row) for row in zip(table.lines, records, strict=True)]
 
 
@@ -247,6 +247,8 @@ def _micro_batch_size(cells: _RowParser, batch: int, data: int) -> int:
         )
     if cells.count('micro_batch_size', size) != size:
         warn(
-            '`micro_batch_size` conflicts with `micro_batches` in some rows. Using `micro_batches`.'
+            '`micro_batch_size` conflicts with `micro_batches` in some rows. '
+            'Using `micro_batches`.',
+            kind='conflicting_input',
         )
     return size

@@ -43,7 +43,10 @@ def with_attributes(properties: P, component: Callable[..., Any], name: str) -> 
         if value is None:
             continue
         if expected := _mismatch(key, value):
-            warn(f'{name}: The attribute `{key}` is ignored. Expected {expected}, found {value!r}.')
+            warn(
+                f'{name}: The attribute `{key}` is ignored. Expected {expected}, found {value!r}.',
+                kind='ignored_attribute',
+            )
         else:
             declared[key] = _convert_value(key, value)
     return replace(properties, **declared) if declared else properties

@@ -18,6 +18,7 @@ from simulator.errors import (
     StalledError,
     as_sentence,
 )
+from simulator.notices import warn
 from simulator.tracebacks import described_error, near, place_of
 
 if TYPE_CHECKING:
@@ -67,15 +68,16 @@ _DOUBTS: ContextVar[Doubts | None] = ContextVar('doubts', default=None)
 
 
 def doubt(who: str, what: str) -> None:
-    """Record that a component returned a suspicious result."""
+    """Warn that a component returned a suspicious result, once per component and run."""
     doubts = _DOUBTS.get()
     if doubts is not None and who not in doubts:
         doubts[who] = f'{who} returned {what}. This first occurred {doubts.when()}.'
+        warn(doubts[who], kind='suspicious_result')
 
 
 @contextmanager
 def collected_doubts(when: Callable[[], str]) -> Iterator[Doubts]:
-    """Collect warnings about suspicious component results within a `with` block.
+    """Enable `doubt` within a `with` block, and yield the warnings that it has issued.
 
     *when* returns a description of the current point in the run.
     """

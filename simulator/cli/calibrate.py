@@ -152,7 +152,8 @@ def _predictions(rows: Sequence[Row], result: Calibration) -> list[dict[str, Any
             if row.profile(profile).peak_flops != profile.peak_flops:
                 warn(
                     f'The profile was fitted on {profile.name}, so predictions for '
-                    f'{row.device} may be off by 20%.'
+                    f'{row.device} may be off by 20%.',
+                    kind='profile_mismatch',
                 )
             predictions.append(predict_training(row, profile)._asdict())
         elif result.bandwidths is None:

@@ -38,7 +38,7 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
             'and `to`.'
         )
     if ignored := [name for name in records[0] if name not in _COLUMNS]:
-        warn(f'{table.name}: Ignored the unknown columns {preview(ignored)}.')
+        warn(f'{table.name}: Ignored the unknown columns {preview(ignored)}.', kind='skipped_input')
     windows = defaultdict[int, list[tuple[float, float, int]]](list)
     for record, line in zip(records, table.lines, strict=True):
         place = f'{file}:{line}'

@@ -111,7 +111,10 @@ def _drop_comments_and_headers(rows: list[Row], layout: Layout) -> list[Row]:
             kept.append(row)
     for lines, noun in ((comments, 'comment line'), (headers, 'repeated header')):
         if lines:
-            warn(f'{layout.name}: Skipped {plural(len(lines), noun)}, starting on line {lines[0]}.')
+            warn(
+                f'{layout.name}: Skipped {plural(len(lines), noun)}, starting on line {lines[0]}.',
+                kind='skipped_input',
+            )
     return kept
 
 
@@ -129,7 +132,8 @@ def _without_footer(rows: list[Row], layout: Layout) -> list[Row]:
     if footer := rows[end:]:
         warn(
             f'{layout.name}: Skipped {plural(len(footer), "row")} below the table, starting '
-            f'on line {footer[0].line} ({preview([footer[0].cells[0]])}).'
+            f'on line {footer[0].line} ({preview([footer[0].cells[0]])}).',
+            kind='skipped_input',
         )
     return rows[:end]
 

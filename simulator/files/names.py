@@ -44,5 +44,6 @@ def report_similar(what: str, names: Iterable[str]) -> None:
         shown = '; '.join(groups[:_MAX_GROUPS_SHOWN]) + '; ...' * (len(groups) > _MAX_GROUPS_SHOWN)
         warn(
             f'{what} differ only in case, spacing or trailing punctuation and are treated as '
-            f'distinct ({shown}). Use one spelling if they are meant to be equal.'
+            f'distinct ({shown}). Use one spelling if they are meant to be equal.',
+            kind='similar_names',
         )

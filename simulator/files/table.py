@@ -184,7 +184,8 @@ class Table:
             names[: len(required)] = required
             warn(
                 f'{self.name}: The file has no header. Its first columns were read as '
-                f'{", ".join(required)}.'
+                f'{", ".join(required)}.',
+                kind='assumed_format',
             )
         else:
             for name, aliases in (dict.fromkeys(optional, ()) | dict(required)).items():
@@ -342,7 +343,8 @@ def _layout(
     if skipped:
         warn(
             f'{Path(path).name}: Skipped {plural(len(skipped), "title row")} '
-            f'({preview(skipped, 1)}). The table starts on line {rows[0].line}.'
+            f'({preview(skipped, 1)}). The table starts on line {rows[0].line}.',
+            kind='skipped_input',
         )
     widest = max(filled_width(row.cells) for row in rows)
     narrowest = min((filled_width(row.cells) for row in rows[1:]), default=0)
@@ -371,6 +373,7 @@ def _decimal(path: str, cells: Iterable[str], separator: str, *, prefer_point: b
     example = (with_commas or ambiguous)[0]
     warn(
         f'{Path(path).name}: The decimal separator is ambiguous. {example!r} was read as '
-        f'{with_decimal_point(example, decimal)}.'
+        f'{with_decimal_point(example, decimal)}.',
+        kind='assumed_format',
     )
     return decimal

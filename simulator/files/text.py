@@ -120,7 +120,9 @@ def decode_text(path: str, raw: bytes, refused: ErrorType, *, legacy: bool = Fal
     line = 1 + raw.count(b'\n', 0, position)
     if legacy and encoding == 'utf-8-sig' and b'\0' not in raw and not _UTF8_SEQUENCE.search(raw):
         warn(
-            f'{Path(path).name}: Line {line} is not valid UTF-8. The file was read as Windows-1252.'
+            f'{Path(path).name}: Line {line} is not valid UTF-8. '
+            'The file was read as Windows-1252.',
+            kind='assumed_format',
         )
         return raw.decode('cp1252', errors='backslashreplace')
     raise refused(

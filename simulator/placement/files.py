@@ -148,7 +148,7 @@ def _table_rows(
     records = table.records(required, optional)
     unknown = [name for name in (records[0] if records else ()) if name not in known]
     if unknown:
-        warn(f'{table.name}: Ignored the unknown columns {preview(unknown)}.')
+        warn(f'{table.name}: Ignored the unknown columns {preview(unknown)}.', kind='skipped_input')
     # without any cost column, an unknown quantity such as `seconds` is probably meant as the cost
     has_costs = not optional or any(table.find(name) is not None for name in SIZES)
     ignored = {name for name in unknown if has_costs and not resembling(name, known)}
@@ -175,7 +175,8 @@ def _warn_about_operations(path: str, nodes: Sequence[_Row]) -> None:
         if names:
             warn(
                 f'{file}: `{quantity}` is missing for {plural(len(names), "operation")} '
-                f'({preview(names)}). Using 0 instead.'
+                f'({preview(names)}). Using 0 instead.',
+                kind='missing_values',
             )
     report_similar(f'{file}: Some operation names', (str(row.values.get('id')) for row in nodes))
 

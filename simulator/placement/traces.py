@@ -163,11 +163,15 @@ def _report_ignored(
     name: str, nodes: Sequence[Node], seconds: NDArray[np.float64], *, has_dependencies: bool
 ) -> None:
     if any(node.type in _MEMORY_TYPES and not seconds[index] for index, node in enumerate(nodes)):
-        warn(f'{name}: Memory and storage nodes without a duration are assumed to take no time.')
+        warn(
+            f'{name}: Memory and storage nodes without a duration are assumed to take no time.',
+            kind='assumed_value',
+        )
     if not has_dependencies and any(node.items('ctrl_deps') for node in nodes):
         warn(
             f'{name}: The trace has `ctrl_deps` but no `data_deps`. Only `data_deps` are '
-            'treated as dependencies.'
+            'treated as dependencies.',
+            kind='skipped_input',
         )
 
 

@@ -103,7 +103,8 @@ class Timing:
             warn(
                 'The duration of the collective is not predicted, because computing routes '
                 'in a graph of this size is slow. The run must still compute them, so it '
-                'will be slow to start.'
+                'will be slow to start.',
+                kind='not_predicted',
             )
             return nan
         estimates = []  # (estimate, is exact) pairs

@@ -131,7 +131,7 @@ def npz(
     data = dataset_from_arrays(path, arrays, digest(raw), columns, kind, standardize=standardize)
     if unused := ', '.join(sorted(stored.keys() - columns.keys() - {*names})):
         data = data._replace(notes=(*data.notes, f'The following arrays are not used: {unused}.'))
-        warn(f'{data.name}: The following arrays are not used: {unused}.')
+        warn(f'{data.name}: The following arrays are not used: {unused}.', kind='skipped_input')
     return data
 
 
@@ -144,7 +144,8 @@ def _channels_last(path: str, images: NDArray[Any], layout: str | None) -> NDArr
         warn(
             f'{Path(path).name}: Samples of shape {images.shape[1:]} appear to be '
             'channels-first, but were not converted. Set `layout: channels_first` to use '
-            'them with the built-in image models.'
+            'them with the built-in image models.',
+            kind='assumed_format',
         )
     if layout != 'channels_first':
         return images
@@ -240,7 +241,7 @@ def dataset_from_arrays(
     name = Path(path).name
     report_similar(f'{name}: Some labels', classes)
     for note in notes:
-        warn(f'{name}: {note}')
+        warn(f'{name}: {note}', kind='assumed_format')
     data = dataset(name, inputs[0], targets[0], test, sha, columns, standardize=standardize)
     return data._replace(classes=classes, notes=notes)
 

@@ -170,7 +170,10 @@ def _choose_splits(
     if test_split is None:
         test_split = next((key for key in TEST_SPLITS if key in available and key != split), None)
         if test_split not in (None, 'test'):
-            warn(f'{title}: The dataset has no test split, so {test_split!r} is used for testing.')
+            warn(
+                f'{title}: The dataset has no test split, so {test_split!r} is used for testing.',
+                kind='dataset_fallback',
+            )
     names = [split] if test_split is None else [split, test_split]
     for name in names:
         if name not in available:

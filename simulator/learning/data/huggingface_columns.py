@@ -104,7 +104,8 @@ def read_column(split: Any, name: str) -> NDArray[Any]:
         if (pc.max(pc.utf8_length(column)).as_py() or 0) > MAX_CHARACTERS:
             warn(
                 f'huggingface: The texts in column {name!r} were truncated to '
-                f'{MAX_CHARACTERS} characters.'
+                f'{MAX_CHARACTERS} characters.',
+                kind='truncated_input',
             )
             column = pc.utf8_slice_codeunits(column, 0, MAX_CHARACTERS)
         return np.array(column.to_pylist(), str)

@@ -300,7 +300,8 @@ def _images(
     if len(arrays[0]) != published_samples:
         warn(
             f'{name}: The files contain {len(arrays[0]):,} training samples, but the '
-            f'published dataset has {published_samples:,}.'
+            f'published dataset has {published_samples:,}.',
+            kind='dataset_size',
         )
     train, test = (np.divide(images, np.float32(255), order='C') for images in arrays[::2])
     if normalize:

@@ -106,12 +106,14 @@ def _warn_about_header(table: Table) -> None:
     if not table.header_line:
         warn(
             f'{table.name}: No header was detected, so the columns are numbered from 1 to '
-            f'{len(table.header)}. Set `header: true` if the first row contains column names.'
+            f'{len(table.header)}. Set `header: true` if the first row contains column names.',
+            kind='assumed_format',
         )
     elif 2 * sum(map(is_number, table.header)) >= len(table.header):
         warn(
             f'{table.name}: The numbers on line {table.header_line} were read as column '
-            'names. Set `header: false` if they are data.'
+            'names. Set `header: false` if they are data.',
+            kind='assumed_format',
         )
 
 
@@ -151,7 +153,8 @@ def _used_columns(
         if not table.header[index] and column.is_row_index():
             warn(
                 f'{table.name}: Unnamed column {index + 1} was dropped because it contains '
-                'row numbers.'
+                'row numbers.',
+                kind='skipped_input',
             )
         else:
             features.append(column)
@@ -163,7 +166,8 @@ def _used_columns(
     if identifiers := [column.name for column in features if column.looks_like_id()]:
         warn(
             f'{table.name}: Columns that look like ids are used as features '
-            f'({preview(identifiers)}). Add them to `drop` to exclude them.'
+            f'({preview(identifiers)}). Add them to `drop` to exclude them.',
+            kind='id_features',
         )
     return features, parse_column(table, target_index, categorical=target_index in categorical)
 
@@ -205,7 +209,8 @@ def _complete_rows(
             names = [column.name for column in causes if (column.gaps & rows).any()]
             warn(
                 f'{table.name}: {verb.capitalize()} {int(rows.sum()):,} of '
-                f'{plural(len(table), "row")} with missing values in {preview(names)}.'
+                f'{plural(len(table), "row")} with missing values in {preview(names)}.',
+                kind='missing_values',
             )
     return np.flatnonzero(~dropped)
 

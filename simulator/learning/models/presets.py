@@ -38,7 +38,10 @@ def lenet(task: Task) -> Network:
     padding: Padding = 'valid'
     if min(unflatten_shape(task.inputs)[:2]) < LENET_MIN_SIDE:
         padding = 'same'
-        warn('lenet: The images are smaller than 16x16, so the convolutions use `same` padding.')
+        warn(
+            'lenet: The images are smaller than 16x16, so the convolutions use `same` padding.',
+            kind='adjusted_model',
+        )
     return cnn(
         task, channels=[6, 16], kernel_size=5, padding=padding, hidden=[120, 84], init='torch'
     )

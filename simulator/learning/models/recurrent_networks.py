@@ -252,7 +252,8 @@ def embedded_inputs(name: str, task: Task, width: int | None) -> list[Layer]:
     if width is not None and not task.tokens:
         warn(
             f'{name}: `embedding` has no effect because the inputs are numeric features, not '
-            'tokens.'
+            'tokens.',
+            kind='no_effect',
         )
     return sequence_inputs(name, task, width or 32)
 

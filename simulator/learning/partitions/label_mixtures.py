@@ -120,7 +120,8 @@ def dirichlet(
     instead = ' instead of `min_size`' if min_size else ''
     warn(
         f'dirichlet: Moved {plural(moved, "sample")} from the largest workers so that every '
-        f'worker has at least {minimum}. Set `equal_sizes: true`{instead} to avoid this.'
+        f'worker has at least {minimum}. Set `equal_sizes: true`{instead} to avoid this.',
+        kind='adjusted_partition',
     )
     return shards_of_owners(owners, workers)
 

@@ -101,7 +101,10 @@ def _language_model(path: str) -> Mapping[str, Any]:
             f'{path}: Expected a JSON object, found a value of type {type(config).__name__}.'
         )
     if isinstance(config.get('text_config'), dict):
-        warn(f'{Path(path).name}: Only the language model (`text_config`) is counted.')
+        warn(
+            f'{Path(path).name}: Only the language model (`text_config`) is counted.',
+            kind='approximate_costs',
+        )
         config = config | config['text_config']
     classes = str(config.get('architectures'))
     if config.get('is_encoder_decoder') or 'MaskedLM' in classes:
@@ -143,7 +146,8 @@ def _default_sequence(path: str, context: int | None) -> int:
     if context > DEFAULT_MAX_SEQUENCE:
         warn(
             f'{Path(path).name}: The context length is {context:,}, but training sequences of '
-            f'{DEFAULT_MAX_SEQUENCE:,} tokens are assumed. Set `seq_length` to override this.'
+            f'{DEFAULT_MAX_SEQUENCE:,} tokens are assumed. Set `seq_length` to override this.',
+            kind='assumed_value',
         )
     return min(context, DEFAULT_MAX_SEQUENCE)
 
@@ -152,7 +156,8 @@ def _warn_of_head_size(path: str, config: Mapping[str, Any], assumed: int) -> No
     if (stated := _integer(path, config, ('head_dim',))) not in (None, assumed):
         warn(
             f'{Path(path).name}: `head_dim` is {stated}, but attention costs are computed '
-            f'with hidden_size / num_attention_heads = {assumed}.'
+            f'with hidden_size / num_attention_heads = {assumed}.',
+            kind='approximate_costs',
         )
 
 
@@ -167,7 +172,8 @@ def _features(path: str, config: Mapping[str, Any]) -> dict[str, bool]:
         warn(
             f'{Path(path).name}: Unknown `model_type` {family!r:.40}. A decoder-only '
             f'transformer with {"a gated" if gated else "an ungated"} feed-forward layer is '
-            'assumed.'
+            'assumed.',
+            kind='assumed_value',
         )
     tied = config.get('tie_word_embeddings', features.get('tied_embeddings', False))
     if not isinstance(tied, bool):

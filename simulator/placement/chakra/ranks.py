@@ -134,7 +134,8 @@ def _report_siblings(file: Path) -> None:
     if match and match['prefix'] and len(rank_files(file.with_name(match['prefix']))) > 1:
         warn(
             f'{file.name}: All workers replay this one file. To use one file per rank, '
-            f'specify the prefix {match["prefix"]!r} or the folder.'
+            f'specify the prefix {match["prefix"]!r} or the folder.',
+            kind='replicated_trace',
         )
 
 
@@ -179,19 +180,24 @@ def _shared_groups(file: str, trace: ExecutionTrace, workers: int) -> list[dict[
     for name in dict.fromkeys(trace.group_names.values()):
         prefix = f'{Path(file).name}: Process group {name!r}'
         if name not in trace.groups and name != '0':
-            warn(f'{prefix} is not declared. It is assumed to contain all workers.')
+            warn(
+                f'{prefix} is not declared. It is assumed to contain all workers.',
+                kind='assumed_value',
+            )
         ranks = trace.groups.get(name) or tuple(range(workers))
         _check_members(file, name, ranks, workers)
         groups = _tile(ranks, workers)
         if len(groups) > 1:
             warn(
                 f'{prefix} has only {plural(len(ranks), "rank")}. It is replicated with '
-                f'shifted ranks to cover all {workers} workers.'
+                f'shifted ranks to cover all {workers} workers.',
+                kind='replicated_trace',
             )
         elif len(ranks) < workers:
             warn(
                 f'{prefix} has only {plural(len(ranks), "rank")}. The other workers skip its '
-                'collectives.'
+                'collectives.',
+                kind='incomplete_trace',
             )
         for group in groups:
             for rank in group:
@@ -279,7 +285,8 @@ def _match_collectives(file: str, plans: list[RankPlan]) -> None:
         if any(sequence != sequences[0] for sequence in sequences):
             warn(
                 f'{Path(file).name}: The ranks specify different sizes for the same '
-                'collective. The largest size is used.'
+                'collective. The largest size is used.',
+                kind='conflicting_input',
             )
             largest = [max(versions) for versions in zip(*sequences, strict=True)]
             for rank, indices in by_rank.items():
@@ -336,10 +343,12 @@ def _match_messages(file: str, plans: list[RankPlan], *, shared: bool) -> None:
     if shared and sent:
         warn(
             f'{name}: All workers replay this file. The peer of each send and receive is '
-            "treated as an offset from the worker's own rank."
+            "treated as an offset from the worker's own rank.",
+            kind='replicated_trace',
         )
     if unclaimed := sent - received:
         warn(
             f'{name}: The trace has {plural(len(unclaimed), "send")} without a matching '
-            'receive. Unmatched messages are still sent.'
+            'receive. Unmatched messages are still sent.',
+            kind='incomplete_trace',
         )

@@ -38,7 +38,8 @@ def default_f(scenario: Scenario) -> tuple[int, str]:
         if scenario.adversary is None:
             warn(
                 'aggregation: `f` defaults to 0 because the scenario has no adversary. Set '
-                '`f` to tolerate Byzantine inputs.'
+                '`f` to tolerate Byzantine inputs.',
+                kind='default_f_zero',
             )
         if not info.byzantine:
             return 0, COUNT
@@ -95,7 +96,8 @@ def _per_round(info: RunInfo, training: Choice) -> tuple[int, str]:
     warn(
         f'aggregation: `f` defaults to {limit}, the maximum that the rule allows for '
         f'{updates} updates, but {_percent(risk(limit))} of rounds have more Byzantine '
-        'clients. Sample more clients per round, or set `f`.'
+        'clients. Sample more clients per round, or set `f`.',
+        kind='tolerance_exceeded',
     )
     return limit, f'the maximum that the rule allows; {_percent(risk(limit))} of rounds exceed it'
 
@@ -125,7 +127,8 @@ def _per_neighborhood(info: RunInfo, training: Choice, aggregation: Choice) -> t
     warn(
         f'aggregation: `f` defaults to {limit}, the maximum that the rule allows for '
         f'{1 + received} models, but a peer can have {f} Byzantine neighbors. Use a denser '
-        'graph, or set `f`.'
+        'graph, or set `f`.',
+        kind='tolerance_exceeded',
     )
     return limit, 'the maximum that the rule allows in the smallest neighborhood'
 

@@ -101,7 +101,8 @@ def _check_sections(scenario: Scenario) -> Iterator[Violation]:
         elif not _always_stops(scenario):
             warn(
                 'stop: The run will never end if it does not reach the target accuracy or '
-                'loss. Add `rounds`, `epochs` or `time` as a limit.'
+                'loss. Add `rounds`, `epochs` or `time` as a limit.',
+                kind='unbounded_run',
             )
         return
     for key in ('learning', 'evaluate'):
@@ -286,7 +287,8 @@ def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
     except NotDownloadedError as error:
         warn(
             f'{as_sentence(str(error))} The partition, the model and the training algorithm '
-            'were not checked.'
+            'were not checked.',
+            kind='not_checked',
         )
         return None
 

@@ -97,7 +97,7 @@ class ClientResults:
         if self._personal.in_use:
             self._board.evaluate()
             if not splits:
-                warn(NO_CLIENT_TESTS)
+                warn(NO_CLIENT_TESTS, kind='no_client_tests')
             return self._personal.accuracies, 'client_tests' if splits else 'global_test'
         if model is not None and splits:
             scores = [learning.evaluate_on(splits[number], model).accuracy for number in numbers]

@@ -136,7 +136,7 @@ class Evaluator:
         )
         are_local = any(worker.personal_model for worker in self._workers)  # as in FedBN
         if trained and not are_local and any(model is not self._initial for model in models):
-            warn(DETACHED_STATISTICS)
+            warn(DETACHED_STATISTICS, kind='detached_statistics')
 
     def evaluate(self, center: Floats) -> Evaluation:
         """Evaluate the global model on the test set.

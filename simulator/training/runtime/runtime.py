@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from simulator._diagnostics import Diagnostic
 from simulator.errors import StalledError
 from simulator.learning.arrays import DIVERGENCE
 from simulator.training.experiment import Experiment
@@ -351,11 +352,12 @@ class Runtime:
             *ineffective_options(self.settings, self.usage, self.roster),
         ]
         if relays := sorted(self.usage.relays):
-            warnings.append(
+            message = (
                 f'Servers {", ".join(map(str, relays))} never updated `node.model`, so the '
                 'run was repeated without evaluating them. Declare their role with '
                 '`@algorithm(roles=...)` to avoid running twice.'
             )
+            warnings.append(Diagnostic(message, 'repeated_run'))
         return warnings
 
     def _behavior_warnings(self) -> Iterator[str]:

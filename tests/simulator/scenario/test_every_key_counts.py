@@ -164,6 +164,7 @@ def stored_summary(spec, folder):
 def run(text, sets, folder):
     (spec,) = load_text(text, sets=sets)
     summary = stored_summary(spec, folder)
+    summary.pop('doubt_kinds', None)
     return {*spec.warnings, *summary.pop('doubts', ())}, summary
 
 
