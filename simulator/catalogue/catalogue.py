@@ -204,7 +204,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
             If a plug-in raises an error or returns an invalid result.
         """
         entry = self.entry(name) if isinstance(name, str) else name
-        if not entry.source:
+        if not entry.is_custom:
             return entry.function(*context, **options)
         more = (resolve_name(self.finished),) if self.finished else ()
         return call_plugin(entry, self.kind, self._due, context, options, *more)
@@ -318,7 +318,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
                     f'{line_of(source, name)}: The {self.kind} {name!r} is already defined by '
                     f'{owner}. Use another name.'
                 )
-            entry = Entry(name, given, self._types, self._defaults)
+            entry = Entry(name, given, self._types, self._defaults, self._builtin_entries)
             try:
                 _ = entry.model, entry.properties
                 entry.check_defaults()
@@ -381,8 +381,8 @@ class Choice(Generic[P]):
     given : mapping, optional
         The values of all options. If omitted, the defaults are used.
     builtin : str
-        The standard name if it is a built-in component, and '' for a plug-in. Test this instead of
-        `name` to recognize a built-in component: a plug-in may have the same name.
+        The standard name if it is a built-in component, and '' for a plug-in. Behavior must
+        depend on `properties` instead, so that a copy of a component acts like the original.
 
     Examples
     --------
@@ -461,6 +461,11 @@ class Choice(Generic[P]):
     def is_plugin(self) -> bool:
         """Whether the component comes from a plug-in."""
         return bool(self.entry.source)
+
+    @property
+    def is_custom(self) -> bool:
+        """Whether the code is a user's, and not a built-in component under any name."""
+        return self.entry.is_custom
 
     @property
     def context(self) -> tuple[str, ...]:

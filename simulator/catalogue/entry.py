@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 from simulator.aliases import Alias, Spellings, value_aliases_of
 from simulator.catalogue.attributes import with_attributes
 from simulator.catalogue.docs import Doc, read_doc
-from simulator.catalogue.properties import P
+from simulator.catalogue.properties import P, Properties, for_wrapper
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
@@ -104,6 +104,16 @@ class Entry(Generic[P]):
         return self.given.source
 
     @cached_property
+    def is_custom(self) -> bool:
+        """Whether the code is a user's, and not a built-in component under any name."""
+        if not self.source:
+            return False
+        package = str(getattr(self.function, '__module__', '')).partition('.')[0]
+        if package not in ('simulator', 'topologies'):  # avoids importing the built-in components
+            return True
+        return not any(peer.function is self.function for peer in self._peers())
+
+    @cached_property
     def function(self) -> Callable[..., Any]:
         """The component's function or class, imported on first access."""
         function = self.given.function
@@ -123,12 +133,21 @@ class Entry(Generic[P]):
         """
         declared = getattr(self.function, 'properties', self._defaults)
         expected = type(self._defaults)
+        if type(declared) is Properties:  # the common properties are valid in every category
+            declared = expected(**vars(declared))
+        elif isinstance(declared, Mapping):  # from code that cannot import the registry
+            declared = expected(**declared)
         if not isinstance(declared, expected):
             raise TypeError(
                 f'{self.name}: Expected properties of type {expected.__name__}, found '
                 f'{type(declared).__name__}.'
             )
-        return with_attributes(declared, self.function, self.name) if self.source else declared
+        if not self.is_custom:
+            return declared
+        wrapped = getattr(self.function, '__wrapped__', None)
+        if getattr(wrapped, 'properties', None) is getattr(self.function, 'properties', declared):
+            declared = for_wrapper(declared)
+        return with_attributes(declared, self.function, self.name)
 
     @cached_property
     def doc(self) -> Doc:
@@ -174,7 +193,7 @@ class Entry(Generic[P]):
 
         Such a class may come from a third-party library.
         """
-        return bool(self.source) and isinstance(self.function, type)
+        return isinstance(self.function, type) and self.is_custom
 
     def _is_context(self, parameter: inspect.Parameter) -> bool:
         """Return whether the simulator supplies this parameter when it calls the component."""

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields, replace
 from typing import Any
 
 from typing_extensions import TypeVar
 
-__all__ = ['P', 'Properties', 'nothing']
+__all__ = ['P', 'Properties', 'for_wrapper', 'not_inherited', 'nothing']
 
 Entry = TypeVar('Entry', bound=Callable[..., Any])
 
@@ -19,6 +19,14 @@ def nothing(*_: Any, **__: Any) -> Iterator[Any]:
     This is the default for validation hooks, so it reports no errors.
     """
     return iter(())
+
+
+def not_inherited(*, default: Any) -> Any:
+    """Define a property that a wrapper does not inherit through `functools.wraps`.
+
+    Such a property states exactly what a function computes, so the simulator may skip calling it.
+    """
+    return field(default=default, metadata={'inherited': False})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +68,7 @@ class Properties:
     valid: Callable[..., object] = nothing
     without: Mapping[str, str] = field(default_factory=dict)
     example: Mapping[str, Any] = field(default_factory=dict)
-    shorthand_for: tuple[str, Mapping[str, Any]] | None = None
+    shorthand_for: tuple[str, Mapping[str, Any]] | None = not_inherited(default=None)
     resolve: Callable[..., Mapping[str, Any]] | None = None
 
     def __call__(self, entry: Entry) -> Entry:
@@ -71,3 +79,13 @@ class Properties:
 
 P = TypeVar('P', bound=Properties, default=Any)
 """The properties type of a registry. An unparameterized `Choice` can belong to any registry."""
+
+
+def for_wrapper(properties: P) -> P:
+    """Return *properties* with those defined by `not_inherited` reset to their defaults."""
+    defaults = {
+        item.name: item.default
+        for item in fields(properties)
+        if not item.metadata.get('inherited', True)
+    }
+    return replace(properties, **defaults)

@@ -113,7 +113,7 @@ def _devices(scenario: Scenario) -> Iterator[Finding]:
             'it is only a label for placing operations. To set speed and memory, use a '
             f'preset such as `device: {_preset_like(cluster.device.kind)}`'
         )
-    if training.builtin and not _runs_collectives(training.options):
+    if not training.is_custom and not _runs_collectives(training.options):
         reasons['reduce'] = f'it applies only to collectives, which {training.name} does not use'
     if training.builtin == 'collective':
         reasons['memory'] = 'the `collective` workload does not simulate device memory'

@@ -67,7 +67,7 @@ def _known_options(scenario: Scenario) -> Mapping[str, Any]:
     training = scenario.training
     if training.properties.accepts_all_options:
         return {}
-    if training.is_plugin:  # options of a plug-in can mean anything
+    if training.is_custom:  # options of a plug-in can mean anything
         return {name: value for name, value in training.options.items() if name == 'algorithm'}
     return training.options
 

@@ -69,7 +69,7 @@ def _check_protocol(info: RunInfo, *, protocol: Choice, **options: Any) -> Itera
     for option, why in protocol.properties.without.items():
         if is_set(option, options[option]):
             yield f'{name} does not support `{option}`, because it {why}. Remove `{option}`.'
-    if protocol.is_plugin and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
+    if protocol.is_custom and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
         worker_calls = calls['worker']
         for option, value in options.items():
             functions = NEEDS.get(option, ())
@@ -236,7 +236,7 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     """
     uses = protocol.properties.uses
     calls = {call for call in USES if call != 'collect' or uses is None or call in uses}
-    declared = TrainingProperties(vector_names={} if protocol.is_plugin else {'worker': VECTORS})
+    declared = TrainingProperties(vector_names={} if protocol.is_custom else {'worker': VECTORS})
     return attack_roles({'worker': calls}, declared, {'protocol': protocol, **options})
 
 

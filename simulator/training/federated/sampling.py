@@ -88,7 +88,7 @@ def sample(sampler: Choice, clients: Clients, count: int, rng: np.random.Generat
         If a custom sampler returns anything but distinct available clients.
     """
     selection = sampler(clients, count, rng)
-    if sampler.is_plugin and (problem := _problem(selection, clients)):
+    if sampler.is_custom and (problem := _problem(selection, clients)):
         raise PluginError(
             f'{defined_at(sampler.function)}{sampler.name} (client sampler): Expected '
             f'distinct indices from `clients.available`, but {problem}.'

@@ -155,7 +155,7 @@ class Channel:
             shapes = [array.shape for array in sorted(arrays, key=lambda array: array.place.start)]
         compressor = compose_stages(choices, shapes=shapes, workers=len(experiment.workers))
         for stage in choices:
-            if stage.is_plugin:
+            if stage.is_custom:
                 _check_finite(stage, compressor, experiment.parameters)
         return compressor
 

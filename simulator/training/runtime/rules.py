@@ -50,7 +50,7 @@ Key: TypeAlias = tuple[Any, int]
 def takes_context(choice: Choice) -> bool:
     """Return whether a rule accepts a `Context` with the senders, round, layers and model."""
     has_parameter = any(
-        rule.is_plugin and 'context' in rule.context for rule in unwrap_rules(choice)
+        rule.is_custom and 'context' in rule.context for rule in unwrap_rules(choice)
     )
     return has_parameter or needs_context(choice)
 

@@ -66,7 +66,7 @@ def placement_errors(operations: OperationGraph, method: Choice, info: RunInfo) 
     A search-based method is stopped at its first trial, so only its starting point is checked.
     Plugins are not run.
     """
-    if not method.builtin or info.devices is None:
+    if method.is_custom or info.devices is None:
         return
     if np.isinf(info.devices.memory[info.hosts]).all():
         return
