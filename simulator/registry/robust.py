@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Literal
 
 from simulator.aliases import Alias
 from simulator.catalogue import Catalogue, Properties, nothing
+from simulator.catalogue.properties import not_inherited
 
 if TYPE_CHECKING:
     from simulator.robust.attacks.attack import Shard
@@ -88,6 +89,15 @@ class RuleProperties(Properties):
     on_updates : bool
         Whether it is defined on updates only. If workers send models, the rule then gets their
         differences from the server's model.
+    is_mean : bool
+        Whether it is exactly the arithmetic mean. The simulator then sums vectors in transit and
+        computes the mean without calling the rule.
+    randomized : bool
+        Whether it needs a random generator. Gossip rejects such a rule.
+    fixed_flops : bool
+        Whether ``flops(n, 0)`` is a cost that does not grow with the model of `simulate_as`.
+    equals_mean_below : int
+        The smallest n for which it differs from the mean. Gossip rejects smaller neighborhoods.
     """
 
     tolerance: Callable[..., int] | None = None
@@ -98,6 +108,10 @@ class RuleProperties(Properties):
     constant: Callable[..., float | None] | None = None
     uses: tuple[str, ...] = ()
     on_updates: bool = False
+    is_mean: bool = not_inherited(default=False)
+    randomized: bool = False
+    fixed_flops: bool = False
+    equals_mean_below: int = 0
 
     def __post_init__(self) -> None:
         if not set(self.uses) <= set(RULE_INPUTS):
@@ -182,6 +196,11 @@ class AttackProperties(Properties):
     fits : callable
         For an attack that poisons data: ``(sample shape, classes, **options)`` yields the reasons
         why it is incompatible with the dataset. *classes* is None for regression.
+    needs_deadline : callable
+        ``(**options) -> bool``: whether it requires the receivers to have a deadline, because its
+        option `by` is not set.
+    withholds : bool
+        Whether it stops nodes from sending. Algorithms that use collectives reject such an attack.
     """
 
     knows: Knowledge = 'all'
@@ -193,6 +212,8 @@ class AttackProperties(Properties):
     poisons: Callable[..., Shard] | None = None
     measures: Callable[..., Shard | None] = lambda samples, **_: None
     fits: Callable[..., Iterable[str]] = nothing
+    needs_deadline: Callable[..., bool] = lambda **_: False
+    withholds: bool = False
 
     def changes(self, what: ActsOn) -> bool:
         """Return whether the attack tampers with the given target: 'values', 'data' or 'time'."""

@@ -68,15 +68,15 @@ class Role(NamedTuple):
                 f'{name} sends each receiver a different vector, but {nodes} have only one '
                 'receiver.'
             )
-        if name == 'delay' and attack.options['by'] is None and not self.has_deadline:
+        if needs.needs_deadline(**attack.options) and not self.has_deadline:
             yield (
-                f'The `delay` attack requires the option `by`, because {algorithm} has no '
+                f'The `{name}` attack requires the option `by`, because {algorithm} has no '
                 f'deadline for messages from {role}. Specify the delay, for example `by: 100 '
                 'ms`.'
             )
-        if name == 'withhold' and self.is_member:
+        if needs.withholds and self.is_member:
             yield (
-                f'The `withhold` attack stops {role} from sending, but the collectives of '
+                f'The `{name}` attack stops {role} from sending, but the collectives of '
                 f'{algorithm} require all members to participate.'
             )
 

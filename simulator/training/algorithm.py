@@ -23,7 +23,6 @@ from simulator.training.exchange_rules import fits_exchange, resolve_exchange
 from simulator.training.experiment import Experiment
 from simulator.training.memory import of_programs
 from simulator.training.options import (
-    MEAN,
     NEEDS,
     Settings,
     common_options,
@@ -182,7 +181,7 @@ class Algorithm:
         aggregation = settings.pop('aggregation', None)
         settings['aggregation'] = rule = rule_of(aggregation)
         if aggregation is not None and aggregation.catalogue is MIXES:
-            settings |= {'mixing': aggregation, 'mixing_takes_rule': rule != MEAN}
+            settings |= {'mixing': aggregation, 'mixing_takes_rule': not rule.properties.is_mean}
         settings |= {name: value for name, value in programs.settings.items() if value is not None}
         settings |= resolve_exchange(**{'exchange': 'auto', **settings})
         declared = self._declared
@@ -254,7 +253,7 @@ class Algorithm:
 
     def _promises(self, info: RunInfo, **options: Any) -> dict[str, Any]:
         rule = self._rule(options)
-        if rule is None or (rule.name == 'mean' and 'server' not in self._hosts):
+        if rule is None or (rule.properties.is_mean and 'server' not in self._hosts):
             return {}  # a sum in transit has no single aggregator
         return describe_guarantees(rule, self._declared.aggregated(info, **options), info.byzantine)
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from simulator.catalogue import Choice
 from simulator.registry import TrainingProperties
+from simulator.robust.aggregation.use import is_mean
 from simulator.training.adversary import Adversary, Role
 from simulator.training.usage import COLLECTIVES
 
@@ -43,7 +44,7 @@ def _role(
         # Allow every attack. The run checks it afterwards.
         return Role(host, acts_on, True, True, tells_apart, True, False, None, is_known=False)
     rule = options.get('aggregation')
-    is_plain_mean = rule is not None and rule.name == 'mean' and not options.get('compression')
+    is_plain_mean = is_mean(rule) and not options.get('compression')
     sums_in_transit = 'all_reduce' in sender_calls and is_plain_mean
     has_rule = not {'aggregate', 'all_reduce', 'mix'}.isdisjoint(receivers)
     is_member = not COLLECTIVES.isdisjoint(sender_calls)

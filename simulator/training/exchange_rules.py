@@ -19,6 +19,7 @@ from simulator.compression import (
     compose_stages,
     default_exchange,
 )
+from simulator.robust.aggregation.use import is_mean
 
 __all__ = ['fits_exchange', 'gathering', 'resolve_exchange']
 
@@ -36,7 +37,7 @@ def resolve_exchange(
     """
     if exchange != 'auto':
         return {}
-    needs_whole_vectors = aggregation is not None and aggregation.name != 'mean'
+    needs_whole_vectors = aggregation is not None and not is_mean(aggregation)
     return {'exchange': 'gather' if needs_whole_vectors else default_exchange(compression)}
 
 
@@ -52,7 +53,7 @@ def fits_exchange(
     numbers = form.numbers if isinstance(form, Sparse | Factors) else form
     if not compression:
         problem = 'applies only to compressed vectors. Set `compression`, or remove `exchange`.'
-    elif aggregation.name != 'mean':
+    elif not is_mean(aggregation):
         problem = (
             f'sums vectors in transit, but {aggregation.name} requires the individual '
             'vectors. Set `exchange: gather`.'

@@ -28,7 +28,7 @@ def sorting_flops(n: int, d: int, **_: Any) -> float:
     return float(n * d * max(1.0, np.log2(n)))
 
 
-@rule(needs=MAJORITY, flops=sorting_flops, constant=median_constant)
+@rule(needs=MAJORITY, flops=sorting_flops, constant=median_constant, equals_mean_below=3)
 def median(vectors: Vectors) -> Vector:
     """Compute the coordinate-wise median of the vectors.
 

@@ -134,6 +134,7 @@ def _dnc_flops(n: int, d: int, *, iterations: int = 1, sample: int = 10_000, **_
     promises=Promises(returns_unanimous=False),
     problems=_dnc_problems,
     selects=_dnc_inliers,
+    randomized=True,
 )
 def dnc(
     vectors: Vectors,

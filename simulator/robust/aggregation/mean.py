@@ -23,6 +23,7 @@ def mean_flops(n: int, d: int, **_: Any) -> float:
     flops=mean_flops,
     promises=Promises(weighted_by_samples=True),
     as_received=True,
+    is_mean=True,
 )
 def mean(vectors: Vectors, context: Context) -> Vector:
     """Average the vectors, without any protection against Byzantine workers.

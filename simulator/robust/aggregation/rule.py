@@ -160,6 +160,7 @@ def rule(
     constant: Constant | None = None,
     uses: tuple[str, ...] = (),
     on_updates: bool = False,
+    **properties: Any,
 ) -> Callable[[Callable[..., Vector | Outcome]], Rule]:
     """Return a decorator that turns an aggregation function into a `Rule`.
 
@@ -183,7 +184,7 @@ def rule(
         Pass the vectors without replacing NaN and infinite ones.
     constant : callable, optional
         ``(n, *, f, **options)``: the published robustness constant.
-    uses, on_updates
+    uses, on_updates, **properties
         See `RuleProperties`.
 
     Examples
@@ -198,7 +199,9 @@ def rule(
     def decorate(function: Callable[..., Vector | Outcome]) -> Rule:
         declared = promises or Promises()
         result = Rule(function, needs, declared, flops, problems, selects, as_received, constant)
-        result.properties = replace(result.properties, uses=uses, on_updates=on_updates)
+        result.properties = replace(
+            result.properties, uses=uses, on_updates=on_updates, **properties
+        )
         return result
 
     return decorate

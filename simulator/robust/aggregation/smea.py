@@ -106,7 +106,9 @@ def _largest_scatter(projections: Matrix, masks: NDArray[np.bool_]) -> Vector:
     return np.asarray(scatter.max(axis=0))
 
 
-@rule(needs=Needs(2, 1), flops=_flops, problems=_size_problems, selects=_best_subset)
+@rule(
+    needs=Needs(2, 1), flops=_flops, problems=_size_problems, selects=_best_subset, fixed_flops=True
+)
 def smea(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
     """SMEA: average the n - f vectors whose covariance has the smallest top eigenvalue.
 

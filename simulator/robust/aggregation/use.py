@@ -24,6 +24,7 @@ __all__ = [
     'describe_guarantees',
     'flops',
     'inputs_of',
+    'is_mean',
     'on_updates',
     'option_of',
     'outcome',
@@ -115,6 +116,12 @@ def inputs_of(choice: RuleChoice) -> frozenset[str]:
         name for rule in unwrap_rules(choice) for name in (*rule.properties.uses, *rule.context[1:])
     }
     return frozenset(names.intersection(RULE_INPUTS))
+
+
+def is_mean(choice: Choice | None) -> bool:
+    """Return whether *choice*, which may also be a gossip rule or None, is the arithmetic mean."""
+    properties = choice and choice.properties
+    return isinstance(properties, RuleProperties) and properties.is_mean
 
 
 def on_updates(choice: RuleChoice) -> bool:

@@ -97,6 +97,7 @@ def _buckets(n: int, *, size: int, **_: Any) -> int:
     promises=Promises(permutation_invariant=False),
     passes=_buckets,
     keeps_senders=False,
+    randomized=True,
 )
 def bucketing(
     vectors: Vectors,

@@ -80,7 +80,7 @@ def rush(timing: Timing) -> Timing:
     return replace(timing, rushes=True)
 
 
-@attack(knows='own', acts_on='time')
+@attack(knows='own', acts_on='time', withholds=True)
 @accepts_aliases
 def withhold(
     timing: Timing, *, fraction: Annotated[float, Gt(0), Le(1), Alias(was='share')] = 1.0
@@ -110,7 +110,7 @@ def withhold(
     return replace(timing, silence=fraction)
 
 
-@attack(knows='own', acts_on='time')
+@attack(knows='own', acts_on='time', needs_deadline=lambda *, by: by is None)
 def delay(timing: Timing, *, by: Annotated[Seconds, Gt(0)] | None = None) -> Timing:
     """Delay messages, forcing other nodes to wait or to use stale values.
 

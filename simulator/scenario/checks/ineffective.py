@@ -200,7 +200,7 @@ def _sparse_average(training: Choice) -> Iterator[Finding]:
     if options.get('sparse_average') != 'senders' or 'compression' not in options:
         return
     key = f'training.{training.name}.sparse_average'
-    is_mean = rule_of(options.get('aggregation')).name == 'mean'
+    is_mean = rule_of(options.get('aggregation')).properties.is_mean
     if is_mean and is_sparse(compose_stages(options['compression'], shapes=[(1, 1)]).form):
         if options.get('exchange', 'gather') != 'gather':
             reason = (

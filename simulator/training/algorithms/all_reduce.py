@@ -142,7 +142,7 @@ def predict(
     group = Collective(info, algorithm, size=size)
     schedule = group.schedule
     chunks_are_vectors = False
-    if aggregation.name != 'mean':
+    if not aggregation.properties.is_mean:
         schedule, from_owners = gathering(schedule, group.ranks)
         chunks_are_vectors = not from_owners
     if not chunks_are_vectors:

@@ -120,7 +120,7 @@ def validate_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
     compression or aggregation options.
     """
     validate_fragments(**options)
-    if not options['compression'] or options['aggregation'].name != 'mean':
+    if not options['compression'] or not options['aggregation'].properties.is_mean:
         options |= {'exchange': 'gather'}  # the default exchange applies to compressed means only
     fits_exchange(**options)
     interval = options['inner_steps'] // options['fragments']
@@ -315,7 +315,7 @@ def welcome(node: Node) -> Steps:
 def merge(node: Node, changes: Sequence[Message], next_round: int) -> Steps:
     """Aggregate the learners' updates for one model fragment, and reply with its new values."""
     weights = [message.steps * message.batch**2 for message in changes]  # samples^2 / steps
-    is_mean = node.rule.name == 'mean'  # robust rules weight all learners equally
+    is_mean = node.rule.properties.is_mean  # robust rules weight all learners equally
     change = yield node.aggregate(changes, weights=weights if is_mean else None)
     node.apply(change)
     fragment = node.model[change.start : change.start + len(change)]

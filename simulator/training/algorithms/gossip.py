@@ -29,9 +29,6 @@ __all__ = ['gossip']
 USES = ('apply', 'ask', 'collect', 'mix', 'neighbors', 'send', 'train')
 VECTORS = ('share', 'offer', 'exchange')  # sent by built-in protocols, besides `model`
 
-RANDOMIZED_RULES = frozenset({'bucketing', 'dnc'})
-"""Rules that need a random generator, which peers do not provide."""
-
 
 def check(info: RunInfo, **options: Any) -> Iterator[str]:
     """Yield an error for each conflict between the protocol, overlay and aggregation rule."""
@@ -105,7 +102,7 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
     if rule is None or n is None:
         return
     for candidate in (rule, rule.options.get('rule')):
-        if isinstance(candidate, Choice) and candidate.name in RANDOMIZED_RULES:
+        if isinstance(candidate, Choice) and candidate.properties.randomized:
             yield (
                 f'{candidate.name} is randomized, but gossip peers do not share a random '
                 'generator. Use a deterministic rule.'
@@ -114,9 +111,10 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
     explanation = f"Here n includes the peer's own model, and {cause}."
     for error in rule_errors(rule, n, remedy, explanation):
         yield error.replace('monna', aggregation.name)
-    if rule.name == 'median' and n < 3:
+    if n < (least := rule.properties.equals_mean_below):
         yield (
-            f'median requires n >= 3 to differ from the mean, found n={n}. {explanation} {remedy}'
+            f'{rule.name} requires n >= {least} to differ from the mean, found n={n}. '
+            f'{explanation} {remedy}'
         )
 
 

@@ -88,7 +88,7 @@ class PrivateMean:
         mean = self._zero
         if clipped:
             mean = yield self._server.average(clipped)
-            if node.rule.builtin == 'mean':
+            if node.rule.properties.is_mean:
                 mean = mean * (len(clipped) / expected)
         noise = node.rng('privacy noise').standard_normal(length, np.float32)
         noisy = mean + noise * (privacy.noise_multiplier * privacy.clip / expected)
@@ -132,7 +132,7 @@ def _reasons_for_no_epsilon(
         yield f'the privacy accountant assumes `sampling: poisson`, not {options.sampling.name}'
     if options.over_selection > 1:
         yield 'with `over_selection`, whether an update is used depends on the other clients'
-    if node.rule.builtin != 'mean':
+    if not node.rule.properties.is_mean:
         yield f'the noise is calibrated to the mean, not to {node.rule.name}'
     if like.has_statistics:
         yield (

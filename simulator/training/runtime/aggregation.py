@@ -107,7 +107,7 @@ class Aggregation:
         The count is not yet scaled to the size of the simulated model.
         """
         total = flops(choice, count, length)
-        if unwrap_rules(choice)[-1].builtin != 'smea':
+        if not unwrap_rules(choice)[-1].properties.fixed_flops:
             return total
         search = flops(choice, count, 0)  # dominant cost, independent of model size
         return total - search + search / self._experiment.scale.parameters
@@ -116,7 +116,7 @@ class Aggregation:
         self._choice = choice
         self._flops_of_one = cache(partial(flops, choice, 1))
         self.quality = None
-        if self._experiment.adversary or choice.name != 'mean':
+        if self._experiment.adversary or not choice.properties.is_mean:
             self.quality = Quality(self._roster.nodes, self._experiment.scoreboard, self._summary)
 
     @property
@@ -250,7 +250,7 @@ class Aggregation:
         self.require(node, choice, count)
         cost = self.flops(choice, count, len(first))
         is_model = first.kind == 'model'
-        is_trivial = count == 1 and choice.name == 'mean' and self.quality is None
+        is_trivial = count == 1 and choice.properties.is_mean and self.quality is None
         if is_trivial or (is_model and all(vector is first for vector in vectors)):
             return busy(node, cost, choice.name, 'aggregate', first)
         self.last_count = count
@@ -275,7 +275,7 @@ class Aggregation:
         This applies to sparse gradients and model updates if the scenario sets
         ``sparse_average: senders``.
         """
-        is_scenarios_mean = rule is None and choice.name == 'mean'
+        is_scenarios_mean = rule is None and choice.properties.is_mean
         return self.sparse_form is not None and is_scenarios_mean and not vector.is_model()
 
     def _apply(
@@ -317,7 +317,7 @@ class Aggregation:
         check_weights('aggregate', weights, vectors)
         if not float(sum(weights)):
             raise AlgorithmError('node.aggregate: The weights must not sum to 0.')
-        if choice.name == 'mean':
+        if choice.properties.is_mean:
             return True
         if choice.properties.promises.weighted_by_samples:
             if min(weights) < 0:

@@ -110,7 +110,7 @@ class Collectives:
         aggregation = self._context.aggregation
         rule = aggregation.choice
         self._usage.bypassed.add('mixing')
-        if rule.name == 'mean':
+        if rule.properties.is_mean:
             return finished_work('mean')
         self._usage.applied.add('aggregation')
         aggregation.require(node, rule, count)

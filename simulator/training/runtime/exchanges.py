@@ -177,7 +177,7 @@ class Exchange:
         if not senders:
             return
         rule = self.context.aggregation.choice
-        weights = [entry.times for entry in senders] if rule.name == 'mean' else None
+        weights = [entry.times for entry in senders] if rule.properties.is_mean else None
         statistics = aggregate_statistics(rule, [entry.statistics for entry in senders], weights)
         for result in results:
             result.statistics = statistics
@@ -281,9 +281,9 @@ class Gathered(Exchange):
         aggregation = self.context.aggregation
         counts = [entry.times for entry in entries]
         function: Callable[..., Floats]
-        if aggregation.choice.name == 'mean' and self._sparse_form is not None:
+        if aggregation.choice.properties.is_mean and self._sparse_form is not None:
             function = lambda *decoded: mean_over_senders(decoded, self._sparse_form, counts)
-        elif aggregation.choice.name == 'mean':
+        elif aggregation.choice.properties.is_mean:
             function = partial(mean_of_means, counts)
         else:
             rule = aggregation.rule_at(None if rank is None else self.nodes[rank])
@@ -427,7 +427,7 @@ def exchange_of(context: ExchangeContext, members: tuple[int, ...], length: int)
     The choice depends on `aggregation`, `compression` and `exchange`.
     """
     method = context.settings.exchange
-    is_mean = context.aggregation.choice.name == 'mean'
+    is_mean = context.aggregation.choice.properties.is_mean
     kind = Exchange
     if is_mean and method == 'merge':
         kind = Factored if isinstance(context.channel.form, FactorsForm) else Merged

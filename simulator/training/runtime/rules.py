@@ -82,7 +82,7 @@ class Rule:
         quality: Quality | None,
         sparse_form: Form | None = None,
     ):
-        self._sparse_form = sparse_form if choice.name == 'mean' else None
+        self._sparse_form = sparse_form if choice.properties.is_mean else None
         self.choice = choice
         self.quality = quality
         self._rng = rng
@@ -94,11 +94,11 @@ class Rule:
 
     def __call__(self, key: Key, senders: Sequence[int], weights: Any, *vectors: Floats) -> Floats:
         """Apply the aggregation rule to *vectors*, one per sender."""
-        is_plain_mean = self.choice.name == 'mean' and self._sparse_form is None
+        is_plain_mean = self.choice.properties.is_mean and self._sparse_form is None
         if is_plain_mean and weights is None and self.quality is None:
             return reduce(add, vectors) / len(vectors)  # avoids stacking them
         received = stacked_rows(vectors)
-        if len(received) == 1 and self.choice.name == 'mean':
+        if len(received) == 1 and self.choice.properties.is_mean:
             result = Outcome(received[0])
         elif self._sparse_form is not None:
             factors = None if weights is None else weights.tolist()

@@ -109,7 +109,7 @@ def aggregate_statistics(
     statistics.
     """
     factors = None if weights is None else np.array(weights, float)
-    if rule.builtin == 'mean':
+    if rule.properties.is_mean:
         return combine_statistics(partial(_mean, factors), inputs)
     return combine_statistics(partial(_robust, rule, factors), inputs)
 

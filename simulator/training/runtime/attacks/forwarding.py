@@ -98,7 +98,7 @@ class ForwardingAttacks:
         that records the error when it is evaluated.
         """
         is_measured = 'lie_error' in self._summary.values
-        if rule.name == 'mean' or is_measured or not attacking_ranks(members):
+        if rule.properties.is_mean or is_measured or not attacking_ranks(members):
             return
         if needs_context(rule):  # it cannot be run a second time without its state and inputs
             return
