@@ -21,7 +21,7 @@ class FeedbackState(NamedTuple):
     inner: State
 
 
-@CompressorProperties(stage='wrapper')
+@CompressorProperties(stage='wrapper', keeps_residual=True)
 def error_feedback(inner: Compressor, *, decay: Annotated[float, Gt(0), Le(1)] = 1.0) -> Compressor:
     """Error feedback: add the accumulated compression error to the next vector.
 

@@ -95,12 +95,20 @@ class CompressorProperties(Properties):
         How its paper combines compressed vectors in an all-reduce; the default for `exchange`.
     exchange_with_feedback : {'gather', 'merge', 'scatter'}, optional
         The default when error feedback follows it, if that differs.
+    keeps_residual : bool
+        Whether it is error feedback: it keeps one residual per vector, multiplied by its option
+        `decay` if it has one. It is left out where nodes send differences, which already contain
+        the residual.
+    needs_whole_layers : bool
+        Whether it compresses weight matrices, and so cannot work on shards, buckets or fragments.
     """
 
     stage: Literal['selection', 'code', 'wrapper'] = 'code'
     unfit: Callable[..., str] = lambda **_: ''
     exchange: ExchangeKind = 'gather'
     exchange_with_feedback: ExchangeKind | None = None
+    keeps_residual: bool = False
+    needs_whole_layers: bool = False
 
 
 COMPRESSORS = Catalogue(

@@ -84,4 +84,4 @@ def _server_update_problems(rule: Choice | None, info: RunInfo, shards: int) -> 
 def uses_low_rank(options: Mapping[str, Any]) -> str:
     """Return the name of the low-rank compressor in *options*, or '' if there is none."""
     stages = [*options.get('compression', ()), *options.get('compression_down', ())]
-    return next((stage.name for stage in stages if stage.builtin in ('powersgd', 'low_rank')), '')
+    return next((stage.name for stage in stages if stage.properties.needs_whole_layers), '')

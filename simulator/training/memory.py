@@ -117,7 +117,7 @@ def of_programs(
     trains_locally = steps != 1 or options.get('local_growth', 1.0) > 1
     has_servers = 'server' in calls
     activations = profile.kept * (info.batch or 1) if profile.layers else None
-    buffers = sum(stage.name == 'error_feedback' for stage in options.get('compression', ()))
+    buffers = sum(stage.properties.keeps_residual for stage in options.get('compression', ()))
     buffers += options.get('worker_momentum', 0) > 0
     received = _count_received(info, calls['worker'], options.get('overlay'), sums=sums_on_arrival)
     model_bytes = profile.element * parameters

@@ -145,7 +145,7 @@ def _compressor(info: RunInfo, compression: Sequence[Choice], **context: Any) ->
 
     Error feedback is omitted, because peers send differences.
     """
-    stages = [stage for stage in compression if stage.name != 'error_feedback']
+    stages = [stage for stage in compression if not stage.properties.keeps_residual]
     return compose_stages(stages, workers=info.workers, **context)
 
 

@@ -322,7 +322,7 @@ class Channel:
 
 
 def _without_feedback(choices: Sequence[Choice]) -> list[Choice]:
-    return [choice for choice in choices if choice.name != 'error_feedback']
+    return [choice for choice in choices if not choice.properties.keeps_residual]
 
 
 def _check_finite(choice: Choice, compressor: Compressor, length: int) -> None:

@@ -38,7 +38,6 @@ from simulator.training.runtime.work import Steps
 
 __all__ = ['Counts', 'Exchange', 'ExchangeContext', 'exchange_of']
 
-FEEDBACK = 'error_feedback'
 
 Counts: TypeAlias = list[int] | None  # vectors summed in each rank's input; None for one each
 Broadcast: TypeAlias = Callable[[NodeState, Vector, tuple[int, ...]], Steps]
@@ -388,8 +387,10 @@ class Factored(Exchange):
         super().__init__(context, members, length)
         form: Any = context.experiment.scale.factors(context.channel.form)
         self._compressor = context.channel.without_feedback  # residuals are kept here instead
-        feedback = [stage for stage in context.settings.compression if stage.builtin == FEEDBACK]
-        self._decay = np.float32(feedback[0].options['decay']) if feedback else None
+        feedback = [
+            stage for stage in context.settings.compression if stage.properties.keeps_residual
+        ]
+        self._decay = np.float32(feedback[0].options.get('decay', 1)) if feedback else None
         statistics = context.experiment.scale.statistics_bytes(length) / form.kept
         self.phases = [(elements, form.numbers.itemsize + statistics) for elements in form.phases]
         self._previous: Vector | None = None  # result, compressor state and residuals
