@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Catalogue, Properties, nothing
+from simulator.catalogue.properties import not_inherited
 from simulator.registry.robust import RULES
 
 if TYPE_CHECKING:
@@ -21,9 +22,11 @@ __all__ = [
     'OVERLAYS',
     'PROTOCOLS',
     'SAMPLERS',
+    'ClockProperties',
     'MixProperties',
     'OverlayProperties',
     'ProtocolProperties',
+    'SamplerProperties',
     'TrainingProperties',
 ]
 
@@ -167,6 +170,20 @@ KINDS = Catalogue(
 )
 """``(experiment, **options) -> summary metrics``."""
 
+
+@dataclass(frozen=True, kw_only=True)
+class ClockProperties(Properties):
+    """Properties that a synchronization mode can declare.
+
+    Attributes
+    ----------
+    synchronous : bool
+        Whether every update waits for all workers. The run's traffic is then predicted.
+    """
+
+    synchronous: bool = not_inherited(default=False)
+
+
 CLOCKS = Catalogue(
     'clock',
     {
@@ -175,10 +192,29 @@ CLOCKS = Catalogue(
         'asp': ('simulator.training.algorithms.parameter_server:asp', Alias('async')),
         'backup': 'simulator.training.algorithms.parameter_server:backup',
     },
-    Properties,
+    ClockProperties,
     returns='simulator.training.algorithms.parameter_server:ClockRule',
 )
 """``(workers, **options) -> ClockRule``: the synchronization rule of a parameter server."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class SamplerProperties(Properties):
+    """Properties that a client sampler can declare.
+
+    Attributes
+    ----------
+    independent : bool
+        Whether it selects each client independently with probability `count` / N (Poisson
+        sampling). The privacy accountant requires this, and FedBuff rejects it.
+    proportional_to_size : bool
+        Whether it selects clients in proportion to their dataset size. `weighting` then defaults to
+        `uniform`, so that size does not count twice.
+    """
+
+    independent: bool = not_inherited(default=False)
+    proportional_to_size: bool = False
+
 
 SAMPLERS = Catalogue(
     'client sampler',
@@ -187,7 +223,7 @@ SAMPLERS = Catalogue(
         'by_size': 'simulator.training.federated.sampling:by_size',
         'poisson': 'simulator.training.federated.sampling:poisson',
     },
-    Properties,
+    SamplerProperties,
     hints={'random': 'Use `uniform` to sample clients uniformly at random.'},
 )
 """``(clients, count, rng, **options) -> client numbers``: the clients of a federated round."""
@@ -210,12 +246,19 @@ class ProtocolProperties(Properties):
         If each round has one message per partner: its size in bytes, excluding the model.
     uses : collection of str, optional
         The `Node` calls that it makes; see `simulator.plugin.algorithm`.
+    mixes_all_neighbors : bool
+        Whether a peer mixes the models of all its neighbors in every round. The guarantees in the
+        manifest then count each peer's Byzantine neighbors.
+    too_few : str
+        The remedy to suggest if `partners` is too small for the aggregation rule.
     """
 
     directed: bool = False
     partners: Callable[..., int] | None = None
     extra_bytes: float | None = None
     uses: Collection[str] | None = None
+    mixes_all_neighbors: bool = False
+    too_few: str = ''
 
 
 PROTOCOLS = Catalogue(
@@ -244,10 +287,13 @@ class OverlayProperties(Properties):
         Whether the graph is directed.
     counted : bool
         Whether every sampled graph has the same number of edges.
+    is_complete : bool
+        Whether all peers are neighbors. The graph is then never built.
     """
 
     directed: bool = False
     counted: bool = False
+    is_complete: bool = not_inherited(default=False)
 
 
 OVERLAYS = Catalogue(
@@ -283,10 +329,27 @@ class MixProperties(Properties):
     rule : callable
         ``(**options) -> Choice``: the underlying aggregation rule, if any. Its requirements and
         guarantees then apply to the peers.
+    outcome : callable, optional
+        ``(own, received, context, **options) -> Outcome``: called instead of the component, to also
+        report which models it selected.
+    check : callable
+        ``(n, **options)``: yields the reasons why the options are invalid for n models, including
+        the peer's own.
+    needs_rounds : callable
+        ``(**options) -> bool``: whether it requires `stop.rounds`.
+    is_linear : bool
+        Whether it is a weighted sum, so that a peer need not store the models it receives.
+    rule_is_general : bool
+        Whether `rule` also applies to `node.aggregate` and `node.all_reduce`.
     """
 
     flops: Callable[..., float] = lambda n, d, **_: 0.0
     rule: Callable[..., Any] = lambda **_: None
+    outcome: Callable[..., Any] | None = not_inherited(default=None)
+    check: Callable[..., Iterable[str]] = nothing
+    needs_rounds: Callable[..., bool] = lambda **_: False
+    is_linear: bool = not_inherited(default=False)
+    rule_is_general: bool = False
 
 
 MIXES = Catalogue(

@@ -9,6 +9,8 @@ import numpy as np
 
 from simulator.learning import Optimizer
 from simulator.learning.profiles import Profile
+from simulator.registry import MIXES
+from simulator.robust.aggregation.use import is_mean
 from simulator.training.run_info import ELEMENT, RunInfo, nodes_with
 from simulator.training.usage import Calls
 from simulator.units import format_bytes
@@ -113,7 +115,8 @@ def of_programs(
     outer = options.get('server_optimizer')
     moments = info.moments + moments_of(outer and outer())
     rule = options.get('aggregation')
-    sums_on_arrival = rule is None or rule.name in {'mean', 'weighted'}
+    is_linear = rule is not None and rule.catalogue is MIXES and rule.properties.is_linear
+    sums_on_arrival = rule is None or is_mean(rule) or is_linear
     trains_locally = steps != 1 or options.get('local_growth', 1.0) > 1
     has_servers = 'server' in calls
     activations = profile.kept * (info.batch or 1) if profile.layers else None

@@ -312,7 +312,7 @@ def rule_of(aggregation: Choice | None) -> Choice:
         return MEAN
     if aggregation.catalogue is not MIXES:
         return aggregation
-    if aggregation.builtin in ('by_rule', 'median', 'trimmed_mean'):
+    if aggregation.properties.rule_is_general:
         return aggregation.properties.rule(**aggregation.options)  # type: ignore[no-any-return]
     return MEAN
 

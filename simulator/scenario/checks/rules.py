@@ -24,7 +24,6 @@ def check_rule_inputs(training: Choice, learning: Learning, stop: Stop) -> Itera
         if option.catalogue is RULES:
             if 'server_update' in inputs_of(option) and not learning.server_samples:
                 yield Violation(place, f'{option.name} {NEEDS_ROOT_DATA}')
-        elif option.catalogue is MIXES and option.builtin == 'balance':
-            horizon = option.options['rounds'] or stop.rounds
-            if horizon is None:
+        elif option.catalogue is MIXES and stop.rounds is None:
+            if option.properties.needs_rounds(**option.options):
                 yield Violation(place, NEEDS_ROUNDS)

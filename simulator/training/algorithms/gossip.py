@@ -91,14 +91,8 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
     if rule is not None and (misfits := [*gossip_problems(rule)]):
         yield from misfits
         return
-    if aggregation.builtin == 'cs_plus' and n is not None:
-        f = aggregation.options['f']
-        if n - 1 <= 2 * f:
-            yield (
-                f'cs_plus requires more than 2f neighbors per peer, but f={f} and some peers '
-                f'may receive as few as {plural(n - 1, "model")}, so they would never mix. '
-                'Reduce `f` or use a denser `overlay`.'
-            )
+    if n is not None:
+        yield from aggregation.properties.check(n, **aggregation.options)
     if rule is None or n is None:
         return
     for candidate in (rule, rule.options.get('rule')):
@@ -125,8 +119,8 @@ def _cause_and_remedy(near: Neighborhood, protocol: Choice, n: int) -> tuple[str
         remedy = 'Add workers.' if n == peers else 'Use a denser `overlay`.'
         return f'a peer may receive models from only {plural(n - 1, "neighbor")}', remedy
     cause = f'{protocol.name} may deliver only {plural(n - 1, "model")} to a peer'
-    if protocol.builtin == 'epidemic':
-        return cause, 'Increase `receivers`.'
+    if protocol.properties.too_few:
+        return cause, protocol.properties.too_few
     if n == 2:
         cause = f'{protocol.name} merges one model at a time'
     return cause, 'Use another protocol.'
@@ -211,7 +205,7 @@ def promises(
     if n is None or (rule is None and f is None):
         return {}
     counts = [(n, min(info.byzantine, n - 1))]
-    if protocol.name == 'dpsgd' and options['redraw_every'] is None:
+    if protocol.properties.mixes_all_neighbors and options['redraw_every'] is None:
         honest = (near.sources(peer) for peer in range(info.workers) if peer not in byzantine)
         counts = [
             (1 + len(peers), len(byzantine.intersection(peers))) for peers in honest

@@ -14,6 +14,7 @@ from simulator.aliases import Alias
 from simulator.catalogue import Choice
 from simulator.errors import ScenarioError
 from simulator.registry import CLOCKS
+from simulator.registry.training import ClockProperties
 from simulator.robust.aggregation import problems
 from simulator.training.algorithm import algorithm
 from simulator.training.run_info import ELEMENT, RunInfo
@@ -66,6 +67,7 @@ class ClockRule:
     timeout: float | None = None
 
 
+@ClockProperties(synchronous=True)
 def bsp(workers: int, *, timeout: Annotated[Seconds, Gt(0)] | None = None) -> ClockRule:
     """Bulk synchronous parallel (BSP): all workers synchronize at a barrier after every round.
 
@@ -206,7 +208,7 @@ def predict(info: RunInfo, *, sync: Choice, shards: int | None, **options: Any) 
 
     Each worker transfers two model-sized vectors per round.
     """
-    if info.rounds is None or info.parameters is None or sync.name != 'bsp':
+    if info.rounds is None or info.parameters is None or not sync.properties.synchronous:
         return {}
     if any(options.get(name) for name in ('compression', 'compression_down', 'replicas')):
         return {}

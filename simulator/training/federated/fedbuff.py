@@ -40,9 +40,10 @@ class FedBuffOptions(ClientOptions):
     def validate(self, shared: Mapping[str, Any]) -> None:
         """Reject Poisson sampling, which requires synchronous rounds."""
         super().validate(shared)
-        if self.sampling.builtin == 'poisson':
+        if self.sampling.properties.independent:
             raise ValueError(
-                '`sampling: poisson` requires synchronous rounds. Use `uniform` or `by_size`.'
+                f'`sampling: {self.sampling.name}` requires synchronous rounds. Use `uniform` or '
+                '`by_size`.'
             )
 
     def problems(self, info: RunInfo) -> Iterator[str]:

@@ -162,7 +162,7 @@ class RoundOptions(ClientOptions):
         """Resolve the defaults that depend on other options, including `weighting`."""
         defaults = super().defaults(shared)
         supports_weights = shared['aggregation'].properties.promises.weighted_by_samples
-        by_samples = supports_weights and defaults['sampling'].builtin != 'by_size'
+        by_samples = supports_weights and not defaults['sampling'].properties.proportional_to_size
         return defaults | {'weighting': self.weighting or ('samples' if by_samples else 'uniform')}
 
     def validate(self, shared: Mapping[str, Any]) -> None:

@@ -128,7 +128,7 @@ def _reasons_for_no_epsilon(
 ) -> Iterator[str]:
     if not privacy.noise_multiplier:
         yield '`noise_multiplier` is 0, so updates are only clipped'
-    if options.sampling.builtin != 'poisson':
+    if not options.sampling.properties.independent:
         yield f'the privacy accountant assumes `sampling: poisson`, not {options.sampling.name}'
     if options.over_selection > 1:
         yield 'with `over_selection`, whether an update is used depends on the other clients'

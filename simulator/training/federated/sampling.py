@@ -11,6 +11,7 @@ from simulator.catalogue import Choice
 from simulator.catalogue.calls import defined_at, described_value
 from simulator.errors import PluginError
 from simulator.learning.arrays import Floats, Integers
+from simulator.registry.training import SamplerProperties
 
 __all__ = ['Clients', 'by_size', 'poisson', 'sample', 'uniform']
 
@@ -53,6 +54,7 @@ def uniform(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
     return rng.choice(clients.available, min(count, len(clients.available)), replace=False)
 
 
+@SamplerProperties(proportional_to_size=True)
 def by_size(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
     """Sample clients without replacement, with probability proportional to their dataset size.
 
@@ -65,6 +67,7 @@ def by_size(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
     return rng.choice(clients.available, count, replace=False, p=sizes / sizes.sum())
 
 
+@SamplerProperties(independent=True)
 def poisson(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
     """Poisson sampling: select each available client independently with the same probability.
 

@@ -20,6 +20,7 @@ from annotated_types import Ge, Gt, Le
 from simulator.catalogue import Choice
 from simulator.errors import ScenarioError
 from simulator.learning.arrays import Floats
+from simulator.notices import plural
 from simulator.registry import RULES, MixProperties
 from simulator.robust.aggregation import (
     ALONE,
@@ -70,10 +71,10 @@ def mix_models(
 
     In the selection of the outcome, index 0 is *own* and index k is ``received[k - 1]``.
     """
-    if choice.builtin == 'balance':
-        return _mix_balance(own, received, context, **choice.options)
-    if choice.builtin and (rule := choice.properties.rule(**choice.options)) is not None:
-        return _by_rule(own, received, context if needs_context(choice) else ALONE, rule)
+    if (with_selection := choice.properties.outcome) is not None:
+        context = context if needs_context(choice) else ALONE
+        result: Outcome = with_selection(own, received, context, **choice.options)
+        return result
     arguments = (context,) if needs_context(choice) else ()
     return Outcome(np.asarray(choice(own, received, weights, *arguments)))
 
@@ -81,8 +82,9 @@ def mix_models(
 @cache
 def needs_context(choice: Choice) -> bool:
     """Return whether a gossip rule, or the aggregation rule that it wraps, requires a `Context`."""
-    if choice.builtin == 'by_rule':
-        return bool(inputs_of(choice.options['rule']))
+    properties = choice.properties
+    if properties.outcome is not None and (rule := properties.rule(**choice.options)) is not None:
+        return bool(inputs_of(rule))
     return choice.context[3:] == ('context',)
 
 
@@ -102,7 +104,7 @@ def gossip_problems(rule: Choice) -> Iterator[str]:
         )
 
 
-@MixProperties(flops=lambda n, d, **_: 2.0 * n * d)
+@MixProperties(flops=lambda n, d, **_: 2.0 * n * d, is_linear=True)
 def weighted(own: Floats, received: Sequence[Floats], weights: Weights) -> Floats:
     """Take the weighted average of the peer's own model and its neighbors' models.
 
@@ -188,7 +190,16 @@ def _radius(lengths: Floats, weights: Floats, f: int) -> float:
     return float(np.sqrt(spread / weights[far].sum())) if weights[far].sum() > 0 else np.inf
 
 
-@MixProperties(flops=DISTANCE_FLOPS)
+def _check_cs_plus(n: int, *, f: int, **_: Any) -> Iterator[str]:
+    if n - 1 <= 2 * f:
+        yield (
+            f'cs_plus requires more than 2f neighbors per peer, but f={f} and some peers '
+            f'may receive as few as {plural(n - 1, "model")}, so they would never mix. '
+            'Reduce `f` or use a denser `overlay`.'
+        )
+
+
+@MixProperties(flops=DISTANCE_FLOPS, check=_check_cs_plus)
 def cs_plus(
     own: Floats,
     received: Sequence[Floats],
@@ -235,7 +246,31 @@ def cs_plus(
     return own + weighted_sum(step * mixing * clip_factors(distances, radius), differences)
 
 
-@MixProperties(flops=DISTANCE_FLOPS)
+def _mix_balance(
+    own: Floats,
+    received: Sequence[Floats],
+    context: Context,
+    gamma: float,
+    kappa: float,
+    alpha: float,
+    rounds: int | None,
+) -> Outcome:
+    horizon = rounds or context.rounds
+    if horizon is None:
+        raise ScenarioError(NEEDS_ROUNDS)
+    models = clean_vectors([own, *received])
+    decay = np.exp(-kappa * ((context.round or 1) - 1) / horizon)
+    radius = gamma * decay * norms_of(models[:1])[0]
+    selected = np.flatnonzero(distances_to(models, models[0]) <= radius)
+    neighbors = selected[1:]
+    if not len(neighbors):
+        return Outcome(own, selected)
+    return Outcome(alpha * own + (1 - alpha) * average(models, neighbors), selected)
+
+
+@MixProperties(
+    flops=DISTANCE_FLOPS, outcome=_mix_balance, needs_rounds=lambda *, rounds, **_: not rounds
+)
 def balance(
     own: Floats,
     received: Sequence[Floats],
@@ -276,29 +311,20 @@ def balance(
     return _mix_balance(own, received, context, gamma, kappa, alpha, rounds).vector
 
 
-def _mix_balance(
-    own: Floats,
-    received: Sequence[Floats],
-    context: Context,
-    gamma: float,
-    kappa: float,
-    alpha: float,
-    rounds: int | None,
-) -> Outcome:
-    horizon = rounds or context.rounds
-    if horizon is None:
-        raise ScenarioError(NEEDS_ROUNDS)
+def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Choice) -> Outcome:
     models = clean_vectors([own, *received])
-    decay = np.exp(-kappa * ((context.round or 1) - 1) / horizon)
-    radius = gamma * decay * norms_of(models[:1])[0]
-    selected = np.flatnonzero(distances_to(models, models[0]) <= radius)
-    neighbors = selected[1:]
-    if not len(neighbors):
-        return Outcome(own, selected)
-    return Outcome(alpha * own + (1 - alpha) * average(models, neighbors), selected)
+    fitting = _with_feasible_f(rule, len(models))
+    if fitting is None:
+        return Outcome(own)
+    return outcome(fitting, models, replace(context, previous=own))
 
 
-@MixProperties(flops=lambda n, d, *, rule: flops(rule, n, d), rule=lambda *, rule: rule)
+@MixProperties(
+    flops=lambda n, d, *, rule: flops(rule, n, d),
+    rule=lambda *, rule: rule,
+    outcome=_by_rule,
+    rule_is_general=True,
+)
 def by_rule(
     own: Floats,
     received: Sequence[Floats],
@@ -332,14 +358,6 @@ def by_rule(
     return _by_rule(own, received, context, rule).vector
 
 
-def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Choice) -> Outcome:
-    models = clean_vectors([own, *received])
-    fitting = _with_feasible_f(rule, len(models))
-    if fitting is None:
-        return Outcome(own)
-    return outcome(fitting, models, replace(context, previous=own))
-
-
 @cache
 def _with_feasible_f(rule: Choice, n: int) -> Choice | None:
     """Adapt an aggregation rule to *n* models by reducing its `f` if necessary.
@@ -365,20 +383,29 @@ def from_aggregation_rule(name: str, summary: str, **properties: Any) -> Callabl
     def mix(own: Floats, received: Sequence[Floats], weights: Weights, **options: Any) -> Floats:
         return by_rule(own, received, weights, rule=choice(**options))
 
+    def with_selection(
+        own: Floats, received: Sequence[Floats], context: Context, **options: Any
+    ) -> Outcome:
+        return _by_rule(own, received, context, choice(**options))
+
     *context, _ = inspect.signature(mix).parameters.values()
     options = [option for option in rule.parameters.values() if option.default is option.empty]
     mix.__signature__ = inspect.Signature([*context, *options])  # type: ignore[attr-defined]
     mix.__doc__ = f'{summary}\n\n{inspect.cleandoc(str(rule.function.__doc__))}'
     mix.__module__ = rule.function.__module__
-    return MixProperties(**{'flops': rule.properties.flops, 'rule': choice, **properties})(mix)
+    declared = {'flops': rule.properties.flops, 'rule': choice, 'outcome': with_selection}
+    return MixProperties(**declared | properties)(mix)
 
 
 median = from_aggregation_rule(
-    'median', "Take the coordinate-wise median of all models, ignoring the graph's weights."
+    'median',
+    "Take the coordinate-wise median of all models, ignoring the graph's weights.",
+    rule_is_general=True,
 )
 trimmed_mean = from_aggregation_rule(
     'trimmed_mean',
     'Take the coordinate-wise mean of all models, without the f largest and f smallest values.',
+    rule_is_general=True,
 )
 nearest_neighbor_averaging = from_aggregation_rule(
     'monna',

@@ -124,7 +124,7 @@ def neighborhood(info: RunInfo, overlay: Choice | None, seeds: Seeds, period: in
     graph is derived from the physical topology.
     """
     graph, hosts = info.graph, info.hosts
-    if overlay is not None and overlay.name != 'complete':
+    if overlay is not None and not overlay.properties.is_complete:
         return Neighborhood(overlay(len(hosts), seeds.stream('overlay', period=period), period))
     if overlay is not None or graph is None or _behind_one_switch(graph, hosts):
         return Neighborhood(nx.empty_graph(len(hosts)), complete=True)
@@ -157,7 +157,7 @@ def __getattr__(name: str) -> Callable[..., Graph]:
     options = [option for option in entry.parameters.values() if option.name not in implicit]
     overlay.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]
     overlay.__doc__, overlay.__module__ = entry.function.__doc__, entry.function.__module__
-    return OverlayProperties(counted=name != 'erdos_renyi')(overlay)
+    return OverlayProperties(counted=name != 'erdos_renyi', is_complete=name == 'complete')(overlay)
 
 
 @OverlayProperties(directed=True, counted=True)

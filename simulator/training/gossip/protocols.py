@@ -30,7 +30,9 @@ Merge = Literal['age', 'average', 'never']
 MIXES_IN_ROUNDS = ('train', 'neighbors', 'send', 'collect', 'mix', 'apply')
 
 
-@ProtocolProperties(uses=MIXES_IN_ROUNDS, partners=lambda peers, **_: peers, extra_bytes=0)
+@ProtocolProperties(
+    uses=MIXES_IN_ROUNDS, partners=lambda peers, **_: peers, extra_bytes=0, mixes_all_neighbors=True
+)
 def dpsgd(
     node: Node,
     *,
@@ -150,6 +152,7 @@ def receiver_count(peers: int, *, receivers: int | None = None, **_: Any) -> int
     directed=True,
     partners=receiver_count,
     extra_bytes=0,
+    too_few='Increase `receivers`.',
 )
 def epidemic(
     node: Node, *, receivers: Annotated[int, Ge(1)] | None = None, timeout: Duration = None
