@@ -10,10 +10,12 @@ from annotated_types import Ge, Le
 from simulator.aliases import Alias, ValueAliases, accepts_aliases
 from simulator.units import BytesPerSecond, Seconds
 from topologies.graphs import Graph, Servers, Workers, on_circle, with_hosts
+from topologies.properties import declares
 
 __all__ = ['gpu_nodes']
 
 
+@declares(has_nvlink=True)
 @accepts_aliases
 def gpu_nodes(
     *,

@@ -11,10 +11,12 @@ from annotated_types import Ge, Le
 from simulator.errors import TopologyError
 from simulator.units import BytesPerSecond, Seconds
 from topologies.graphs import MAX_NODES, Graph, Servers, with_hosts
+from topologies.properties import declares
 
 __all__ = ['multi_site']
 
 
+@declares(has_nvlink=True)
 def multi_site(
     *,
     sites: Annotated[int, Ge(1), Le(1000)] = 2,

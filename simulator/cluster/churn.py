@@ -6,7 +6,6 @@ import math
 from collections.abc import Iterator
 from typing import Literal
 
-from simulator.catalogue import Properties
 from simulator.cluster.availability import read_trace
 from simulator.cluster.cluster import Cluster
 from simulator.cluster.outages import (
@@ -20,6 +19,7 @@ from simulator.cluster.outages import (
     devices_in,
     windows,
 )
+from simulator.registry.cluster import FaultProperties
 from simulator.seeds import Seeds
 from simulator.units import InputFile
 
@@ -53,7 +53,9 @@ def check_churn(
     read_trace(trace)
 
 
-@Properties(valid=check_churn, example={'devices': 1, 'at': '1 s', 'until': '2 s'})
+@FaultProperties(
+    valid=check_churn, example={'devices': 1, 'at': '1 s', 'until': '2 s'}, only_crashes=True
+)
 def churn(
     cluster: Cluster,
     seeds: Seeds,

@@ -10,11 +10,11 @@ from typing import Annotated, Any
 from annotated_types import Ge
 from simpy.events import Event
 
-from simulator.catalogue import Properties
 from simulator.cluster.availability import read_trace
 from simulator.cluster.cluster import Cluster
 from simulator.cluster.outages import Outage, Span
 from simulator.notices import plural, warn
+from simulator.registry.cluster import FaultProperties
 from simulator.seeds import Seeds
 from simulator.units import InputFile, Seconds
 
@@ -36,7 +36,12 @@ def check_node_failures(
         read_trace(trace, failures=True)
 
 
-@Properties(valid=check_node_failures, example={'mtbf': '10 s', 'repair': '1 s'})
+@FaultProperties(
+    valid=check_node_failures,
+    example={'mtbf': '10 s', 'repair': '1 s'},
+    only_crashes=True,
+    fails_nodes=True,
+)
 def node_failures(
     cluster: Cluster,
     seeds: Seeds,

@@ -16,8 +16,8 @@ import numpy as np
 from annotated_types import Ge, Gt, MinLen
 from numpy.typing import NDArray
 
-from simulator.catalogue import Properties
 from simulator.errors import ScenarioError
+from simulator.registry.cluster import StragglerProperties
 from simulator.seeds import Seeds
 from simulator.units import Seconds
 
@@ -61,6 +61,7 @@ def _random_slowdown(
     return stretched
 
 
+@StragglerProperties(is_constant=True, is_nominal=True)
 def none(seeds: Seeds, devices: int) -> Straggler:
     """No stragglers: every step takes its nominal time."""
     return lambda device, start, seconds: seconds
@@ -112,7 +113,7 @@ def _valid_slow_nodes(
         raise ValueError('Exactly one of `nodes` and `count` must be set.')
 
 
-@Properties(valid=_valid_slow_nodes, example={'factor': 4, 'count': 1})
+@StragglerProperties(valid=_valid_slow_nodes, example={'factor': 4, 'count': 1}, is_constant=True)
 def slow_nodes(
     seeds: Seeds,
     devices: int,

@@ -8,11 +8,13 @@ from simulator.errors import PlacementError
 from simulator.placement.memory import Ledger, demand
 from simulator.placement.paths import upward
 from simulator.placement.problem import Placement, Problem
+from simulator.registry.placement import PlacementProperties
 from simulator.units import format_bytes
 
 __all__ = ['critical_path', 'hash_', 'longest_path', 'single']
 
 
+@PlacementProperties(single_device=True)
 def single(problem: Problem, rng: np.random.Generator) -> Placement:
     """Place the whole graph on the fastest device that has the right kind and enough memory.
 

@@ -2,15 +2,41 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from simulator.aliases import Alias
 from simulator.catalogue import Catalogue, Properties
+from simulator.catalogue.properties import not_inherited
 
-__all__ = ['FAULTS', 'LAWS', 'STRAGGLERS', 'TOPOLOGIES']
+__all__ = [
+    'FAULTS',
+    'LAWS',
+    'STRAGGLERS',
+    'TOPOLOGIES',
+    'FaultProperties',
+    'StragglerProperties',
+    'TopologyProperties',
+]
 
 _SITES = (
     'For one worker per site, use `complete: {workers: 4}` and set the inter-site link in '
     '`cluster.link`. Use `multi_site` for GPU clusters, or `wide_area` for real cities.'
 )
+
+
+@dataclass(frozen=True, kw_only=True)
+class TopologyProperties(Properties):
+    """Properties that a topology can declare.
+
+    Attributes
+    ----------
+    has_nvlink : bool
+        Whether its option `intra_node_bandwidth` defaults to the NVLink bandwidth of the scenario's
+        GPU.
+    """
+
+    has_nvlink: bool = False
+
 
 TOPOLOGIES = Catalogue(
     'topology',
@@ -38,7 +64,7 @@ TOPOLOGIES = Catalogue(
         'file': 'topologies.files:file',
         'latency_matrix': 'topologies.latencies:latency_matrix',
     },
-    Properties,
+    TopologyProperties,
     returns='simulator.registry.validators:a_graph',
     hints=dict.fromkeys(('multi_datacenter', 'datacenters', 'wan'), _SITES),
 )
@@ -58,6 +84,24 @@ LAWS = Catalogue(
 )
 """``(rng, size, **options) -> values``, shape (size,)."""
 
+
+@dataclass(frozen=True, kw_only=True)
+class StragglerProperties(Properties):
+    """Properties that a straggler distribution can declare.
+
+    Attributes
+    ----------
+    is_constant : bool
+        Whether each device's slowdown is the same at every step. A run with `parallelism` then
+        reuses the time of a step.
+    is_nominal : bool
+        Whether every step takes its nominal time, so that predicted times stay exact.
+    """
+
+    is_constant: bool = not_inherited(default=False)
+    is_nominal: bool = not_inherited(default=False)
+
+
 STRAGGLERS = Catalogue(
     'straggler distribution',
     {
@@ -68,11 +112,29 @@ STRAGGLERS = Catalogue(
         'slow_nodes': 'simulator.cluster.stragglers:slow_nodes',
         'intermittent': 'simulator.cluster.stragglers:intermittent',
     },
-    Properties,
+    StragglerProperties,
     returns='simulator.registry.validators:a_straggler',
     hints={'random': 'Use `lognormal`, `exponential` or `pareto` for random slowdowns.'},
 )
 """``(seeds, devices, **options) -> Straggler``."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class FaultProperties(Properties):
+    """Properties that a fault can declare.
+
+    Attributes
+    ----------
+    only_crashes : bool
+        Whether it only crashes devices and changes no speed or link. A run with `parallelism` then
+        reuses the time of a step.
+    fails_nodes : bool
+        Whether it fails whole GPU nodes, which `checkpoint.every: auto` and
+        `checkpoint.spare_nodes` require.
+    """
+
+    only_crashes: bool = not_inherited(default=False)
+    fails_nodes: bool = False
 
 
 FAULTS = Catalogue(
@@ -88,7 +150,7 @@ FAULTS = Catalogue(
         'slow_device': 'simulator.cluster.faults:slow_device',
         'partition': 'simulator.cluster.faults:partition',
     },
-    Properties,
+    FaultProperties,
     returns='simulator.registry.validators:nothing',
 )
 """``(cluster, seeds, **options)``: injects the fault into a cluster."""

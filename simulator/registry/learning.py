@@ -8,8 +8,18 @@ from typing import Any
 
 from simulator.aliases import Alias
 from simulator.catalogue import Catalogue, Properties
+from simulator.catalogue.properties import not_inherited
 
-__all__ = ['DATA', 'MODELS', 'OPTIMIZERS', 'PARTITIONS', 'PROFILES', 'SCHEDULES', 'DataProperties']
+__all__ = [
+    'DATA',
+    'MODELS',
+    'OPTIMIZERS',
+    'PARTITIONS',
+    'PROFILES',
+    'SCHEDULES',
+    'DataProperties',
+    'OptimizerProperties',
+]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -21,9 +31,17 @@ class DataProperties(Properties):
     partition : mapping or callable, optional
         The default partition of a dataset that is already split by client, in scenario syntax.
         A callable gets the dataset's options as written, and returns that partition or None.
+    next_token : bool
+        Whether the task is next-token prediction. `check` reads this if the dataset has not been
+        downloaded yet.
+    text_windows : bool
+        Whether the samples are windows of one text. A run that starts from a stored model is then
+        rejected if that model was trained on its test windows.
     """
 
     partition: Mapping[str, Any] | Callable[[Mapping[str, Any]], Any] | None = None
+    next_token: bool = False
+    text_windows: bool = False
 
 
 _DATASET_HINTS = {
@@ -126,6 +144,21 @@ MODELS = Catalogue(
 )
 """``(task, **options) -> Model``."""
 
+
+@dataclass(frozen=True, kw_only=True)
+class OptimizerProperties(Properties):
+    """Properties that an optimizer can declare.
+
+    Attributes
+    ----------
+    is_sgd : bool
+        Whether it is SGD with the options of `sgd`. SCAFFOLD and FedNova require this of the
+        clients' optimizer.
+    """
+
+    is_sgd: bool = not_inherited(default=False)
+
+
 OPTIMIZERS = Catalogue(
     'optimizer',
     {
@@ -138,7 +171,7 @@ OPTIMIZERS = Catalogue(
         'adamw': 'simulator.learning.optimizers.adaptive:adamw',
         'yogi': 'simulator.learning.optimizers.adaptive:yogi',
     },
-    Properties,
+    OptimizerProperties,
     returns='simulator.registry.validators:an_optimizer',
     finished='simulator.learning.optimizers.optimizer:watch_optimizer',
 )

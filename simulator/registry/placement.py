@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from simulator.catalogue import Catalogue, Properties
 
-__all__ = ['OPERATION_GRAPHS', 'PLACEMENTS', 'SCHEDULERS', 'STARTS']
+__all__ = ['OPERATION_GRAPHS', 'PLACEMENTS', 'SCHEDULERS', 'STARTS', 'PlacementProperties']
 
 OPERATION_GRAPHS = Catalogue(
     'operation graph',
@@ -21,6 +23,20 @@ OPERATION_GRAPHS = Catalogue(
 )
 """``(rng, **options) -> OperationGraph``."""
 
+
+@dataclass(frozen=True, kw_only=True)
+class PlacementProperties(Properties):
+    """Properties that a placement method can declare.
+
+    Attributes
+    ----------
+    single_device : bool
+        Whether it puts all operations on one device, which must then hold the whole model.
+    """
+
+    single_device: bool = False
+
+
 _STARTS = {
     'single': 'simulator.placement.simple:single',
     'hash': 'simulator.placement.simple:hash_',
@@ -32,7 +48,7 @@ _STARTS = {
     'min_cut': 'simulator.placement.cut:min_cut',
 }
 
-STARTS = Catalogue('initial placement', _STARTS, Properties, closed=True)
+STARTS = Catalogue('initial placement', _STARTS, PlacementProperties, closed=True)
 """Placement methods that need no simulation, and so can initialize a search."""
 
 PLACEMENTS = Catalogue(
@@ -44,7 +60,7 @@ PLACEMENTS = Catalogue(
         'learned': 'simulator.training.workloads.learned_placement:learned',
         'random_search': 'simulator.training.workloads.learned_placement:random_search',
     },
-    Properties,
+    PlacementProperties,
 )
 """``(problem, rng, **options) -> device of each operation``."""
 

@@ -39,7 +39,7 @@ Speeches = list[tuple[str, str]]
 """A list of (speaking role, passage) pairs."""
 
 
-@DataProperties(partition={'column': {'name': 'role'}})
+@DataProperties(partition={'column': {'name': 'role'}}, next_token=True)
 def shakespeare(
     _rng: np.random.Generator | None = None,
     *,

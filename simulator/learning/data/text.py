@@ -27,6 +27,7 @@ from simulator.learning.data.corpus import (
 from simulator.learning.data.dataset import TEST_EVERY, Dataset, Samples
 from simulator.learning.data.sequences import sequences
 from simulator.learning.task import NONE, Task
+from simulator.registry import DataProperties
 from simulator.units import InputFile
 
 Ask = Literal['next', 'masked', 'topic']
@@ -46,6 +47,7 @@ class _Window(NamedTuple):
     topic: str
 
 
+@DataProperties(text_windows=True)
 @accepts_aliases
 def text(
     rng: np.random.Generator,

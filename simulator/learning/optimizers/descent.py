@@ -12,6 +12,7 @@ from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Properties
 from simulator.learning.arrays import Floats
 from simulator.learning.optimizers.optimizer import LearningRate, Optimizer, State, learning_rate
+from simulator.registry.learning import OptimizerProperties
 
 Momentum = Annotated[float, Ge(0), Lt(1), Alias(was='beta')]
 
@@ -56,7 +57,7 @@ def _validate_sgd(*, momentum: float, nesterov: bool, **_: Any) -> None:
         )
 
 
-@Properties(valid=_validate_sgd)
+@OptimizerProperties(valid=_validate_sgd, is_sgd=True)
 @accepts_aliases
 def sgd(
     *,

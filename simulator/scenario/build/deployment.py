@@ -64,7 +64,7 @@ def deployment_of(
         workers=len(nodes_with(graph, 'worker')) // plan.gpus,
         servers=tuple(nodes_with(graph, 'server')),
         timing_only=scenario.timing_only,
-        steady=cluster.stragglers.builtin in {'none', 'slow_nodes'},
+        steady=cluster.stragglers.properties.is_constant,
         faulty=bool(graph.graph.get('profiles'))
-        or any(fault.builtin not in {'churn', 'node_failures'} for fault in cluster.faults),
+        or any(not fault.properties.only_crashes for fault in cluster.faults),
     )

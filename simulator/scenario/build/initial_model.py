@@ -57,7 +57,7 @@ def check_unseen(file: Path, section: Section, data: Dataset) -> None:
         If too many test windows were used for training.
     """
     scenario_file = file.with_name('scenario.yaml')
-    if section.data.name != 'text' or not scenario_file.is_file():
+    if not section.data.properties.text_windows or not scenario_file.is_file():
         return
     earlier = scenario_of(scenario_file)
     if earlier.learning is None or earlier.learning.data in (section.data, None):

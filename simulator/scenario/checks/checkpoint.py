@@ -30,7 +30,7 @@ def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:
             'section.'
         )
         yield Violation(('checkpoint',), message, at_key=True)
-    elif not any(fault.builtin == 'node_failures' for fault in cluster.faults):
+    elif not any(fault.properties.fails_nodes for fault in cluster.faults):
         if section.every == 'auto':
             message = (
                 '`every: auto` requires a failure rate. Add `node_failures` to '

@@ -12,6 +12,7 @@ from simulator.aliases import Alias
 from simulator.cluster.device_presets import INTRA_NODE_BANDWIDTH
 from simulator.errors import BosphorusError
 from simulator.notices import warn
+from simulator.registry import TOPOLOGIES
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.devices import Device
 from simulator.training.plans.plan import Algorithm, RankOrder, Recompute, ScheduleName
@@ -105,7 +106,8 @@ def _with_nvlink(cluster: Mapping[str, Any]) -> Mapping[str, Any]:
     if not isinstance(topology, Mapping) or len(topology) != 1:
         return cluster
     ((name, options),) = topology.items()
-    if name not in {'gpu_nodes', 'multi_site'} or not isinstance(options, Mapping):
+    has_nvlink = name in TOPOLOGIES and TOPOLOGIES.entry(name).properties.has_nvlink
+    if not has_nvlink or not isinstance(options, Mapping):
         return cluster
     if {'intra_node_bandwidth', 'box_bandwidth'} & options.keys():
         return cluster

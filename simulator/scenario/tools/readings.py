@@ -113,7 +113,7 @@ def half_read(specs: Iterable[RunSpec]) -> list[str]:
 
 def _ignored_trace_devices(cluster: Cluster, workers: int) -> Iterator[str]:
     """Yield a note for each availability trace that lists more devices than the run has."""
-    by_device = (fault for fault in cluster.faults if fault.builtin != 'node_failures')
+    by_device = (fault for fault in cluster.faults if not fault.properties.fails_nodes)
     for trace in filter(None, (fault.options.get('trace') for fault in by_device)):
         if ignored := sum(device >= workers for device in read_trace(trace)):
             yield (

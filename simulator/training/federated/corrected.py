@@ -37,7 +37,7 @@ class SgdOptions(RoundOptions):
     def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error unless the local optimizer is SGD."""
         yield from super().problems(info)
-        if info.optimizer is not None and info.optimizer.builtin != 'sgd':
+        if info.optimizer is not None and not info.optimizer.properties.is_sgd:
             yield (
                 'This algorithm requires `sgd` (with or without momentum) as '
                 f'`learning.optimizer`, found {info.optimizer.name}. To use an adaptive '

@@ -42,7 +42,7 @@ def memory(info: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
         capacity = info.devices.memory[info.hosts]
         whole = of_part(profile, profile.parameters or 0, info.moments, profile.kept * info.batch)
         name, share = 'the only device used', 1.0
-        if placement.name != 'single':
+        if not placement.properties.single_device:
             name = "the largest device's share"
             share = (
                 capacity.max() / capacity.sum()
