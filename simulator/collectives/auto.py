@@ -32,7 +32,7 @@ def predict_auto(
     return tree._replace(seconds=None)
 
 
-@CollectiveProperties(predict=predict_auto)
+@CollectiveProperties(predict=predict_auto, simulated_as_flows=True)
 def auto(ranks: Ranks) -> Schedule:
     """NCCL-style all-reduce: choose a ring or a double binary tree by message size and topology.
 

@@ -13,6 +13,7 @@ from simulator.collectives.ranks import Ranks
 from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.errors import ScheduleError
 from simulator.registry import CollectiveProperties
+from simulator.registry.formula import Formula
 
 __all__ = ['check_root', 'master_worker']
 
@@ -35,7 +36,12 @@ def predict_master_worker(
     return Prediction(2 * alpha * (m > 1) + sent * (2 * beta + gamma), 2 * sent, sent)
 
 
-@CollectiveProperties(predict=predict_master_worker)
+@CollectiveProperties(
+    predict=predict_master_worker,
+    time_formula=Formula(
+        '2 α + 2 (m − 1) N β', lambda alpha, m, N, beta: 2 * alpha + 2 * (m - 1) * N * beta
+    ),
+)
 @materialize_steps
 def master_worker(ranks: Ranks, *, root: Annotated[int, Ge(0)] = 0) -> Steps:
     """Master-worker all-reduce: a master receives all vectors, sums them and returns the result.

@@ -7,6 +7,7 @@ partner ranks.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import log2
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,6 +16,7 @@ from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Ranks
 from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.registry import CollectiveProperties
+from simulator.registry.formula import Formula
 
 __all__ = ['butterfly', 'halving_doubling']
 
@@ -40,7 +42,13 @@ def predict_butterfly(
     return Prediction(seconds, total, (k + extra) * n)
 
 
-@CollectiveProperties(predict=predict_butterfly)
+@CollectiveProperties(
+    predict=predict_butterfly,
+    time_formula=Formula(
+        'log₂(m) (α + N β)', lambda m, alpha, N, beta: log2(m) * (alpha + N * beta)
+    ),
+    bytes_formula=Formula('m log₂(m) N', lambda m, N: m * log2(m) * N),
+)
 @materialize_steps
 def butterfly(ranks: Ranks) -> Steps:
     """Recursive doubling: exchange whole vectors with partners at distances 1, 2, 4, ...
@@ -95,7 +103,14 @@ def predict_halving_doubling(
     return Prediction(seconds, 2 * (ranks.count - 1) * n, 2 * sent + extra * n)
 
 
-@CollectiveProperties(predict=predict_halving_doubling)
+@CollectiveProperties(
+    predict=predict_halving_doubling,
+    time_formula=Formula(
+        '2 log₂(m) α + 2 (m − 1) N β / m',
+        lambda m, alpha, N, beta: 2 * log2(m) * alpha + 2 * (m - 1) * N * beta / m,
+    ),
+    balanced=True,
+)
 @materialize_steps
 def halving_doubling(ranks: Ranks) -> Steps:
     """Rabenseifner's algorithm: reduce-scatter by recursive halving, all-gather by doubling.

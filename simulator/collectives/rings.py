@@ -11,6 +11,7 @@ from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Channels, Order, Ranks
 from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.registry import CollectiveProperties
+from simulator.registry.formula import Formula
 
 __all__ = ['around', 'ring']
 
@@ -41,7 +42,13 @@ def predict_ring(
     return Prediction(2 * (m - 1) * alpha + sent * (2 * beta + gamma), 2 * (m - 1) * n, 2 * sent)
 
 
-@CollectiveProperties(predict=predict_ring)
+@CollectiveProperties(
+    predict=predict_ring,
+    time_formula=Formula(
+        '2 (m − 1) (α + N β / m)', lambda m, alpha, N, beta: 2 * (m - 1) * (alpha + N * beta / m)
+    ),
+    balanced=True,
+)
 @materialize_steps
 def ring(ranks: Ranks, *, order: Order = 'as_given', channels: Channels | None = None) -> Steps:
     """Ring all-reduce: a reduce-scatter followed by an all-gather around a ring.

@@ -16,6 +16,7 @@ from simulator.collectives.prediction import Prediction
 from simulator.collectives.ranks import Ranks
 from simulator.collectives.schedule import Steps, Transfers, materialize_steps
 from simulator.registry import CollectiveProperties
+from simulator.registry.formula import Formula
 
 __all__ = ['all_at_once', 'all_to_all', 'direct', 'round_robin']
 
@@ -39,7 +40,11 @@ def predict_all_to_all(
     return Prediction(alpha * (m > 1) + sent * (beta + gamma), m * sent, sent)
 
 
-@CollectiveProperties(predict=predict_all_to_all)
+@CollectiveProperties(
+    predict=predict_all_to_all,
+    time_formula=Formula('α + (m − 1) N β', lambda alpha, m, N, beta: alpha + (m - 1) * N * beta),
+    bytes_formula=Formula('m (m − 1) N', lambda m, N: m * (m - 1) * N),
+)
 @materialize_steps
 def all_to_all(ranks: Ranks) -> Steps:
     """All-reduce by all-to-all exchange: every rank sends its full vector to all others at once.
@@ -84,7 +89,13 @@ def predict_round_robin(
     return Prediction((m - 1) * alpha + sent * (beta + gamma), m * sent, sent)
 
 
-@CollectiveProperties(predict=predict_round_robin)
+@CollectiveProperties(
+    predict=predict_round_robin,
+    time_formula=Formula(
+        '(m − 1) (α + N β)', lambda m, alpha, N, beta: (m - 1) * (alpha + N * beta)
+    ),
+    bytes_formula=Formula('m (m − 1) N', lambda m, N: m * (m - 1) * N),
+)
 @materialize_steps
 def round_robin(ranks: Ranks) -> Steps:
     """Round-robin all-reduce: every rank sends its whole vector to one other rank per step.
@@ -129,7 +140,14 @@ def predict_direct(
     return Prediction(seconds, 2 * (m - 1) * n, 2 * sent)
 
 
-@CollectiveProperties(predict=predict_direct)
+@CollectiveProperties(
+    predict=predict_direct,
+    time_formula=Formula(
+        '2 α + 2 (m − 1) N β / m',
+        lambda alpha, m, N, beta: 2 * alpha + 2 * (m - 1) * N * beta / m,
+    ),
+    balanced=True,
+)
 @materialize_steps
 def direct(ranks: Ranks) -> Steps:
     """Direct all-reduce: a reduce-scatter and an all-gather, each in a single all-to-all step.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import ceil, log2
 from typing import Annotated
 
 from annotated_types import Ge
@@ -14,6 +15,7 @@ from simulator.collectives.ranks import Ranks
 from simulator.collectives.schedule import Schedule, check_rows
 from simulator.collectives.trees import Segments, Shape, down, plant, up
 from simulator.registry import CollectiveProperties
+from simulator.registry.formula import Formula
 
 __all__ = ['Root', 'broadcast', 'reduce', 'tree']
 
@@ -52,7 +54,12 @@ def predict_tree(
     return Prediction(seconds, 2 * others * n, most_sent(schedule, n))
 
 
-@CollectiveProperties(predict=predict_tree)
+@CollectiveProperties(
+    predict=predict_tree,
+    time_formula=Formula(
+        '2 ⌈log₂(m)⌉ (α + N β)', lambda m, alpha, N, beta: 2 * ceil(log2(m)) * (alpha + N * beta)
+    ),
+)
 def tree(
     ranks: Ranks,
     *,

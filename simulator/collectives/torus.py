@@ -44,7 +44,7 @@ def predict_torus_2d(
     return Prediction(seconds, 2 * (m - 1) * n, 2 * sent)
 
 
-@CollectiveProperties(predict=predict_torus_2d)
+@CollectiveProperties(predict=predict_torus_2d, balanced=True)
 @materialize_steps
 def torus_2d(ranks: Ranks, *, rows: Annotated[int, Ge(1)] | None = None) -> Steps:
     """2D-torus all-reduce: reduce-scatter in rows, all-reduce in columns, then all-gather in rows.

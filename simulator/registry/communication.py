@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Literal
 
 from simulator.aliases import Alias
 from simulator.catalogue import Catalogue, Properties
+from simulator.catalogue.properties import not_inherited
+from simulator.registry.formula import Formula
 
 if TYPE_CHECKING:
     from simulator.collectives.prediction import Prediction
@@ -36,10 +38,23 @@ class CollectiveProperties(Properties):
         `simulator.collectives.prediction`.
     postcondition : str
         The result that each rank must end up with; see `simulator.collectives.verify`.
+    time_formula : Formula, optional
+        The duration of one call if the ranks' network ports are the only bottleneck.
+    bytes_formula : Formula, optional
+        The bytes that all ranks send in one call. By default, the common formulas are tried.
+    balanced : bool
+        Whether all ranks send the same number of bytes.
+    simulated_as_flows : bool
+        Whether it returns the schedule of `auto`, which is timed as a few calibrated flows per rank
+        instead of message by message.
     """
 
     predict: Callable[..., Prediction] | None = None
     postcondition: Postcondition = 'all_reduce'
+    time_formula: Formula | None = None
+    bytes_formula: Formula | None = None
+    balanced: bool = False
+    simulated_as_flows: bool = not_inherited(default=False)
 
 
 _ALL_REDUCES = {

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Catalogue, Properties, nothing
 from simulator.catalogue.properties import not_inherited
+from simulator.registry.formula import Formula
 from simulator.registry.robust import RULES
 
 if TYPE_CHECKING:
@@ -87,6 +88,8 @@ class TrainingProperties(Properties):
     if_withheld : callable
         ``(**own options) -> str``: the remedy to suggest if a federated run stalls because clients
         withhold their updates.
+    bytes_formulas : callable
+        ``(**options)``: yields the `Formula` objects that may explain the predicted bytes.
     """
 
     check: Callable[..., Iterable[str]] = nothing
@@ -110,6 +113,7 @@ class TrainingProperties(Properties):
     accepts_all_options: bool = False
     federated: bool = False
     if_withheld: Callable[..., str] = lambda **_: ''
+    bytes_formulas: Callable[..., Iterable[Formula]] = nothing
 
 
 _FEDAVG_VARIANTS = {

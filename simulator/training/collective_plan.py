@@ -146,7 +146,7 @@ def predict_collectives(groups: Sequence[Collective], size: float) -> tuple[floa
     if (closed_form := first.algorithm.properties.predict) is not None:
         costs = (*timing.alpha_beta(), 1.0 / info.reduce)
         prediction = closed_form(first.ranks, size, *costs, **first.algorithm.options)
-    if first.algorithm.builtin == 'auto':  # simulated as flows, not per schedule row
+    if first.algorithm.properties.simulated_as_flows:  # simulated as flows, not per schedule row
         return nan, prediction.total_bytes
     return timing.seconds(size / first.streamed.chunks, prediction.seconds), prediction.total_bytes
 

@@ -6,12 +6,14 @@ evaluates to the predicted value, so it never appears next to a number that it d
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from inspect import signature
-from math import ceil, isclose, log2
-from typing import Any, Final, NamedTuple
+from math import isclose
+from typing import Any, Final
 
 from simulator.catalogue import Choice
+from simulator.registry import CollectiveProperties
+from simulator.registry.formula import Formula
 from simulator.training import RunInfo
 
 __all__ = ['formulas']
@@ -19,61 +21,11 @@ __all__ = ['formulas']
 BYTES_PER_PARAMETER = 4  # bytes of a parameter on the wire
 
 
-class Formula(NamedTuple):
-    """A textbook formula, with its display text and a function that evaluates it."""
-
-    text: str
-    value: Callable[..., float]
-
-
 _PER_PROCESS_NOTE: Final = (
     'Textbooks often give 2 (N / m) (m − 1), the bytes sent per process. In total, the m '
     'processes send 2 (m − 1) N, the same as master-worker, but with the load spread evenly.'
 )
 _GREEK: Final = {'alpha': 'α', 'beta': 'β'}
-_BALANCED_ALGORITHMS: Final = ('ring', 'direct', 'halving_doubling', 'torus_2d')
-"""Collective algorithms in which all ranks send the same number of bytes."""
-
-_TOTALS: Final = (
-    Formula('2 (m − 1) N', lambda m, N: 2 * (m - 1) * N),
-    Formula('m (m − 1) N', lambda m, N: m * (m - 1) * N),
-    Formula('(m − 1) N', lambda m, N: (m - 1) * N),
-    Formula('m log₂(m) N', lambda m, N: m * log2(m) * N),
-)
-"""Total bytes sent by all ranks of a collective."""
-
-_TOTAL_BY_ALGORITHM: Final = {
-    'all_to_all': 'm (m − 1) N', 'round_robin': 'm (m − 1) N', 'butterfly': 'm log₂(m) N',
-}  # fmt: skip
-"""The formula to use per algorithm. With two or three ranks, several formulas would match."""
-
-_TIMES: Final[Mapping[str, Formula]] = {
-    'all_to_all': Formula('α + (m − 1) N β', lambda alpha, m, N, beta: alpha + (m - 1) * N * beta),
-    'master_worker': Formula(
-        '2 α + 2 (m − 1) N β', lambda alpha, m, N, beta: 2 * alpha + 2 * (m - 1) * N * beta
-    ),
-    'round_robin': Formula(
-        '(m − 1) (α + N β)', lambda m, alpha, N, beta: (m - 1) * (alpha + N * beta)
-    ),
-    'ring': Formula(
-        '2 (m − 1) (α + N β / m)', lambda m, alpha, N, beta: 2 * (m - 1) * (alpha + N * beta / m)
-    ),
-    'direct': Formula(
-        '2 α + 2 (m − 1) N β / m',
-        lambda alpha, m, N, beta: 2 * alpha + 2 * (m - 1) * N * beta / m,
-    ),
-    'butterfly': Formula(
-        'log₂(m) (α + N β)', lambda m, alpha, N, beta: log2(m) * (alpha + N * beta)
-    ),
-    'tree': Formula(
-        '2 ⌈log₂(m)⌉ (α + N β)', lambda m, alpha, N, beta: 2 * ceil(log2(m)) * (alpha + N * beta)
-    ),
-    'halving_doubling': Formula(
-        '2 log₂(m) α + 2 (m − 1) N β / m',
-        lambda m, alpha, N, beta: 2 * log2(m) * alpha + 2 * (m - 1) * N * beta / m,
-    ),
-}
-"""Duration of one collective if the ranks' network ports are the only bottleneck."""
 
 
 def formulas(
@@ -104,18 +56,16 @@ def formulas(
     >>> formulas(kind, info, {'bytes': 960.0})['bytes']
     {'formula': '2 R n N', 'values': {'R': 3, 'n': 4, 'N': 40.0}}
     """
-    algorithm = training.options.get('algorithm')
-    name = algorithm.name if isinstance(algorithm, Choice) else ''
     known = {**_values(training, info), 'M': predicted.get('messages')}
     matches = {}
     for metric, value in predicted.items():
-        for formula in _candidates(training.name, name, metric, known['R'] == 1):
+        for formula in _candidates(training, metric):
             values = {name: known.get(name) for name in signature(formula.value).parameters}
             if None not in values.values() and isclose(formula.value(**values), value):
                 symbols = {_GREEK.get(name, name): number for name, number in values.items()}
                 matches[metric] = {'formula': formula.text, 'values': symbols}
                 break
-    if 'bytes' in matches and name in _BALANCED_ALGORITHMS:
+    if 'bytes' in matches and _collective_properties(training).balanced:
         matches['bytes']['note'] = _PER_PROCESS_NOTE
     return matches
 
@@ -142,29 +92,19 @@ def _values(training: Choice, info: RunInfo) -> dict[str, Any]:
     }
 
 
-def _candidates(kind: str, algorithm: str, metric: str, once: bool) -> Iterable[Formula]:
-    if metric == 'collective_seconds' and algorithm in _TIMES:
-        yield _TIMES[algorithm]
+def _collective_properties(training: Choice) -> CollectiveProperties:
+    """Return the properties of the run's collective, or the defaults if it has none."""
+    algorithm = training.options.get('algorithm')
+    if isinstance(algorithm, Choice) and isinstance(algorithm.properties, CollectiveProperties):
+        return algorithm.properties
+    return CollectiveProperties()
+
+
+def _candidates(training: Choice, metric: str) -> Iterable[Formula]:
+    time_formula = _collective_properties(training).time_formula
+    if metric == 'collective_seconds' and time_formula:
+        yield time_formula
     if metric == 'bubble_share':
         yield Formula('(p − 1) / (b + p − 1)', lambda p, b: (p - 1) / (b + p - 1))
-    if metric != 'bytes':
-        return
-    if kind in ('collective', 'all_reduce'):
-        totals = [
-            total
-            for total in _TOTALS
-            if total.text == _TOTAL_BY_ALGORITHM.get(algorithm, total.text)
-        ]
-        yield from totals if kind == 'collective' and once else map(_each_round, totals)
-    if kind == 'parameter_server':
-        yield Formula('2 R n N', lambda R, n, N: 2 * R * n * N)
-    if kind == 'gossip':
-        yield Formula('M N', lambda M, N: M * N)
-    if kind == 'guanyu':
-        text = 'R (2 n s + s (s − 1)) N'
-        yield Formula(text, lambda R, n, s, N: R * (2 * n * s + s * (s - 1)) * N)
-
-
-def _each_round(formula: Formula) -> Formula:
-    text = formula.text.replace('2 ', '2 R ', 1) if formula.text[0] == '2' else f'R {formula.text}'
-    return Formula(text, lambda R, m, N: R * formula.value(m=m, N=N))
+    if metric == 'bytes':
+        yield from training.properties.bytes_formulas(**training.options)

@@ -12,6 +12,7 @@ from simulator.aliases import Alias
 from simulator.catalogue import Choice
 from simulator.collectives import chunk_sizes, traffic
 from simulator.collectives.auto import AutoSchedule
+from simulator.collectives.formulas import traffic_formulas
 from simulator.training.algorithm import algorithm, choose_programs
 from simulator.training.algorithm_checks import uses_low_rank
 from simulator.training.collective_plan import Collective
@@ -162,6 +163,7 @@ def predict(
     predict=predict,
     aggregated=lambda info, *, wait_for, **_: wait_for or info.workers,
     too_few='Increase `wait_for`.',
+    bytes_formulas=lambda *, algorithm, **_: traffic_formulas(algorithm),
 )
 def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'drop') -> Programs:
     """Data-parallel training (DDP): workers all-reduce their gradients, and each applies the mean.

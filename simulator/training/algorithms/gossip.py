@@ -13,6 +13,7 @@ from simulator.compression.compressor import contraction
 from simulator.errors import BosphorusError
 from simulator.notices import plural
 from simulator.registry import PROTOCOLS, TrainingProperties
+from simulator.registry.formula import Formula
 from simulator.robust.aggregation import describe_guarantees, tolerance
 from simulator.training.adversary import Role
 from simulator.training.algorithm import choose_programs, rule_errors
@@ -232,7 +233,14 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     return attack_roles({'worker': calls}, declared, {'protocol': protocol, **options})
 
 
-@choose_programs(uses=USES, roles=roles, check=check, predict=predict, promises=promises)
+@choose_programs(
+    uses=USES,
+    roles=roles,
+    check=check,
+    predict=predict,
+    promises=promises,
+    bytes_formulas=lambda **_: [Formula('M N', lambda M, N: M * N)],
+)
 def gossip(
     workers: int, *, protocol: Annotated[Choice, PROTOCOLS] = PROTOCOLS.choice('dpsgd')
 ) -> Programs:

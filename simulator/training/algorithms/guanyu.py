@@ -10,6 +10,7 @@ from annotated_types import Ge
 from simulator.catalogue import Choice
 from simulator.catalogue.options import Options
 from simulator.registry import RULES
+from simulator.registry.formula import Formula
 from simulator.robust.aggregation import problems, tolerance
 from simulator.training.algorithm import algorithm
 from simulator.training.run_info import ELEMENT, RunInfo
@@ -134,6 +135,9 @@ def welcome(node: Node) -> Steps:
         'Enlarge the worker quorum (`quorum.workers`, at most the number of workers minus '
         '`byzantine.workers`).'
     ),
+    bytes_formulas=lambda **_: [
+        Formula('R (2 n s + s (s − 1)) N', lambda R, n, s, N: R * (2 * n * s + s * (s - 1)) * N)
+    ],
 )
 def guanyu(
     node: Node,

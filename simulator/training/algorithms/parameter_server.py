@@ -14,6 +14,7 @@ from simulator.aliases import Alias
 from simulator.catalogue import Choice
 from simulator.errors import ScenarioError
 from simulator.registry import CLOCKS
+from simulator.registry.formula import Formula
 from simulator.registry.training import ClockProperties
 from simulator.robust.aggregation import problems
 from simulator.training.algorithm import algorithm
@@ -255,6 +256,7 @@ def worker(node: Node) -> Steps:
         'Aggregate more gradients per update (set `buffer` for `asp` and `ssp`, or '
         '`wait_for` for `backup`).'
     ),
+    bytes_formulas=lambda **_: [Formula('2 R n N', lambda R, n, N: 2 * R * n * N)],
 )
 def parameter_server(
     node: Node,

@@ -14,6 +14,7 @@ from simulator.collectives import (
     chunk_sizes,
     least_traffic,
 )
+from simulator.collectives.formulas import traffic_formulas
 from simulator.collectives.pipelined import PipelinedAllReduce
 from simulator.registry import COLLECTIVES, TrainingProperties
 from simulator.training.approximate import Approximate
@@ -29,7 +30,7 @@ __all__ = ['collective']
 def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) -> dict[str, float]:
     """Predict the duration of one collective call, and the total bytes of all calls."""
     size = options['bytes']
-    if algorithm.builtin == 'auto':
+    if algorithm.properties.simulated_as_flows:
         seconds, total = _predict_auto(info, size)
     else:
         seconds, total = predict_collectives([Collective.of(info, algorithm, size)], size)
@@ -50,7 +51,11 @@ def _predict_auto(info: RunInfo, size: float) -> tuple[float, float]:
     return Approximate(call.seconds), float(call.sizes.sum())
 
 
-@TrainingProperties(predict=predict, learns=False)
+@TrainingProperties(
+    predict=predict,
+    learns=False,
+    bytes_formulas=lambda *, algorithm, repeat, **_: traffic_formulas(algorithm, once=repeat == 1),
+)
 def collective(
     experiment: Experiment,
     *,
@@ -85,7 +90,7 @@ def collective(
     """
     group = Collective.of(experiment.info, algorithm, bytes)
     whole = len(group.streamed) <= LARGE if stream is None else not stream
-    whole |= algorithm.builtin == 'auto'  # it needs only a few flows per rank
+    whole |= algorithm.properties.simulated_as_flows  # it needs only a few flows per rank
     schedule = group.schedule if whole else group.streamed
     study = _CollectiveBenchmark(experiment, group, schedule, work)
     study.run(study.executions(repeat))
