@@ -13,8 +13,6 @@ __all__ = [
     'COLUMNS',
     'MEASURED_IN',
     'MEASURES',
-    'ONE_MODEL',
-    'SAME_MODEL',
     'SEEDS',
     'SYNONYMS',
     'Default',
@@ -24,7 +22,6 @@ __all__ = [
     'default_measure',
     'is_attack_key',
     'is_measure',
-    'is_measured',
     'measure_of',
     'target_of',
 ]
@@ -257,6 +254,7 @@ _DEFAULT_BY_ALGORITHM: Final = {
     'tensor_parallel': 'time_per_round',
     'model_parallel': 'time_per_round',
 }
+"""The `compared_by` of the built-in algorithms, for reading stored runs without the registry."""
 
 MEASURED_IN: Final[Mapping[str, tuple[str, ...]]] = {
     'time_per_call': ('collective',),
@@ -266,41 +264,7 @@ MEASURED_IN: Final[Mapping[str, tuple[str, ...]]] = {
     'gradient_angle': ('resilience',),
     'leeway': ('resilience',),
 }
-"""Metrics that only certain training algorithms record."""
-
-_WORKLOAD_METRICS: Final[Mapping[str, tuple[str, ...]]] = {
-    'collective': ('time_per_call', 'bus_bandwidth', 'bytes_sent', 'busiest_link'),
-    'placement': ('makespan', 'peak_memory', 'bytes_sent', 'busiest_link'),
-    'execution_trace': ('time_per_round', 'bytes_sent', 'busiest_link'),
-    'resilience': ('gradient_error', 'gradient_angle', 'leeway'),
-}
-"""All metrics of the workloads that do not train a model."""
-
-ONE_MODEL: Final = frozenset({
-    'parameter_server', 'decoupled_diloco', 'gauntlet', 'pipeline', 'tensor_parallel',
-    'model_parallel', 'fedavg', 'fedprox', 'scaffold', 'fednova', 'fedbuff',
-    'hierarchical_fedavg',
-})  # fmt: skip
-"""Training algorithms that keep a single model, whole or sharded."""
-
-SAME_MODEL: Final = frozenset({'all_reduce', 'diloco', 'sparse_loco', 'demo'})
-"""Algorithms whose nodes all hold the same model after each round, if none is Byzantine."""
-
-
-def is_measured(by: str, kind: str) -> bool:
-    """Return whether a training algorithm records a given metric.
-
-    *by* is the name of the metric, and *kind* is the name of the algorithm.
-
-    Examples
-    --------
-    >>> is_measured('makespan', 'placement'), is_measured('final_loss', 'placement')
-    (True, False)
-    """
-    by = SYNONYMS.get(by, by)
-    if by not in MEASURES:  # other columns are known only after the run
-        return True
-    return kind in MEASURED_IN.get(by, (kind,)) and by in _WORKLOAD_METRICS.get(kind, (by,))
+"""Metrics that an algorithm records only if it declares them, and the built-in ones that do."""
 
 
 class Default(NamedTuple):
@@ -316,6 +280,7 @@ def default_measure(
     varied: Iterable[str] = (),
     *,
     even: bool = True,
+    declared: Mapping[str, str] | None = None,
 ) -> Default:
     """Choose the default comparison metric, for scenarios that do not set `compare.by`.
 
@@ -329,6 +294,9 @@ def default_measure(
         The dotted keys under `vary`.
     even : bool
         Whether all runs process the same number of samples per round.
+    declared : mapping of str to str, optional
+        The `compared_by` property of the runs' training algorithms, by name. It is needed only for
+        plug-ins.
 
     Examples
     --------
@@ -349,13 +317,14 @@ def default_measure(
         return Default('time_to_target', 'a target is given')
     if any(run.get('parallelism') and 'model' not in run['learning'] for run in runs):
         return Default('tokens_per_second', 'the runs are timing-only')
+    by_algorithm = {**_DEFAULT_BY_ALGORITHM, **(declared or {})}
     for run in runs:
         training = run.get('training') or {}
         kind = training if isinstance(training, str) else next(iter(training), '')
-        if not even and _DEFAULT_BY_ALGORITHM.get(kind) == 'time_per_round':
+        if not even and by_algorithm.get(kind) == 'time_per_round':
             return Default('time_per_epoch', 'the samples per round differ')
-        if kind in _DEFAULT_BY_ALGORITHM:
-            return Default(_DEFAULT_BY_ALGORITHM[kind], f'the default for {kind}')
+        if by_algorithm.get(kind):
+            return Default(by_algorithm[kind], f'the default for {kind}')
     if attacked:
         return Default('worst_accuracy', 'attacks are varied')
     return Default(f'final_{scored}', 'no target is given')

@@ -251,13 +251,15 @@ def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any
     """Return the metric that the report will use to compare runs, and why it was chosen."""
     from simulator.measures import Default, default_measure
     from simulator.scenario.build.setup import scored_by
+    from simulator.scenario.reading.comparison import declared_metrics
 
     if by := specs[0].compare.get('by'):
         return Default(by, 'set in the scenario')
     varied = {spec.standard_keys.get(key, key) for spec in specs for key in spec.vary}
     scored = scored_by(specs[0].scenario)
     even = len({run['samples_a_round'] for run in runs}) == 1
-    return default_measure([s.resolved for s in specs], scored, varied, even=even)
+    resolved = [spec.resolved for spec in specs]
+    return default_measure(resolved, scored, varied, even=even, declared=declared_metrics(specs))
 
 
 def _comparison(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Catalogue, Properties, nothing
@@ -90,6 +90,28 @@ class TrainingProperties(Properties):
         withhold their updates.
     bytes_formulas : callable
         ``(**options)``: yields the `Formula` objects that may explain the predicted bytes.
+    splits_model : bool
+        Whether it splits one model across the workers. It then supports `checkpoint`, and cannot be
+        combined with `parallelism`.
+    model_copies : {'one', 'same', 'different'}
+        Whether it keeps a single model, copies that are equal after each round unless a node is
+        Byzantine, or models that may differ. Only different models have a `lowest_accuracy`.
+    metrics : collection of str
+        The workload-specific values of `compare.by` that it records, such as 'makespan'. If it
+        trains no model, these are all its metrics.
+    compared_by : str
+        The default for `compare.by` if the scenario has no target.
+    uses_device_kinds : bool
+        Whether it reads the devices' `kind` labels.
+    unused_settings : callable
+        ``(**options) -> mapping``: the keys of `cluster.device`, and 'stragglers', that have no
+        effect on it, each with the reason for the warning.
+    micro_batches : callable
+        ``(**options) -> int``: the number of micro-batches whose gradients it computes separately.
+        Gradient clipping is rejected if there are several.
+    default_f : callable
+        ``(info, **options)``: the default `f` of its aggregation rules and a noun phrase that
+        describes it, or None for the number of Byzantine workers.
     """
 
     check: Callable[..., Iterable[str]] = nothing
@@ -114,6 +136,14 @@ class TrainingProperties(Properties):
     federated: bool = False
     if_withheld: Callable[..., str] = lambda **_: ''
     bytes_formulas: Callable[..., Iterable[Formula]] = nothing
+    splits_model: bool = False
+    model_copies: Literal['one', 'same', 'different'] = 'different'
+    metrics: Collection[str] = ()
+    compared_by: str = ''
+    uses_device_kinds: bool = False
+    unused_settings: Callable[..., Mapping[str, str]] = lambda **_: {}
+    micro_batches: Callable[..., int] = lambda **_: 1
+    default_f: Callable[..., tuple[int, str] | None] = lambda info, **_: None
 
 
 _FEDAVG_VARIANTS = {

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from simulator.catalogue import Violation
 from simulator.notices import warn
+from simulator.registry import KINDS
 
 if TYPE_CHECKING:
     from simulator.scenario.schema import Scenario
@@ -14,18 +15,16 @@ if TYPE_CHECKING:
 __all__ = ['check_checkpoint']
 
 
-SPLIT_MODELS = ('pipeline', 'tensor_parallel', 'model_parallel')
-
-
 def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:
     """Yield an error for each conflict between `checkpoint` and the rest of the scenario."""
     section, cluster = scenario.checkpoint, scenario.cluster
     if section is None:
         return
-    if scenario.parallelism is None and scenario.training.builtin not in SPLIT_MODELS:
+    if scenario.parallelism is None and not scenario.training.properties.splits_model:
+        names = [name for name in KINDS if KINDS.entry(name).properties.splits_model]
         message = (
             '`checkpoint` requires `parallelism` or a model-parallel algorithm '
-            f'({", ".join(SPLIT_MODELS)}), found {scenario.training.name}. Its workers '
+            f'({", ".join(names)}), found {scenario.training.name}. Its workers '
             'recover from their peers instead of a checkpoint. Remove the `checkpoint` '
             'section.'
         )

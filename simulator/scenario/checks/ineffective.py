@@ -108,28 +108,19 @@ def _shadowed_by_topology(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[
 def _devices(scenario: Scenario) -> Iterator[Finding]:
     cluster, training = scenario.cluster, scenario.training
     reasons = {}
-    if training.builtin != 'placement':
+    if not training.properties.uses_device_kinds:
         reasons['kind'] = (
             'it is only a label for placing operations. To set speed and memory, use a '
             f'preset such as `device: {_preset_like(cluster.device.kind)}`'
         )
     if not training.is_custom and not _runs_collectives(training.options):
         reasons['reduce'] = f'it applies only to collectives, which {training.name} does not use'
-    if training.builtin == 'collective':
-        reasons['memory'] = 'the `collective` workload does not simulate device memory'
-        if not training.options['work']:
-            reasons |= _unused_profile(training.options['algorithm'])
-            reasons['speed'] = 'nothing is computed unless `training.collective.work` is set'
-            if _is_set(cluster, 'stragglers'):
-                yield 'cluster.stragglers', reasons['speed']
+    reasons |= training.properties.unused_settings(**training.options)
+    if (reason := reasons.pop('stragglers', '')) and _is_set(cluster, 'stragglers'):
+        yield 'cluster.stragglers', reason
     for key, reason in reasons.items():
         for place in _device_keys(scenario, key):
             yield place, reason
-
-
-def _unused_profile(algorithm: Choice) -> dict[str, str]:
-    reason = 'nothing is computed, and only `algorithm: auto` uses the calibrated device timings'
-    return {} if algorithm.builtin == 'auto' else dict.fromkeys(('preset', 'profile'), reason)
 
 
 def _preset_like(kind: object) -> str:

@@ -16,9 +16,6 @@ from simulator.training.run_info import nodes_with
 __all__ = ['check_plan', 'check_requirements']
 
 
-MODEL_PARALLEL_ALGORITHMS = ('pipeline', 'tensor_parallel', 'model_parallel')
-
-
 def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
     """Yield an error for each unmet prerequisite of the `parallelism` section.
 
@@ -46,11 +43,7 @@ def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Vio
         yield Violation(('cluster', 'topology'), message, at_key=True)
     training = scenario.training
     properties = training.properties
-    if (
-        training.builtin in MODEL_PARALLEL_ALGORITHMS
-        or properties.timeless
-        or not properties.learns
-    ):
+    if properties.splits_model or properties.timeless or not properties.learns:
         message = f'{training.name} cannot be combined with `parallelism`. Remove one of them.'
         yield Violation(('training', training.name), message, at_key=True)
     if scenario.timing_only:

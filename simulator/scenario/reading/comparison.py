@@ -18,19 +18,17 @@ from simulator.catalogue import Shape, format_path, violations
 from simulator.errors import Problem, did_you_mean
 from simulator.measures import (
     MEASURED_IN,
-    ONE_MODEL,
-    SAME_MODEL,
+    MEASURES,
     SYNONYMS,
     default_measure,
-    is_measured,
     target_of,
 )
-from simulator.registry import AttackProperties
+from simulator.registry import AttackProperties, TrainingProperties
 from simulator.scenario.document import Node
 from simulator.scenario.schema import Compare, Scenario, ScenarioFile
 from simulator.scenario.spec import RunSpec
 
-__all__ = ['lacking', 'misfits', 'read_comparison']
+__all__ = ['declared_metrics', 'lacking', 'misfits', 'read_comparison', 'records_metric']
 
 
 class _File(BaseModel):
@@ -73,15 +71,31 @@ def misfits(by: str, node: Node | None, specs: Sequence[RunSpec]) -> Iterable[Pr
         return
     algorithms = dict.fromkeys(spec.scenario.training.name for spec in specs)
     message = ''
-    if not any(is_measured(by, kind) for kind in algorithms):
+    if not any(records_metric(spec.scenario.training.properties, by) for spec in specs):
         kinds, verb = (MEASURED_IN[by], 'is only') if by in MEASURED_IN else (algorithms, 'is not')
-        default = default_measure(spec.resolved for spec in specs).by
+        resolved = [spec.resolved for spec in specs]
+        default = default_measure(resolved, declared=declared_metrics(specs)).by
         remedy = f'Use `{default}`, or remove this key.'
         message = f'{verb} measured when `training` is {" or ".join(kinds)}. {remedy}'
     elif all(lacking(by, spec.scenario) for spec in specs):
         message = f'requires {lacking(by, specs[0].scenario)}'
     if message:
         yield _problem(f'`{by}` {message}', 'compare.by', node.value.get('by', node))
+
+
+def declared_metrics(specs: Sequence[RunSpec]) -> dict[str, str]:
+    """Return the `compared_by` property of the runs' training algorithms, by name."""
+    algorithms = (spec.scenario.training for spec in specs)
+    return {training.key: training.properties.compared_by for training in algorithms}
+
+
+def records_metric(algorithm: TrainingProperties, by: str) -> bool:
+    """Return whether a training algorithm with the given properties records the metric *by*."""
+    by = SYNONYMS.get(by, by)
+    if by not in MEASURES or by in algorithm.metrics:  # other columns are known only after the run
+        return True
+    trains = algorithm.learns and not algorithm.timeless
+    return by not in MEASURED_IN and (trains or not algorithm.metrics)
 
 
 def lacking(by: str, scenario: Scenario) -> str:
@@ -122,8 +136,8 @@ def _has_target_attack(scenario: Scenario) -> bool:
 
 def _holds_one_model(scenario: Scenario) -> bool:
     """Return whether all nodes are guaranteed to have the same model."""
-    kind = scenario.training.name
-    return kind in ONE_MODEL or (kind in SAME_MODEL and scenario.adversary is None)
+    copies = scenario.training.properties.model_copies
+    return copies == 'one' or (copies == 'same' and scenario.adversary is None)
 
 
 def _name(value: Any) -> Any:

@@ -164,6 +164,7 @@ def predict(
     aggregated=lambda info, *, wait_for, **_: wait_for or info.workers,
     too_few='Increase `wait_for`.',
     bytes_formulas=lambda *, algorithm, **_: traffic_formulas(algorithm),
+    model_copies='same',
 )
 def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'drop') -> Programs:
     """Data-parallel training (DDP): workers all-reduce their gradients, and each applies the mean.

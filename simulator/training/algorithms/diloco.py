@@ -43,6 +43,7 @@ ALL_REDUCES_CHANGES: dict[str, Any] = FAMILY | {
     **ALL_REDUCES_CHANGES,
     predict=predict,
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
+    model_copies='same',
 )
 def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
     """DiLoCo: train locally, then apply the mean update with an outer Nesterov optimizer.
@@ -73,6 +74,7 @@ def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
         'compression': SPARSE,
         'sparse_average': 'senders',
     },
+    model_copies='same',
 )
 def sparse_loco(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
     """SparseLoCo: train locally, then exchange top-k pseudo-gradients quantized to 2 bits.
@@ -346,6 +348,7 @@ def check(info: RunInfo, **options: Any) -> Iterator[str]:
     aggregated=lambda _, *, quorum, **__: quorum,
     too_few='Increase `quorum`, the minimum number of learners per update.',
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
+    model_copies='one',
 )
 def decoupled_diloco(
     node: Node, *, fragments: Count = 24, quorum: Count = 1, margin: Annotated[float, Ge(0)] = 0.5
@@ -403,6 +406,7 @@ def decoupled_diloco(
             COMPRESSORS.choice('error_feedback', decay=0.999),
         ],
     },
+    model_copies='same',
 )
 def demo(node: Node) -> Steps:
     """DeMo: exchange the largest DCT coefficients of the local momentum, and take sign steps.

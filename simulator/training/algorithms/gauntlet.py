@@ -142,6 +142,7 @@ def check(info: RunInfo, **_: Any) -> Iterator[str]:
     aggregated=lambda info, *, counted, **_: min(counted, info.workers),
     too_few='Increase `counted`.',
     defaults={'compression': SPARSE, 'sparse_average': 'senders'},
+    model_copies='one',
 )
 def gauntlet(
     node: Node,

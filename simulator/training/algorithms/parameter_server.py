@@ -257,6 +257,7 @@ def worker(node: Node) -> Steps:
         '`wait_for` for `backup`).'
     ),
     bytes_formulas=lambda **_: [Formula('2 R n N', lambda R, n, N: 2 * R * n * N)],
+    model_copies='one',
 )
 def parameter_server(
     node: Node,

@@ -82,7 +82,7 @@ def scaffold_client(node: Node, options: ScaffoldOptions) -> Steps:
         del task, trained, change, control_change, own, proposed
 
 
-@federated(ScaffoldOptions, client=scaffold_client, sends=('change', 'control'))
+@federated(ScaffoldOptions, client=scaffold_client, sends=('change', 'control'), model_copies='one')
 def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
     """SCAFFOLD: federated averaging with control variates that correct client drift.
 
@@ -144,7 +144,7 @@ def fednova_client(node: Node, options: SgdOptions) -> Steps:
         del task, trained, change
 
 
-@federated(SgdOptions, client=fednova_client)
+@federated(SgdOptions, client=fednova_client, model_copies='one')
 def fednova(node: Node, options: SgdOptions) -> Steps:
     """FedNova: normalized averaging, so that clients with more local steps do not dominate.
 

@@ -149,7 +149,7 @@ def fedavg_client(node: Node, options: FedAvgOptions) -> Steps:
         del task, start, trained
 
 
-@federated(FedAvgOptions, client=fedavg_client)
+@federated(FedAvgOptions, client=fedavg_client, model_copies='one')
 def fedavg(node: Node, options: FedAvgOptions) -> Steps:
     """Federated averaging: sampled clients train locally, and the server averages their updates.
 
@@ -240,7 +240,7 @@ def _train_until_deadline(
     return model
 
 
-@federated(FedProxOptions, client=fedprox_client)
+@federated(FedProxOptions, client=fedprox_client, model_copies='one')
 def fedprox(node: Node, options: FedProxOptions) -> Steps:
     """FedProx: FedAvg with a proximal term that keeps local models close to the global model.
 

@@ -66,7 +66,7 @@ class FedBuffOptions(ClientOptions):
         )
 
 
-@federated(FedBuffOptions, client=client, too_few='Increase `buffer_size`.')
+@federated(FedBuffOptions, client=client, too_few='Increase `buffer_size`.', model_copies='one')
 def fedbuff(node: Node, options: FedBuffOptions) -> Steps:
     """FedBuff: clients train asynchronously, and the server aggregates their updates in batches.
 

@@ -83,6 +83,7 @@ def edge(node: Node, options: HierarchicalOptions) -> Steps:
     client=client,
     edge=edge,
     too_few='Use more clients per edge server (increase `clients_per_round` or add clients).',
+    model_copies='one',
 )
 def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
     """Hierarchical FedAvg: edge servers run FedAvg, and the cloud averages their models.

@@ -54,7 +54,15 @@ def memory(info: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
         yield Holding(name, [info.hosts[capacity.argmax()]], held, remedy, least=share < 1)
 
 
-@TrainingProperties(check=check, memory=memory, shards=lambda workers, **_: 1)
+@TrainingProperties(
+    check=check,
+    memory=memory,
+    shards=lambda workers, **_: 1,
+    splits_model=True,
+    model_copies='one',
+    compared_by='time_per_round',
+    metrics=('makespan',),
+)
 def model_parallel(
     experiment: Experiment,
     *,

@@ -121,6 +121,10 @@ class Plan:
             predict=lambda info, **options: make_plan(info, **options).predict(),
             memory=lambda info, **options: make_plan(info, **options).memory(),
             shards=lambda workers, **options: max(1, workers // (options[cls.width] or workers)),
+            splits_model=True,
+            model_copies='one',
+            compared_by='time_per_round',
+            micro_batches=lambda micro_batches=1, **_: micro_batches,
         )
         return properties(update_wrapper(run, cls, updated=()))
 

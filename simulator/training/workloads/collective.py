@@ -51,10 +51,26 @@ def _predict_auto(info: RunInfo, size: float) -> tuple[float, float]:
     return Approximate(call.seconds), float(call.sizes.sum())
 
 
+def unused_settings(*, algorithm: Choice, work: float, **_: Any) -> dict[str, str]:
+    """Return the cluster settings that have no effect on this workload, each with the reason."""
+    reasons = {'memory': 'the `collective` workload does not simulate device memory'}
+    if work:
+        return reasons
+    if not algorithm.properties.simulated_as_flows:
+        reasons['preset'] = reasons['profile'] = (
+            'nothing is computed, and only `algorithm: auto` uses the calibrated device timings'
+        )
+    no_work = 'nothing is computed unless `training.collective.work` is set'
+    return reasons | {'speed': no_work, 'stragglers': no_work}
+
+
 @TrainingProperties(
     predict=predict,
     learns=False,
     bytes_formulas=lambda *, algorithm, repeat, **_: traffic_formulas(algorithm, once=repeat == 1),
+    metrics=('time_per_call', 'bus_bandwidth', 'bytes_sent', 'busiest_link'),
+    compared_by='time_per_call',
+    unused_settings=unused_settings,
 )
 def collective(
     experiment: Experiment,

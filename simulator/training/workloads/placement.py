@@ -92,7 +92,14 @@ def check(info: RunInfo, *, graph: Choice, method: Choice, **_: Any) -> Iterator
     yield from placement_errors(operations, method, info)
 
 
-@TrainingProperties(check=check, predict=predict, learns=False)
+@TrainingProperties(
+    check=check,
+    predict=predict,
+    learns=False,
+    metrics=('makespan', 'peak_memory', 'bytes_sent', 'busiest_link'),
+    compared_by='makespan',
+    uses_device_kinds=True,
+)
 def placement(
     experiment: Experiment,
     *,

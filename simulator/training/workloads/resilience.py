@@ -84,6 +84,8 @@ def predict(
         of['aggregation'], info.workers, of['byzantine']
     ),
     timeless=True,
+    metrics=('gradient_error', 'gradient_angle', 'leeway'),
+    compared_by='gradient_error',
 )
 def resilience(
     experiment: Experiment,

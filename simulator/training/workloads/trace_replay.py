@@ -82,7 +82,12 @@ def predict(
     return {'bytes': repeat * sent, 'busy_seconds': repeat * busy}
 
 
-@TrainingProperties(predict=predict, learns=False)
+@TrainingProperties(
+    predict=predict,
+    learns=False,
+    metrics=('time_per_round', 'bytes_sent', 'busiest_link'),
+    compared_by='time_per_round',
+)
 def execution_trace(
     experiment: Experiment,
     *,

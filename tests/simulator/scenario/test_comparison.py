@@ -6,8 +6,8 @@ from contextlib import nullcontext
 import pytest
 
 from simulator import run
+from simulator.compatibility.restored.measures import ONE_MODEL, SAME_MODEL
 from simulator.errors import ScenarioError
-from simulator.measures import ONE_MODEL, SAME_MODEL
 from simulator.scenario import load_text
 from simulator.sweep.plan import plan
 from simulator.traces import read_manifest, read_summary

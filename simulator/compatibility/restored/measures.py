@@ -1,0 +1,31 @@
+"""Released names of `simulator.measures` that `TrainingProperties` has replaced."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from simulator.registry import KINDS, TrainingProperties
+from simulator.scenario.reading.comparison import records_metric
+
+__all__ = ['ONE_MODEL', 'SAME_MODEL', 'is_measured']
+
+
+def _builtins_with(model_copies: str) -> frozenset[str]:
+    entries = map(KINDS.entry, KINDS)
+    names = (
+        entry.given.builtin for entry in entries if entry.properties.model_copies == model_copies
+    )
+    return frozenset(filter(None, names))
+
+
+ONE_MODEL: Final = _builtins_with('one')
+"""Training algorithms that keep a single model, whole or sharded."""
+
+SAME_MODEL: Final = _builtins_with('same')
+"""Algorithms whose nodes all hold the same model after each round, if none is Byzantine."""
+
+
+def is_measured(by: str, kind: str) -> bool:
+    """Return whether the training algorithm named *kind* records the metric *by*."""
+    properties = KINDS.entry(kind).properties if kind in KINDS else TrainingProperties()
+    return records_metric(properties, by)
