@@ -26,8 +26,24 @@ if TYPE_CHECKING:
     from simulator.learning.optimizers.optimizer import Optimizer
     from simulator.learning.task import Task
     from simulator.notices import warn
-    from simulator.registry import AttackProperties, Promises, ProtocolProperties, RuleProperties
+    from simulator.registry import (
+        AttackProperties,
+        CollectiveProperties,
+        CompressorProperties,
+        DataProperties,
+        MixProperties,
+        OverlayProperties,
+        Promises,
+        ProtocolProperties,
+        RuleProperties,
+        TrainingProperties,
+    )
+    from simulator.registry.cluster import FaultProperties, StragglerProperties, TopologyProperties
+    from simulator.registry.formula import Formula
     from simulator.registry.interactive import plugin
+    from simulator.registry.learning import OptimizerProperties
+    from simulator.registry.placement import PlacementProperties
+    from simulator.registry.training import ClockProperties, SamplerProperties
     from simulator.robust.aggregation.context import Context
     from simulator.robust.aggregation.rule import Outcome
     from simulator.robust.attacks.attack import Shard, View
@@ -44,26 +60,40 @@ if TYPE_CHECKING:
         'Bytes',
         'BytesPerSecond',
         'Clients',
+        'ClockProperties',
         'ClockRule',
+        'CollectiveProperties',
+        'CompressorProperties',
         'Context',
+        'DataProperties',
+        'FaultProperties',
+        'Formula',
         'InputFile',
         'Message',
+        'MixProperties',
         'Network',
         'Node',
         'Optimizer',
+        'OptimizerProperties',
         'Outage',
         'Outcome',
+        'OverlayProperties',
+        'PlacementProperties',
         'Promises',
         'Properties',
         'ProtocolProperties',
         'Ranks',
         'RuleProperties',
+        'SamplerProperties',
         'Samples',
         'Schedule',
         'Seconds',
         'Shard',
         'Steps',
+        'StragglerProperties',
         'Task',
+        'TopologyProperties',
+        'TrainingProperties',
         'ValueAliases',
         'Vector',
         'View',

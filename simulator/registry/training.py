@@ -379,7 +379,7 @@ class MixProperties(Properties):
 
     flops: Callable[..., float] = lambda n, d, **_: 0.0
     rule: Callable[..., Any] = lambda **_: None
-    outcome: Callable[..., Any] | None = not_inherited(default=None)
+    outcome: Callable[..., Any] | None = not_inherited(default=None)  # noqa: RUF009 - a field
     check: Callable[..., Iterable[str]] = nothing
     needs_rounds: Callable[..., bool] = lambda **_: False
     is_linear: bool = not_inherited(default=False)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Any
 
 from simulator.catalogue import Choice
@@ -69,6 +70,7 @@ def wrapper(
     promises: Promises | None = None,
     passes: Callable[..., int] = lambda n, **_: n,
     keeps_senders: bool = True,
+    **properties: Any,
 ) -> Callable[[Callable[..., Vector | Outcome]], Wrapper]:
     """Return a decorator that defines a `Wrapper`, which preprocesses vectors for an inner rule.
 
@@ -84,9 +86,13 @@ def wrapper(
         ``(n, **options)``: the number of vectors that the inner rule gets.
     keeps_senders : bool
         Whether each vector that the inner rule gets still belongs to one sender.
+    **properties
+        Further fields of `RuleProperties`.
     """
 
     def decorate(function: Callable[..., Vector | Outcome]) -> Wrapper:
-        return Wrapper(function, needs, promises or Promises(), flops, passes, keeps_senders)
+        result = Wrapper(function, needs, promises or Promises(), flops, passes, keeps_senders)
+        result.properties = replace(result.properties, **properties)
+        return result
 
     return decorate

@@ -24,6 +24,7 @@ def check_rule_inputs(training: Choice, learning: Learning, stop: Stop) -> Itera
         if option.catalogue is RULES:
             if 'server_update' in inputs_of(option) and not learning.server_samples:
                 yield Violation(place, f'{option.name} {NEEDS_ROOT_DATA}')
-        elif option.catalogue is MIXES and stop.rounds is None:
-            if option.properties.needs_rounds(**option.options):
+        elif option.catalogue is MIXES:
+            needs_rounds = option.properties.needs_rounds(**option.options)
+            if needs_rounds and stop.rounds is None:
                 yield Violation(place, NEEDS_ROUNDS)

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from math import inf
 
 from simulator.compression import default_exchange
+from simulator.robust.aggregation.use import is_mean
 from simulator.training.options import NEEDS, Settings, is_set
 from simulator.training.runtime.inbox import Inbox
 from simulator.training.runtime.lifecycle import Lifecycle
@@ -57,7 +58,8 @@ def ineffective_options(settings: Settings, usage: Usage, roster: Roster) -> Ite
     if not is_set('mixing', settings.mixing):
         return
     if 'mix' not in usage.features:
-        if not settings.mixing_takes_rule and settings.mixing.plain() != 'mean':
+        rule = settings.mixing.properties.rule(**settings.mixing.options)
+        if not settings.mixing_takes_rule and not is_mean(rule):
             yield (
                 f'`aggregation` {NO_EFFECT}, because this rule applies only to `node.mix`, '
                 'which was never called.'
