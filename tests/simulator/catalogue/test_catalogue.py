@@ -13,6 +13,7 @@ from pydantic import BaseModel, TypeAdapter, ValidationError
 
 from simulator.catalogue import Catalogue, Choice, Properties, Shape
 from simulator.errors import PluginError
+from simulator.registry import CompressorProperties
 from simulator.units import Bytes, Seconds
 
 
@@ -153,7 +154,7 @@ def test_what_an_entry_says_of_itself():
 
 
 def test_properties_of_another_kind_are_refused():
-    @Properties()
+    @CompressorProperties()
     def median(vectors): ...
 
     with pytest.raises(
