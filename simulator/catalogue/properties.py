@@ -83,7 +83,7 @@ P = TypeVar('P', bound=Properties, default=Any)
 
 def for_wrapper(properties: P) -> P:
     """Return *properties* with those defined by `not_inherited` reset to their defaults."""
-    defaults = {
+    defaults: dict[str, Any] = {
         item.name: item.default
         for item in fields(properties)
         if not item.metadata.get('inherited', True)

@@ -393,7 +393,11 @@ def from_aggregation_rule(name: str, summary: str, **properties: Any) -> Callabl
     mix.__signature__ = inspect.Signature([*context, *options])  # type: ignore[attr-defined]
     mix.__doc__ = f'{summary}\n\n{inspect.cleandoc(str(rule.function.__doc__))}'
     mix.__module__ = rule.function.__module__
-    declared = {'flops': rule.properties.flops, 'rule': choice, 'outcome': with_selection}
+    declared: dict[str, Any] = {
+        'flops': rule.properties.flops,
+        'rule': choice,
+        'outcome': with_selection,
+    }
     return MixProperties(**declared | properties)(mix)
 
 
