@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from typing import Self
 
-__all__ = ['OTHER', 'Diagnostic', 'kind_of']
+__all__ = [
+    'OTHER',
+    'Diagnostic',
+    'Mismatch',
+    'TooFewVectors',
+    'kind_of',
+    'message_of',
+    'mismatch',
+    'too_few_vectors',
+]
 
 OTHER = 'other'
 """The kind of a message that declares none."""
@@ -25,3 +34,59 @@ class Diagnostic(str):  # noqa: SLOT000 - a subclass of str cannot have slots
 def kind_of(message: object) -> str:
     """Return the kind of a message, or ``'other'`` for a plain string."""
     return message.kind if isinstance(message, Diagnostic) else OTHER
+
+
+def message_of(error: BaseException) -> str:
+    """Return the message of *error*, with its fields if it was raised with a `Diagnostic`."""
+    has_fields = len(error.args) == 1 and isinstance(error.args[0], Diagnostic)
+    return error.args[0] if has_fields else str(error)
+
+
+class Mismatch(Diagnostic):
+    """A message that a value is not what was `expected`.
+
+    `found` is the rest of the message: the value, the period and any hint.
+    """
+
+    expected: str
+    found: str
+
+
+def mismatch(expected: str, found: str, kind: str = 'wrong_value') -> Mismatch:
+    """Return a `Mismatch`. Its *kind* is ``'wrong_type'`` if no number or string was recognized.
+
+    Examples
+    --------
+    >>> mismatch('an integer', '2.5.')
+    'Expected an integer, found 2.5.'
+    """
+    message = Mismatch(f'Expected {expected}, found {found}', kind)
+    message.expected = expected
+    message.found = found
+    return message
+
+
+class TooFewVectors(Diagnostic):
+    """An aggregation rule's message that it needs more vectors.
+
+    `requirement` is the sentence that states the problem. `remedy` is the change to the rule's
+    options that solves it, as an imperative without a period, or '' if there is none.
+    """
+
+    requirement: str
+    remedy: str
+
+
+def too_few_vectors(requirement: str, remedy: str = '') -> TooFewVectors:
+    """Return a `TooFewVectors` that also suggests adding workers.
+
+    Examples
+    --------
+    >>> too_few_vectors('krum requires n >= 5.', 'Reduce `f`')
+    'krum requires n >= 5. Reduce `f` or add workers.'
+    """
+    advice = f'{remedy} or add workers.' if remedy else 'Add workers.'
+    message = TooFewVectors(f'{requirement} {advice}', 'too_few_vectors')
+    message.requirement = requirement
+    message.remedy = remedy
+    return message

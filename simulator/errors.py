@@ -15,6 +15,8 @@ from difflib import get_close_matches
 from traceback import extract_tb
 from typing import NamedTuple
 
+from simulator._diagnostics import Diagnostic, kind_of
+
 __all__ = [
     'AlgorithmError',
     'BosphorusError',
@@ -167,8 +169,12 @@ class Problem(NamedTuple):
     column: int = 0
 
     def __str__(self) -> str:
+        return self.format('error')
+
+    def format(self, severity: str = '') -> str:
+        """Return the position, *severity*, key and message on one line."""
         place = ':'.join(str(part) for part in (self.file, self.line, self.column) if part)
-        return ': '.join(part for part in (place, 'error', self.path, self.message) if part)
+        return ': '.join(part for part in (place, severity, self.path, self.message) if part)
 
 
 class ScenarioError(BosphorusError, ValueError):
@@ -201,9 +207,10 @@ class ScenarioError(BosphorusError, ValueError):
 
     @property
     def messages(self) -> str:
-        """All error messages joined into one line, without their source positions."""
+        """All error messages on one line, without positions, and with the kind of the first."""
         messages = [problem.message for problem in self.problems]
-        return ' '.join([*map(as_sentence, messages[:-1]), *messages[-1:]])
+        text = ' '.join([*map(as_sentence, messages[:-1]), *messages[-1:]])
+        return Diagnostic(text, kind_of(messages[0])) if messages else text
 
     def __str__(self) -> str:
         return '\n'.join(str(problem) for problem in self.problems)

@@ -21,6 +21,7 @@ from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal, InvalidOperation
 from functools import cached_property
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, get_args
 
+from simulator._diagnostics import mismatch
 from simulator.errors import QuantityError
 
 if TYPE_CHECKING:
@@ -129,7 +130,7 @@ class Quantity:
             text = str(int(text))
         if not isinstance(text, str) or len(text) > 60:
             raise QuantityError(
-                f'Expected a {self.name} such as {self.example!r}, found {text!r:.60}.'
+                mismatch(f'a {self.name} such as {self.example!r}', f'{text!r:.60}.', 'wrong_type')
             )
         return self._checked(self._exact(text), text)
 
@@ -147,7 +148,9 @@ class Quantity:
     def _exact(self, text: str) -> Decimal:
         match = _NUMBER.fullmatch(text.strip())
         if match is None:
-            raise QuantityError(f'Expected a {self.name} such as {self.example!r}, found {text!r}.')
+            raise QuantityError(
+                mismatch(f'a {self.name} such as {self.example!r}', f'{text!r}.', 'wrong_type')
+            )
         number, unit = match[1], match[2].replace('µ', 'u').replace('μ', 'u')
         standard = self.standard_unit(unit)
         if standard is None:
@@ -162,13 +165,13 @@ class Quantity:
         # A value that underflows to a zero float counts as zero.
         if exact < 0 or (self.positive and not float(min(exact, maximum))):
             bound = 'greater than' if self.positive else 'of at least'
-            raise QuantityError(f'Expected a {self.name} {bound} 0, found {text!r}.')
+            raise QuantityError(mismatch(f'a {self.name} {bound} 0', f'{text!r}.'))
         if exact > maximum:
-            raise QuantityError(f'Expected a {self.name} of at most {self.most!r}, found {text!r}.')
+            raise QuantityError(mismatch(f'a {self.name} of at most {self.most!r}', f'{text!r}.'))
         if not self.whole:
             return float(exact)
         if exact != exact.to_integral_value():
-            raise QuantityError(f'Expected an integer, found {text!r}.')
+            raise QuantityError(mismatch('an integer', f'{text!r}.'))
         return int(exact)
 
     def _suitable(self, size: Decimal) -> str:
@@ -182,7 +185,7 @@ class Quantity:
 
     def _bare(self, number: float | str) -> str:
         if self.whole:
-            return f'Expected an integer, found {number}.'
+            return mismatch('an integer', f'{number}.')
         return f'{number} has no unit. Specify a {self.name} such as {self.example!r}.'
 
     def _wrong_unit(self, text: str, number: str, unit: str) -> str:

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from simulator._diagnostics import Diagnostic, Mismatch, kind_of, message_of, mismatch
 from simulator.catalogue.hints import closest, question, valid
 from simulator.catalogue.shape import Shape
 from simulator.errors import as_sentence
@@ -16,7 +17,15 @@ if TYPE_CHECKING:
     from pydantic import ValidationError
     from pydantic_core import ErrorDetails
 
-__all__ = ['MISSING_KEY', 'UNKNOWN_KEY', 'Violation', 'format_path', 'violations']
+__all__ = [
+    'MISSING_KEY',
+    'UNKNOWN_KEY',
+    'Violation',
+    'format_path',
+    'missing_key',
+    'unknown_key',
+    'violations',
+]
 
 Place = tuple[str | int, ...]
 
@@ -42,6 +51,21 @@ class Violation(NamedTuple):
     place: Place
     message: str
     at_key: bool = False
+
+    @property
+    def kind(self) -> str:
+        """The cause, such as ``'unknown_key'``, ``'missing_key'`` or ``'unknown_name'``."""
+        return kind_of(self.message)
+
+
+def unknown_key(advice: str) -> Diagnostic:
+    """Return the message for an unknown key. *advice* starts with a space."""
+    return Diagnostic(f'{UNKNOWN_KEY}{advice}', 'unknown_key')
+
+
+def missing_key(advice: str) -> Diagnostic:
+    """Return the message for a required key that is not set. *advice* starts with a space."""
+    return Diagnostic(f'{MISSING_KEY}{advice}', 'missing_key')
 
 
 def violations(error: ValidationError, shape: Shape) -> list[Violation]:
@@ -95,19 +119,19 @@ def _message(detail: ErrorDetails, place: Place, parent: Shape) -> tuple[str, bo
     if kind == 'extra_forbidden':
         return _unknown(place[-1], parent), True
     if kind == 'missing':
-        return f'{MISSING_KEY}{_example_component(place[-1], parent)}', True
+        return missing_key(_example_component(place[-1], parent)), True
     if kind in ('unknown_name', 'contradiction'):
-        return context['text'], context['at_key']
+        return Diagnostic(context['text'], kind), context['at_key']
     if kind == 'value_error':
-        return str(context['error']), False
+        return message_of(context['error']), False
     if kind in ('model_type', 'dict_type'):
         keys = parent.at(place[-1]).names if place else ()
-        return _mismatch('a mapping', detail) + valid('keys', keys), False
+        return _mismatch('a mapping', detail, valid('keys', keys)), False
     if kind == 'list_type':  # the usual mistake is a single value
         return _mismatch(f'a list such as [{_format_input(detail)}]', detail), False
     if kind in ('literal_error', 'enum'):
         allowed = context['expected']
-        return _mismatch(allowed, detail) + _suggestion(str(detail['input']), allowed), False
+        return _mismatch(allowed, detail, _suggestion(str(detail['input']), allowed)), False
     if kind in _EXPECTED:
         return _mismatch(_EXPECTED[kind](context), detail), False
     return as_sentence(detail['msg'].replace('Input should', 'The value must')), False
@@ -117,9 +141,9 @@ def _unknown(key: str | int, parent: Shape) -> str:
     if standard := parent.spellings.duplicated(str(key)):
         return f'This key is an alias of `{standard}`, which is also set. Remove one of them.'
     if key in parent.without:
-        return f'{UNKNOWN_KEY} {_sentence(parent.without[str(key)])}'
+        return unknown_key(f' {_sentence(parent.without[str(key)])}')
     listing = valid('keys', parent.names) or ' This component has no options.'
-    return f'{UNKNOWN_KEY}{question(parent.closest(str(key)))}{listing}'
+    return unknown_key(f'{question(parent.closest(str(key)))}{listing}')
 
 
 def _sentence(text: str) -> str:
@@ -146,8 +170,9 @@ def _example_component(key: str | int, parent: Shape) -> str:
     return f' Specify one {catalogue.kind}, such as {next(iter(catalogue), "")!r}.'
 
 
-def _mismatch(expected: str, detail: ErrorDetails) -> str:
-    return f'Expected {expected}, found {_format_input(detail)}.'
+def _mismatch(expected: str, detail: ErrorDetails, hint: str = '') -> str:
+    kind = 'wrong_type' if detail['type'] in ('float_type', 'string_type') else 'wrong_value'
+    return mismatch(expected, f'{_format_input(detail)}.{hint}', kind)
 
 
 def _format_input(detail: ErrorDetails) -> str:
@@ -158,13 +183,16 @@ def _format_input(detail: ErrorDetails) -> str:
 def _merge_union_errors(alternatives: list[Violation]) -> Violation:
     """Merge the errors from all members of a union type into a single error."""
     messages = list(dict.fromkeys(violation.message for violation in alternatives))
+    first = alternatives[0]
+    if len(messages) == 1:
+        return first
+    mismatches = [message for message in messages if isinstance(message, Mismatch)]
+    if len(mismatches) < len(messages):
+        return first._replace(message=Diagnostic(' '.join(messages), first.kind))
     # Combine 'Expected a, found x.' and 'Expected b, found x.' into one sentence.
-    parts = [message.removeprefix('Expected ').partition(', found ') for message in messages]
-    if len(parts) == 1 or not all(separator for _, separator, _ in parts):
-        return alternatives[0]._replace(message=' '.join(messages))
-    expected = ' or '.join(dict.fromkeys(head for head, _, _ in parts))
-    actual = max((tail for _, _, tail in parts), key=len)  # the longest may include a hint
-    return alternatives[0]._replace(message=f'Expected {expected}, found {actual}')
+    expected = ' or '.join(dict.fromkeys(message.expected for message in mismatches))
+    found = max((message.found for message in mismatches), key=len)  # it may include a hint
+    return first._replace(message=mismatch(expected, found))
 
 
 def _number(bound: float) -> str:

@@ -11,7 +11,7 @@ from importlib import import_module
 import click
 
 from simulator import __version__
-from simulator.errors import BosphorusError
+from simulator.errors import BosphorusError, ScenarioError
 from simulator.shadowing import import_from_installation, require_unshadowed
 from simulator.tracebacks import interruption
 
@@ -82,8 +82,8 @@ def _check_shadowing() -> None:
 
 
 def _with_prefix(error: BosphorusError) -> str:
-    text = str(error)
-    return text if 'error: ' in text.partition('\n')[0] else f'error: {text}'
+    # Each problem of a scenario has the prefix after its position.
+    return str(error) if isinstance(error, ScenarioError) else f'error: {error}'
 
 
 @click.group(

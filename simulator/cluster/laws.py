@@ -10,7 +10,6 @@ Distributions are generic: their parameters take the unit of the property.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Annotated, Any, TypeAlias, TypeVar
 
@@ -18,6 +17,7 @@ import numpy as np
 from annotated_types import Ge, Lt, MaxLen, MinLen
 from numpy.typing import NDArray
 
+from simulator._diagnostics import Mismatch, mismatch
 from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Catalogue, Choice, Plain, Properties, Shape, violations
 from simulator.catalogue.hints import valid
@@ -43,8 +43,6 @@ __all__ = [
 Value = TypeVar('Value', bound=float)
 Kind: TypeAlias = Annotated[str, MinLen(1), MaxLen(40)]
 Floats = NDArray[np.float64]
-
-_WRONG_TYPE = re.compile(r'(Expected a (?:number|string|[\w ]+ such as .+?)), found (.*)')
 
 
 def _valid_uniform(*, low: float, high: float) -> None:
@@ -247,9 +245,11 @@ class ValueOrLaw(Plain):
         try:
             value: float | str = self._value.validate_python(data, strict=True)
         except ValidationError as error:
-            if match := _WRONG_TYPE.fullmatch(violations(error, Shape(self.value))[0].message):
-                message = f'{match[1]} or a distribution, found {match[2]}{self._usage_hint(data)}'
-                raise ValueError(message) from None
+            message = violations(error, Shape(self.value))[0].message
+            if isinstance(message, Mismatch) and message.kind == 'wrong_type':
+                expected = f'{message.expected} or a distribution'
+                found = f'{message.found}{self._usage_hint(data)}'
+                raise ValueError(mismatch(expected, found)) from None
             raise
         return value
 

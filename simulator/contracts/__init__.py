@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Literal, NamedTuple
 
+from simulator._diagnostics import kind_of
 from simulator.catalogue import Choice
-from simulator.catalogue.problems import UNKNOWN_KEY
 from simulator.contracts.check import Check, Contract, ContractError, problem_of
 from simulator.contracts.cluster import LAW, STRAGGLER, TOPOLOGY
 from simulator.contracts.communication import COLLECTIVE, COMPRESSOR
@@ -101,7 +101,7 @@ def _feature_findings(kind: str, choice: Choice) -> Iterator[Finding]:
                 'losses did not change.',
             )
         elif outcome != ACTS:
-            if outcome.startswith(UNKNOWN_KEY):
+            if kind_of(outcome) == 'unknown_key':
                 yield Finding('note', f'{name}: The algorithm has no option for this feature.')
             else:
                 yield Finding('note', f'{name}: {outcome}')

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 import networkx as nx
 
 from simulator.catalogue import Choice, Violation
-from simulator.catalogue.problems import MISSING_KEY
+from simulator.catalogue.problems import missing_key
 from simulator.cluster.outages import Names, resolve_nodes
 from simulator.errors import BosphorusError, ScenarioError, as_sentence
 from simulator.learning import Dataset, Model
@@ -91,12 +91,12 @@ def _check_sections(scenario: Scenario) -> Iterator[Violation]:
         if scenario.learning is None:
             yield Violation(
                 ('learning',),
-                f'{MISSING_KEY} {name} trains a model, so it requires this section.',
+                missing_key(f' {name} trains a model, so it requires this section.'),
                 at_key=True,
             )
         if not stop.model_fields_set:
             yield Violation(
-                ('stop',), f'{MISSING_KEY} Set `rounds`, `epochs` or `time`.', at_key=True
+                ('stop',), missing_key(' Set `rounds`, `epochs` or `time`.'), at_key=True
             )
         elif not _always_stops(scenario):
             warn(
@@ -138,7 +138,7 @@ def _check_timeless(scenario: Scenario) -> Iterator[Violation]:
     if section is None:
         yield Violation(
             ('learning',),
-            f'{MISSING_KEY} {name} samples gradients of a model, so it requires this section.',
+            missing_key(f' {name} samples gradients of a model, so it requires this section.'),
             at_key=True,
         )
     else:

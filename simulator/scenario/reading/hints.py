@@ -10,9 +10,10 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from simulator._diagnostics import Diagnostic
 from simulator.catalogue import Shape, Violation, format_path
 from simulator.catalogue.hints import question, valid
-from simulator.catalogue.problems import MISSING_KEY, UNKNOWN_KEY
+from simulator.catalogue.problems import unknown_key
 from simulator.scenario.document import Node
 from simulator.scenario.reading.merge import merge, nest_node
 from simulator.scenario.spelling import scenario_shape, standardize_names
@@ -87,7 +88,7 @@ def with_suggestions(tree: Node, validate: Validate) -> Iterator[tuple[Node, Vio
     remaining = validate(repaired)
     for violation in pending:
         # a key that is only missing because it is misspelled or misplaced is reported once
-        if violation in remaining or not violation.message.startswith(MISSING_KEY):
+        if violation in remaining or violation.kind != 'missing_key':
             yield origins[violation], reworded[violation]
 
 
@@ -112,17 +113,13 @@ def _repairs(tree: Node, violation: Violation) -> Iterator[_Repair]:
     if node is None or not place:
         return
     key, parent = str(place[-1]), _shape_at(violation.place[:-1])
-    if violation.message.startswith(UNKNOWN_KEY):
+    if violation.kind == 'unknown_key':
         if key not in parent.without:
             yield from _try_renaming(tree, place, parent.closest(key))
             yield from _try_moving(tree, place, node)
-    elif (
-        violation.message.startswith('Unknown ')
-        and violation.at_key
-        and parent.catalogue is not None
-    ):
+    elif violation.kind == 'unknown_name' and violation.at_key and parent.catalogue is not None:
         yield from _try_renaming(tree, place, parent.catalogue.closest(key))
-    elif violation.message.startswith('Unknown ') and isinstance(node.value, str):
+    elif violation.kind == 'unknown_name' and isinstance(node.value, str):
         catalogue = _shape_at(violation.place).catalogue
         if guess := catalogue and catalogue.closest(node.value):
             yield _Repair(_with_node(tree, place, replace(node, value=guess)), guess=guess)
@@ -184,7 +181,7 @@ def _valid_paths(
 
 def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair]) -> Violation:
     """Return a copy of a validation error with suggested fixes added to its message."""
-    if not violation.message.startswith(UNKNOWN_KEY):
+    if violation.kind != 'unknown_key':
         return _with_other_category(violation, tree)
     key, parent = str(violation.place[-1]), _shape_at(violation.place[:-1])
     if key in parent.without:
@@ -200,7 +197,7 @@ def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair
     else:
         advice = f' Move it to {destinations}.'
     listing = valid('keys', parent.names) or ' This component has no options.'
-    return violation._replace(message=f'{UNKNOWN_KEY}{advice}{listing}')
+    return violation._replace(message=unknown_key(f'{advice}{listing}'))
 
 
 def _components_with(key: str, place: Place) -> list[str]:
@@ -221,14 +218,12 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
     from simulator.registry.places import key_of
 
     node = _node_at(tree, written_path(tree, violation.place))
-    if not violation.message.startswith('Unknown ') or node is None:
+    if violation.kind != 'unknown_name' or node is None:
         return violation
     name = str(violation.place[-1] if violation.at_key else node.value)
     catalogue = _shape_at(violation.place[:-1] if violation.at_key else violation.place).catalogue
     sections = {key_of(category): None for category, other in CATALOGUES.items() if name in other}
     if catalogue is None or not sections or catalogue.hint(name):
-        return violation
-    if not violation.message.startswith(f'Unknown {catalogue.kind} '):  # a component's own error
         return violation
     advice = f' It belongs in {" or ".join(sections)}.'
     if 'learning.simulate_as' in sections and violation.place[:2] == ('learning', 'model'):
@@ -237,7 +232,7 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
             'model here, such as mlp.'
         )
     message = f'Unknown {catalogue.kind} {name!r}.{advice}{valid("names", catalogue.names)}'
-    return violation._replace(message=message)
+    return violation._replace(message=Diagnostic(message, violation.kind))
 
 
 def _shape_at(place: Place) -> Shape:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, TypeAlias
 
+from simulator._diagnostics import mismatch
 from simulator.catalogue import PlainText
 from simulator.errors import QuantityError
 from simulator.training.adversary import AttackTime
@@ -31,7 +32,7 @@ def parse_attack_time(text: object) -> AttackTime:
     """
     if not isinstance(text, str):
         raise QuantityError(
-            f'Expected a number of rounds or a time, such as {_EXAMPLES}, found {text!r}.'
+            mismatch(f'a number of rounds or a time, such as {_EXAMPLES}', f'{text!r}.')
         )
     if match := _ROUNDS.fullmatch(text.strip()):
         return AttackTime(int(match[1]), 'rounds')
@@ -39,10 +40,10 @@ def parse_attack_time(text: object) -> AttackTime:
         seconds = parse_quantity(text, Seconds)
     except QuantityError:
         raise QuantityError(
-            f'Expected a number of rounds or a time, such as {_EXAMPLES}, found {text!r}.'
+            mismatch(f'a number of rounds or a time, such as {_EXAMPLES}', f'{text!r}.')
         ) from None
     if seconds < 0:
-        raise QuantityError(f'Expected a non-negative time, found {text!r}.')
+        raise QuantityError(mismatch('a non-negative time', f'{text!r}.'))
     return AttackTime(seconds, 'seconds')
 
 

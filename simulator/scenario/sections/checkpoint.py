@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 from annotated_types import Ge, Gt, Le
 
+from simulator._diagnostics import mismatch
 from simulator.catalogue import PlainText
 from simulator.cluster.checkpointing import Checkpointing
 from simulator.errors import QuantityError
@@ -26,7 +27,7 @@ def _parse(text: object) -> Every | Literal['auto']:
         every = None
     if every is None or every.unit == 'epochs':
         raise QuantityError(
-            f"Expected `auto` or an interval such as '30 min' or '100 steps', found {text!r:.40}."
+            mismatch("`auto` or an interval such as '30 min' or '100 steps'", f'{text!r:.40}.')
         )
     return every
 

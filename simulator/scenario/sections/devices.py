@@ -97,7 +97,7 @@ class Device(WithPreset):
         try:
             return settings_of(read_profile(path))
         except ScenarioError as error:
-            raise ValueError(str(error).replace('error: ', '').replace('\n', ' ')) from None
+            raise ValueError(' '.join(problem.format() for problem in error.problems)) from None
 
     def device_profile(self) -> DeviceProfile | None:
         """Return the device profile from the profile file or the preset, or None."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, TypeAlias
 
+from simulator._diagnostics import mismatch
 from simulator.catalogue import PlainText
 from simulator.errors import QuantityError
 from simulator.training import Every
@@ -30,7 +31,7 @@ def parse_interval(text: object) -> Every:
     (Every(count=5.0, unit='rounds'), Every(count=0.01, unit='seconds'))
     """
     if not isinstance(text, str):
-        raise QuantityError(f'Expected an interval such as {_EXAMPLES}, found {text!r}.')
+        raise QuantityError(mismatch(f'an interval such as {_EXAMPLES}', f'{text!r}.'))
     if match := _COUNTED.fullmatch(text.strip()):
         count = float(match[1])
         if match[2] == 'step':
@@ -41,7 +42,7 @@ def parse_interval(text: object) -> Every:
     try:
         seconds = parse_quantity(text, Seconds)
     except QuantityError:
-        raise QuantityError(f'Expected an interval such as {_EXAMPLES}, found {text!r}.') from None
+        raise QuantityError(mismatch(f'an interval such as {_EXAMPLES}', f'{text!r}.')) from None
     return _check_interval(Every(seconds, 'seconds'), text)
 
 
@@ -61,9 +62,9 @@ def format_interval(every: Every) -> str:
 
 def _check_interval(every: Every, text: str, *, whole: bool = False) -> Every:
     if every.count <= 0:
-        raise QuantityError(f'Expected an interval greater than 0, found {text!r}.')
+        raise QuantityError(mismatch('an interval greater than 0', f'{text!r}.'))
     if whole and every.count != int(every.count):
-        raise QuantityError(f'Expected an integer number of {every.unit}, found {text!r}.')
+        raise QuantityError(mismatch(f'an integer number of {every.unit}', f'{text!r}.'))
     return every
 
 

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 from pydantic import TypeAdapter
 
+from simulator._diagnostics import mismatch
 from simulator.catalogue import Catalogue, Choice, Plain
 
 __all__ = ['OneOrMore']
@@ -35,7 +36,7 @@ class OneOrMore(Plain):
         if not isinstance(data, list | tuple):
             return (self.catalogue.read(data),)
         if not data:
-            raise ValueError(f'Expected at least one {self.catalogue.kind}, found an empty list.')
+            raise ValueError(mismatch(f'at least one {self.catalogue.kind}', 'an empty list.'))
         return tuple(TypeAdapter(list[Annotated[Choice, self.catalogue]]).validate_python(data))
 
     def write(self, choices: tuple[Choice, ...]) -> Any:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from simulator.catalogue import Violation
-from simulator.catalogue.problems import MISSING_KEY
+from simulator.catalogue.problems import missing_key
 from simulator.errors import BosphorusError, Problem, ScenarioError
 from simulator.scenario.build.cluster import build_cluster_setup
 from simulator.scenario.build.deployment import deployment_of, site_size
@@ -35,9 +35,8 @@ def load_open_scenario(path: Path, sets: Iterable[str] = ()) -> Scenario:
 
 def _check(scenario: Scenario) -> Iterator[Violation]:
     if scenario.parallelism is None:
-        message = (
-            f'{MISSING_KEY} Add the section with at least the batch size, such as '
-            '{global_batch_size: 1024}.'
+        message = missing_key(
+            ' Add the section with at least the batch size, such as {global_batch_size: 1024}.'
         )
         yield Violation(('parallelism',), message, at_key=True)
         return
