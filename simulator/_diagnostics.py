@@ -9,6 +9,7 @@ __all__ = [
     'Diagnostic',
     'Mismatch',
     'TooFewVectors',
+    'add_prefix',
     'kind_of',
     'message_of',
     'mismatch',
@@ -69,7 +70,7 @@ def mismatch(expected: str, found: str, kind: str = 'wrong_value') -> Mismatch:
 class TooFewVectors(Diagnostic):
     """An aggregation rule's message that it needs more vectors.
 
-    `requirement` is the sentence that states the problem. `remedy` is the change to the rule's
+    `requirement` states the problem in complete sentences. `remedy` is the change to the rule's
     options that solves it, as an imperative without a period, or '' if there is none.
     """
 
@@ -77,16 +78,28 @@ class TooFewVectors(Diagnostic):
     remedy: str
 
 
-def too_few_vectors(requirement: str, remedy: str = '') -> TooFewVectors:
-    """Return a `TooFewVectors` that also suggests adding workers.
+def too_few_vectors(requirement: str, remedy: str, *, add_workers: bool = True) -> TooFewVectors:
+    """Return a `TooFewVectors`. With *add_workers*, its text also suggests adding workers.
 
     Examples
     --------
     >>> too_few_vectors('krum requires n >= 5.', 'Reduce `f`')
     'krum requires n >= 5. Reduce `f` or add workers.'
     """
-    advice = f'{remedy} or add workers.' if remedy else 'Add workers.'
-    message = TooFewVectors(f'{requirement} {advice}', 'too_few_vectors')
+    advice = remedy
+    if add_workers:
+        advice = f'{remedy} or add workers' if remedy else 'Add workers'
+    message = TooFewVectors(f'{requirement} {advice}.', 'too_few_vectors')
     message.requirement = requirement
     message.remedy = remedy
     return message
+
+
+def add_prefix(prefix: str, message: str) -> str:
+    """Return a rule's *message* with *prefix* in front, keeping its fields."""
+    if not isinstance(message, TooFewVectors):
+        return prefix + message
+    prefixed = TooFewVectors(prefix + message, message.kind)
+    prefixed.requirement = prefix + message.requirement
+    prefixed.remedy = message.remedy
+    return prefixed

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -11,6 +10,7 @@ import networkx as nx
 import numpy as np
 from numpy.typing import NDArray
 
+from simulator._diagnostics import Diagnostic
 from simulator.cluster.checkpointing import Checkpointing
 from simulator.cluster.clock import Clock, Completion
 from simulator.cluster.device_profile import DeviceProfile
@@ -363,18 +363,18 @@ class Cluster:
 def _most_informative(waits: list[str]) -> list[str]:
     """Choose which blocked processes to list in a deadlock report.
 
-    The order is kept, and distinct descriptions are preferred. For example, if all workers wait for
-    a server, the server's own wait is the most informative.
+    The order is kept, and waits of different kinds are preferred. For example, if all workers wait
+    for a server, the server's own wait is the most informative.
 
     Examples
     --------
-    >>> workers = [f'device {k} waits for model since {k} s' for k in range(9)]
+    >>> workers = [Diagnostic(f'device {k} waits for model since {k} s', 'model') for k in range(9)]
     >>> _most_informative([*workers, 'device 9 waits for change since 5 s'])[-2:]
     ['device 6 waits for model since 6 s', 'device 9 waits for change since 5 s']
     """
     seen, again = set[str](), list[bool]()
     for text in waits:
-        pattern = re.sub(r'device \d+|since \S+', '', text)
+        pattern = text.kind if isinstance(text, Diagnostic) else text
         again.append(pattern in seen)
         seen.add(pattern)
     shown = sorted(range(len(waits)), key=again.__getitem__)[:MAX_WAITS_SHOWN]

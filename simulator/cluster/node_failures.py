@@ -71,7 +71,8 @@ def node_failures(
         if beyond := sum(node >= len(nodes) for node in listed):
             warn(
                 f'Ignored {plural(beyond, "node")} in the failure trace, because the cluster '
-                f'has only nodes 0..{len(nodes) - 1}.'
+                f'has only nodes 0..{len(nodes) - 1}.',
+                kind='skipped_input',
             )
         failures = sorted(
             (start, end, node)

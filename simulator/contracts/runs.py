@@ -11,12 +11,12 @@ from simulator.catalogue import Choice
 from simulator.checksums import checksums
 from simulator.contracts.check import due
 from simulator.errors import BosphorusError, ScenarioError
+from simulator.notices import stored_warnings
 from simulator.recording import Identity, RunFolder
 from simulator.registry.places import PLACES
 from simulator.runner import execute
 from simulator.scenario import RunSpec, load_text
 from simulator.scenario.spec import to_yaml
-from simulator.training.runtime.diagnosis import NO_EFFECT
 
 __all__ = [
     'ACTS',
@@ -147,9 +147,8 @@ def effects(kind: str, choice: Choice) -> Iterator[tuple[str, str]]:
         except BosphorusError as error:
             yield name, _reason(error)
         else:
-            unchanged = next(
-                (warning for warning in summary.get('doubts', ()) if NO_EFFECT in warning), IDLE
-            )
+            warnings = stored_warnings(summary)
+            unchanged = next((text for text in warnings if text.kind == 'no_effect'), IDLE)
             yield name, unchanged if _compared_metrics(summary) == before else ACTS
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
+from simulator._diagnostics import Diagnostic
 from simulator.catalogue import Choice
 from simulator.registry import TrainingProperties
 from simulator.robust.aggregation.use import is_mean
@@ -73,10 +74,12 @@ def attack_warnings(
     for name, party in adversary.by_role.items():
         for attack in party.attacks if name in roles else ():
             for problem in roles[name].problems(attack, name, algorithm):
-                yield f'adversary.{name}: The attack may have been ineffective. {problem}'
+                message = f'adversary.{name}: The attack may have been ineffective. {problem}'
+                yield Diagnostic(message, 'ineffective_attack')
         if names_sent and (unsent := party.vectors.difference(names_sent)):
             sent = ', '.join(sorted(filter(str.isidentifier, names_sent)))
-            yield (
+            yield Diagnostic(
                 f'adversary.{name}.vectors: The Byzantine {name} never sent a vector named '
-                f'{min(unsent)!r}. Valid names: {sent}.'
+                f'{min(unsent)!r}. Valid names: {sent}.',
+                'ineffective_attack',
             )

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge, Gt
 
+from simulator._diagnostics import too_few_vectors
 from simulator.registry import Promises
 from simulator.robust.aggregation.distances import coordinates
 from simulator.robust.aggregation.krum import pair_flops
@@ -114,10 +115,10 @@ def _dnc_problems(
 ) -> Iterator[str]:
     removed = iterations * _count_removed(f, filtered)
     if removed >= n:
-        yield (
+        yield too_few_vectors(
             f'dnc requires n > iterations * filtered * f, found n={n}, f={f}, '
-            f'iterations={iterations} and filtered={filtered:g}. Reduce one of these options '
-            'or add workers.'
+            f'iterations={iterations} and filtered={filtered:g}.',
+            'Reduce one of these options',
         )
 
 

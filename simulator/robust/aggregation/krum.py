@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge
 
+from simulator._diagnostics import too_few_vectors
 from simulator.robust.aggregation.constants import krum_constant
 from simulator.robust.aggregation.distances import squared_distances
 from simulator.robust.aggregation.mean import average
@@ -79,8 +80,10 @@ def select_by_krum_score(vectors: Vectors, *, f: int, keep: int | None = None) -
 
 def _keep_fits(n: int, *, f: int, keep: int | None = None) -> Iterator[str]:
     if keep is not None and keep > n - f:
-        yield (
-            f'multi_krum requires keep <= n - f, found n={n}, f={f} and keep={keep}. Reduce `keep`.'
+        yield too_few_vectors(
+            f'multi_krum requires keep <= n - f, found n={n}, f={f} and keep={keep}.',
+            'Reduce `keep`',
+            add_workers=False,
         )
 
 

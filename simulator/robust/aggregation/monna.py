@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge
 
+from simulator._diagnostics import too_few_vectors
 from simulator.registry import Promises
 from simulator.robust.aggregation.distances import distances_to
 from simulator.robust.aggregation.mean import average
@@ -25,7 +26,11 @@ def _nearest(vectors: Vectors, *, f: int, trusted: int = 0) -> Indices:
 
 def _trusted_exists(n: int, *, trusted: int = 0, **_: Any) -> Iterator[str]:
     if trusted >= n:
-        yield f'monna requires trusted < n, found n={n} and trusted={trusted}. Reduce `trusted`.'
+        yield too_few_vectors(
+            f'monna requires trusted < n, found n={n} and trusted={trusted}.',
+            'Reduce `trusted`',
+            add_workers=False,
+        )
 
 
 @rule(

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from simulator._diagnostics import too_few_vectors
 from simulator.errors import ScenarioError
 from simulator.registry import Promises, RuleProperties
 from simulator.robust.aggregation.context import ALONE, Context
@@ -137,8 +138,8 @@ class Rule:
         """Yield an error message for each option that is invalid for n vectors."""
         f = options.get('f', 0)
         if self.needs and not 0 <= f <= self.needs.tolerance(n):
-            remedy = 'Reduce `f` or add workers.' if f > 0 else 'Add workers.'
-            yield f'{self.name} requires {self.needs}, found n={n} and f={f}. {remedy}'
+            requirement = f'{self.name} requires {self.needs}, found n={n} and f={f}.'
+            yield too_few_vectors(requirement, 'Reduce `f`' if f > 0 else '')
         elif self._problems is not None:
             yield from self._problems(n, **options)
 

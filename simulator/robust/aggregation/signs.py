@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
+from simulator._diagnostics import too_few_vectors
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
 from simulator.robust.aggregation.mean_shift import largest_cluster
@@ -80,9 +81,11 @@ def _sign_statistics(vectors: Vectors) -> Matrix:
 
 def _threshold_fits(n: int, *, threshold: int = 4) -> Iterator[str]:
     if threshold > n:
-        yield (
+        yield too_few_vectors(
             f'robust_lr requires threshold <= n, found n={n} and threshold={threshold}. Every '
-            'coordinate would be negated. Reduce `threshold`.'
+            'coordinate would be negated.',
+            'Reduce `threshold`',
+            add_workers=False,
         )
 
 

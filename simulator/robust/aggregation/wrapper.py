@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
+from simulator._diagnostics import add_prefix
 from simulator.catalogue import Choice
 from simulator.registry import Promises
 from simulator.robust.aggregation.rule import Flops, Needs, Outcome, Rule
@@ -56,7 +57,7 @@ class Wrapper(Rule):
         inner = self._passes(n, **options)
         within = self.name if inner == n else f'{self.name} to {inner} vectors'
         for problem in problems(rule, inner):
-            yield f'{within}: {problem}'
+            yield add_prefix(f'{within}: ', problem)
 
     def _both(self, n: int, d: int, *, rule: Choice, **options: Any) -> float:
         inner = self._passes(n, **options)

@@ -39,10 +39,12 @@ def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:
         if section.spare_nodes:
             warn(
                 '`checkpoint.spare_nodes` has no effect because `cluster.faults` has no '
-                '`node_failures`.'
+                '`node_failures`.',
+                kind='no_effect',
             )
         if section.restart and not cluster.faults:
             warn(
                 '`checkpoint.restart` has no effect because nothing crashes without '
-                '`cluster.faults`.'
+                '`cluster.faults`.',
+                kind='no_effect',
             )

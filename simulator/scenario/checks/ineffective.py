@@ -35,7 +35,8 @@ def warn_of_ineffective_settings(scenario: Scenario, info: RunInfo) -> None:
             if _is_set(scenario.cluster, key):
                 warn(
                     f'`cluster.{key}` has no effect because {scenario.training.name} sends no '
-                    'messages.'
+                    'messages.',
+                    kind='no_effect',
                 )
         return
     findings = (
@@ -47,9 +48,9 @@ def warn_of_ineffective_settings(scenario: Scenario, info: RunInfo) -> None:
         *_sparse_average(scenario.training),
     )
     for key, reason in findings:
-        warn(f'`{key}` has no effect because {reason}.')
+        warn(f'`{key}` has no effect because {reason}.', kind='no_effect')
     for message in _shadowed_by_topology(scenario, info.graph):
-        warn(message)
+        warn(message, kind='no_effect')
 
 
 def _is_set(section: BaseModel, key: str) -> bool:

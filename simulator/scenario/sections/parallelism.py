@@ -95,7 +95,8 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
         if key != 'simulate_as':
             warn(
                 f'`learning.{key}` has no effect because a run without `data` and `model` is '
-                'timing-only.'
+                'timing-only.',
+                kind='no_effect',
             )
     return {**scenario, 'learning': {**learning, **PLACEHOLDER}}
 

@@ -66,7 +66,9 @@ class PrivateMean:
         self._epsilon_after = None
         reasons = [*_reasons_for_no_epsilon(node, options, privacy, like)]
         for reason in reasons:
-            warn(f'privacy: Epsilon is not reported, because {reason}.')
+            warn(
+                f'privacy: Epsilon is not reported, because {reason}.', kind='epsilon_not_reported'
+            )
         if not reasons:
             rate = server.cohort_size / len(server.pool.ids)
             self._epsilon_after = epsilon_by_round(rate, privacy.noise_multiplier, privacy.delta)

@@ -79,7 +79,8 @@ def check_grid(
             '`learning.simulate_as` specifies only a model size, so the split uses the '
             'layers of the trained model, scaled to that size. Activations are not scaled, '
             'so traffic and memory are underestimated. Specify a model such as `llama_7b`, '
-            'or an architecture with `{transformer: {...}}`.'
+            'or an architecture with `{transformer: {...}}`.',
+            kind='approximate_costs',
         )
 
 

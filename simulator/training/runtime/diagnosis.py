@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from math import inf
 
+from simulator._diagnostics import Diagnostic
 from simulator.compression import default_exchange
 from simulator.robust.aggregation.use import is_mean
 from simulator.training.options import NEEDS, Settings, is_set
@@ -26,9 +27,10 @@ __all__ = [
 
 MAX_DEVICES_SHOWN = 10
 NO_EFFECT = 'had no effect'
-NO_ROUNDS = (
+NO_ROUNDS = Diagnostic(
     'No round was completed, so no trained model was evaluated. Use `for _ in '
-    'node.rounds():` in a program, or call `node.finish()` or `node.updated()`.'
+    'node.rounds():` in a program, or call `node.finish()` or `node.updated()`.',
+    'no_rounds',
 )
 
 BYPASSED = {
@@ -54,20 +56,22 @@ def ineffective_options(settings: Settings, usage: Usage, roster: Roster) -> Ite
             automatic = default_exchange(settings.compression)
             is_default = settings.exchange in ('auto', 'gather', automatic)
         if not is_default and (reason := _why_unused(option, settings, usage, roster)):
-            yield f'`{option}` {NO_EFFECT}, because {reason}.'
+            yield Diagnostic(f'`{option}` {NO_EFFECT}, because {reason}.', 'no_effect')
     if not is_set('mixing', settings.mixing):
         return
     if 'mix' not in usage.features:
         rule = settings.mixing.properties.rule(**settings.mixing.options)
         if not settings.mixing_takes_rule and not is_mean(rule):
-            yield (
+            yield Diagnostic(
                 f'`aggregation` {NO_EFFECT}, because this rule applies only to `node.mix`, '
-                'which was never called.'
+                'which was never called.',
+                'no_effect',
             )
     elif 'mixing' in usage.bypassed:
-        yield (
+        yield Diagnostic(
             f'`aggregation` {NO_EFFECT} outside `node.mix`. `node.aggregate` and '
-            '`node.all_reduce` used the mean.'
+            '`node.all_reduce` used the mean.',
+            'no_effect',
         )
 
 
@@ -103,31 +107,36 @@ def behavior_warnings(
 ) -> Iterator[str]:
     """Yield warnings about behavior that is probably unintended."""
     if settings.timeout is not None and 2 * summary.empty_collects > summary.collects:
-        yield (
+        yield Diagnostic(
             f'{summary.empty_collects:,} of {summary.collects:,} receive operations ended '
-            f'without a message. The timeout ({settings.timeout:g} s) may be too short.'
+            f'without a message. The timeout ({settings.timeout:g} s) may be too short.',
+            'short_timeout',
         )
     aggregates = any('aggregate' in calls for calls in usage.calls.values())
     if settings.weighted and aggregates and not summary.weights_differed:
-        yield (
+        yield Diagnostic(
             f'`weighted` {NO_EFFECT}, because all workers processed the same number of '
             'samples in every aggregation. To weight updates by dataset size, use `training: '
-            'fedavg`.'
+            'fedavg`.',
+            'no_effect',
         )
     if summary.recreates_optimizers:
-        yield (
+        yield Diagnostic(
             'The programs create a new optimizer in every iteration, so momentum never '
-            'accumulates. Create the optimizer once, before the loop.'
+            'accumulates. Create the optimizer once, before the loop.',
+            'optimizer_recreated',
         )
     if summary.ignored_rule and 'aggregation' in usage.applied:
-        yield (
+        yield Diagnostic(
             f'aggregation: {settings.aggregation.name} does not support weights, so calls to '
-            '`node.aggregate` with `weights` used the weighted mean instead.'
+            '`node.aggregate` with `weights` used the weighted mean instead.',
+            'rule_bypassed',
         )
     if ratios.get('compression_down_ratio', inf) < 1.1:
-        yield (
+        yield Diagnostic(
             '`compression_down` saved almost no traffic, because servers send the full model '
-            'to nodes that have no model or have missed many updates.'
+            'to nodes that have no model or have missed many updates.',
+            'ineffective_compression',
         )
 
 
@@ -173,11 +182,14 @@ def stall_report(
 ) -> Iterator[str]:
     """Describe what each node of a stalled run is waiting for, with the source location.
 
-    In a *federated* run, idle clients of built-in algorithms are omitted.
+    In a *federated* run, idle clients of built-in algorithms are omitted. Descriptions that differ
+    only in the device and the time have the same kind.
     """
     nodes = roster.nodes
     for id_ in sorted(rounds.joining()):
-        yield f'device {nodes[id_].device} crashed and has not received a model since'
+        yield Diagnostic(
+            f'device {nodes[id_].device} crashed and has not received a model since', 'crashed'
+        )
     for node in nodes.values():
         inbox = inboxes[node.id]
         processes = lifecycle.running.get(node.id, ())
@@ -192,13 +204,15 @@ def stall_report(
         for wait in [wait for wait in waits if wait.blocks_node] or waits:
             kinds = ' or '.join(wait.kinds)
             since = f'{wait.since:.6g} s'
-            yield (
+            yield Diagnostic(
                 f'device {node.device} has been waiting for {kinds} since '
-                f'{since}{location}{received}'
+                f'{since}{location}{received}',
+                f'waiting:{kinds}:{places}:{unexpected}',
             )
         if places and not waits:
-            yield f'device {node.device} is blocked at {places}'
+            yield Diagnostic(f'device {node.device} is blocked at {places}', f'blocked:{places}')
     for id_ in sorted(roster.departed):
-        yield f'device {nodes[id_].device} left in round {nodes[id_].round}'
+        node = nodes[id_]
+        yield Diagnostic(f'device {node.device} left in round {node.round}', f'left:{node.round}')
     for id_ in roster.missing:
-        yield f'the workers are waiting for device {nodes[id_].device}'
+        yield Diagnostic(f'the workers are waiting for device {nodes[id_].device}', 'missing')
