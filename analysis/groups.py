@@ -204,7 +204,8 @@ def _differing(path: str, values: list[Any]) -> dict[str, list[Any]]:
     """Recursively compare *values*, and return their differences keyed by dotted path."""
     if all(value == values[0] for value in values):
         return {}
-    mappings = [value for value in values if isinstance(value, Mapping)]
+    # Plain copies, because a run's scenario also answers to old key names.
+    mappings = [dict(value) for value in values if isinstance(value, Mapping)]
     names = {tuple(mapping) for mapping in mappings if len(mapping) == 1}
     another_choice = len(names) > 1 and all(len(mapping) == 1 for mapping in mappings)
     if len(mappings) < len(values) or another_choice:

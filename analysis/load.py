@@ -24,8 +24,10 @@ from analysis.migration import has_averaged_accuracy, migrate_metrics, migrate_s
 from simulator import traces
 from simulator.checksums import damages
 from simulator.compatibility.effects import lookup
-from simulator.compatibility.format1_runs import current_scenario, is_first_release
+from simulator.compatibility.format1_runs import is_first_release
 from simulator.compatibility.format1_scenarios import migrate_scenario, standard_path
+from simulator.compatibility.old_keys import with_old_keys
+from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.errors import RunFolderError, must_be_known
 
 __all__ = ['DamagedRunError', 'Loaded', 'Run', 'Skipped', 'Units', 'at', 'load', 'read_run']
@@ -132,7 +134,7 @@ class Run:
 
     @cached_property
     def scenario(self) -> dict[str, Any]:
-        """The resolved scenario, migrated to the current format if necessary."""
+        """The resolved scenario, in the current format. Old key names work as indices too."""
         from ruamel.yaml.error import YAMLError
 
         try:
@@ -143,7 +145,7 @@ class Run:
             raise DamagedRunError(
                 self.folder, 'scenario.yaml must contain a mapping at the top level.'
             )
-        return current_scenario(content, self.manifest)
+        return with_old_keys(current_scenario(content, self.manifest), content)
 
     @property
     def question(self) -> str:

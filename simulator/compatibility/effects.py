@@ -17,9 +17,14 @@ _UNIQUE_ROUTES = frozenset({'star', 'tree', 'line', 'complete', 'dumbbell'})
 
 
 def lookup(settings: Any, path: str) -> Any:
-    """Return the value at a dotted key in nested settings, or None if it is missing."""
+    """Return the value at a dotted key in nested settings, or None if it is missing.
+
+    Old key names are not translated.
+    """
     for key in path.split('.'):
-        settings = settings.get(key) if isinstance(settings, Mapping) else None
+        # Unlike the `Run.scenario` mapping itself, its `keys()` has only the current names.
+        is_present = isinstance(settings, Mapping) and key in settings.keys()  # noqa: SIM118
+        settings = settings[key] if is_present else None
     return settings
 
 

@@ -4,6 +4,8 @@ A key is ``section.option`` or ``category:component.option``; ``a|b`` lists seve
 The value is the one that gives the old behavior, written as in a resolved scenario (``'0 B'``,
 ``{'ring': {'order': 'as_given'}}``). It is filled in wherever a stored scenario lacks the option.
 None means that leaving the option out gives the old behavior. New components need no entry.
+
+This table ends with 0.2.0. Later changes belong in `format2_options`.
 """
 
 from typing import Any

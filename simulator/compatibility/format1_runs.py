@@ -1,4 +1,4 @@
-"""Identify which release wrote a format-1 run, and read the scenario of a stored run."""
+"""Identify which release wrote a format-1 run, and migrate its scenario to format 2."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from simulator.compatibility.effects import effective_settings, lookup
 from simulator.compatibility.format1_scenarios import migrate_scenario
 
-__all__ = ['current_scenario', 'is_first_release', 'release_order']
+__all__ = ['from_format1', 'is_first_release', 'release_order']
 
 # Release 5acbe13 wrote these defaults. Leaving the option out now gives the same result.
 _IMPLICIT_DEFAULTS: dict[str, dict[str, Any]] = {
@@ -37,20 +37,10 @@ def release_order(manifest: Mapping[str, Any]) -> int:
     return 0 if is_first_release(manifest) else int(manifest.get('format') or 0)
 
 
-def current_scenario(
+def from_format1(
     scenario: dict[str, Any], manifest: Mapping[str, Any], *, to_run: bool = False
 ) -> dict[str, Any]:
-    """Return the resolved scenario of a stored run, migrated to the current format.
-
-    Parameters
-    ----------
-    scenario, manifest : mapping
-        The contents of `scenario.yaml` and `manifest.json`. Neither is modified.
-    to_run : bool
-        Whether the scenario is about to be run, rather than compared with others.
-    """
-    if manifest.get('format') != 1:
-        return scenario
+    """Return the resolved scenario of a format-1 run in format 2. See `current_scenario`."""
     if is_first_release(manifest):
         topology = lookup(scenario, 'cluster.topology')
         has_several_cards = lookup(topology, 'gpu_nodes.nic') == 'per_gpu'

@@ -9,9 +9,17 @@ from typing import Any, TypeVar
 
 from simulator.compatibility import format1_names
 from simulator.compatibility.format1_options import OLD_BEHAVIOR, PLUGIN_ALGORITHM_OPTIONS
-from simulator.compatibility.format1_shapes import reshape
+from simulator.compatibility.format1_shapes import is_reversible, reshape
 
-__all__ = ['migrate_scenario', 'old_behavior', 'standard_option', 'standard_owner', 'standard_path']
+__all__ = [
+    'KEYED_SECTIONS',
+    'expand_alternatives',
+    'migrate_scenario',
+    'old_behavior',
+    'standard_option',
+    'standard_owner',
+    'standard_path',
+]
 
 T = TypeVar('T')
 
@@ -79,10 +87,10 @@ _PROGRAMS = {
 }
 _SHORTHANDS = {'optimizers:momentum': 'sgd', 'optimizers:nesterov': 'sgd'}
 # Sections whose keys are names of links or devices.
-_KEYED_SECTIONS = ('cluster.overrides.links', 'cluster.overrides.devices')
+KEYED_SECTIONS = ('cluster.overrides.links', 'cluster.overrides.devices')
 
 
-def _expand_alternatives(table: Mapping[str, T]) -> Iterator[tuple[str, T]]:
+def expand_alternatives(table: Mapping[str, T]) -> Iterator[tuple[str, T]]:
     """Yield the entries of *table*, expanding each ``a|b`` key into one entry per component."""
     for key, value in table.items():
         category, colon, rest = key.partition(':')
@@ -91,11 +99,11 @@ def _expand_alternatives(table: Mapping[str, T]) -> Iterator[tuple[str, T]]:
             yield f'{category}{colon}{component}{dot}{option}', value
 
 
-_COMPONENTS = dict(_expand_alternatives(format1_names.COMPONENTS))
+_COMPONENTS = dict(expand_alternatives(format1_names.COMPONENTS))
 # In a format-1 run, only a plug-in can have had one of these names.
 _NEW_COMPONENT_NAMES = {f'{old.partition(":")[0]}:{new}' for old, new in _COMPONENTS.items()}
-_OPTIONS = dict(_expand_alternatives(format1_names.OPTIONS))
-_VALUES = dict(_expand_alternatives(format1_names.VALUES))
+_OPTIONS = dict(expand_alternatives(format1_names.OPTIONS))
+_VALUES = dict(expand_alternatives(format1_names.VALUES))
 
 
 def standard_option(owner: str, option: str) -> str:
@@ -199,7 +207,7 @@ class _Migration:
             return _VALUES.get(path, {}).get(value, value)
         if not isinstance(value, Mapping):
             return value
-        if path in _KEYED_SECTIONS:
+        if path in KEYED_SECTIONS:
             return {
                 name: self.section(path, entry) if isinstance(entry, Mapping) else entry
                 for name, entry in value.items()
@@ -213,7 +221,9 @@ class _Migration:
         """
         if isinstance(choice, list):
             return [self._choice(category, item) for item in choice]
-        mapping = reshape(category, {choice: {}} if isinstance(choice, str) else choice)
+        stored = {choice: {}} if isinstance(choice, str) else choice
+        keeps_shape = not self.rename_components and not is_reversible(category, stored)
+        mapping = stored if keeps_shape else reshape(category, stored)
         if not isinstance(mapping, Mapping) or len(mapping) != 1:
             return choice
         [(name, options)] = mapping.items()
@@ -244,7 +254,7 @@ def _joined(owner: str, key: str) -> str:
 
 def _old_behavior_by_owner() -> dict[str, dict[str, Any]]:
     owners: dict[str, dict[str, Any]] = {}
-    for path, value in _expand_alternatives(OLD_BEHAVIOR):
+    for path, value in expand_alternatives(OLD_BEHAVIOR):
         owner, _, option = path.rpartition('.')
         owners.setdefault(standard_owner(owner), {})[standard_option(owner, option)] = value
     return owners

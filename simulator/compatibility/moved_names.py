@@ -318,6 +318,11 @@ MOVED: dict[str, str] = {
     'simulator.training.gossip.mixing:self_centred_clipping': (
         'simulator.training.gossip.mixing:self_centered_clipping'
     ),
+    'simulator.compatibility.format1_runs:current_scenario': (
+        'simulator.compatibility.stored_scenarios'
+    ),
+    'simulator.training.runtime:names_in': 'simulator.compatibility.restored.source_names',
+    'simulator.training.runtime.runtime:names_in': 'simulator.compatibility.restored.source_names',
     'simulator.training.runtime.aggregation:Mixing': 'simulator.training.runtime.mixing',
     'simulator.training.runtime.collective:Bucket': 'simulator.training.runtime.buckets',
     'simulator.training.runtime.collective:buckets_of': 'simulator.training.runtime.buckets',

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
-RELEASES = ('5acbe13', '871748b')
+FORMAT1_RELEASES = ('5acbe13', '871748b')
+LAST_RELEASE = '342a059d'
+RELEASES = (*FORMAT1_RELEASES, LAST_RELEASE)
 ARCHIVES = Path(__file__).with_name('releases')
 
 
@@ -22,4 +24,10 @@ def releases(tmp_path_factory):
 @pytest.fixture(params=RELEASES)
 def release(request, releases):
     """The folder of one release."""
+    return releases / request.param
+
+
+@pytest.fixture(params=FORMAT1_RELEASES)
+def format1_release(request, releases):
+    """The folder of one release that wrote run format 1."""
     return releases / request.param

@@ -14,7 +14,8 @@ from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
 from tests.compatibility.test_command_line import command_named
 
-PACKAGES = ('simulator', 'analysis', 'topologies')
+PACKAGES = ('bosphorus', 'simulator', 'analysis', 'topologies')
+GUIDE_PLUGINS = r'local_sgd|my_\w+'  # components that a guide asks the reader to write
 
 
 def code_blocks(release, language, pages='**/*.md'):
@@ -23,6 +24,12 @@ def code_blocks(release, language, pages='**/*.md'):
             r'^```(\w*)\n(.*?)^```', page.read_text('utf-8'), re.DOTALL | re.MULTILINE
         )
         yield from (text for name, text in blocks if name == language)
+
+
+def is_whole_scenario(block):
+    return all(
+        re.search(f'^{key}:', block, re.MULTILINE) for key in ('name', 'cluster', 'training')
+    )
 
 
 def test_imports_work(release):
@@ -38,28 +45,32 @@ def test_imports_work(release):
 
 
 def test_whole_scenarios_load(release):
-    blocks = [block for block in code_blocks(release, 'yaml') if 'name: one-slow-worker' in block]
+    blocks = [block for block in code_blocks(release, 'yaml') if is_whole_scenario(block)]
+    blocks = [block for block in blocks if not re.search(GUIDE_PLUGINS, block)]
     assert blocks
     for block in blocks:
         assert load_text(block)
 
 
 def test_commands_accept_their_arguments_and_settings(release):
-    lines = {line for block in code_blocks(release, '') for line in block.splitlines()}
+    blocks = [*code_blocks(release, ''), *code_blocks(release, 'sh')]
+    lines = {line for block in blocks for line in block.replace('\\\n', ' ').splitlines()}
     commands = [shlex.split(line, comments=True) for line in lines if line.startswith('bosphorus ')]
     assert len(commands) > 10
     quickstart = release / 'scenarios' / 'quickstart.yaml'
     for _, name, *arguments in commands:
-        flags = {
-            flag for option in command_named(f'bosphorus {name}').params for flag in option.opts
-        }
+        command = command_named(f'bosphorus {name}')
+        parts = [command, *getattr(command, 'commands', {}).values()]
+        options = [option for part in parts for option in part.params]
+        flags = {flag for option in options for flag in (*option.opts, *option.secondary_opts)}
         assert {word for word in arguments if word.startswith('--')} <= flags
-        if '--set' in arguments:
+        if '--set' in arguments and name != 'plan' and '--plugin' not in arguments:
             assert load(quickstart, sets=[arguments[arguments.index('--set') + 1]], seed=1)
 
 
 @pytest.mark.slow
-def test_the_python_example_of_the_readme_runs(release, tmp_path, monkeypatch):
+def test_the_python_example_of_the_readme_runs(format1_release, tmp_path, monkeypatch):
+    release = format1_release
     monkeypatch.chdir(tmp_path)
     shutil.copytree(release / 'scenarios', 'scenarios')
     [scenario] = [block for block in code_blocks(release, 'yaml') if 'one-slow-worker' in block]

@@ -10,12 +10,19 @@ import pytest
 from analysis.groups import differences
 from analysis.load import at
 from simulator.catalogue import Choice, Shape
+from simulator.compatibility import format2_options, format2_scenarios
 from simulator.compatibility.effects import _UNIQUE_ROUTES, effective_settings
-from simulator.compatibility.format1_runs import current_scenario
-from simulator.compatibility.format1_scenarios import old_behavior, standard_option, standard_owner
+from simulator.compatibility.format1_scenarios import (
+    expand_alternatives,
+    old_behavior,
+    standard_option,
+    standard_owner,
+)
+from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.registry import OPTIMIZERS, TOPOLOGIES
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import Scenario
+from tests.compatibility.conftest import LAST_RELEASE
 from tests.compatibility.options import all_options, categories
 
 REGISTRIES = {
@@ -36,12 +43,22 @@ REGISTRIES = {
     'WORK_LAWS': 'simulator.registry:LAWS',
     '_STARTS': 'simulator.registry:STARTS',
 }
-TABLE = 'simulator/compatibility/format1_options.py'
+TABLE = 'simulator/compatibility/format2_options.py'
+MANIFESTS = {
+    '5acbe13': {'format': 1},
+    '871748b': {'format': 1, 'chosen': {}},
+    '342a059d': {'format': 2},
+}
 
 
 @pytest.fixture(scope='module')
 def frozen(releases):
     return json.loads((releases / '871748b' / 'options.json').read_text('utf-8'))
+
+
+@pytest.fixture(scope='module')
+def last(releases):
+    return json.loads((releases / LAST_RELEASE / 'options.json').read_text('utf-8'))
 
 
 @pytest.fixture(scope='module')
@@ -59,35 +76,70 @@ def test_old_names_are_migrated_to_current_ones(frozen, current):
     assert not unknown, f'Add the new names to simulator/compatibility/format1_names.py: {unknown}'
 
 
-def test_added_options_and_changed_defaults_have_their_old_behavior(frozen, current):
+def missing_lines(owner, released, now, listed):
+    """Yield a table line for each added option or changed default of *owner* that is not listed."""
+    for option, description in now.items():
+        key = f'{owner}.{option}'.lstrip('.')
+        default = description.get('default')
+        before = released.get(option, {}).get('default')
+        if option in released and (
+            default == before or (default and 'category' in description and before)
+        ):
+            continue  # unchanged, or a component that every stored scenario spells out
+        if option not in listed:
+            yield f'{key!r}: OLD_VALUE,' if before is None else f'{key!r}: {before!r},'
+        elif listed[option] is None and default not in (None, {}):
+            yield f'{key!r}: OLD_VALUE,  # None would select the default, {default!r}'
+
+
+def test_options_added_or_changed_in_0_2_0_have_their_old_behavior(frozen, last):
     lines = []
-    for owner, options in frozen.items():
-        known = {standard_option(owner, option): old for option, old in options.items()}
-        listed = old_behavior(owner)
-        for option, now in current.get(standard_owner(owner), {}).items():
-            key = f'{standard_owner(owner)}.{option}'.lstrip('.')
-            default = now.get('default')
-            before = known.get(option, {}).get('default')
-            if option in known and (
-                default == before or (default and 'category' in now and before)
-            ):
-                continue  # unchanged, or a component that every stored scenario spells out
-            if option not in listed:
-                lines.append(f'{key!r}: {before!r},' if before else f'{key!r}: OLD_VALUE,')
-            elif listed[option] is None and default not in (None, {}):
-                lines.append(f'{key!r}: OLD_VALUE,  # None would select the default, {default!r}')
-    advice = f'Add to {TABLE} the value that gives the behavior of 871748b:\n'
+    for old_owner, options in frozen.items():
+        owner = standard_owner(old_owner)
+        released = {standard_option(old_owner, option): old for option, old in options.items()}
+        lines += missing_lines(owner, released, last[owner], old_behavior(old_owner))
+    assert not lines
+
+
+def test_added_options_and_changed_defaults_have_their_old_behavior(last, current):
+    lines = []
+    for owner, options in last.items():
+        listed = format2_scenarios.old_behavior(owner)
+        lines += missing_lines(owner, options, current.get(owner, {}), listed)
+    advice = f'Add to {TABLE} the value that gives the behavior of 0.2.0:\n'
     assert not lines, advice + '\n'.join(lines)
 
 
-def test_old_behavior_lists_only_options_that_exist(frozen, current):
+def test_the_line_to_add_is_printed():
+    released = {'kept': {'default': 1}, 'changed': {'default': False}}
+    now = {**released, 'changed': {'default': True}, 'added': {'default': 2}}
+    lines = list(missing_lines('aggregation:lasa', released, now, {}))
+    assert lines == ["'aggregation:lasa.changed': False,", "'aggregation:lasa.added': OLD_VALUE,"]
+    assert not list(missing_lines('aggregation:lasa', released, now, {'changed': 0, 'added': 0}))
+
+
+def test_the_standard_names_of_0_2_0_are_still_standard(last, current):
+    renamed = [
+        f'{owner}.{option}'
+        for owner, options in last.items()
+        for option in options
+        if option not in current.get(owner, ())
+    ]
+    renamed += last.keys() - current.keys()
+    assert not renamed, f'Keep these names, and declare the new ones as aliases: {renamed}'
+
+
+def test_old_behavior_lists_only_options_that_exist(frozen, last, current):
     for owner in frozen:
         assert old_behavior(owner).keys() <= current.get(standard_owner(owner), {}).keys(), owner
+    for key, _ in expand_alternatives(format2_options.OLD_BEHAVIOR):
+        owner, _, option = key.rpartition('.')
+        assert owner == 'training:*' or (owner in last and option in current[owner]), key
 
 
 def stored_scenarios(release):
     """Yield the resolved scenario of every variant of every scenario that a release shipped."""
-    manifest = {'format': 1} if release.name == '5acbe13' else {'format': 1, 'chosen': {}}
+    manifest = MANIFESTS[release.name]
     shipped = json.loads((release / 'outputs' / 'resolved.json').read_text('utf-8'))
     for name, scenarios in shipped.items():
         for scenario in scenarios:
@@ -98,7 +150,7 @@ def assert_migrates(name, stored, manifest):
     rerun = Scenario.model_validate(current_scenario(stored, manifest, to_run=True))
     both = [current_scenario(stored, manifest), rerun.resolved()]
     difference = differences([effective_settings(scenario) for scenario in both])
-    assert not difference, f'{name}: complete {TABLE} or format1_names.py'
+    assert not difference, f'{name}: add the old behavior of these options to {TABLE}'
 
 
 def test_a_migrated_scenario_is_what_this_version_resolves(release):
@@ -106,13 +158,18 @@ def test_a_migrated_scenario_is_what_this_version_resolves(release):
         assert_migrates(name, stored, manifest)
 
 
-def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases):
-    release = releases / '871748b'
+@pytest.mark.parametrize('commit', ['871748b', LAST_RELEASE])
+def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases, last, commit):
+    release = releases / commit
     shipped = json.loads((release / 'outputs' / 'resolved_with_plugins.json').read_text('utf-8'))
     for name, scenarios in shipped.items():
         with use_plugins([release / 'scenarios' / f'{name}.py']):
             for stored in scenarios:
-                assert_migrates(name, stored, {'format': 1, 'chosen': {}})
+                training = stored['training']
+                [algorithm] = [training] if isinstance(training, str) else training
+                is_plugin = f'training:{algorithm}' not in last
+                plugins = {name: [algorithm] if is_plugin else []}
+                assert_migrates(name, stored, {**MANIFESTS[commit], 'plugins': plugins})
 
 
 def test_every_old_spelling_is_accepted(frozen):
@@ -130,9 +187,9 @@ def test_every_old_spelling_is_accepted(frozen):
     assert not rejected, f'Declare the old names as aliases: {rejected}'
 
 
-def test_every_old_value_is_accepted(frozen, current):
+def test_every_old_value_is_accepted(frozen, last, current):
     rejected = []
-    for owner, options in frozen.items():
+    for owner, options in [*frozen.items(), *last.items()]:
         for option, old in options.items():
             now = current[standard_owner(owner)][standard_option(owner, option)]
             accepted = [*now.get('values', ()), *now.get('value_aliases', ())]

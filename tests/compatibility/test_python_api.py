@@ -1,4 +1,7 @@
-"""Every Python name of a release still imports, and public ones accept the same calls."""
+"""Every Python name of a release still imports, and accepts the same calls.
+
+For the releases before 0.2.0, only the calls of public names are checked.
+"""
 
 import inspect
 import json
@@ -8,7 +11,7 @@ from pathlib import Path
 
 from simulator import aliases
 from simulator.compatibility.moved_names import MOVED
-from tests.compatibility.conftest import RELEASES
+from tests.compatibility.conftest import LAST_RELEASE, RELEASES
 
 REMOVED = tomllib.loads(Path(__file__).with_name('removed.toml').read_text('utf-8'))
 DOCUMENTED = {
@@ -19,10 +22,7 @@ DOCUMENTED = {
     'analysis.load',
     'analysis.totals',
 }
-ADVICE = (
-    'Add what moved or was renamed to simulator/compatibility/moved_names.py, or an internal that '
-    'no longer exists to tests/compatibility/removed.toml:\n'
-)
+ADVICE = 'Add what moved or was renamed to simulator/compatibility/moved_names.py:\n'
 
 
 def modules_of(release):
@@ -33,7 +33,7 @@ def removed_from(release):
     """Return the names removed since a release, by module."""
     removed = {}
     for later in RELEASES[RELEASES.index(release.name) :]:
-        for module, names in REMOVED[later].items():
+        for module, names in REMOVED.get(later, {}).items():
             removed.setdefault(module, []).extend(names)
     return removed
 
@@ -134,11 +134,12 @@ def test_every_name_imports(release):
     assert not missing, ADVICE + '\n'.join(missing)
 
 
-def test_public_functions_and_classes_accept_the_same_calls(release):
+def test_functions_and_classes_accept_the_same_calls(release):
     problems = []
     for module, exports in modules_of(release).items():
         removed = removed_from(release).get(module, ())
-        for name, old in exports['names'].items() if is_public(module, exports) else ():
+        is_covered = release.name == LAST_RELEASE or is_public(module, exports)
+        for name, old in exports['names'].items() if is_covered else ():
             current = find(module, name)
             if name in removed or current is None or current is ...:
                 continue
@@ -150,7 +151,7 @@ def test_public_functions_and_classes_accept_the_same_calls(release):
     assert not problems, ADVICE + '\n'.join(problems)
 
 
-def test_no_public_name_of_the_last_release_is_listed_as_removed(releases):
+def test_no_public_name_of_871748b_is_listed_as_removed(releases):
     modules = modules_of(releases / '871748b')
     public = [module for module in REMOVED['871748b'] if is_public(module, modules[module])]
     assert public == ['simulator.training.runtime']  # the next test limits what is gone there

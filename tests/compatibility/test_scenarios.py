@@ -12,7 +12,7 @@ from simulator.registry import ATTACKS, RULES
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
 from simulator.shipped import home, locate_scenario
-from tests.compatibility.conftest import RELEASES
+from tests.compatibility.conftest import FORMAT1_RELEASES
 
 BASE = {
     'name': 'old',
@@ -64,8 +64,8 @@ def load_shipped(release, *sets, **options):
     return len(files)
 
 
-def test_shipped_scenarios_of_a_release_are_valid(release):
-    assert load_shipped(release, seed=1, checks=no_checks) > 50
+def test_shipped_scenarios_of_a_release_are_valid(format1_release):
+    assert load_shipped(format1_release, seed=1, checks=no_checks) > 50
 
 
 @pytest.mark.slow
@@ -81,9 +81,9 @@ def test_shipped_scenarios_keep_their_names_and_paths(release):
 
 
 def test_inputs_of_the_stored_runs_pass_all_checks(release):
-    with use_plugins([release / 'inputs' / 'rule.py']):
+    with use_plugins(sorted((release / 'inputs').glob('*.py'))):
         for file in sorted((release / 'inputs').glob('*.yaml')):
-            assert load(file), file
+            assert file.name == 'profile.yaml' or load(file), file  # that one is a device profile
 
 
 @pytest.mark.parametrize(
@@ -216,7 +216,7 @@ def test_a_plugin_wins_over_names_added_after_the_release(tmp_path):
         assert not RULES.read({'krum': {'f': 1}}).is_own
 
 
-@pytest.mark.parametrize('name', RELEASES)
+@pytest.mark.parametrize('name', FORMAT1_RELEASES)
 def test_load_still_reads_a_scenario_file(releases, tmp_path, name):
     file = shutil.copy(releases / name / 'inputs' / 'gossip.yaml', tmp_path)
     [spec] = simulator.load(file, sets=['stop.rounds=7'], seed=3)

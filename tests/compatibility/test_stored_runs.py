@@ -1,6 +1,7 @@
 """Runs stored by a release open whole, and are never modified."""
 
 import json
+import re
 import shutil
 from hashlib import sha256
 
@@ -11,24 +12,29 @@ from click.testing import CliRunner
 
 import simulator
 from analysis.compare import compare
-from analysis.groups import differences, group, split_superseded
+from analysis.groups import differences, flatten, group, split_superseded
 from analysis.load import load, read_run
 from analysis.metrics import bus_bandwidth, curve
 from analysis.report import write
 from simulator.cli import main
-from simulator.compatibility import format1_scenarios
+from simulator.compatibility import format2_options
 from simulator.compatibility.effects import effective_settings
 from simulator.errors import RunFolderError, ScenarioError
 from simulator.plugin import algorithm
+from simulator.registry.plugins import use_plugins
 from simulator.scenario import load as load_scenario
 from simulator.scenario.build.model_files import find_model_file
 from simulator.traces import FORMAT, TABLES
-from tests.compatibility.conftest import RELEASES
+from tests.compatibility.conftest import FORMAT1_RELEASES, LAST_RELEASE, RELEASES
 
 CHANGED_RESULTS: dict[str, set[str]] = {
     name: {f'training.{name}.sparse_average'} for name in ('demo', 'gauntlet', 'sparse_loco')
 }
 """By stored run, the keys whose new default changes its result."""
+CORRECTED_RESULTS: dict[str, set[str]] = {}
+"""By stored run of the last release, the keys of its summary that were wrong."""
+NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}
+"""The summary keys that measure the simulator itself."""
 
 
 def digests(folder):
@@ -49,12 +55,21 @@ def cli(*arguments):
     return CliRunner().invoke(main, [str(argument) for argument in arguments])
 
 
+def basic(release):
+    """Return the folders with the inputs and the runs of the scenarios that every release ran."""
+    if release.name == LAST_RELEASE:
+        return release / 'outputs', release / 'outputs' / 'runs'
+    return release / 'inputs', release / 'runs'
+
+
 def first_run(release, name):
-    return load(release / 'runs' / name).runs[0]
+    return load(basic(release)[1] / name).runs[0]
 
 
 def rerun(run, out):
-    return simulator.run(run.folder / 'scenario.yaml', out=out, progress=False).runs[0]
+    plugins = [run.folder / file for file in run.plugins]
+    file = run.folder / 'scenario.yaml'
+    return simulator.run(file, out=out, plugins=plugins, progress=False).runs[0]
 
 
 def edited_copy(run, tmp_path, **manifest):
@@ -62,6 +77,16 @@ def edited_copy(run, tmp_path, **manifest):
     file = folder / 'manifest.json'
     file.write_text(json.dumps({**json.loads(file.read_text()), **manifest}))
     return folder
+
+
+def count_runs(release):
+    """Count the stored runs of a release, without the trials of a search."""
+    return sum('.search' not in file.parts for file in (release / 'runs').rglob('manifest.json'))
+
+
+def settings_of(scenario):
+    """Return the effective settings, without the folders of the release's input files."""
+    return json.loads(re.sub(r'"[^"]*inputs/', '"', json.dumps(effective_settings(scenario))))
 
 
 def flat_keys(mapping, prefix=''):
@@ -74,7 +99,7 @@ def flat_keys(mapping, prefix=''):
 
 def test_verify_finds_no_damage(release):
     result = cli('verify', release / 'runs')
-    count = len(list((release / 'runs').rglob('manifest.json')))
+    count = count_runs(release)
     assert result.exit_code == 0, result.output
     assert f'{count} intact, 0 damaged' in result.output
 
@@ -101,7 +126,7 @@ def test_a_newer_format_is_reported_but_not_called_damaged(release, tmp_path):
 
 def test_every_table_keeps_its_columns(release):
     results = simulator.load(release / 'runs')
-    assert len(results.totals()) == len(list((release / 'runs').rglob('manifest.json')))
+    assert len(results.totals()) == count_runs(release)
     for run in results.runs:
         for table in TABLES:
             for part in (run.folder / table).glob('*.parquet'):
@@ -109,7 +134,9 @@ def test_every_table_keeps_its_columns(release):
 
 
 def test_gossip_of_5acbe13_reads_like_the_same_training_in_871748b(releases):
-    old, new = (load(releases / name / 'outputs/runs/skewed_gossip').runs for name in RELEASES)
+    old, new = (
+        load(releases / name / 'outputs/runs/skewed_gossip').runs for name in FORMAT1_RELEASES
+    )
     assert len(old) == 5
     for before, after in zip(old, new, strict=True):
         stored = json.loads((before.folder / 'summary.json').read_text())
@@ -129,9 +156,9 @@ def test_gossip_without_node_accuracies_has_only_the_averaged_one(releases, tmp_
 
 def test_summaries_of_5acbe13_gain_what_871748b_recorded(releases):
     for name, key in [('all_reduce', 'rounds_to_target'), ('all_reduce', 'busiest_link')]:
-        old, new = (first_run(releases / release, name) for release in RELEASES)
+        old, new = (first_run(releases / release, name) for release in FORMAT1_RELEASES)
         assert old.summary[key] == new.summary[key]
-    old, new = (first_run(releases / release, 'collective') for release in RELEASES)
+    old, new = (first_run(releases / release, 'collective') for release in FORMAT1_RELEASES)
     assert bus_bandwidth(old) == pytest.approx(bus_bandwidth(new))
 
 
@@ -145,9 +172,11 @@ def test_a_scenario_run_by_both_releases_counts_once(releases):
 
 def test_a_scenario_file_resolves_to_the_variants_that_it_stored(release):
     for folder in (release / 'runs').iterdir():
-        stored = [effective_settings(run.scenario) for run in load(folder).runs]
-        for spec in load_scenario(release / 'inputs' / f'{folder.name}.yaml'):
-            fresh = effective_settings(spec.resolved)
+        stored = [settings_of(run.scenario) for run in load(folder).runs]
+        with use_plugins(sorted((release / 'inputs').glob('*.py'))):
+            specs = load_scenario(release / 'inputs' / f'{folder.name}.yaml')
+        for spec in specs:
+            fresh = settings_of(spec.resolved)
             closest = min((differences([fresh, scenario]) for scenario in stored), key=len)
             assert spec.search or closest.keys() <= CHANGED_RESULTS.get(folder.name, set()), (
                 f'{folder.name}: a rerun would count as another variant because of {closest}. If '
@@ -159,10 +188,12 @@ def test_a_scenario_file_resolves_to_the_variants_that_it_stored(release):
 def assert_rerun_matches(run, out):
     again = rerun(run, out)
     assert again.manifest['format'] == FORMAT
-    assert effective_settings(again.scenario) == effective_settings(run.scenario)
+    assert settings_of(again.scenario) == settings_of(run.scenario)
     stored = json.loads((run.folder / 'summary.json').read_text())
     assert flat_keys(stored) <= flat_keys(again.summary), run.name
-    if not run.variant:
+    has_edited_paths = '../inputs/' in run.text  # the archive has relative paths
+    # An inferred `f` is explicit in the rerun, which makes that a variant of its own.
+    if not (run.variant or has_edited_paths or run.manifest.get('default_f')):
         assert split_superseded([again, run])[0] == (again,)
     return again
 
@@ -175,20 +206,31 @@ def test_a_resolved_scenario_reruns_with_the_same_result(release, tmp_path):
             assert again.summary[key] == pytest.approx(run.summary[key], rel=1e-4), (name, key)
 
 
-def test_every_resolved_scenario_reruns_with_the_same_summary_keys(release, tmp_path):
-    for run in load(release / 'runs').runs:
+def test_every_resolved_scenario_reruns_with_the_same_summary_keys(format1_release, tmp_path):
+    for run in load(format1_release / 'runs').runs:
         assert_rerun_matches(run, tmp_path)
 
 
+@pytest.mark.filterwarnings('ignore:Some rounds received too few updates')
+def test_every_run_of_the_last_release_reruns_with_the_same_results(releases, tmp_path):
+    release = releases / LAST_RELEASE
+    for run in load([release / 'runs', release / 'outputs' / 'runs' / 'lasa']).runs:
+        again = flatten(assert_rerun_matches(run, tmp_path).summary)
+        for key, value in flatten(run.summary).items():
+            is_result = isinstance(value, int | float) and key not in NOT_RESULTS
+            if is_result and key not in CORRECTED_RESULTS.get(run.name, ()):
+                assert again[key] == pytest.approx(value, rel=1e-4, nan_ok=True), (
+                    f'{run.name}: {key} changed. If it was wrong, list it in CORRECTED_RESULTS '
+                    'and in docs/upgrading.md'
+                )
+
+
 def test_a_rerun_keeps_the_old_behavior_of_a_changed_default(release, tmp_path, monkeypatch):
-    owners = format1_scenarios._OLD_BEHAVIOR
-    monkeypatch.setitem(
-        owners, 'cluster.link', {**owners.get('cluster.link', {}), 'upload': '1 Gb/s'}
-    )
+    monkeypatch.setitem(format2_options.OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
     run = first_run(release, 'all_reduce')
     [spec] = load_scenario(run.folder / 'scenario.yaml')
     assert spec.resolved['cluster']['link']['upload'] == '1 Gb/s'
-    fresh = simulator.run(release / 'inputs' / 'all_reduce.yaml', out=tmp_path, progress=False)
+    fresh = simulator.run(basic(release)[0] / 'all_reduce.yaml', out=tmp_path, progress=False)
     assert len(group([run, *fresh.runs])) == 2 * len(fresh.runs)
 
 
@@ -206,10 +248,11 @@ def test_varied_keys_keep_their_spelling_and_match_new_runs(release, tmp_path):
 
 
 def test_the_csv_files_of_a_sweep_keep_their_columns(release, tmp_path):
-    simulator.run(release / 'inputs' / 'search.yaml', out=tmp_path, progress=False)
+    [file] = (release / 'inputs').glob('*search.yaml')
+    simulator.run(file, out=tmp_path, progress=False)
     for name in ('summary.csv', 'search.csv'):
         old, new = (
-            pd.read_csv(folder / 'search' / name) for folder in (release / 'runs', tmp_path)
+            pd.read_csv(folder / file.stem / name) for folder in (release / 'runs', tmp_path)
         )
         assert set(old.columns) <= set(new.columns), name
 

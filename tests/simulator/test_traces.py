@@ -79,7 +79,7 @@ def test_a_manifest_reads_back(tmp_path, manifest):
         ('[1]', 'Expected a JSON object, found list'),
         ('{}', 'has no `format` key'),
         ('{"format": 0}', 'integer for `format`, found 0.'),
-        ('{"format": 3}', 'written in format 3 by a newer version of Bosphorus'),
+        ('{"format": 99}', 'written in format 99 by a newer version of Bosphorus'),
         ('{"format": 1}', 'keys are missing: id, status'),
     ],
 )

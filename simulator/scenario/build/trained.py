@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
-from simulator.compatibility.format1_runs import current_scenario
+from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.errors import DataError, RunFolderError
 from simulator.learning import Dataset, Model
 from simulator.learning.arrays import Floats
@@ -93,7 +93,7 @@ def scenario_of(file: Path) -> Scenario:
     """
     try:
         stored = YAML(typ='safe').load(file.read_text(encoding='utf-8'))
-        if stored_format(file) == 1 and isinstance(stored, dict):
+        if stored_format(file) is not None and isinstance(stored, dict):
             stored = current_scenario(stored, read_manifest(file.parent), to_run=True)
         return Scenario.model_validate(stored)
     except RunFolderError as error:

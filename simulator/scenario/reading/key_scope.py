@@ -12,6 +12,7 @@ from typing import Any
 
 from simulator.catalogue import Choice, Shape
 from simulator.scenario.document import Node
+from simulator.scenario.reading.shorthands import resolved_path
 
 __all__ = ['applies_to', 'replaced_component']
 
@@ -35,6 +36,7 @@ def replaced_component(tree: Node, path: Sequence[str], shape: Shape) -> str:
     For example, the result is `gossip` if the key is `training.diloco.steps` and *tree* selects
     gossip. It is '' if there is no conflict.
     """
+    path = resolved_path(tree, path, shape)
     for key, node in zip(path, tree.trail(tuple(path)), strict=False):
         if shape.catalogue is not None and key in shape.names:
             others = [name for name in _selected_names(node.value) if name != key]
@@ -46,6 +48,7 @@ def replaced_component(tree: Node, path: Sequence[str], shape: Shape) -> str:
 
 def _has(tree: Node, path: Sequence[str], shape: Shape) -> bool:
     """Return whether the scenario contains the key at *path*, explicitly or by default."""
+    path = resolved_path(tree, path, shape)
     default: Any = None
     for key, node in zip_longest(path, tree.trail(tuple(path))[: len(path)]):
         value = default if node is None or node.value is None else node.value

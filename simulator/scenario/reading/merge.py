@@ -13,6 +13,7 @@ from typing import Any
 
 from simulator.catalogue import Shape
 from simulator.scenario.document import Mark, Node, mapping
+from simulator.scenario.reading.shorthands import expand_shorthand
 from simulator.scenario.spelling import standardize_names
 
 __all__ = ['drop_null_keys', 'merge', 'nest_node']
@@ -42,6 +43,7 @@ def merge(base: Node, over: Node, shape: Shape) -> Node:
 def _merge(base: Node, over: Node, shape: Shape) -> Node:
     if shape.catalogue is not None:
         base, over = _long_form(base, shape), _long_form(over, shape)
+        over = expand_shorthand(base, over, shape)
         if isinstance(base.value, dict) and base.value.keys() != _keys(over):
             return over
     if isinstance(base.value, str) and (key := getattr(shape.model, 'shorthand', None)):

@@ -6,16 +6,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from simulator.compatibility.format1_runs import current_scenario
+from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.errors import Problem, RunFolderError, ScenarioError
 from simulator.scenario.document import Node
-from simulator.traces import read_manifest, stored_format
+from simulator.traces import FORMAT, read_manifest, stored_format
 
 __all__ = ['migrate']
 
 
 def migrate(root: Node, file: Path) -> Node:
-    """Add the legacy defaults to a scenario that was stored in run format 1.
+    """Add the legacy defaults to a scenario that was stored in an earlier run format.
 
     Other scenarios are returned unchanged.
 
@@ -29,7 +29,7 @@ def migrate(root: Node, file: Path) -> Node:
     except RunFolderError as error:
         message = str(error).removeprefix(f'{file.parent}: ')
         raise ScenarioError([Problem(message, file=str(file))]) from None
-    if version != 1 or not isinstance(root.value, dict):
+    if version in (None, FORMAT) or not isinstance(root.value, dict):
         return root
     scenario = current_scenario(root.plain(), read_manifest(file.parent), to_run=True)
     return _with_marks(scenario, root)

@@ -1,0 +1,162 @@
+"""Fill in the options that were added after 0.2.0, with the values that give the old behavior."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from copy import deepcopy
+from dataclasses import dataclass
+from typing import Any
+
+from simulator.compatibility.format1_scenarios import (
+    KEYED_SECTIONS,
+    expand_alternatives,
+    standard_owner,
+)
+from simulator.compatibility.format2_options import OLD_BEHAVIOR
+
+__all__ = ['category_of', 'fill_old_behavior', 'old_behavior']
+
+# Reading a run folder must not import the registry, so this repeats which keys of format 2 select
+# a component, and from which category. `tests/compatibility` checks it against the release.
+_CHOICES: dict[str, dict[str, str]] = {
+    '': {'training': 'training'},
+    'cluster': {'topology': 'topologies', 'stragglers': 'stragglers', 'faults': 'faults'},
+    'cluster.link': dict.fromkeys(['bandwidth', 'upload', 'latency', 'jitter', 'loss'], 'laws'),
+    'cluster.device': dict.fromkeys(['speed', 'reduce', 'memory', 'kind'], 'laws'),
+    'cluster.overrides.links': dict.fromkeys(['bandwidth', 'latency', 'loss'], 'laws'),
+    'cluster.overrides.devices': dict.fromkeys(['speed', 'reduce', 'memory', 'kind'], 'laws'),
+    'learning': {
+        'data': 'data',
+        'partition': 'partitions',
+        'model': 'models',
+        'optimizer': 'optimizers',
+        'lr_schedule': 'schedules',
+        'simulate_as': 'profiles',
+    },
+    'adversary.workers': {'attack': 'attacks'},
+    'adversary.servers': {'attack': 'attacks'},
+    'adversary.peers': {'attack': 'attacks'},
+    'adversary.ranks': {'attack': 'attacks'},
+    'training:': {
+        'aggregation': 'aggregation',
+        'algorithm': 'collectives',
+        'all_reduce': 'collectives',
+        'attack': 'attacks',
+        'cloud_aggregation': 'aggregation',
+        'compression': 'compressors',
+        'compression_down': 'compressors',
+        'graph': 'operation_graphs',
+        'local_epochs': 'laws',
+        'method': 'placements',
+        'outer_optimizer': 'optimizers',
+        'overlay': 'overlays',
+        'placement': 'placements',
+        'protocol': 'protocols',
+        'sampling': 'sampling',
+        'scheduler': 'schedulers',
+        'server_optimizer': 'optimizers',
+        'sync': 'clocks',
+    },
+    'training:gossip': {'aggregation': 'mixes'},
+    'aggregation:': {'rule': 'aggregation'},
+    'mixes:': {'rule': 'aggregation'},
+    'operation_graphs:': {
+        'model': 'models',
+        **dict.fromkeys(['flops', 'output', 'parameters'], 'laws'),
+    },
+    'profiles:': {'profile': 'profiles'},
+    'placements:': {'start': 'placements'},
+}
+# In gossip, `aggregation` is one of these, or otherwise an aggregation rule.
+_MIXES = {
+    'weighted',
+    'median',
+    'trimmed_mean',
+    'nearest_neighbor_averaging',
+    'self_centered_clipping',
+    'cs_plus',
+    'balance',
+    'by_rule',
+}
+# Only an algorithm that accepts all shared options has all of these.
+_SHARED_OPTIONS = {'worker_momentum', 'buckets', 'failover', 'measured_peers'}
+_BUILTIN_PREFIX = 'builtin:'
+
+
+def old_behavior(owner: str) -> dict[str, Any]:
+    """Return the options that make a section or ``category:component`` behave as in 0.2.0."""
+    entries = ((key.rpartition('.'), value) for key, value in expand_alternatives(OLD_BEHAVIOR))
+    return {option: value for (parent, _, option), value in entries if parent == owner}
+
+
+def category_of(owner: str, key: str) -> str | None:
+    """Return the category of the component that the option *key* selects, or None."""
+    category, colon, _ = owner.partition(':')
+    shared = _CHOICES.get(f'{category}:', {}) if colon else {}
+    return _CHOICES.get(owner, {}).get(key) or shared.get(key)
+
+
+def fill_old_behavior(scenario: Mapping[str, Any], plugins: Collection[str] = ()) -> dict[str, Any]:
+    """Return a copy of a resolved scenario with the options of `OLD_BEHAVIOR` that it lacks.
+
+    *plugins* are the names of the run's plug-in components. They do not get the options of a
+    built-in component with the same name.
+    """
+    defaults: dict[str, dict[str, Any]] = {}
+    for key, value in expand_alternatives(OLD_BEHAVIOR):
+        owner, _, option = key.rpartition('.')
+        if value is not None:
+            defaults.setdefault(owner, {})[option] = value
+    return _Filler(defaults, plugins).section('', scenario)
+
+
+@dataclass(frozen=True)
+class _Filler:
+    defaults: Mapping[str, Mapping[str, Any]]
+    plugins: Collection[str]
+
+    def section(self, owner: str, options: Mapping[str, Any]) -> dict[str, Any]:
+        """Fill in the options of a section or component, and of everything inside it."""
+        filled = {key: self._value(owner, key, value) for key, value in options.items()}
+        for option, value in self.defaults.get(owner, {}).items():
+            filled.setdefault(option, deepcopy(value))
+        return filled
+
+    def _value(self, owner: str, key: str, value: Any) -> Any:
+        if category := category_of(owner, key):
+            return self._choice(category, value)
+        if not isinstance(value, Mapping):
+            return value
+        path = f'{owner}.{key}'.lstrip('.')
+        if path in KEYED_SECTIONS:
+            return {
+                name: self.section(path, entry) if isinstance(entry, Mapping) else entry
+                for name, entry in value.items()
+            }
+        return self.section(path, value)
+
+    def _choice(self, category: str, choice: Any) -> Any:
+        """Fill in a component: a name, a mapping from the name to options, or a list of either."""
+        if isinstance(choice, list):
+            return [self._choice(category, item) for item in choice]
+        mapping = {choice: {}} if isinstance(choice, str) else choice
+        if not isinstance(mapping, Mapping) or len(mapping) != 1:
+            return choice
+        [(name, options)] = mapping.items()
+        if (category, name) == ('profiles', 'profile'):  # as release 5acbe13 wrote it
+            return {name: self._choice(category, options)}
+        if not isinstance(options, Mapping):
+            return choice
+        filled = self.section(self._owner(category, str(name), options), options)
+        return {name: filled} if filled else choice
+
+    def _owner(self, category: str, name: str, options: Mapping[str, Any]) -> str:
+        """Return the ``category:component`` key under which `OLD_BEHAVIOR` lists a component."""
+        if name in self.plugins:
+            accepts_all = category == 'training' and options.keys() >= _SHARED_OPTIONS
+            return 'training:*' if accepts_all else f'{category}:'
+        # A format-1 scenario that is run again keeps its old component names.
+        owner = standard_owner(f'{category}:{name.removeprefix(_BUILTIN_PREFIX)}')
+        if category == 'mixes' and owner.removeprefix('mixes:') not in _MIXES:
+            return self._owner('aggregation', name, options)
+        return owner

@@ -1,0 +1,31 @@
+"""Migrate the resolved scenario of a stored run through every later run format."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from simulator.compatibility.format1_runs import from_format1
+from simulator.compatibility.format2_scenarios import fill_old_behavior
+
+__all__ = ['current_scenario']
+
+
+def current_scenario(
+    scenario: dict[str, Any], manifest: Mapping[str, Any], *, to_run: bool = False
+) -> dict[str, Any]:
+    """Return the resolved scenario of a stored run, migrated to the current format.
+
+    Parameters
+    ----------
+    scenario, manifest : mapping
+        The contents of `scenario.yaml` and `manifest.json`. Neither is modified.
+    to_run : bool
+        Whether the scenario is about to be run, rather than compared with others.
+    """
+    if manifest.get('format') not in (1, 2):
+        return scenario
+    if manifest['format'] == 1:
+        scenario = from_format1(scenario, manifest, to_run=to_run)
+    plugins = {name for names in (manifest.get('plugins') or {}).values() for name in names}
+    return fill_old_behavior(scenario, plugins)

@@ -1,0 +1,48 @@
+"""The compatibility promise covers what was released, and grows only through `bosphorus`."""
+
+from hashlib import sha256
+from importlib import import_module
+
+from simulator.compatibility.moved_names import MOVED
+from tests.compatibility.conftest import LAST_RELEASE
+from tests.compatibility.test_python_api import REMOVED, modules_of
+
+PUBLIC = {'bosphorus', 'bosphorus.plugin', 'simulator', 'simulator.plugin'}
+REMOVED_DIGEST = '512d5a0255039bcd'
+
+
+def new_spellings(package, released):
+    """Return the current names of what *package* exported under the *released* names."""
+    return {MOVED.get(f'{package}:{name}', '').partition(':')[2] for name in released}
+
+
+def test_internal_packages_gain_no_exports(releases):
+    gained = []
+    for package, exports in modules_of(releases / LAST_RELEASE).items():
+        if not exports['package'] or package in PUBLIC:
+            continue
+        try:
+            names = getattr(import_module(package), '__all__', ())
+        except ModuleNotFoundError as error:
+            if error.name != 'torch':
+                raise
+            continue
+        allowed = {*exports['names'], *new_spellings(package, exports['names'])}
+        gained += [f'{package}:{name}' for name in names if name not in allowed]
+    assert not gained, (
+        'Only `bosphorus` and `bosphorus.plugin` gain exports. Remove these from `__all__`, and '
+        f'import them from the module that defines them: {gained}'
+    )
+
+
+def test_nothing_more_is_listed_as_removed():
+    listed = sorted(
+        f'{release} {module}:{name}'
+        for release, modules in REMOVED.items()
+        for module, names in modules.items()
+        for name in names
+    )
+    assert sha256('\n'.join(listed).encode()).hexdigest()[:16] == REMOVED_DIGEST, (
+        'removed.toml is closed. Keep the name working through '
+        'simulator/compatibility/moved_names.py or simulator/compatibility/restored/.'
+    )
