@@ -49,7 +49,10 @@ if TYPE_CHECKING:
     from simulator.robust.attacks.attack import Shard, View
     from simulator.training.algorithm import algorithm
     from simulator.training.algorithms.parameter_server import ClockRule
+    from simulator.training.federated.declaration import federated
+    from simulator.training.federated.options import RoundOptions
     from simulator.training.federated.sampling import Clients
+    from simulator.training.federated.server import Server
     from simulator.training.runtime import Message, Node, Steps, Vector, joined
     from simulator.units import Bytes, BytesPerSecond, InputFile, Seconds
     from topologies.graphs import on_circle, on_line, with_hosts
@@ -83,11 +86,13 @@ if TYPE_CHECKING:
         'Properties',
         'ProtocolProperties',
         'Ranks',
+        'RoundOptions',
         'RuleProperties',
         'SamplerProperties',
         'Samples',
         'Schedule',
         'Seconds',
+        'Server',
         'Shard',
         'Steps',
         'StragglerProperties',
@@ -103,6 +108,7 @@ if TYPE_CHECKING:
         'coded',
         'dataset',
         'dense',
+        'federated',
         'fixed',
         'flatten',
         'head',

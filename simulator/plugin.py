@@ -46,6 +46,10 @@ _HOMES = {
     'Vector': 'simulator.training.runtime.vectors:Vector',
     'joined': 'simulator.training.runtime.vectors:joined',
     'ClockRule': 'simulator.training.algorithms.parameter_server:ClockRule',
+    # federated algorithms and client samplers
+    'federated': 'simulator.training.federated.declaration:federated',
+    'RoundOptions': 'simulator.training.federated.options:RoundOptions',
+    'Server': 'simulator.training.federated.server:Server',
     'Clients': 'simulator.training.federated.sampling:Clients',
     # data, models and optimizers
     'Optimizer': 'simulator.learning.optimizers.optimizer:Optimizer',

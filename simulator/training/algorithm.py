@@ -139,13 +139,14 @@ class Algorithm:
         shared = {name: value for name, value in options.items() if name not in self.own}
         programs = self._build(len(experiment.workers), **own)
         costs = GroupCosts if experiment.groups else ComputeCosts
-        runtime = Runtime(experiment, programs, self._settings(shared, own, programs), costs)
+        settings = self._settings(shared, own, programs)
+        runtime = Runtime(experiment, programs, settings, costs)
         clients = None
         if self._declared.federated:
             clients = ClientResults(experiment, runtime.roster, runtime.personal, runtime.summary)
             runtime.rounds.after_scoring.append(clients.round_done)
             runtime.wire.on_send = clients.message_sent
-        results = runtime.run()
+        results = self._run(runtime, programs, settings)
         if clients is not None:
             results |= clients.results()
         usage = runtime.usage
@@ -166,6 +167,10 @@ class Algorithm:
 
     def __reduce__(self) -> str:
         return self.__name__  # pickled by reference to its module
+
+    def _run(self, runtime: Runtime, programs: Programs, settings: Settings) -> dict[str, Any]:
+        """Run the programs. Subclasses can check the finished run."""
+        return runtime.run()
 
     def _resolve(self, **options: Any) -> dict[str, Any]:
         declared = self._declared.resolve

@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import fields
-from operator import is_not
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, TypeVar
 
-from simulator.catalogue.docs import read_doc
-from simulator.training.algorithm import Algorithm, algorithm
+from simulator.catalogue.calls import defined_at
+from simulator.errors import AlgorithmError
+from simulator.registry import TrainingProperties
+from simulator.training.algorithm import Algorithm
+from simulator.training.federated.client import client as default_client
+from simulator.training.federated.option_usage import OptionUsage, is_builtin
 from simulator.training.federated.options import ClientOptions
-from simulator.training.run_info import RunInfo
+from simulator.training.federated.options_schema import OptionsSchema
+from simulator.training.options import Settings
 from simulator.training.runtime import Node, Steps
+from simulator.training.runtime.programs import Programs
+from simulator.training.runtime.runtime import Runtime
 
 __all__ = ['federated']
 
@@ -26,92 +32,138 @@ WITHOUT = {
 }
 
 
+class _FederatedAlgorithm(Algorithm):
+    """An algorithm that checks after each run that its programs used the inherited options."""
+
+    def _run(self, runtime: Runtime, programs: Programs, settings: Settings) -> dict[str, Any]:
+        results = super()._run(runtime, programs, settings)
+        if (option_usage := programs.options['option_usage']) and runtime.board.rounds:
+            updates = runtime.summary.values.get('used_updates', 0)
+            option_usage.check(self.own, settings, runtime.usage, updates)
+        return results
+
+
 def federated(
     options_type: type[Options],
     *,
-    client: Program[Options],
+    client: Program[Options] = default_client,
     edge: Program[Options] | None = None,
-    sends: tuple[str, ...] = ('change',),
+    sends: Sequence[str] = ('change',),
+    without: Mapping[str, str] | None = None,
     **properties: Any,
 ) -> Callable[[Program[Options]], Algorithm]:
-    """Return a decorator that builds a federated algorithm from server and client functions.
+    """Create a federated algorithm from the decorated server program and a client program.
 
-    Each function is a generator that is called as ``program(node, options)``.
+    Each program is a generator function that is called as ``program(node, options)``. A run fails
+    if the scenario sets an inherited option that the programs never use. The algorithm rejects
+    `privacy`, because the privacy accountant cannot know what the server does with the updates.
 
     Parameters
     ----------
     options_type : type
-        Dataclass whose fields are the algorithm's options and whose methods validate them.
-    client, edge : generator function
-        The programs of the clients and, if there are any, of the edge servers.
+        `RoundOptions`, or a dataclass that extends it. Its fields are the algorithm's options.
+    client : generator function, optional
+        The clients' program, which receives each ``'task'`` and replies with an ``'update'``. The
+        default is FedAvg's client, which trains ``task.model`` and replies with its ``change``.
+    edge : generator function, optional
+        The program of the edge servers, which are all servers except the first.
     sends : tuple of str
-        The names of the vectors that clients send.
+        The names of the vectors in a client's update, which attacks can target.
+    without : mapping of str to str, optional
+        Inherited options that the algorithm does not support, each with a sentence that explains
+        why. Scenarios that set them are rejected. Without `weighting`, weights are uniform.
     **properties
-        Passed on to `algorithm`.
+        Other arguments of `algorithm`, such as ``scored='personal'``.
+
+    Examples
+    --------
+    >>> from bosphorus.plugin import RoundOptions, Server, federated
+    >>> @federated(RoundOptions)
+    ... def my_fedavg(node, options):
+    ...     server = Server(node, options)
+    ...     for _ in node.rounds():
+    ...         updates = yield server.collect(model=node.model)
+    ...         if updates:
+    ...             node.apply((yield server.average(updates)))
     """
-    names = [field.name for field in fields(options_type)]
-
-    def own(options: Mapping[str, Any]) -> Options:
-        return options_type(**{name: options[name] for name in names})
-
-    def check(info: RunInfo, **options: Any) -> Iterator[str]:
-        return own(options).problems(info)
+    if isinstance(sends, str):
+        raise TypeError(f'sends: Expected a tuple of names, found a string. Use `({sends!r},)`.')
+    if not isinstance(without, Mapping | None):
+        raise TypeError(
+            "without: Expected a dict such as {'weighting': 'All clients have equal weight.'}, "
+            f'found {without!r}.'
+        )
+    removed = dict(without or {})
+    schema = OptionsSchema(options_type, removed)
 
     def decorate(server: Program[Options]) -> Algorithm:
-        declared = {
-            'worker': _with_keywords(client, options_type),
-            'roles': edge and {'edge': _with_keywords(edge, options_type)},
+        declared: dict[str, Any] = {
+            'worker': _bind_options(client),
+            'roles': {'edge': _bind_options(edge)} if edge else {},
             'counts': {'server': 1},
             'uses': USES,
             'vector_names': {'worker': ('update', *sends), 'server': ('task', *sends)},
-            'defaults': {'local_steps': None},
-            'without': {name: why for name, why in WITHOUT.items() if name not in names},
-            'resolve': lambda **options: own(options).defaults(options),
-            'valid': lambda **options: own(options).validate(options),
-            'check': check,
-            'aggregated': lambda info, **options: own(options).aggregated(info),
+            'defaults': {} if 'local_epochs' in removed else {'local_steps': None},
+            'without': {name: why for name, why in WITHOUT.items() if name not in schema.names}
+            | removed,
+            'resolve': schema.resolve,
+            'valid': schema.validate,
+            'check': lambda info, **options: schema.create(options).problems(info),
+            'aggregated': lambda info, **options: schema.create(options).aggregated(info),
             'too_few': 'Increase `clients_per_round`.',
             'federated': True,
-            'if_withheld': lambda **options: own(options).if_withheld(),
+            'if_withheld': lambda **options: schema.create(options).if_withheld(),
+        } | properties
+        layout = {
+            field.name: declared.pop(field.name)
+            for field in fields(Programs)
+            if field.name in declared
         }
-        return algorithm(**declared | properties)(_with_keywords(server, options_type))
+        main = _bind_options(server)
+        is_user_defined = not (is_builtin(server) and is_builtin(client))
+
+        def build(_: int = 0, **values: Any) -> Programs:
+            values |= schema.fixed
+            usage = OptionUsage(options_type, values) if is_user_defined else None
+            options = usage.options if usage else options_type(**values)
+            return Programs(main, options={'options': options, 'option_usage': usage}, **layout)
+
+        build.__signature__ = schema.signature()  # type: ignore[attr-defined]
+        build.__wrapped__ = server  # type: ignore[attr-defined]
+        build.__module__ = server.__module__
+        build.__name__ = build.__qualname__ = server.__name__
+        build.__doc__ = schema.document(server)
+        roles = Programs(main, **layout)
+        return _FederatedAlgorithm(
+            build, [build], TrainingProperties(**declared), roles.calls, roles
+        )
 
     return decorate
 
 
-def _with_keywords(program: Program[Options], options_type: type[Options]) -> Callable[..., Steps]:
-    """Wrap a node's main function to accept the fields of *options_type* as keyword arguments."""
-    latest: list[Any] = [None, None]  # keywords and their dataclass, which all clients share
+def _bind_options(program: Program[Options]) -> Callable[..., Steps]:
+    """Wrap ``program(node, options)`` so that it takes the options by keyword."""
+    place = defined_at(program).removesuffix(': ')
+    name = getattr(program, '__name__', 'program')
+    signature = inspect.signature(program)
+    try:
+        signature.bind('node', 'options')
+    except TypeError:
+        raise AlgorithmError(
+            f'Expected a program with the parameters `(node, options)`, found `{name}{signature}`. '
+            'Declare options as fields of a subclass of `RoundOptions`.',
+            place,
+        ) from None
 
-    def with_keywords(node: Node, **keywords: Any) -> Steps:
-        if latest[0] is None or any(map(is_not, keywords.values(), latest[0].values())):
-            latest[:] = keywords, options_type(**keywords)
-        del keywords
-        yield from program(node, latest[1])
-
-    hints = get_type_hints(options_type, include_extras=True)
-    parameters = [inspect.Parameter('node', inspect.Parameter.POSITIONAL_OR_KEYWORD)]
-    for field in fields(options_type):
-        hint = hints[field.name]
-        parameters.append(
-            inspect.Parameter(
-                field.name,
-                inspect.Parameter.KEYWORD_ONLY,
-                default=field.default,
-                annotation=hint | None if field.default is None else hint,
+    def with_options(node: Node, *, options: Options) -> Steps:
+        steps = program(node, options)
+        if not isinstance(steps, Generator):
+            raise AlgorithmError(
+                f'The program `{name}` never yields. Add `yield` before each call that takes '
+                'simulated time, as in `updates = yield server.collect(model=node.model)`.',
+                place,
             )
-        )
-    with_keywords.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    with_keywords.__module__ = program.__module__
-    with_keywords.__name__ = with_keywords.__qualname__ = program.__name__
-    with_keywords.__doc__ = _document_options(program, options_type)
-    return with_keywords
+        yield from steps
 
-
-def _document_options(program: Callable[..., Any], options_type: type) -> str:
-    """Return a function's docstring with a Parameters section generated from *options_type*."""
-    descriptions: dict[str, str] = {}
-    for base in reversed(options_type.__mro__[:-1]):
-        descriptions |= read_doc(base).parameters
-    lines = [f'{name} : option\n    {text}' for name, text in descriptions.items()]
-    return '\n'.join([inspect.cleandoc(program.__doc__ or ''), '', 'Parameters', '-' * 10, *lines])
+    with_options.__name__ = with_options.__qualname__ = name
+    return with_options

@@ -14,9 +14,10 @@ from simulator.learning.layout import normalization_layers
 from simulator.registry import SAMPLERS
 from simulator.robust.aggregation import inputs_of
 from simulator.training.algorithm_checks import uses_low_rank
+from simulator.training.federated.client import client
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.layers import SharedLayers, resolve_local_layers
-from simulator.training.federated.options import ClientOptions, Epochs, RoundOptions
+from simulator.training.federated.options import Epochs, RoundOptions
 from simulator.training.federated.privacy import Privacy, PrivateMean
 from simulator.training.federated.server import Server
 from simulator.training.run_info import RunInfo
@@ -122,16 +123,6 @@ def serve(
 
 def _timestamp(node: Node) -> Callable[[int], dict[str, Any]]:
     return lambda _: {'sent_at': node.now}
-
-
-def client(node: Node, options: ClientOptions) -> Steps:
-    """Run a client that trains the global model on its local data and returns the update."""
-    while node.running:
-        task = yield node.receive('task')
-        epochs = options.draw_epochs(node)
-        trained = yield node.train(task.model, epochs=epochs, reset_optimizer=True)
-        node.reply(task, 'update', change=trained - task.model)
-        del task, trained  # an idle client holds no vectors
 
 
 def fedavg_client(node: Node, options: FedAvgOptions) -> Steps:

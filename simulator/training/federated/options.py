@@ -136,6 +136,11 @@ class ClientOptions:
 class RoundOptions(ClientOptions):
     """Options for federated algorithms with synchronous rounds.
 
+    The options include `local_epochs` and `sampling`. To add options, define a subclass with
+    ``@dataclass(frozen=True, kw_only=True)``, and describe its fields in the Parameters section of
+    its docstring. To reject values, override `validate` and raise a `ValueError`. A client calls
+    `draw_epochs`; the other methods serve `federated` and `Server`.
+
     Parameters
     ----------
     clients_per_round : int or percentage
@@ -166,7 +171,10 @@ class RoundOptions(ClientOptions):
         return defaults | {'weighting': self.weighting or ('samples' if by_samples else 'uniform')}
 
     def validate(self, shared: Mapping[str, Any]) -> None:
-        """Reject `weighting: samples` if the aggregation rule does not support weights."""
+        """Raise a `ValueError` if options contradict each other.
+
+        *shared* holds the options that are common to all algorithms, such as `aggregation`.
+        """
         super().validate(shared)
         rule = shared['aggregation']
         if self.weighting == 'samples' and not rule.properties.promises.weighted_by_samples:

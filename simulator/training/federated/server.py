@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from operator import attrgetter
 from typing import Any
 
+from simulator.catalogue.calls import described_value
+from simulator.errors import AlgorithmError
 from simulator.notices import warn
 from simulator.robust.aggregation import problems
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.pool import ClientPool
-from simulator.training.runtime import Message, Node, Steps
+from simulator.training.runtime import Message, Node, Steps, Vector
 
 __all__ = ['Server']
 
@@ -21,18 +23,41 @@ EMPTY_ROUNDS = (
 
 
 class Server:
-    """A federated server that runs synchronous rounds.
+    """The server's side of synchronous rounds: sample clients, collect updates and average them.
 
-    Its clients are the workers in the slice *part*, by default all workers.
+    Create one in the server program of a `federated` algorithm, before the loop over the rounds.
+
+    Parameters
+    ----------
+    node : Node
+        The server.
+    options : RoundOptions
+        The options that the program received.
+    part : slice
+        The workers that are this server's clients. The default is all of them.
 
     Attributes
     ----------
-    pool : ClientPool
     cohort_size : int
         The target number of updates per round.
     """
 
     def __init__(self, node: Node, options: RoundOptions, part: slice = slice(None)):
+        if not isinstance(options, RoundOptions):
+            raise AlgorithmError(
+                f'Server: Expected `RoundOptions`, found {described_value(options)}. Pass the '
+                '`options` of a program that is decorated with `@federated(RoundOptions)`.'
+            )
+        if node.id not in node.servers:
+            raise AlgorithmError(
+                'Server: Expected a server, found a client. Create the `Server` in the program '
+                'that `@federated` decorates.'
+            )
+        if options.sampling is None:
+            raise AlgorithmError(
+                'Server: The defaults of the options are not resolved. Pass the `options` that '
+                'the program received. An override of `defaults` must extend `super().defaults`.'
+            )
         self._node = node
         self._options = options
         self.pool = ClientPool(node, options.sampling, part)
@@ -44,9 +69,22 @@ class Server:
     ) -> Steps:
         """Send a task to sampled clients, and return the accepted updates, sorted by client.
 
-        *per_client* maps a client id to extra message content. The result is empty if the
-        aggregation rule needs more updates than have arrived.
+        Use it as ``updates = yield server.collect(model=node.model)``. It applies `sampling`,
+        `clients_per_round`, `over_selection` and `deadline`. The result is a list of messages,
+        which is empty if no update arrived in time or the aggregation rule needs more updates.
+
+        Parameters
+        ----------
+        per_client : callable, optional
+            Maps a client id to a dict of additional content for that client's task.
+        **content
+            The vectors and other values that every task carries.
         """
+        if per_client is not None and not callable(per_client):
+            raise AlgorithmError(
+                'server.collect: Expected the content of the task as keyword arguments, found '
+                f'{described_value(per_client)}. Use `server.collect(model=node.model)`.'
+            )
         node = self._node
         pool = self.pool
         yield from pool.wait_for_start()
@@ -66,16 +104,34 @@ class Server:
             warn(EMPTY_ROUNDS)
             return []
         pool.record('used', [update.source for update in updates])
-        return sorted(updates, key=attrgetter('source'))
+        updates.sort(key=attrgetter('source'))
+        node.use(*map(_contributions, updates))  # the program may combine them without `average`
+        return updates
 
     def weights(self, updates: Sequence[Message]) -> list[int] | None:
-        """Return the clients' sample counts as aggregation weights, or None if uniform."""
+        """Return the sample count of each update's client, or None with `weighting: uniform`."""
+        _check_updates(updates, 'weights')
         if self._options.weighting == 'uniform':
             return None
         return [self.pool.sample_count(update.source) for update in updates]
 
     def average(self, updates: Sequence[Message], name: str = 'change') -> Steps:
-        """Aggregate the field *name* of the clients' updates with the aggregation rule."""
+        """Aggregate the field *name* of the clients' updates with the aggregation rule.
+
+        Use it as ``change = yield server.average(updates)``. It applies `aggregation` and
+        `weighting`. To modify an update first, pass ``update.replace(change=...)``.
+        """
+        _check_updates(updates, 'average')
+        if not updates:
+            raise AlgorithmError(
+                'server.average: Expected at least one update, found none. A round can be empty, '
+                'so check `if updates:` first.'
+            )
+        if not all(hasattr(update, name) for update in updates):
+            raise AlgorithmError(
+                f'server.average: Expected `{name}` in every update. Reply with `node.reply(task, '
+                f"'update', {name}=...)`, or pass the name of the vector that clients send."
+            )
         return (yield self._node.aggregate(updates, name, weights=self.weights(updates)))
 
     def _wait_for(self, selected: Sequence[int]) -> Steps:
@@ -97,3 +153,23 @@ class Server:
                 self.pool.record('lost', [result.source])
         self.pool.record('late', pending)
         return updates
+
+
+def _contributions(update: Message) -> Any:
+    """Return the computations behind an update, without those for a client's personal model."""
+    change = getattr(update, 'change', None)
+    return (isinstance(change, Vector) and change.contributions) or update.contributions
+
+
+def _check_updates(updates: Any, method: str) -> None:
+    if isinstance(updates, Generator):
+        raise AlgorithmError(
+            f'server.{method}: Expected a list of updates, found a generator. Use `updates = yield '
+            'server.collect(...)`.'
+        )
+    for update in updates:
+        if not isinstance(update, Message):
+            raise AlgorithmError(
+                f'server.{method}: Expected the messages from `server.collect`, found '
+                f'{described_value(update)}. To modify an update, use `update.replace(change=...)`.'
+            )

@@ -1,0 +1,18 @@
+"""The default client of federated algorithms."""
+
+from __future__ import annotations
+
+from simulator.training.federated.options import ClientOptions
+from simulator.training.runtime import Node, Steps
+
+__all__ = ['client']
+
+
+def client(node: Node, options: ClientOptions) -> Steps:
+    """Run a client that trains the global model on its local data and returns the update."""
+    while node.running:
+        task = yield node.receive('task')
+        epochs = options.draw_epochs(node)
+        trained = yield node.train(task.model, epochs=epochs, reset_optimizer=True)
+        node.reply(task, 'update', change=trained - task.model)
+        del task, trained  # an idle client holds no vectors

@@ -1,0 +1,106 @@
+"""Detect inherited options that a user-defined federated algorithm accepts but never uses."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import fields
+from typing import Any
+
+from simulator.errors import AlgorithmError
+from simulator.notices import warn
+from simulator.training.federated.options import UNIFORM, ClientOptions
+from simulator.training.options import Settings, is_set
+from simulator.training.usage import Usage
+
+__all__ = ['OptionUsage', 'builtin_base', 'is_builtin']
+
+COLLECT = 'Run each round with `yield server.collect(...)`'
+REMEDIES = {
+    'local_epochs': 'Pass `epochs=options.draw_epochs(node)` to `node.train`',
+    'local_steps': 'Pass `epochs=options.draw_epochs(node)` to `node.train`',
+    'sampling': COLLECT,
+    'clients_per_round': COLLECT,
+    'over_selection': COLLECT,
+    'deadline': COLLECT,
+    'weighting': 'Combine the updates with `server.average`, or use `server.weights`',
+    'aggregation': 'Combine the updates with `server.average` or `node.aggregate`',
+    'server_optimizer': 'Update the model with `node.apply`',
+}
+SHARED = ('aggregation', 'server_optimizer')
+
+# Values that `defaults` fills in. The stored scenario states them even if the user did not.
+IMPLIED = {'local_epochs': (1.0,), 'sampling': (UNIFORM,), 'weighting': ('samples', 'uniform')}
+
+
+def is_builtin(definition: Any) -> bool:
+    """Return whether a function or class is part of the built-in federated algorithms."""
+    return str(getattr(definition, '__module__', '')).rpartition('.')[0] == __package__
+
+
+def builtin_base(options_type: type[ClientOptions]) -> type[ClientOptions]:
+    """Return the nearest built-in class among *options_type* and its bases."""
+    return next(filter(is_builtin, options_type.__mro__))
+
+
+class OptionUsage:
+    """Records which options the programs of one run read.
+
+    Attributes
+    ----------
+    options : ClientOptions
+        The options to pass to the programs.
+    """
+
+    def __init__(self, options_type: type[ClientOptions], values: Mapping[str, Any]):
+        self._values = values
+        self._read = read = set[str]()
+        inherited = {field.name for field in fields(builtin_base(options_type))} | {'privacy'}
+        self._defaults = {
+            field.name: field.default for field in fields(options_type) if field.name in inherited
+        }
+
+        def record_read(options: ClientOptions, name: str) -> Any:
+            read.add(name)
+            return object.__getattribute__(options, name)
+
+        recording = type(options_type.__name__, (options_type,), {'__getattribute__': record_read})
+        self.options: ClientOptions = recording(**values)
+        read.clear()  # validation in `__post_init__` is not a use
+
+    def check(
+        self, accepted: Collection[str], settings: Settings, usage: Usage, updates: int
+    ) -> None:
+        """Reject a finished run that ignored an option, or warn if the option has its default.
+
+        *accepted* names the options that scenarios can set, and *updates* is the number of client
+        updates that the server used.
+        """
+        if 'deadline' in self._read and not updates:
+            return  # every round was empty, so there was nothing to weight or aggregate
+        ignored = [
+            name
+            for name in SHARED
+            if is_set(name, getattr(settings, name))
+            and name not in usage.applied | usage.bypassed  # a bypassed option has its own warning
+        ]
+        sets_steps = 'local_epochs' in accepted and self._values['local_epochs'] is None
+        if sets_steps and 'local_steps' not in usage.applied:
+            ignored.append('local_steps')
+        for name, default in self._defaults.items():
+            value = self._values.get(name, default)
+            if name not in accepted or name in self._read or value == default:
+                continue
+            if value in IMPLIED.get(name, ()):
+                warn(_describe_ignored(name))
+            else:
+                ignored.append(name)
+        if ignored:
+            raise AlgorithmError(' '.join(map(_describe_ignored, ignored)))
+
+
+def _describe_ignored(name: str) -> str:
+    remedy = REMEDIES.get(name, f'Implement `options.{name}`')
+    return (
+        f'`{name}` had no effect, because the algorithm never used it. {remedy}, or declare '
+        f"`@federated(..., without={{'{name}': 'the reason'}})`."
+    )
