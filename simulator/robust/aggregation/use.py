@@ -25,6 +25,7 @@ __all__ = [
     'flops',
     'inputs_of',
     'is_mean',
+    'largest_f',
     'on_updates',
     'option_of',
     'outcome',
@@ -141,6 +142,15 @@ def tolerance(choice: RuleChoice, n: int) -> int | None:
     """
     largest = choice.properties.tolerance
     return None if largest is None else int(largest(n, **choice.options))
+
+
+def largest_f(rule: Choice, count: int) -> int:
+    """Return how many of *count* inputs can be Byzantine without breaking *rule*.
+
+    A rule that declares no tolerance is assumed to tolerate fewer than half.
+    """
+    declared = tolerance(rule, count)
+    return (count - 1) // 2 if declared is None else max(0, declared)
 
 
 def problems(choice: RuleChoice, n: int) -> Iterator[str]:

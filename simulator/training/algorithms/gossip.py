@@ -11,10 +11,11 @@ from simulator.catalogue import Choice
 from simulator.compression import CompressionError, Compressor, compose_stages
 from simulator.compression.compressor import contraction
 from simulator.errors import BosphorusError
-from simulator.notices import plural
+from simulator.notices import plural, warn
 from simulator.registry import PROTOCOLS, TrainingProperties
 from simulator.registry.formula import Formula
 from simulator.robust.aggregation import describe_guarantees, tolerance
+from simulator.robust.aggregation.use import largest_f
 from simulator.training.adversary import Role
 from simulator.training.algorithm import choose_programs, rule_errors
 from simulator.training.attack_roles import attack_roles
@@ -222,6 +223,38 @@ def promises(
     return guarantees | {'rule': aggregation.plain(), 'liars': present}
 
 
+def default_f(
+    info: RunInfo, *, protocol: Choice, aggregation: Choice | None, **options: Any
+) -> tuple[int, str] | None:
+    """Return the maximum number of Byzantine neighbors of any honest peer."""
+    if not info.byzantine or aggregation is None:
+        return None
+    neighborhood = first_round(info, options['overlay'])
+    attackers = set(info.byzantine_at)
+    honest = [peer for peer in range(info.workers) if peer not in attackers]
+    sources = [neighborhood.sources(peer) for peer in honest]
+    if options['redraw_every']:  # any peers may become neighbors
+        counts = [min(info.byzantine, len(neighbors)) for neighbors in sources]
+    else:
+        counts = [len(attackers.intersection(neighbors)) for neighbors in sources]
+    f = max(counts, default=0)
+    received = min(neighborhood.in_degrees)
+    if (partners := protocol.properties.partners) is not None:
+        max_partners = partners(info.workers, **protocol.options)
+        f, received = int(min(f, max_partners)), int(min(received, max_partners))
+    rule = aggregation.properties.rule(**aggregation.options)
+    limit = f if rule is None else largest_f(rule, 1 + received)
+    if f <= limit:
+        return f, 'the largest number of Byzantine neighbors of an honest peer'
+    warn(
+        f'aggregation: `f` defaults to {limit}, the maximum that the rule allows for '
+        f'{1 + received} models, but a peer can have {f} Byzantine neighbors. Use a denser '
+        'graph, or set `f`.',
+        kind='tolerance_exceeded',
+    )
+    return limit, 'the maximum that the rule allows in the smallest neighborhood'
+
+
 def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     """Return the attack surface of Byzantine peers under the given gossip protocol.
 
@@ -240,6 +273,7 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     predict=predict,
     promises=promises,
     bytes_formulas=lambda **_: [Formula('M N', lambda M, N: M * N)],
+    default_f=default_f,
 )
 def gossip(
     workers: int, *, protocol: Annotated[Choice, PROTOCOLS] = PROTOCOLS.choice('dpsgd')

@@ -44,6 +44,12 @@ def numbers_of(
     return f, nodes - f if wanted is None else wanted
 
 
+def default_f(info: RunInfo, **options: Any) -> tuple[int, str]:
+    """Return the default `f` of the rule that aggregates the workers' gradients."""
+    f, _ = numbers_of(info.workers, 'workers', **options)
+    return f, 'the number of Byzantine workers that the quorums allow for'
+
+
 def check(info: RunInfo, *, aggregation: Choice, **options: Any) -> Iterator[str]:
     """Yield an error for each violated GuanYu requirement on node counts and quorums."""
     for role, n in (('servers', info.servers), ('workers', info.workers)):
@@ -138,6 +144,7 @@ def welcome(node: Node) -> Steps:
     bytes_formulas=lambda **_: [
         Formula('R (2 n s + s (s − 1)) N', lambda R, n, s, N: R * (2 * n * s + s * (s - 1)) * N)
     ],
+    default_f=default_f,
 )
 def guanyu(
     node: Node,

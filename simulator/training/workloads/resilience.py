@@ -86,6 +86,7 @@ def predict(
     timeless=True,
     metrics=('gradient_error', 'gradient_angle', 'leeway'),
     compared_by='gradient_error',
+    default_f=lambda info, *, byzantine, **_: (byzantine, 'the number of Byzantine workers'),
 )
 def resilience(
     experiment: Experiment,
