@@ -505,4 +505,8 @@ def _default(groups: Sequence[Group]) -> str:
             scored = name
             break
     varied = {key for g in groups for key in g.vary}
-    return default_measure([g.scenario for g in groups], scored, varied, even=even(groups)).by
+    declared: dict[str, str] = {}
+    for group in groups:
+        declared |= group.first.manifest.get('compared_by', {})
+    scenarios = [group.scenario for group in groups]
+    return default_measure(scenarios, scored, varied, even=even(groups), declared=declared).by

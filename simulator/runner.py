@@ -107,6 +107,8 @@ def _attempt(
                 note(folder, vocabulary=sha256('\n'.join(tokens).encode()).hexdigest())
         note_profile(folder, scenario, experiment.scale.large)
         note_adversary(folder, scenario, experiment)
+        if scenario.training.is_plugin and (metric := scenario.training.properties.compared_by):
+            note(folder, compared_by={scenario.training.key: metric})  # reports know the built-ins
         warn_of_ineffective_settings(scenario, experiment.info)
         stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
         with (
@@ -206,7 +208,7 @@ def timing_depends_on_values(scenario: Scenario, learning: Learning) -> bool:
     # Byzantine nodes are chosen at random, which matters if they attack timing or share a device. A
     # custom algorithm may also exclude them.
     attacked = any(
-        scenario.training.is_plugin
+        scenario.training.is_custom
         or nodes.devices
         or any(attack.properties.acts_on == 'time' for attack in nodes.attacks)
         for _, nodes in scenario.adversary or ()

@@ -14,6 +14,11 @@ Schedule = Callable[[float], float]
 """Maps the (fractional) number of completed rounds to the factor for the next step."""
 
 
+def unit_factor(_rounds: float) -> float:
+    """Return 1. A run whose schedule is this function skips the multiplication."""
+    return 1.0
+
+
 def constant() -> Schedule:
     """Keep the learning rate constant.
 
@@ -22,7 +27,7 @@ def constant() -> Schedule:
     >>> constant()(1000)
     1.0
     """
-    return lambda _: 1.0
+    return unit_factor
 
 
 def step(

@@ -13,6 +13,7 @@ from simulator.cluster.profiles import apply_profiles
 from simulator.errors import DataError, PluginError
 from simulator.learning import Learning, Optimizer, Samples, Schedule
 from simulator.learning.probe import Probe
+from simulator.learning.schedules import unit_factor
 from simulator.measures import target_of
 from simulator.recording import Progress, Recorder
 from simulator.registry.validators import not_finite
@@ -101,7 +102,7 @@ def build_learning(setup: RunSetup) -> Learning | None:
     learning = assemble_learning(section, seed, *setup.learning)
     if section.start is not None:
         start_from(section, seed, learning)
-    if section.model.is_plugin:
+    if section.model.is_custom:
         check_initial_loss(section.model, learning)
     return learning
 
@@ -159,7 +160,7 @@ def _optimizer(section: LearningSection | None, learning: Learning | None) -> Op
 
 def _schedule(section: LearningSection | None) -> Schedule | None:
     # A constant learning rate needs no multipliers, and local steps are faster without them.
-    if section is None or section.lr_schedule.name == 'constant':
+    if section is None:
         return None
     schedule: Schedule = section.lr_schedule()
-    return schedule
+    return None if schedule is unit_factor else schedule

@@ -49,7 +49,7 @@ def _inexact_predictions(scenario: Scenario, info: RunInfo) -> set[str]:
     cluster = scenario.cluster
     if cluster.faults or (info.network is not None and info.network.loss.any()):
         return {*_TRAFFIC, *_TIMES, 'busy_seconds'}
-    if cluster.stragglers.name != 'none':
+    if not cluster.stragglers.properties.is_nominal:
         return {*_TIMES, 'busy_seconds'}
     return set(_TIMES) if cluster.link.jitter is not None or cluster.sharing_tolerance else set()
 

@@ -178,7 +178,7 @@ def scored_by(scenario: Scenario) -> str:
     try:
         task = load_dataset(scenario.learning.data, scenario.seed).task
     except NotDownloadedError:  # only in `check`; a run uses the dataset's actual task
-        return 'perplexity' if scenario.learning.data.builtin == 'shakespeare' else 'accuracy'
+        return 'perplexity' if scenario.learning.data.properties.next_token else 'accuracy'
     if task.tokens and task.steps:
         return 'perplexity'
     return 'accuracy' if task.labels else 'loss'

@@ -371,7 +371,8 @@ def _check_max_norm(scenario: Scenario, world: ClusterSetup) -> Iterator[Violati
         return
     servers = sum(data.get('role') == 'server' for _, data in world.graph.nodes(data=True))
     shards = options['shards'] or servers
-    if shards > 1 and options['local_steps'] == 1 and options['local_growth'] == 1:
+    steps = options.get(scenario.training.properties.steps_option or 'local_steps', 1)
+    if shards > 1 and steps == 1 and options.get('local_growth', 1) == 1:
         message = (
             f'`max_norm` requires the whole model, but the model is split into {shards} '
             'shards. Set `shards: 1`.'
@@ -381,7 +382,7 @@ def _check_max_norm(scenario: Scenario, world: ClusterSetup) -> Iterator[Violati
 
 def _check_clipping(training: Choice, section: Learning) -> Iterator[Violation]:
     """Yield an error if gradient clipping is combined with micro-batches."""
-    count = 1 if training.is_plugin else training.options.get('micro_batches', 1)
+    count = training.properties.micro_batches(**training.options)
     for key in ('max_grad_norm', 'clip_value') if count > 1 else ():
         limit = getattr(section.regularization, key)
         if limit is not None:
