@@ -123,7 +123,8 @@ def _message(detail: ErrorDetails, place: Place, parent: Shape) -> tuple[str, bo
     if kind in ('unknown_name', 'contradiction'):
         return Diagnostic(context['text'], kind), context['at_key']
     if kind == 'value_error':
-        return message_of(context['error']), False
+        cause = context['error']  # a custom pydantic error holds only the text
+        return cause if isinstance(cause, str) else message_of(cause), False
     if kind in ('model_type', 'dict_type'):
         keys = parent.at(place[-1]).names if place else ()
         return _mismatch('a mapping', detail, valid('keys', keys)), False
