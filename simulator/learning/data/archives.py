@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from io import BytesIO
 from math import prod
+from tokenize import TokenError
 from typing import Any
 
 from numpy.lib import format as npy
@@ -62,7 +63,11 @@ class Archive(Mapping[str, NDArray[Any]]):
     def __getitem__(self, name: str) -> NDArray[Any]:
         member = self._members[name]
         with self._reading(), self._zip.open(member) as file:
-            return npy.read_array(file, allow_pickle=False)
+            array = npy.read_array(file, allow_pickle=False)
+            # The CRC is checked only at the member's end, which a damaged shape does not reach.
+            while file.read(2**20):
+                pass
+            return array
 
     def __contains__(self, name: object) -> bool:
         return name in self._members
@@ -94,6 +99,8 @@ class Archive(Mapping[str, NDArray[Any]]):
             ) from None
         except (
             ValueError,
+            SyntaxError,  # NumPy parses an array's header as Python
+            TokenError,
             OSError,
             EOFError,
             RuntimeError,

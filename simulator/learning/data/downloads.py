@@ -42,6 +42,21 @@ SYSTEM_ROOT = '/usr/share/datasets'
 """Where Debian's dataset packages install."""
 
 ARCHIVE_SUFFIXES = ('.zip', '.tar.gz', '.tar.bz2')
+_ARCHIVE_ERRORS = (
+    OSError,
+    EOFError,
+    RuntimeError,  # a damaged zip header may claim encryption or an unknown compression method
+    ValueError,
+    zlib.error,
+    tarfile.TarError,
+    zipfile.BadZipFile,
+)
+
+RETRY_DELAYS = (1.0, 2.0, 4.0)
+"""Seconds to wait before each new attempt at a download that failed for a temporary reason."""
+MAX_RETRY_AFTER = 30.0
+"""The longest wait, in seconds, that a server's `Retry-After` header can request."""
+_TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504}
 
 SLOW_SECONDS = 2.0
 RETRY_SECONDS = 60.0
@@ -262,7 +277,9 @@ def _read_archive(path: Path, names: Sequence[str]) -> list[tuple[str, bytes]]:
     remedy = 'Delete the archive so that it is downloaded again.'
     try:
         members = dict(_members(path, names))
-    except (OSError, EOFError, zlib.error, tarfile.TarError, zipfile.BadZipFile) as error:
+    except DataError:
+        raise
+    except _ARCHIVE_ERRORS as error:
         reason = str(error).partition(':\n')[0]  # tarfile lists every format that it tried
         raise DataError(f'{path}: The archive is damaged ({reason}). {remedy}') from None
     if missing := [name for name in names if name not in members]:
@@ -288,27 +305,65 @@ def _members(path: Path, names: Sequence[str]) -> Iterator[tuple[str, bytes]]:
         for member in tar:
             if member.isfile() and (name := wanted(member.name, member.size)):
                 yield name, (tar.extractfile(member) or BytesIO()).read()
+        # tarfile stops at the last member, before the checksum at the end of the compressed stream.
+        stream: Any = tar.fileobj
+        while stream.read(2**20):
+            check_expansion(
+                str(path), DataError, path.stat().st_size, stream.tell(), 'extract it first'
+            )
 
 
 def _download(source: Source, download: Download, folder: Path) -> None:
-    """Fetch a file from the first mirror that works. A failed download leaves no file behind."""
+    """Fetch a file from the first mirror that works. A failed download leaves no file behind.
+
+    If all mirrors fail, those that failed for a temporary reason are tried again.
+    """
+    errors: dict[str, Exception] = {}
+    urls = list(download.urls)
+    for delay in (*RETRY_DELAYS, None):
+        for url in urls:
+            try:
+                _fetch(source, download, url, folder)
+            except (OSError, ValueError) as error:
+                errors[url] = error
+            else:
+                return
+        urls = [url for url in urls if _is_temporary(errors[url])]
+        if not urls or delay is None:
+            break
+        time.sleep(max(delay, *(_retry_after(errors[url]) for url in urls)))
+    failures = '; '.join(f'{url}: {_reason(error)}' for url, error in errors.items())
+    raise DataError(f'{source.name}: The download failed ({failures}). {_remedy(source)}')
+
+
+def _fetch(source: Source, download: Download, url: str, folder: Path) -> None:
     import pooch
 
     pooch.get_logger().setLevel('WARNING')
-    failures = []
-    for url in download.urls:
-        try:
-            folder.mkdir(parents=True, exist_ok=True)
-            with _progress_bar(f'Downloading {source.name}: {download.name}') as bar:
-                downloader = pooch.HTTPDownloader(progressbar=bar, chunk_size=2**16)
-                pooch.retrieve(url, download.checksum, download.name, folder, downloader=downloader)
-        except (OSError, ValueError) as error:
-            failures.append(f'{url}: {_reason(error)}')
-        else:
-            return
-    raise DataError(
-        f'{source.name}: The download failed ({"; ".join(failures)}). {_remedy(source)}'
-    )
+    folder.mkdir(parents=True, exist_ok=True)
+    with _progress_bar(f'Downloading {source.name}: {download.name}') as bar:
+        downloader = pooch.HTTPDownloader(progressbar=bar, chunk_size=2**16)
+        pooch.retrieve(url, download.checksum, download.name, folder, downloader=downloader)
+
+
+def _is_temporary(error: Exception) -> bool:
+    """Return whether a server answered with a temporary error, or broke off the transfer.
+
+    A server that cannot be reached is not tried again, so that an offline machine fails quickly.
+    """
+    import requests
+    from urllib3.exceptions import ProtocolError, ReadTimeoutError
+
+    if isinstance(error, requests.HTTPError) and error.response is not None:
+        return error.response.status_code in _TEMPORARY_STATUSES
+    return any(isinstance(cause, ProtocolError | ReadTimeoutError) for cause in error.args)
+
+
+def _retry_after(error: Exception) -> float:
+    """Return the number of seconds that the server asked to wait, or 0."""
+    response = getattr(error, 'response', None)
+    seconds = '' if response is None else response.headers.get('Retry-After', '')
+    return min(float(seconds), MAX_RETRY_AFTER) if seconds.isdecimal() else 0.0
 
 
 def _remedy(source: Source) -> str:
