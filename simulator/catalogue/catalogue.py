@@ -397,11 +397,14 @@ class Choice(Generic[P]):
     name: str
     given: Mapping[str, Any] | None = None
     builtin: str = field(default='', init=False)
+    # Caches are keyed by choices, and a plug-in may be redefined under the same name.
+    _definition: object = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         if self.name in self.catalogue:
             entry = self.catalogue.own_entry(self.name)
             object.__setattr__(self, 'builtin', entry.given.builtin)
+            object.__setattr__(self, '_definition', entry.given.function if entry.source else None)
             object.__setattr__(self, 'name', entry.given.builtin or entry.name)
 
     @property
@@ -479,7 +482,7 @@ class Choice(Generic[P]):
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Choice) or self.catalogue is not other.catalogue:
             return False
-        return self._identity == other._identity
+        return self._identity == other._identity and self._definition == other._definition
 
     def __hash__(self) -> int:
         return hash(self._identity[0])

@@ -37,7 +37,8 @@ def content_digests(files: Iterable[Path], *, rehash: bool = False) -> Digests:
     digests = {}
     for path in files:
         try:
-            digests[str(path)] = _digest(path, rehash=rehash)
+            if path.is_file():
+                digests[str(path)] = _digest(path, rehash=rehash)
         except OSError:
             continue  # the file's reader reports the error
     return digests

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 from simulator.errors import DataError
+from simulator.files.digests import content_digests
 from simulator.learning.data.downloads import (
     NotDownloadedError,
     cache_slow_failure,
@@ -40,8 +42,9 @@ def dataset_files(folder: Path) -> list[Path]:
         return []
     return sorted(
         file
-        for file in (*folder.glob('*'), *folder.glob('[!.]*/*'))
+        for file in folder.rglob('*')
         if (file.suffix in BUILDERS or file.name == 'README.md')
+        and not any(part.startswith('.') for part in file.relative_to(folder).parts[:-1])
         and not file.name.startswith('cache-')
         and file.is_file()
     )
@@ -62,14 +65,25 @@ def open_path(path: Path, config: str | None) -> Splits:
     try:
         with _network_access(library, allowed=False):
             if path.is_file():
-                loaded = library.load_dataset(BUILDERS[path.suffix], data_files=str(path))
+                builder, cache = BUILDERS[path.suffix], _cache_for(library, [path])
+                loaded = library.load_dataset(builder, data_files=str(path), cache_dir=cache)
             elif _is_saved(path):
                 loaded = library.load_from_disk(str(path))
             else:
-                loaded = library.load_dataset(str(path), config)
+                cache = _cache_for(library, dataset_files(path))
+                loaded = library.load_dataset(str(path), config, cache_dir=cache)
     except Exception as error:  # noqa: BLE001 - each file format raises different errors
         raise DataError(f'{path}: The dataset could not be read ({_reason(error)}).') from None
     return loaded if isinstance(loaded, Mapping) else {'train': loaded}
+
+
+def _cache_for(library: Any, files: list[Path]) -> str:
+    """Return a folder in the library's cache that is specific to the contents of *files*.
+
+    The library itself recognizes a local file by its path and modification time.
+    """
+    key = sha256(repr(content_digests(files)).encode()).hexdigest()[:16]
+    return str(Path(library.config.HF_DATASETS_CACHE, 'bosphorus', key))
 
 
 def open_hub(name: str, config: str | None, revision: str | None) -> Splits:

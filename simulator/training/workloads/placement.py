@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache
+from pathlib import Path
 from typing import Annotated, Any
 
 import numpy as np
@@ -13,6 +14,7 @@ from simpy.events import Event
 
 from simulator.catalogue import Choice
 from simulator.errors import BosphorusError, PlacementError
+from simulator.files.digests import content_digests
 from simulator.notices import warn
 from simulator.placement import (
     Execution,
@@ -50,9 +52,16 @@ def predict(info: RunInfo, *, graph: Choice, **_: Any) -> dict[str, float]:
     return {'least_seconds': bounds(problem_of(_operations(graph, info.seed), info))['least']}
 
 
-@lru_cache(maxsize=64)
 def _operations(graph: Choice, seed: int) -> Any:
     """Return the operation graph, cached across runs that differ only in their placement."""
+    paths = [Path(value) for value in graph.options.values() if isinstance(value, str)]
+    digests = content_digests(paths)  # options that are not files are left out
+    return _cached_operations(graph, seed, (graph.entry, *digests.values()))
+
+
+@lru_cache(maxsize=64)
+def _cached_operations(graph: Choice, seed: int, _contents: tuple[object, ...]) -> Any:
+    """Build the graph. *_contents* identifies its plug-in's installation and its files."""
     return graph(Seeds(seed).stream('operations'))
 
 
