@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import inspect
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial, update_wrapper, wraps
 from itertools import chain
 from typing import Any, Literal, overload
 
+from simulator._diagnostics import TooFewVectors
 from simulator.aliases import Spellings
 from simulator.catalogue import Choice
 from simulator.catalogue.properties import nothing
 from simulator.errors import AlgorithmError, as_sentence
+from simulator.notices import warn
 from simulator.registry import MIXES, TrainingProperties
 from simulator.robust.aggregation import describe_guarantees, problems
 from simulator.training.adversary import Role
@@ -41,9 +42,6 @@ __all__ = ['Algorithm', 'algorithm', 'choose_programs', 'rule_errors']
 
 UNDECLARED = TrainingProperties()
 
-# The last sentence of a built-in rule's error about the number of vectors.
-_RULE_REMEDY = re.compile(r' (?:Add workers|(Reduce [^.]+?)(?: or add workers)?)\.$')
-
 
 def rule_errors(rule: Choice, n: int, remedy: str, explanation: str = '') -> Iterator[str]:
     """Yield an error message for each reason why *rule* cannot aggregate *n* vectors.
@@ -58,13 +56,15 @@ def rule_errors(rule: Choice, n: int, remedy: str, explanation: str = '') -> Ite
     krum requires n >= 2f + 3, found n=4 and f=1. Reduce `f` or increase `group`.
     """
     clause = as_sentence(remedy[0].lower() + remedy[1:])
-    for problem in map(as_sentence, problems(rule, n)):
-        match = _RULE_REMEDY.search(problem)
-        if match is None and rule.builtin:  # the error is not about n
-            yield problem
+    for problem in problems(rule, n):
+        requirement, advice = as_sentence(problem), clause[0].upper() + clause[1:]
+        if isinstance(problem, TooFewVectors):
+            requirement = problem.requirement
+            advice = f'{problem.remedy} or {clause}' if problem.remedy else advice
+        elif rule.builtin:  # the error is not about n
+            yield requirement
             continue
-        advice = f'{match[1]} or {clause}' if match and match[1] else clause[0].upper() + clause[1:]
-        yield ' '.join(filter(None, (_RULE_REMEDY.sub('', problem), explanation, advice)))
+        yield ' '.join(filter(None, (requirement, explanation, advice)))
 
 
 class Algorithm:
@@ -157,6 +157,8 @@ class Algorithm:
                 roles = attack_roles(observed, self._declared, self._normalized(options))
             names = runtime.value_attacks.names_sent
             results['doubts'] += attack_warnings(experiment.adversary, roles, names, self.__name__)
+        for message in results['doubts']:  # the key remains for code that wraps an algorithm
+            warn(message)
         if self._calls is None and 'mix' in usage.features and self._declared.promises is None:
             results['promises'] = {}  # the earlier guarantees assumed one global aggregation
         if 'aggregation' in self._shared and options.get('aggregation') is None:

@@ -8,8 +8,10 @@ from pydantic import ValidationError
 from simulator._diagnostics import mismatch
 from simulator.catalogue.problems import violations
 from simulator.errors import Problem, ScenarioError
+from simulator.registry import RULES
 from simulator.scenario.schema import Scenario
 from simulator.scenario.spelling import scenario_shape
+from simulator.training.algorithm import rule_errors
 
 
 @pytest.mark.parametrize(
@@ -29,6 +31,24 @@ def test_violation_has_a_kind_and_three_fields(data, place, kind):
     by_place = {found.place: found for found in violations(raised.value, scenario_shape())}
     assert by_place[place].kind == kind
     assert len(by_place[place]) == 3
+
+
+@pytest.mark.parametrize(
+    ('rule', 'ending'),
+    [
+        ({'krum': {'f': 0}}, 'f=0. Why. Use more.'),
+        ({'krum': {'f': 1}}, 'f=1. Why. Reduce `f` or use more.'),
+        ({'monna': {'f': 0, 'trusted': 2}}, 'trusted=2. Why. Reduce `trusted` or use more.'),
+        ({'robust_lr': {'threshold': 3}}, 'negated. Why. Reduce `threshold` or use more.'),
+        (
+            {'bucketing': {'rule': {'krum': {'f': 1}}}},
+            'f=1. Why. Reduce `f` or use more.',
+        ),
+    ],
+)
+def test_algorithm_replaces_the_remedy_of_a_rule(rule, ending):
+    [message] = rule_errors(RULES.read(rule), 2, 'Use more.', 'Why.')
+    assert message.endswith(ending)
 
 
 def test_fields_reach_another_process():

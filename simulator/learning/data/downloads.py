@@ -194,7 +194,8 @@ def read_files(source: Source, names: Sequence[str], root: str | None) -> list[t
     elif root and paths[0].parent not in _user_folders(source, root):
         warn(
             f'{source.name}: The files were not found in `root`, so a copy from one '
-            'of the default folders is used instead.'
+            'of the default folders is used instead.',
+            kind='dataset_fallback',
         )
     if (lookups := _LOOKUPS.get()) is not None:
         lookups.append(Lookup(source, names, root, content_digests(paths)))

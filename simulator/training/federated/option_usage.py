@@ -91,7 +91,7 @@ class OptionUsage:
             if name not in accepted or name in self._read or value == default:
                 continue
             if value in IMPLIED.get(name, ()):
-                warn(_describe_ignored(name))
+                warn(_describe_ignored(name), kind='no_effect')
             else:
                 ignored.append(name)
         if ignored:

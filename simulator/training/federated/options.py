@@ -204,7 +204,8 @@ class RoundOptions(ClientOptions):
                 f'`over_selection: {self.over_selection:g}` multiplies `clients_per_round` '
                 f'({count:,}) and requests {selected:,} clients, but a server has only '
                 f'{clients:,}, so it selects all of them. Use a factor of at most '
-                f'{100 * clients // count / 100:g}.'
+                f'{100 * clients // count / 100:g}.',
+                kind='too_few_clients',
             )
 
     def if_withheld(self) -> str:

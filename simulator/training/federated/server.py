@@ -101,7 +101,7 @@ class Server:
         if selected and (not updates or any(problems(node.rule, len(updates)))):
             pool.record('late', [update.source for update in updates])
             node.count('failed_rounds')
-            warn(EMPTY_ROUNDS)
+            warn(EMPTY_ROUNDS, kind='empty_rounds')
             return []
         pool.record('used', [update.source for update in updates])
         updates.sort(key=attrgetter('source'))

@@ -141,7 +141,8 @@ def placement(
     if experiment.cluster.devices.kinds and not any(operations.kinds):
         warn(
             '`cluster.device.kind` has no effect, because no operation in the graph requires '
-            'a specific device kind.'
+            'a specific device kind.',
+            kind='no_effect',
         )
     study = PlacedGraph(experiment, operations, method, scheduler)
     study.run(study.executions(repeat))
