@@ -29,6 +29,7 @@ from simulator.compatibility.format1_scenarios import migrate_scenario, standard
 from simulator.compatibility.old_keys import with_old_keys
 from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.errors import RunFolderError, must_be_known
+from simulator.provenance import stale_data_error
 
 __all__ = ['DamagedRunError', 'Loaded', 'Run', 'Skipped', 'Units', 'at', 'load', 'read_run']
 
@@ -265,9 +266,11 @@ class Run:
         ------
         DamagedRunError
             If a file of a finished run is missing or truncated, or if the scenario or the footer of
-            a table part cannot be read.
+            a table part cannot be read, or if the run trained on stale data.
         """
         self._check_sizes(None)
+        if error := stale_data_error(self.folder, self.manifest):
+            raise DamagedRunError(self.folder, error)
         _ = self.scenario
         for table in traces.TABLES:
             self.rows(table)
@@ -345,6 +348,14 @@ class Loaded(NamedTuple):
         """Return a copy with the damaged run moved from `runs` to `skipped`."""
         runs = tuple(run for run in self.runs if run.folder != damage.folder)
         return Loaded(runs, (*self.skipped, Skipped(damage.folder, damage.reason)))
+
+    def without_stale(self) -> Loaded:
+        """Return a copy with the runs that trained on stale data moved to `skipped`."""
+        loaded = self
+        for run in self.runs:
+            if error := stale_data_error(run.folder, run.manifest):
+                loaded = loaded.without(DamagedRunError(run.folder, error))
+        return loaded
 
     def checked(self) -> Loaded:
         """Validate all run files, and return a copy with damaged runs moved to `skipped`."""

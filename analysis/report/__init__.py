@@ -88,6 +88,7 @@ def _save(loaded: Loaded, out: Path, form: Format, state: str, before: str) -> N
     from analysis.report.page import content
     from analysis.report.study import Study
 
+    loaded = loaded.without_stale()
     while loaded.runs:
         study = Study.of(loaded)
         if not study.groups:

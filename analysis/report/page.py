@@ -40,6 +40,7 @@ from analysis.report.tables import (
 )
 from analysis.report.template import script, template
 from analysis.totals import find_varied_settings, totals
+from simulator.provenance import plugin_file
 from simulator.traces import IN_MEMORY
 
 __all__ = ['Content', 'Section', 'content', 'frames', 'render']
@@ -173,7 +174,10 @@ def render(report: Content, form: str, out: Path, **more: Any) -> str:
 
 def _command(runs: Sequence[Run], scenario: str, here: Path) -> str:
     """Return the command that reproduces a run, with the plug-ins that it needs."""
-    used = {source: names for run in runs for source, names in run.plugins.items()}
+    users = {source: run for run in runs for source in run.plugins}
+    used = dict.fromkeys(
+        plugin_file(source, run.folder, run.manifest) for source, run in users.items()
+    )
     files = [Path(os.path.relpath(file, here)).as_posix() for file in used if file.endswith('.py')]
     if IN_MEMORY in used:
         functions = {name for run in runs for name in run.plugins.get(IN_MEMORY, ())}

@@ -24,7 +24,8 @@ def verify(folders: tuple[Path, ...]) -> None:
 
     RUNS are run folders, or folders that contain runs. The size and hash of each file are checked
     against the run's manifest. If a run was saved without checksums, the command only checks that
-    every file can be read.
+    every file can be read. A run also counts as damaged if it trained on another version of its
+    dataset than its ID stands for.
 
     Exit codes: 0 if all finished runs are intact, 1 if any run is damaged, 2 if any run requires a
     newer version of Bosphorus.
@@ -66,7 +67,43 @@ def _integrity_errors(loaded: Loaded) -> Iterator[tuple[Path, str]]:
         if run.finished:
             sums = run.manifest.get('sums')
             reasons = damages(run.folder, sums, contents=True) if sums else _read_errors(run)
-            yield from ((run.folder, reason) for reason in reasons)
+            for reason in dict.fromkeys([*reasons, *_stale_data_errors(run)]):
+                yield run.folder, reason
+
+
+def _stale_data_errors(run: Run) -> Iterator[str]:
+    """Yield an error if the run's dataset is not the one in its input files."""
+    from simulator.provenance import STALE_DATA, dataset_options, stale_data_error
+
+    kind, options = dataset_options(run.manifest)
+    if error := stale_data_error(run.folder, run.manifest):
+        yield error
+    elif kind == 'huggingface' and options.get('path') and (digest := _reloaded_digest(run)):
+        for name, stored in (run.manifest['data'] or {}).items():
+            if stored != digest:
+                yield STALE_DATA.format(name=name)
+
+
+def _reloaded_digest(run: Run) -> str | None:
+    """Load a run's dataset again and return its hash, or None if its files have changed.
+
+    This is needed for a dataset whose hash is computed from its samples and not from its files.
+    """
+    from pydantic import ValidationError
+
+    from simulator.errors import BosphorusError
+    from simulator.registry import DATA
+    from simulator.scenario.build.datasets import local_digest
+    from simulator.scenario.relocation import relocate
+
+    try:
+        dataset = {'learning': {'data': run.scenario['learning']['data']}}
+        scenario, warnings = relocate(dataset, run.folder, run.manifest)
+        if warnings or not run.manifest.get('files'):
+            return None
+        return local_digest(DATA.read(scenario['learning']['data']), run.seed)
+    except (BosphorusError, ValidationError):
+        return None
 
 
 def _read_errors(run: Run) -> Iterator[str]:

@@ -24,6 +24,7 @@ __all__ = [
     'RUNS',
     'companion_files',
     'entries_used',
+    'files_behind',
     'files_named',
     'input_files',
     'resolve_paths',
@@ -71,11 +72,12 @@ def input_files(resolved: Mapping[str, Any] | str, shape: Shape = SHAPE) -> list
     part of a scenario.
     """
     seed = int(resolved.get('seed', 0)) if isinstance(resolved, Mapping) else 0
-    files = [
-        file
-        for path in files_named(resolved, shape)
-        for file in (_resolve_checkpoint(path, seed), *companion_files(path))
-    ]
+    return [file for path in files_named(resolved, shape) for file in files_behind(path, seed)]
+
+
+def files_behind(path: Path, seed: int) -> list[Path]:
+    """Return the existing files that a run with this *seed* reads for the input at *path*."""
+    files = _resolve_checkpoint(path, seed), *companion_files(path)
     return [file for file in files if file.is_file()]
 
 

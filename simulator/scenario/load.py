@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from simulator.errors import Problem, ScenarioError
 from simulator.scenario.checks import check
 from simulator.scenario.document import Mark, Node, parse, read_text
-from simulator.scenario.inputs import RUNS
+from simulator.scenario.inputs import RUNS, files_named
 from simulator.scenario.reading.expand import RUN_KEYS, Assigned, Checks, expand, split_key
-from simulator.scenario.reading.stored import migrate
+from simulator.scenario.reading.stored import migrate, with_current_paths
 from simulator.scenario.schema import as_name
 from simulator.scenario.spec import RunSpec
 from simulator.shipped import locate_scenario, question_of
@@ -87,11 +87,26 @@ def load_text(
         assigned.append(Assigned('seed', Node(seed, Mark('--seed'), Mark('--seed'))))
     problems: list[Problem] = []
     root = _checked_root(migrate(parse(text, file, problems=problems), Path(file)), text, file)
+    root, path_warnings = with_current_paths(root, Path(file))
     if base_only:
         base = {key: node for key, node in root.value.items() if key not in RUN_KEYS}
         root = replace(root, value=base)
         assigned = [item for item in assigned if not item.decides_runs]
-    return expand(root, assigned, check if checks is None else checks, problems, runs)
+    try:
+        specs = expand(root, assigned, check if checks is None else checks, problems, runs)
+    except ScenarioError as error:
+        missing = [message for path, message in path_warnings.items() if not path.exists()]
+        if not missing:
+            raise
+        explanations = [Problem(message, file=file) for message in missing]
+        raise ScenarioError([*error.problems, *explanations]) from None
+    return [_with_path_warnings(spec, path_warnings) for spec in specs] if path_warnings else specs
+
+
+def _with_path_warnings(spec: RunSpec, warnings: Mapping[Path, str]) -> RunSpec:
+    """Add the warnings about those paths that no override has replaced."""
+    messages = [warnings[path] for path in files_named(spec.resolved) if path in warnings]
+    return replace(spec, warnings=(*spec.warnings, *messages))
 
 
 def _parse_override(text: str) -> Assigned:

@@ -9,6 +9,7 @@ from simulator._host import raised_by_handler
 from simulator.recording import Progress, RunFolder
 from simulator.recording.folder import reason
 from simulator.sweep._threads import one_thread
+from simulator.sweep.inputs import unchanged_inputs
 from simulator.sweep.job import Execute, Job, Outcome
 from simulator.sweep.memory import watched_memory
 from simulator.tracebacks import own_traceback
@@ -38,7 +39,7 @@ def perform(
     folder = RunFolder(job.folder)
     try:
         with one_thread(), folder.writing(job.identity, attempt) as run:
-            with watched_memory():
+            with unchanged_inputs(job), watched_memory():
                 metrics = execute(job.spec, job.folder, progress=_throttle_callback(tell))
             return Outcome(job, 'finished', run.finish(metrics))
     except (Exception, SystemExit) as error:  # noqa: BLE001 - one failed run must not stop the rest

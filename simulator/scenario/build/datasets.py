@@ -10,12 +10,17 @@ import numpy as np
 from simulator.catalogue import Choice, Entry, Shape
 from simulator.files.digests import Digests, content_digests
 from simulator.learning import Dataset
-from simulator.learning.data.downloads import Lookup, recorded_lookups
+from simulator.learning.data.downloads import (
+    Lookup,
+    NotDownloadedError,
+    recorded_lookups,
+    without_downloads,
+)
 from simulator.notices import collect_warnings, warn
 from simulator.scenario.inputs import input_files
 from simulator.seeds import Seeds
 
-__all__ = ['load_dataset']
+__all__ = ['finds_own_files', 'load_dataset', 'local_digest']
 
 CACHE_BYTES = 256 * 2**20
 """Capacity of the dataset cache, in bytes."""
@@ -79,6 +84,30 @@ def load_dataset(choice: Choice, seed: int) -> Dataset:
     while len(_cache) > 1 and sum(_size(item.dataset) for item in _cache.values()) > CACHE_BYTES:
         del _cache[next(iter(_cache))]
     return loaded.dataset
+
+
+def finds_own_files(choice: Choice) -> bool:
+    """Return whether a dataset may read files that its options do not name.
+
+    A standard dataset searches its `root` and the default folders, a dataset with a `name` comes
+    from a hub's cache, and a plug-in may open any file.
+    """
+    return choice.is_plugin or 'root' in choice.options or bool(choice.options.get('name'))
+
+
+def local_digest(choice: Choice, seed: int) -> str | None:
+    """Return the hash of a dataset, or None if it would have to be downloaded.
+
+    Raises
+    ------
+    DataError
+        If the dataset cannot be loaded.
+    """
+    try:
+        with without_downloads(), collect_warnings():
+            return load_dataset(choice, seed).sha256
+    except NotDownloadedError:
+        return None
 
 
 def _named_files(choice: Choice) -> list[Path]:

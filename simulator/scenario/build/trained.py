@@ -16,8 +16,9 @@ from simulator.errors import DataError, RunFolderError
 from simulator.learning import Dataset, Model
 from simulator.learning.arrays import Floats
 from simulator.learning.layout import restore
-from simulator.scenario.build.learning import load_dataset
+from simulator.scenario.build.datasets import load_dataset
 from simulator.scenario.build.model_files import find_model_file, read_model
+from simulator.scenario.relocation import relocate
 from simulator.scenario.schema import Scenario
 from simulator.traces import read_manifest, stored_format
 
@@ -95,6 +96,7 @@ def scenario_of(file: Path) -> Scenario:
         stored = YAML(typ='safe').load(file.read_text(encoding='utf-8'))
         if stored_format(file) is not None and isinstance(stored, dict):
             stored = current_scenario(stored, read_manifest(file.parent), to_run=True)
+            stored = relocate(stored, file.parent, read_manifest(file.parent)).scenario
         return Scenario.model_validate(stored)
     except RunFolderError as error:
         raise DataError(str(error)) from None

@@ -9,9 +9,10 @@ from typing import Any
 from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.errors import Problem, RunFolderError, ScenarioError
 from simulator.scenario.document import Node
+from simulator.scenario.relocation import relocate
 from simulator.traces import FORMAT, read_manifest, stored_format
 
-__all__ = ['migrate']
+__all__ = ['migrate', 'with_current_paths']
 
 
 def migrate(root: Node, file: Path) -> Node:
@@ -33,6 +34,17 @@ def migrate(root: Node, file: Path) -> Node:
         return root
     scenario = current_scenario(root.plain(), read_manifest(file.parent), to_run=True)
     return _with_marks(scenario, root)
+
+
+def with_current_paths(root: Node, file: Path) -> tuple[Node, dict[Path, str]]:
+    """Update the paths in the scenario of a stored run, whose project may have been moved.
+
+    Return the scenario and the warnings about its paths. Other scenarios are returned unchanged.
+    """
+    if stored_format(file) is None or not isinstance(root.value, dict):
+        return root, {}
+    scenario, warnings = relocate(root.plain(), file.parent, read_manifest(file.parent))
+    return _with_marks(scenario, root), warnings
 
 
 def _with_marks(value: Any, original: Node) -> Node:

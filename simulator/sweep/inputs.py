@@ -1,0 +1,86 @@
+"""Keep a run's stored result consistent with the inputs that it was computed from."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from simulator.errors import BosphorusError, DataError
+from simulator.files.digests import content_digests
+from simulator.provenance import stale_data_error
+from simulator.recording import RunFolder
+from simulator.sweep.job import Job
+from simulator.traces import read_manifest
+
+__all__ = ['stored_result', 'unchanged_inputs']
+
+_CHANGED = (
+    "{files} changed after the run's ID was computed, so no result was stored. Run the scenario "
+    'again to use the new contents.'
+)
+
+
+def stored_result(job: Job) -> dict[str, Any] | None:
+    """Return the summary of the job's finished run, or None if the job must be executed."""
+    summary = RunFolder(job.folder).result(job.identity.id)
+    return None if summary is None or _has_other_dataset(job) else summary
+
+
+def _has_other_dataset(job: Job) -> bool:
+    """Return whether the job would now load a different dataset than its stored run did.
+
+    An ID covers the files that a scenario names. It cannot cover those that a loader finds itself,
+    because they may not be downloaded yet when the ID is computed.
+    """
+    stored = read_manifest(job.folder).get('data')
+    if not stored:
+        return False
+    from simulator.scenario.build.datasets import finds_own_files, local_digest
+
+    choice = job.spec.scenario.learning.data
+    if not finds_own_files(choice):
+        return False
+    try:
+        return local_digest(choice, job.spec.seed) not in (None, *stored.values())
+    except BosphorusError:
+        return True  # the run reports the error
+
+
+@contextmanager
+def unchanged_inputs(job: Job) -> Iterator[None]:
+    """Check, before and after the block, that the input files are those of the job's ID.
+
+    Raises
+    ------
+    DataError
+        If a file was edited, added or removed.
+    """
+    planned: dict[str, str] = job.identity.notes.get('files', {})
+    if not planned:
+        yield
+        return
+    from simulator.scenario.build.model_files import MODEL
+    from simulator.scenario.inputs import input_files
+
+    before = content_digests(input_files(job.spec.resolved))
+    # A remote worker has the files in other folders, so only their names are compared.
+    old, new = (
+        {(Path(path).name, digest) for path, digest in files.items()} for files in (planned, before)
+    )
+    # A checkpoint may have been written since by another run of the same sweep.
+    _refuse({name for name, _ in old - new} | ({name for name, _ in new - old} - {MODEL}))
+    _refuse({path for path in planned.keys() & before.keys() if planned[path] != before[path]})
+    yield
+    listed = [file for file in input_files(job.spec.resolved) if file.name != MODEL]
+    after = content_digests({*map(Path, before), *listed})
+    _refuse({path for path, _ in before.items() ^ after.items()})
+    manifest = read_manifest(job.folder)
+    if stale_data_error(job.folder, manifest):  # edited before it was read, and then restored
+        _refuse(set(manifest['data']))
+
+
+def _refuse(changed: set[str]) -> None:
+    if changed:
+        raise DataError(_CHANGED.format(files=', '.join(sorted(changed))))
