@@ -15,6 +15,7 @@ from analysis.load import Run, Skipped
 from analysis.text import count
 from simulator.compatibility.effects import NO_EFFECT, effective_settings, without
 from simulator.compatibility.format1_runs import release_order
+from simulator.traces import last_requested
 
 __all__ = [
     'NAMES',
@@ -103,7 +104,7 @@ def split_superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skippe
     """Split runs into the latest ones and the older duplicates that they supersede.
 
     Rerunning a scenario and seed with newer code creates a second folder. A finished run is
-    preferred to an unfinished one, and otherwise the more recent run is used.
+    preferred to an unfinished one, and otherwise the run that was requested last is used.
     """
     latest: dict[tuple[str, int], Run] = {}
     listed = list(runs)
@@ -256,8 +257,7 @@ def _key(run: Run) -> str:
 
 
 def _age(run: Run) -> tuple[bool, int, str, str]:
-    started = str(run.manifest.get('started') or '')
-    return run.finished, release_order(run.manifest), started, run.id
+    return run.finished, release_order(run.manifest), last_requested(run.manifest), run.id
 
 
 def _labels(firsts: Sequence[Run]) -> list[str]:

@@ -320,7 +320,7 @@ def run(
     from simulator.registry.plugins import use_plugins
     from simulator.scenario.reading.python_values import Converter
     from simulator.sweep import write_summaries
-    from simulator.sweep.launch import planner_for, print_warnings, run_jobs
+    from simulator.sweep.launch import planner_for, print_warnings, run_jobs, warn_about_reuse
     from simulator.sweep.tune import tune
 
     _check_arguments(overrides, sets, plugins, jobs)
@@ -339,6 +339,7 @@ def run(
             specs = _load_specs(scenario, sets, seed, out, memory)
         if progress:
             print_warnings(specs)
+        warn_about_reuse(specs, installed, progress=progress)
         execute = partial(
             run_jobs,
             processes=processes,
@@ -421,9 +422,9 @@ def _results(outcomes: Sequence[Outcome], *, with_traceback: bool) -> Results:
 def load(folder: str | Path, **options: Any) -> Results:
     """Load the stored runs in a folder and its subfolders, such as ``'runs/quickstart'``.
 
-    If a scenario and seed were run more than once, for example after an upgrade, the newest run is
-    used. For compatibility, a scenario file is passed to `simulator.scenario.load` together with
-    *options*, and its list of `RunSpec` is returned.
+    If a scenario and seed were run more than once, for example after an upgrade, the run that was
+    requested last is used. For compatibility, a scenario file is passed to
+    `simulator.scenario.load` together with *options*, and its list of `RunSpec` is returned.
 
     Raises
     ------

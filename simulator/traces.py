@@ -36,6 +36,7 @@ __all__ = [
     'Status',
     'Table',
     'check_manifest',
+    'last_requested',
     'part_paths',
     'read_manifest',
     'read_summary',
@@ -391,11 +392,17 @@ NOTES: Final[dict[str, str]] = {
     'default_f': "how the rule's f was chosen if the scenario does not set it",
     'default_aggregation': 'the aggregation that a custom algorithm used if none was set',
     'traceback': "traceback of a failure: the plug-in's frames only, or all for a simulator bug",
+    'reused': 'wall-clock time at which the run was last reused in place of a newer run',
     'sums': 'size and sha256 of each file of a finished run, by path',
 }
 """Optional keys of a manifest. A run may also add its own."""
 
 _PART = re.compile(r'part-\d{5,}\.parquet')
+
+
+def last_requested(manifest: Mapping[str, Any]) -> str:
+    """Return the time at which a run was started or last reused, as a string that sorts by time."""
+    return str(manifest.get('reused') or manifest.get('started') or '')
 
 
 def part_paths(folder: Path, table: str) -> list[Path]:

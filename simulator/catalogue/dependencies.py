@@ -1,26 +1,22 @@
-"""Hash the code that plug-in components depend on, including local modules.
+"""Hash the source files of plug-ins, including the local modules that they import.
 
 Hashes are computed from the syntax tree, so comments, docstrings and unrelated components do not
-affect them. Files that a function opens itself are not tracked; options of type
-`simulator.units.InputFile` are.
+affect them. They cover statements that run on import; `simulator.catalogue.code.reach` covers the
+objects that those statements create.
 """
 
 from __future__ import annotations
 
 import ast
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
-from importlib.util import find_spec
 from pathlib import Path
-from types import CodeType, FunctionType, ModuleType
-from typing import Any
 
-from simulator.tracebacks import is_user_file
+from simulator.catalogue.code.libraries import PROJECT_PACKAGES, is_user_module, library_version
 
-__all__ = ['code_of_file', 'code_of_function', 'code_of_package', 'line_of', 'modules_beside']
+__all__ = ['code_of_file', 'line_of', 'modules_beside']
 
-_PROJECT_PACKAGES = {'simulator', 'topologies', 'analysis'}
 _DYNAMIC = {'globals', 'vars', 'eval', 'exec'}
 """Code that uses these built-ins may depend on anything in the file."""
 _BINDING = ast.FunctionDef | ast.ClassDef | ast.Import | ast.ImportFrom | ast.Assign | ast.AnnAssign
@@ -51,70 +47,6 @@ def code_of_file(
         ).hexdigest()
         for name in names
     }
-
-
-def code_of_package(module: str) -> str:
-    """Return a SHA-256 hash of the Python files in the package that contains *module*."""
-    spec = find_spec(module.partition('.')[0])
-    folders = (spec and spec.submodule_search_locations) or ()
-    files = [path for folder in folders for path in sorted(Path(folder).rglob('*.py'))]
-    if not files and spec is not None and spec.origin is not None:
-        files = [Path(spec.origin)]
-    return sha256(b''.join(sha256(path.read_bytes()).digest() for path in files)).hexdigest()
-
-
-def code_of_function(function: Callable[..., Any]) -> str:
-    """Return a SHA-256 hash of a function's bytecode and the user-defined values it refers to.
-
-    Examples
-    --------
-    >>> factor = 2
-    >>> def scaled(x):
-    ...     return factor * x
-    >>> before = code_of_function(scaled)
-    >>> factor = 3
-    >>> before == code_of_function(scaled)
-    False
-    """
-    digest, seen, pending = sha256(), set[int](), list[Any]([function])
-    while pending:
-        value = pending.pop()
-        if id(value) in seen:
-            continue
-        seen.add(id(value))
-        text, referenced = _content(value)
-        digest.update(text)
-        pending.extend(referenced)
-    return digest.hexdigest()
-
-
-def _content(value: Any) -> tuple[bytes, Iterable[Any]]:
-    """Serialize a value for hashing.
-
-    Return its bytes and the other values that it refers to, which must be hashed too.
-    """
-    if isinstance(value, CodeType):
-        return value.co_code + repr(value.co_names).encode(), value.co_consts
-    if isinstance(value, FunctionType):
-        captured = [cell.cell_contents for cell in value.__closure__ or ()]
-        captured += [value.__defaults__, value.__kwdefaults__]
-        if is_user_file(value.__code__.co_filename):
-            used = [value.__globals__.get(name) for name in value.__code__.co_names]
-            return b'function', [value.__code__, *captured, *used]
-        return value.__qualname__.encode(), captured
-    if isinstance(value, ModuleType):
-        return f'{value.__name__} {getattr(value, "__version__", "")}'.encode(), ()
-    if isinstance(value, Mapping):
-        return b'mapping', [*value.keys(), *value.values()]
-    if isinstance(value, list | tuple):
-        return b'sequence', value
-    if hasattr(value, 'tobytes'):
-        return value.tobytes(), ()
-    own = value if isinstance(value, type) else type(value)
-    is_users = own.__module__ == '__main__'
-    if is_users or (hasattr(value, '__dict__') and not isinstance(value, type)):
-        return own.__qualname__.encode(), [v for k, v in vars(value).items() if k[:2] != '__']
-    return repr(value).partition(' at 0x')[0].encode(), ()
 
 
 def line_of(source: str, word: object) -> str:
@@ -177,7 +109,7 @@ def _find_imports(name: str, file: Path) -> Iterator[str]:
 
 
 def _locate_module(folder: Path, name: str) -> Path | None:
-    if name.partition('.')[0] in sys.stdlib_module_names | _PROJECT_PACKAGES:
+    if name.partition('.')[0] in sys.stdlib_module_names | PROJECT_PACKAGES:
         return None
     place = folder.joinpath(*name.split('.'))
     files = (place / '__init__.py', place.with_name(f'{place.name}.py'))
@@ -188,20 +120,9 @@ def _versions(files: Iterable[Path], beside: Mapping[str, Path]) -> set[str]:
     """Return the versions of the installed packages that *files* import, such as torch."""
     names = {name.partition('.')[0] for file in files for name in _find_imports('', file)}
     names -= (
-        sys.stdlib_module_names | _PROJECT_PACKAGES | {name.partition('.')[0] for name in beside}
+        sys.stdlib_module_names | PROJECT_PACKAGES | {name.partition('.')[0] for name in beside}
     )
-    return {f'{name} {_version(name)}' for name in names}
-
-
-def _version(name: str) -> str:
-    from importlib.metadata import PackageNotFoundError, packages_distributions, version
-
-    try:
-        return version(name)
-    except PackageNotFoundError:  # the import name may differ, as for scikit-learn
-        return ' '.join(
-            version(distribution) for distribution in packages_distributions().get(name, ())
-        )
+    return {f'{name} {library_version(name)}' for name in names if not is_user_module(name)}
 
 
 def _required_statements(body: list[ast.stmt], table: str, name: str) -> list[str]:

@@ -28,13 +28,17 @@ from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from types import MappingProxyType, ModuleType
 from typing import Any, NamedTuple
+from uuid import uuid4
 
 from simulator.catalogue.catalogue import Catalogue
-from simulator.catalogue.dependencies import code_of_file, code_of_package, line_of, modules_beside
+from simulator.catalogue.code.libraries import hash_package
+from simulator.catalogue.code.reach import Reach, trace_component
+from simulator.catalogue.code.sources import SourceLoader, import_from_source
+from simulator.catalogue.dependencies import code_of_file, line_of, modules_beside
 from simulator.errors import PluginError, did_you_mean
 from simulator.tracebacks import described_error, place_of
 
-__all__ = ['Plugin', 'install_plugins', 'load_plugin', 'packaged_plugins']
+__all__ = ['Plugin', 'install_plugins', 'load_plugin', 'packaged_plugins', 'trace_plugin']
 
 ENTRIES = 'BOSPHORUS'
 GROUP = 'bosphorus'
@@ -53,12 +57,32 @@ class Plugin(NamedTuple):
         For each component, a SHA-256 hash of the code it depends on.
     modules : mapping of str to Path
         The modules that the plug-in imports from its own folder.
+    reach : mapping of str to Reach
+        For each component, what it depends on and what its hash cannot cover.
+    token : str
+        A random string that differs each time a plug-in is loaded.
     """
 
     source: str
     entries: Mapping[str, Mapping[str, Callable[..., Any]]]
     code: Mapping[str, str] = MappingProxyType({})
     modules: Mapping[str, Path] = MappingProxyType({})
+    reach: Mapping[str, Reach] = MappingProxyType({})
+    token: str = ''
+
+
+def trace_plugin(plugin: Plugin) -> Plugin:
+    """Return *plugin* with hashes that also cover the loaded objects that its components reach."""
+    by_name: dict[str, list[Callable[..., Any]]] = {}  # categories may share a name
+    for components in plugin.entries.values():
+        for name, component in components.items():
+            by_name.setdefault(name, []).append(component)
+    reach = {name: trace_component(*components) for name, components in by_name.items()}
+    code = {
+        name: sha256(f'{plugin.code.get(name)} {traced.digest}'.encode()).hexdigest()
+        for name, traced in reach.items()
+    }
+    return plugin._replace(code=code, reach=reach, token=uuid4().hex)
 
 
 def load_plugin(path: str | Path) -> Plugin:
@@ -80,14 +104,14 @@ def load_plugin(path: str | Path) -> Plugin:
     modules = _modules_beside(file)
     with _fresh_imports(file.parent, modules):
         module = _execute_file(file, f'bosphorus_plugin_{file.stem}_{digest[:8]}')
-    if not hasattr(module, ENTRIES):
-        raise PluginError(
-            f'{path}: The file does not define `{ENTRIES}`. Add a dict such as {ENTRIES} = '
-            "{'aggregation': {'my_rule': my_rule}} at the end."
-        )
-    entries = _check_entries(getattr(module, ENTRIES), str(path))
-    code = code_of_file(file, ENTRIES, _names(entries), modules)
-    return Plugin(str(path), entries, code, modules)
+        if not hasattr(module, ENTRIES):
+            raise PluginError(
+                f'{path}: The file does not define `{ENTRIES}`. Add a dict such as {ENTRIES} = '
+                "{'aggregation': {'my_rule': my_rule}} at the end."
+            )
+        entries = _check_entries(getattr(module, ENTRIES), str(path))
+        code = code_of_file(file, ENTRIES, _names(entries), modules)
+        return trace_plugin(Plugin(str(path), entries, code, modules))
 
 
 def packaged_plugins() -> Iterator[Plugin]:
@@ -109,7 +133,8 @@ def packaged_plugins() -> Iterator[Plugin]:
                 f'{owner}: Cannot load the entry point {point.name!r}: {error}'
             ) from error
         entries = _check_entries(getattr(loaded, ENTRIES, loaded), owner)
-        yield Plugin(owner, entries, dict.fromkeys(_names(entries), code_of_package(point.module)))
+        code = dict.fromkeys(_names(entries), hash_package(point.module.partition('.')[0]))
+        yield trace_plugin(Plugin(owner, entries, code))
 
 
 @contextmanager
@@ -190,21 +215,19 @@ def _fresh_imports(folder: Path, modules: Mapping[str, Path]) -> Iterator[None]:
     for name in [name for name in sys.modules if name.partition('.')[0] in tops]:
         del sys.modules[name]
     invalidate_caches()
-    place, compiled = str(folder.resolve()), sys.dont_write_bytecode
-    # Cached bytecode can be stale if a file is edited twice within one second.
-    sys.dont_write_bytecode = True
+    place = str(folder.resolve())
     sys.path.insert(0, place)
     try:
-        yield
+        with import_from_source():
+            yield
     finally:
-        sys.dont_write_bytecode = compiled
         sys.path.remove(place)
     if modules and place not in sys.path:
         sys.path.append(place)  # plug-in functions may import local modules lazily
 
 
 def _execute_file(file: Path, name: str) -> ModuleType:
-    spec = spec_from_file_location(name, file)
+    spec = spec_from_file_location(name, file, loader=SourceLoader(name, str(file.absolute())))
     assert spec is not None and spec.loader is not None  # noqa: S101 - its name ends in .py
     module = module_from_spec(spec)
     # Annotations are resolved through sys.modules, so the module must be registered there.

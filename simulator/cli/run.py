@@ -104,7 +104,7 @@ def run(
     from simulator.registry.plugins import use_plugins
     from simulator.scenario.tools.folders import sections
     from simulator.sweep.dependencies import in_order
-    from simulator.sweep.launch import planner_for, print_warnings, run_jobs
+    from simulator.sweep.launch import planner_for, print_warnings, run_jobs, warn_about_reuse
     from simulator.sweep.plan import plan
     from simulator.sweep.tune import tune
 
@@ -119,6 +119,7 @@ def run(
             loaded = _load_and_check(files, sets, seed, out, memory)
         for specs in loaded:
             print_warnings(specs)
+        warn_about_reuse([spec for specs in loaded for spec in specs], installed)
         planned = finished or _plan_all(plan, loaded, out, installed)
         if dry_run:
             show_plan(planned, jobs, as_json=as_json, trials=trials_of(loaded))

@@ -293,7 +293,7 @@ def _scenario_fields(identity: Identity) -> dict[str, Any]:
 
 
 def _now() -> str:
-    return datetime.now(UTC).isoformat(timespec='seconds')
+    return datetime.now(UTC).isoformat(timespec='microseconds')
 
 
 def _clear(path: Path) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, TypeVar
 
 from simulator.catalogue import Plugin
-from simulator.catalogue.dependencies import code_of_function
+from simulator.catalogue.plugins import trace_plugin
 from simulator.errors import PluginError
 from simulator.registry.kinds import kind_called
 from simulator.traces import IN_MEMORY
@@ -72,13 +72,11 @@ def in_memory(functions: Iterable[Callable[..., Any] | Component]) -> Plugin:
         If the kind of a function cannot be determined.
     """
     entries: dict[str, dict[str, Callable[..., Any]]] = {}
-    code: dict[str, str] = {}
     for item in functions:
         if not isinstance(item, Component):
             item = Component(kind_of(item), item.__name__, item)  # noqa: PLW2901
         entries.setdefault(item.kind, {})[item.name] = item.function
-        code[item.name] = code_of_function(item.function)
-    return Plugin(IN_MEMORY, entries, code)
+    return trace_plugin(Plugin(IN_MEMORY, entries))
 
 
 def known_elsewhere(functions: Iterable[Callable[..., Any] | Component]) -> bool:

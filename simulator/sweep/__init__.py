@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 
 from simulator.recording import RunFolder
+from simulator.recording.recency import mark_reused
 from simulator.sweep.job import Execute, Job, Outcome, Watcher
 from simulator.sweep.one import perform
 from simulator.sweep.parallelism import run_adaptively
@@ -58,7 +60,8 @@ def sweep(
         Receives progress events.
     prepare : callable, optional
         Returns a context manager that each new process enters before its first run, for example
-        to install plug-ins. It must be picklable. It is not called in this process.
+        to install plug-ins. It must be picklable. It is not called in this process. If it yields a
+        `JobFilter`, the jobs that a new process declines are executed in this one.
     elsewhere : callable, optional
         Executes the jobs instead of local processes, such as `remote.distribute`.
     memory : callable, optional
@@ -73,6 +76,7 @@ def sweep(
     watcher = watcher or Watcher()
     skipped = [outcome for job in jobs if (outcome := _stored_outcome(job)) is not None]
     outcomes = {outcome.job.folder: outcome for outcome in skipped}
+    mark_reused(outcomes)
     pending = [job for job in jobs if job.folder not in outcomes]
     if pending and elsewhere is None:
         _compile(watcher)
@@ -87,7 +91,7 @@ def sweep(
         results = _run_serially(pending, execute, watcher)
     # close the generator on an interrupt, so that its workers stop now and not on collection
     with stoppable(), closing(results):
-        for outcome in chain(skipped, results):
+        for outcome in chain(skipped, _run_declined(results, execute, watcher)):
             outcomes[outcome.job.folder] = outcome
             watcher.ended(outcome)
     return [outcomes[job.folder] for job in jobs]
@@ -108,6 +112,20 @@ def _run_serially(
     for job in jobs:
         watcher.started(job, 1)
         yield perform(job, execute, partial(watcher.progressed, job))
+
+
+def _run_declined(
+    results: Iterable[Outcome], execute: Execute, watcher: Watcher
+) -> Iterator[Outcome]:
+    """Yield *results*, and then execute in this process the jobs that workers have declined."""
+    declined = []
+    for outcome in results:
+        if outcome.declined:
+            declined.append(outcome.job)
+        else:
+            yield outcome
+    for outcome in _run_serially(declined, execute, watcher):
+        yield replace(outcome, declined=True)
 
 
 def _compile(watcher: Watcher) -> None:

@@ -76,6 +76,8 @@ class Outcome:
         Why the run failed, followed by the traceback through the user's code.
     skipped : bool
         Whether the run was already finished and was not executed again.
+    declined : bool
+        Whether a worker process declined the run, because it had loaded different code.
     """
 
     job: Job
@@ -83,6 +85,7 @@ class Outcome:
     summary: dict[str, Any] = field(default_factory=dict)
     error: str | None = None
     skipped: bool = False
+    declined: bool = False
 
     @classmethod
     def failure(cls, job: Job, error: str) -> Outcome:

@@ -3,23 +3,40 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
-from contextlib import nullcontext
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from simulator.notices import BosphorusWarning
 from simulator.recording import RunFolder
 from simulator.sweep import Elsewhere, Job, Outcome, Watcher, sweep
+from simulator.sweep.environment import Environment
 from simulator.sweep.plan import Planner, plan
+from simulator.sweep.reuse import reuse_warnings
+from simulator.sweep.worker import JobFilter
 
 if TYPE_CHECKING:
     from simulator.catalogue import Plugin
     from simulator.scenario import RunSpec
 
-__all__ = ['is_finished', 'planner_for', 'print_warnings', 'run_jobs', 'run_memory']
+__all__ = [
+    'is_finished',
+    'planner_for',
+    'print_warnings',
+    'run_jobs',
+    'run_memory',
+    'warn_about_reuse',
+]
 
 _MODEL_COPIES = 4  # per node: parameters, gradient, and the messages sent and received
+_DECLINED = (
+    'Some runs were executed in this process, because worker processes loaded different code or '
+    'data for their components. This happens if a file is edited after it was imported, or if a '
+    'global variable is changed after import. Pass such values as options to run in parallel.'
+)
 
 
 def is_finished(job: Job) -> bool:
@@ -33,6 +50,21 @@ def print_warnings(specs: Sequence[RunSpec]) -> None:
 
     for message in half_read(specs):
         sys.stderr.write(f'{specs[0].scenario.name}: {message}\n')
+
+
+def warn_about_reuse(
+    specs: Sequence[RunSpec], plugins: Sequence[Plugin], *, progress: bool = True
+) -> None:
+    """Report the components that prevent reuse, and the modules that differ from their files."""
+    for message in reuse_warnings(specs, plugins):
+        _show_warning(message, progress=progress)
+
+
+def _show_warning(message: str, *, progress: bool) -> None:
+    if progress:
+        sys.stderr.write(f'{message}\n')
+    else:
+        warnings.warn(message, BosphorusWarning, stacklevel=5)
 
 
 def planner_for(address: str | None, plugins: Sequence[Path]) -> Planner:
@@ -89,7 +121,6 @@ def run_jobs(
     """
     from rich.console import Console
 
-    from simulator.registry.plugins import use_plugins
     from simulator.runner import execute
     from simulator.sweep.progress import print_results, watching
 
@@ -101,13 +132,25 @@ def run_jobs(
             execute,
             processes=processes,
             watcher=watcher,
-            prepare=partial(use_plugins, plugins, functions),
+            prepare=partial(_prepare_worker, plugins, functions),
             elsewhere=_remote_executor(address, plugins),
             memory=run_memory,
         )
     if progress and console.is_terminal:
         print_results(console, outcomes)
+    if any(outcome.declined for outcome in outcomes):
+        _show_warning(_DECLINED, progress=progress)
     return outcomes
+
+
+@contextmanager
+def _prepare_worker(files: Sequence[Path], functions: Sequence[Any]) -> Iterator[JobFilter]:
+    """Install plug-ins in a worker process, and accept only jobs whose ID describes that code."""
+    from simulator.registry.plugins import use_plugins
+
+    with use_plugins(files, functions) as installed:
+        environment = Environment.local(installed)
+        yield JobFilter(lambda job: environment.fingerprint(job.spec) == job.fingerprint)
 
 
 def run_memory(jobs: Sequence[Job]) -> float:

@@ -15,6 +15,7 @@ from simulator.scenario.inputs import input_files, without_folders
 from simulator.scenario.tools.differences import drop_default_options
 from simulator.sweep.environment import Environment, plugin_components
 from simulator.sweep.job import Job
+from simulator.sweep.reuse import single_use_tokens
 
 __all__ = ['Planner', 'plan']
 
@@ -50,7 +51,8 @@ def plan(
     jobs: dict[Path, Job] = {}
     for order, spec in enumerate(specs):
         fingerprint = environment.fingerprint(spec)
-        identity = _identity(spec, order, spec.variant if with_variants else '', fingerprint)
+        code = [*fingerprint, *single_use_tokens(spec, plugins)]
+        identity = _identity(spec, order, spec.variant if with_variants else '', code)
         folder = out / identity.scenario / spec.variant / identity.id
         jobs.setdefault(folder, Job(spec, folder, identity, fingerprint))
     return list(jobs.values())

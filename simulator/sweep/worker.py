@@ -17,10 +17,16 @@ from simulator.sweep.one import one_thread, perform
 from simulator.sweep.signals import end_with_parent, obey_parent
 from simulator.tracebacks import interruption, place_of
 
-__all__ = ['Prepare', 'Task', 'Worker', 'start_worker']
+__all__ = ['JobFilter', 'Prepare', 'Task', 'Worker', 'start_worker']
 
 Prepare = Callable[[], AbstractContextManager[object]]
 """Returns a context manager that wraps all runs of a process, for example to install plug-ins."""
+
+
+class JobFilter(NamedTuple):
+    """A test that each job must pass in a worker process, which the `Prepare` context may yield."""
+
+    accepts: Callable[[Job], bool]
 
 
 class Task(NamedTuple):
@@ -82,10 +88,13 @@ def _work(pipe: Connection, execute: Execute, prepare: Prepare | None) -> None:
     obey_parent()
     end_with_parent()
     try:
-        with prepare() if prepare is not None else nullcontext():
+        with prepare() if prepare is not None else nullcontext() as prepared:
             while True:
                 task: Task = pipe.recv()
-                outcome = perform(task.job, execute, _progress_sender(pipe), task.attempt)
+                if isinstance(prepared, JobFilter) and not prepared.accepts(task.job):
+                    outcome = Outcome(task.job, 'failed', declined=True)
+                else:
+                    outcome = perform(task.job, execute, _progress_sender(pipe), task.attempt)
                 # the parent already has the spec, which may be large
                 _send(pipe, replace(outcome, job=replace(task.job, spec=None)))
     except EOFError:

@@ -13,7 +13,7 @@ from simulator.compatibility.format1_runs import release_order
 from simulator.errors import DataError, RunFolderError
 from simulator.learning.data.files import archive, read
 from simulator.scenario.build.weights import SUFFIX, read_weights
-from simulator.traces import read_manifest
+from simulator.traces import last_requested, read_manifest
 
 __all__ = ['MODEL', 'find_model_file', 'read_model']
 
@@ -86,7 +86,7 @@ def _finished_model_files(path: Path) -> Iterator[tuple[Path, dict[str, Any]]]:
 def _without_superseded(
     runs: list[tuple[Path, dict[str, Any]]],
 ) -> list[tuple[Path, dict[str, Any]]]:
-    """Discard runs that were repeated with a later release of the simulator."""
+    """Discard runs that were repeated with a later release, other code or other input files."""
 
     def identity(manifest: dict[str, Any]) -> str:
         varied = list((manifest['vary'] or {}).values())  # the keys may have been renamed
@@ -96,4 +96,9 @@ def _without_superseded(
     for _, manifest in runs:
         key = identity(manifest)
         latest[key] = max(latest.get(key, 0), release_order(manifest))
-    return [run for run in runs if release_order(run[1]) == latest[identity(run[1])]]
+    current = [run for run in runs if release_order(run[1]) == latest[identity(run[1])]]
+    by_settings = {
+        repr([identity(manifest), manifest.get('chosen') or file]): file
+        for file, manifest in sorted(current, key=lambda run: last_requested(run[1]))
+    }
+    return [run for run in current if run[0] in by_settings.values()]

@@ -1,0 +1,1 @@
+"""Identify the user code that a component reaches, for run IDs. This package is internal."""

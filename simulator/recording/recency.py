@@ -1,0 +1,43 @@
+"""Record which of several runs of the same scenario and seed was requested last."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from simulator.errors import RunFolderError
+from simulator.recording.folder import note
+from simulator.traces import last_requested, read_manifest
+
+__all__ = ['mark_reused']
+
+
+def mark_reused(folders: Iterable[Path]) -> None:
+    """Make the reused runs in *folders* supersede the runs that have replaced them.
+
+    After an edit is reverted, the older run is the current one again. A run that nothing has
+    replaced is left untouched.
+    """
+    reused = set(folders)
+    parents = {folder.parent for folder in reused}
+    others = {folder for parent in parents for folder in parent.iterdir()} - reused
+    latest: dict[str, str] = {}
+    for folder, manifest in _read_manifests(others):
+        key = _key(folder, manifest)
+        latest[key] = max(latest.get(key, ''), last_requested(manifest))
+    for folder, manifest in _read_manifests(reused if latest else ()):
+        if latest.get(_key(folder, manifest), '') >= last_requested(manifest):
+            note(folder, reused=datetime.now(UTC).isoformat(timespec='microseconds'))
+
+
+def _read_manifests(folders: Iterable[Path]) -> Iterator[tuple[Path, dict[str, Any]]]:
+    for folder in folders:
+        with suppress(RunFolderError):  # not a run
+            yield folder, read_manifest(folder)
+
+
+def _key(folder: Path, manifest: Mapping[str, Any]) -> str:
+    return repr([folder.parent, manifest.get('seed')])

@@ -1,0 +1,70 @@
+"""Decide whether runs with user code can be reused, and explain it if they cannot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from simulator.catalogue import Entry, Plugin, Shape
+from simulator.catalogue.code.effects import Effect
+from simulator.catalogue.code.reach import Reach, Untracked
+from simulator.scenario import RunSpec
+from simulator.scenario.inputs import entries_used
+
+__all__ = ['reuse_warnings', 'single_use_tokens']
+
+
+def single_use_tokens(spec: RunSpec, plugins: Sequence[Plugin]) -> list[str]:
+    """Return the token of each plug-in that gives a run an input which its ID cannot cover.
+
+    An ID that includes a token matches no earlier run.
+    """
+    used = _components_used(spec, plugins)
+    return sorted({plugin.token for plugin, entry, reach in used if _untracked(entry, reach)})
+
+
+def reuse_warnings(specs: Sequence[RunSpec], plugins: Sequence[Plugin]) -> list[str]:
+    """Return one warning per component that prevents reuse, and one per outdated module."""
+    messages = []
+    for spec in specs:
+        for _, entry, reach in _components_used(spec, plugins):
+            if untracked := _untracked(entry, reach):
+                effect, name = untracked[0]
+                messages.append(
+                    f'Runs that use `{entry.name}` are repeated every time, because it '
+                    f'{effect.description} (`{name}`), which a run ID cannot cover. '
+                    f'{effect.remedy} to reuse finished runs.'
+                )
+            messages += [
+                f'{Path(file).name} differs from the version that Python has loaded, and the '
+                'results come from the loaded version. To use the file, reload the module or '
+                'restart Python. If this warning remains, delete the `__pycache__` folder next '
+                'to the file.'
+                for file in reach.outdated
+            ]
+    return list(dict.fromkeys(messages))
+
+
+def _components_used(
+    spec: RunSpec, plugins: Sequence[Plugin]
+) -> Iterator[tuple[Plugin, Entry, Reach]]:
+    if not plugins:
+        return
+    for entry in entries_used(spec.resolved):
+        for plugin in plugins:
+            if plugin.source == entry.source and entry.name in plugin.reach:
+                yield plugin, entry, plugin.reach[entry.name]
+
+
+def _untracked(entry: Entry, reach: Reach) -> list[Untracked]:
+    """Return a component's untracked inputs, other than one read per `InputFile` option."""
+    others = [item for item in reach.untracked if item.effect != Effect.FILES]
+    reads = len(reach.untracked) - len(others)
+    if reads and (reach.finds_files or reads > _count_file_options(entry)):
+        return list(reach.untracked)
+    return others
+
+
+def _count_file_options(entry: Entry) -> int:
+    options = Shape(entry.model)
+    return sum(options.at(name).is_file or options.at(name).at(0).is_file for name in options.names)
