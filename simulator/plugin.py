@@ -29,6 +29,7 @@ _HOMES = {
     'MixProperties': 'simulator.registry:MixProperties',
     'OptimizerProperties': 'simulator.registry.learning:OptimizerProperties',
     'OverlayProperties': 'simulator.registry:OverlayProperties',
+    'PartitionProperties': 'simulator.registry.learning:PartitionProperties',
     'PlacementProperties': 'simulator.registry.placement:PlacementProperties',
     'SamplerProperties': 'simulator.registry.training:SamplerProperties',
     'StragglerProperties': 'simulator.registry.cluster:StragglerProperties',

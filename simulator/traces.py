@@ -390,6 +390,7 @@ NOTES: Final[dict[str, str]] = {
     'byzantine': 'Byzantine nodes by role: nodes, attack, from, until, knowledge',
     'tuned': 'the search result: objective, trial count, chosen values, and keys at a range limit',
     'default_f': "how the rule's f was chosen if the scenario does not set it",
+    'compared_by': 'the default comparison metric that a custom algorithm declares, by its name',
     'default_aggregation': 'the aggregation that a custom algorithm used if none was set',
     'traceback': "traceback of a failure: the plug-in's frames only, or all for a simulator bug",
     'reused': 'wall-clock time at which the run was last reused in place of a newer run',

@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from simulator.catalogue import Choice
 from simulator.errors import DataError
 from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.augmentation import Augmentation, augment_shards
@@ -25,7 +26,7 @@ from simulator.learning.layout import (
 from simulator.learning.models import Evaluation, Model
 from simulator.learning.models.foreign import TorchModel
 from simulator.learning.optimizers import Optimizer, State
-from simulator.learning.partitions import BY_COLUMN, Shards
+from simulator.learning.partitions import Shards
 from simulator.learning.partitions.by_feature import SkewedShards
 from simulator.learning.pool import GradientPool, Pending
 from simulator.learning.regularization import Regularization
@@ -377,7 +378,7 @@ def deal(
     """
     if validation is not None:
         data = with_validation(data, validation, seeds.stream('validation'))
-    by_column = getattr(partition, 'name', None) in BY_COLUMN
+    by_column = isinstance(partition, Choice) and partition.properties.by_column
     partition_keys = data.columns if by_column else data.train.targets
     shards = partition(seeds.stream('partition'), partition_keys, workers)
     if isinstance(shards, SkewedShards):

@@ -19,6 +19,7 @@ __all__ = [
     'SCHEDULES',
     'DataProperties',
     'OptimizerProperties',
+    'PartitionProperties',
 ]
 
 
@@ -99,6 +100,20 @@ DATA = Catalogue(
 )
 """``(rng, **options) -> Dataset``."""
 
+
+@dataclass(frozen=True, kw_only=True)
+class PartitionProperties(Properties):
+    """Properties that a partition can declare.
+
+    Attributes
+    ----------
+    by_column : bool
+        Whether it gets the dataset's columns, by name, instead of the labels.
+    """
+
+    by_column: bool = False
+
+
 PARTITIONS = Catalogue(
     'partition',
     {
@@ -115,7 +130,7 @@ PARTITIONS = Catalogue(
         'quantity': 'simulator.learning.partitions:quantity',
         'column': 'simulator.learning.partitions:column',
     },
-    Properties,
+    PartitionProperties,
     returns='simulator.registry.validators:parts',
     hints=dict.fromkeys(('random', 'uniform'), 'Use `iid` to assign samples uniformly at random.'),
 )

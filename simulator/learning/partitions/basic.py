@@ -19,6 +19,7 @@ from simulator.learning.partitions.common import (
     rounded_counts,
     shards_of_owners,
 )
+from simulator.registry.learning import PartitionProperties
 
 BY_COLUMN = frozenset({'column'})
 """Partitions that receive the dataset's columns instead of its labels."""
@@ -88,6 +89,7 @@ def quantity(
     return shards_of_owners(owners, workers)
 
 
+@PartitionProperties(by_column=True)
 def column(
     _rng: np.random.Generator, columns: Mapping[str, Labels], workers: int, *, name: str
 ) -> Shards:
