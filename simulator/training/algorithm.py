@@ -61,7 +61,7 @@ def rule_errors(rule: Choice, n: int, remedy: str, explanation: str = '') -> Ite
         if isinstance(problem, TooFewVectors):
             requirement = problem.requirement
             advice = f'{problem.remedy} or {clause}' if problem.remedy else advice
-        elif rule.builtin:  # the error is not about n
+        elif not rule.is_custom:  # the error is not about n
             yield requirement
             continue
         yield ' '.join(filter(None, (requirement, explanation, advice)))
