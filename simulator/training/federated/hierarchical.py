@@ -45,7 +45,7 @@ class HierarchicalOptions(RoundOptions):
 
     def clients_per_server(self, info: RunInfo) -> int:
         """Return the minimum number of clients per edge server."""
-        return info.workers // (info.servers - 1)
+        return info.workers // max(1, info.servers - 1)  # `problems` reports too few servers
 
     def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error if there are too few clients or edge servers for the given options."""
