@@ -34,6 +34,19 @@ PEERS = {'cluster': {'topology': {'star': {'workers': 8}}}}
 PAIR = {'cluster': {'topology': {'star': {'workers': 2, 'servers': 1}}}}
 TRACE = Path(__file__).parents[1] / 'simulator' / 'training' / 'trace.json'
 MANIFEST_KEYS = ('promises', 'default_f', 'default_aggregation', 'drawn', 'times_drawn')
+SITUATIONS = {
+    'attacks': [
+        {'training': 'all_reduce'},
+        {'training': 'gossip', **PEERS},
+        {'training': {'fedavg': {'aggregation': 'median', 'deadline': '1 s'}}},
+    ],
+    'topologies': [{'training': 'all_reduce', 'cluster': {'device': 'H100'}}],
+    'optimizers': [{'training': 'fednova'}],
+    'models': [{'learning': {'data': 'text'}}, {'learning': {'data': 'breast_cancer'}}],
+    'data': [{'learning': {'model': 'rnn'}, **PAIR}, PAIR],
+    'profiles': [{'cluster': {'device': {'speed': '1 Pflop/s'}}}],
+}
+"""Per category, the situations that do not mention the component."""
 
 
 def write(file, text):
@@ -65,6 +78,7 @@ def options_for(kind, name, folder):
             'edges': write(folder / 'edges.csv', 'source,target\na,b\n'),
         },
         ('profiles', 'huggingface'): {'path': write(folder / 'config.json', json.dumps(config))},
+        ('aggregation', 'bulyan'): {'f': 1},
         ('profiles', 'size'): {'parameters': 10_000},
         ('training', 'execution_trace'): {'path': str(TRACE)},
         ('training', 'pipeline'): {'stages': 2, 'micro_batches': 2},
@@ -77,6 +91,7 @@ def options_for(kind, name, folder):
 def situations(kind, choice, folder):
     """Yield the scenario sections of situations in which a component's properties matter."""
     yield {}
+    yield from SITUATIONS.get(kind, ())
     if kind == 'aggregation':
         yield {'training': {'all_reduce': {'aggregation': choice}}}
         yield {'training': {'all_reduce': {'aggregation': choice, 'compression': [TOP_K]}}}
@@ -94,48 +109,36 @@ def situations(kind, choice, folder):
         yield {'learning': {'partition': {'quantity': {'alpha': 5.0}}}}
         yield {'training': {'fedavg': {**sampling, 'privacy': privacy}}}
         yield {'training': {'fedbuff': {'sampling': choice, 'buffer_size': 2}}}
-    elif kind == 'attacks':
-        yield {'training': 'all_reduce'}
-        yield {'training': 'gossip', **PEERS}
-        yield {'training': {'fedavg': {'aggregation': 'median', 'deadline': '1 s'}}}
     elif kind in ('protocols', 'gossip_aggregation'):
         yield {**PEERS, **ATTACK}
         key = 'protocol' if kind == 'protocols' else 'aggregation'
         options = {'overlay': 'ring', 'aggregation': 'trimmed_mean', key: choice}
         yield {'training': {'gossip': options}, **PEERS, **ATTACK}
-    elif kind == 'training':
-        [(name, options)] = choice.items()
-        deep = {'model': {'mlp': {'hidden': [8, 8]}}}
-        servers = {'cluster': {'topology': {'star': {'workers': 9, 'servers': 3}}}}
-        yield {'training': {name: {**options, 'aggregation': 'trimmed_mean'}}, **ATTACK}
-        yield {'training': {name: {**options, 'aggregation': 'trimmed_mean'}}, **servers}
-        yield {'learning': deep, 'checkpoint': {'every': '1 s'}}
-        yield {'learning': {**deep, 'regularization': {'max_grad_norm': 1.0}}}
-        yield {'learning': deep, **PEERS}
-        yield {'learning': None, 'stop': None, 'evaluate': None, **FEATURES['stragglers']}
-        yield {'cluster': None, 'stop': None, 'evaluate': None}
-        yield {'compare': {'by': 'lowest_accuracy'}}
-        yield {'compare': {'by': 'makespan'}}
-        yield {
-            'cluster': {'topology': {'gpu_nodes': {'workers': 2}}, 'device': 'H100'},
-            'parallelism': {'data': 2, 'global_batch_size': 8},
-            'learning': {'simulate_as': 'gpt2', 'batch': None},
-        }
-    elif kind == 'topologies':
-        yield {'training': 'all_reduce', 'cluster': {'device': 'H100'}}
-    elif kind == 'optimizers':
-        yield {'training': 'fednova'}
-    elif kind == 'models':
-        yield {'learning': {'data': 'text'}}
-        yield {'learning': {'data': 'breast_cancer'}}
     elif kind == 'partitions':
-        leaf = {'leaf': user_files(folder)['leaf']}
-        yield {'learning': {'data': leaf}, **PAIR}
-    elif kind == 'data':
-        yield {'learning': {'model': 'rnn'}, **PAIR}
-        yield PAIR
-    elif kind == 'profiles':
-        yield {'cluster': {'device': {'speed': '1 Pflop/s'}}}
+        yield {'learning': {'data': {'leaf': user_files(folder)['leaf']}}, **PAIR}
+    elif kind == 'training':
+        yield from training_situations(choice)
+
+
+def training_situations(choice):
+    """Yield situations for a training algorithm. Most algorithms are rejected in some of them."""
+    [(name, options)] = choice.items()
+    deep = {'model': {'mlp': {'hidden': [8, 8]}}}
+    servers = {'cluster': {'topology': {'star': {'workers': 9, 'servers': 3}}}}
+    yield {'training': {name: {**options, 'aggregation': 'trimmed_mean'}}, **ATTACK}
+    yield {'training': {name: {**options, 'aggregation': 'trimmed_mean'}}, **servers}
+    yield {'learning': deep, 'checkpoint': {'every': '1 s'}}
+    yield {'learning': {**deep, 'regularization': {'max_grad_norm': 1.0}}}
+    yield {'learning': deep, **PEERS}
+    yield {'learning': None, 'stop': None, 'evaluate': None, **FEATURES['stragglers']}
+    yield {'cluster': {'link': None, 'device': None}, 'stop': None, 'evaluate': None}
+    yield {'compare': {'by': 'lowest_accuracy'}}
+    yield {'compare': {'by': 'makespan'}}
+    yield {
+        'cluster': {'topology': {'gpu_nodes': {'workers': 2}}, 'device': 'H100'},
+        'parallelism': {'data': 2, 'global_batch_size': 8},
+        'learning': {'simulate_as': 'gpt2', 'batch': None},
+    }
 
 
 def outcome(scenario, name, folder):

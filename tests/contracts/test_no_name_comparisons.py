@@ -37,6 +37,15 @@ def holds_component_name(node):
     return any(isinstance(item, ast.Constant) and item.value in NAMES for item in ast.walk(node))
 
 
+def is_name(node, aliases):
+    """Return whether an expression reads a name, directly or through a variable in *aliases*."""
+    if isinstance(node, ast.Attribute):
+        return node.attr in NAME_ATTRIBUTES
+    if isinstance(node, ast.Call) and ast.unparse(node.func) == 'getattr':
+        return getattr(node.args[1], 'value', None) in NAME_ATTRIBUTES
+    return isinstance(node, ast.Name) and node.id in aliases
+
+
 def name_comparisons(source):
     """Return the expressions that compare a name with those of built-in components."""
     if '.builtin' not in source and not (QUOTED_NAME.search(source) and NAME_ACCESS.search(source)):
@@ -53,18 +62,12 @@ def name_comparisons(source):
         if isinstance(value, ast.Attribute) and value.attr in NAME_ATTRIBUTES
     }
 
-    def is_name(node):
-        if isinstance(node, ast.Attribute):
-            return node.attr in NAME_ATTRIBUTES
-        if isinstance(node, ast.Call) and ast.unparse(node.func) == 'getattr':
-            return getattr(node.args[1], 'value', None) in NAME_ATTRIBUTES
-        return isinstance(node, ast.Name) and node.id in aliases
-
     def is_builtin_name(node):
         return node.id in tables if isinstance(node, ast.Name) else holds_component_name(node)
 
     def compares(*operands):
-        return any(map(is_name, operands)) and any(map(is_builtin_name, operands))
+        has_name = any(is_name(operand, aliases) for operand in operands)
+        return has_name and any(map(is_builtin_name, operands))
 
     expressions = []
     for node in nodes:
