@@ -442,6 +442,7 @@ def load(folder: str | Path, **options: Any) -> Results:
     require_unshadowed('analysis')
     from analysis.groups import split_superseded
     from analysis.load import load as read
+    from simulator.provenance import stale_data_error
 
     loaded = read(path)
     runs, _ = split_superseded(loaded.runs)
@@ -449,6 +450,9 @@ def load(folder: str | Path, **options: Any) -> Results:
         reasons = [skipped.reason for skipped in loaded.skipped if NEWER_VERSION in skipped.reason]
         reason = reasons[0] if reasons else 'No runs were found in this folder.'
         raise RunFolderError(f'{folder}: {reason}')
+    for run in runs:
+        if error := stale_data_error(run.folder, run.manifest):
+            warn(f'{run.folder}: {error}', BosphorusWarning, stacklevel=3)
     return Results(tuple(run.folder for run in runs), {})
 
 

@@ -23,6 +23,7 @@ from numpy.typing import NDArray
 from simulator.checksums import checksum, checksums, damages
 from simulator.errors import BosphorusError, RunFolderError, exit_called
 from simulator.memory import out_of_memory_message
+from simulator.provenance import stale_data_error
 from simulator.recording.files import (
     make_folder,
     plain,
@@ -82,14 +83,16 @@ class RunFolder:
     def result(self, identity: str) -> dict[str, Any] | None:
         """Return the summary of the finished run in this folder, if it has the given run ID.
 
-        Return None if this folder holds another run, or if the run is unfinished or damaged. Only
-        file sizes are checked; `bosphorus verify` also checks the contents.
+        Return None if this folder holds another run, or if the run is unfinished, is damaged or
+        trained on stale data. Only file sizes are checked; `bosphorus verify` also checks the
+        contents.
         """
         try:
             manifest = read_manifest(self.path)
             if (manifest['status'], manifest['id']) == ('finished', identity):
                 is_intact = not any(damages(self.path, manifest.get('sums') or {}))
-                return read_summary(self.path) if is_intact else None
+                is_valid = is_intact and not stale_data_error(self.path, manifest)
+                return read_summary(self.path) if is_valid else None
         except RunFolderError:
             pass  # corrupt, unrecognized or missing: the run must be repeated
         return None

@@ -10,6 +10,7 @@ from itertools import chain
 
 from simulator.recording import RunFolder
 from simulator.recording.recency import mark_reused
+from simulator.sweep.inputs import stored_result
 from simulator.sweep.job import Execute, Job, Outcome, Watcher
 from simulator.sweep.one import perform
 from simulator.sweep.parallelism import run_adaptively
@@ -98,11 +99,10 @@ def sweep(
 
 
 def _stored_outcome(job: Job) -> Outcome | None:
-    folder = RunFolder(job.folder)
-    summary = folder.result(job.identity.id)
+    summary = stored_result(job)
     if summary is None:
         return None
-    folder.renew(job.identity)
+    RunFolder(job.folder).renew(job.identity)
     return Outcome(job, 'finished', summary, skipped=True)
 
 

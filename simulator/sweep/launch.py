@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from simulator.notices import BosphorusWarning
-from simulator.recording import RunFolder
 from simulator.sweep import Elsewhere, Job, Outcome, Watcher, sweep
 from simulator.sweep.environment import Environment
+from simulator.sweep.inputs import stored_result
 from simulator.sweep.plan import Planner, plan
 from simulator.sweep.reuse import reuse_warnings
 from simulator.sweep.worker import JobFilter
@@ -41,7 +41,7 @@ _DECLINED = (
 
 def is_finished(job: Job) -> bool:
     """Return whether the job's results are already stored and intact."""
-    return RunFolder(job.folder).result(job.identity.id) is not None
+    return stored_result(job) is not None
 
 
 def print_warnings(specs: Sequence[RunSpec]) -> None:

@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from simulator.catalogue import Plugin
+from simulator.files.digests import content_digests
 from simulator.recording import Identity
-from simulator.recording.identity import file_digest, run_id, source_digest
+from simulator.recording.identity import run_id, source_digest
 from simulator.scenario import RunSpec
 from simulator.scenario.inputs import input_files, without_folders
 from simulator.scenario.tools.differences import drop_default_options
@@ -59,12 +60,12 @@ def plan(
 
 
 def _identity(spec: RunSpec, order: int, variant: str, fingerprint: Sequence[str]) -> Identity:
-    files = {str(file): file_digest(file) for file in input_files(spec.resolved)}
+    files = content_digests(input_files(spec.resolved), rehash=True)
     # the id depends on the content of input files, but not on their folders or on the question
     bare = without_folders(spec.resolved)
     settings = {key: value for key, value in bare.items() if key != 'question'}
     code = [source_digest(), *(item.encode() for item in fingerprint)]
-    identifier = run_id(json.dumps(settings).encode(), code, files.values())
+    identifier = run_id(json.dumps(settings).encode(), code, map(bytes.fromhex, files.values()))
     notes: dict[str, Any] = {'order': order, 'question': spec.scenario.question}
     notes['compare'] = dict(spec.compare)
     notes['chosen'] = drop_default_options(bare)
@@ -73,9 +74,11 @@ def _identity(spec: RunSpec, order: int, variant: str, fingerprint: Sequence[str
     if spec.default_f:
         notes['default_f'] = dict(spec.default_f)
     if files:
-        notes['files'] = {name: digest.hex() for name, digest in files.items()}
+        notes['files'] = files
     if used := plugin_components(spec):
         notes['plugins'] = _by_source(used)
+        if plugin_files := content_digests(map(Path, notes['plugins'])):
+            notes['plugin_files'] = plugin_files
     if spec.search is not None and spec.tuned:
         about = {'by': spec.search.by, 'trials': spec.search.count}
         ends = spec.search.at_an_end(spec.tuned)

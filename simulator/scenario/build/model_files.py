@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,7 @@ from numpy.typing import NDArray
 from simulator.compatibility.format1_runs import release_order
 from simulator.errors import DataError, RunFolderError
 from simulator.learning.data.files import archive, read
+from simulator.provenance import stale_data_error
 from simulator.scenario.build.weights import SUFFIX, read_weights
 from simulator.traces import last_requested, read_manifest
 
@@ -40,7 +42,11 @@ def find_model_file(path: Path, seed: int) -> Path:
         return path
     if (path / MODEL).is_file():
         return path / MODEL
-    runs = _without_superseded(list(_finished_model_files(path)))
+    runs = list(_finished_model_files(path))
+    valid = [
+        (file, manifest) for file, manifest in runs if not stale_data_error(file.parent, manifest)
+    ]
+    runs = _without_superseded(valid or runs)  # `read_model` reports a stale run
     if not runs:
         raise DataError(f'{path} contains no finished run with a {MODEL}. Run its scenario first.')
     same_seed = [file for file, manifest in runs if manifest['seed'] == seed]
@@ -60,10 +66,15 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
     Raises
     ------
     DataError
-        If the file cannot be read or is not a checkpoint.
+        If the file cannot be read or is not a checkpoint, or if its run trained on stale data.
     """
     if file.suffix == SUFFIX:
         return read_weights(file)
+    with suppress(RunFolderError):  # a checkpoint needs no manifest
+        if file.name == MODEL and (
+            error := stale_data_error(file.parent, read_manifest(file.parent))
+        ):
+            raise DataError(f'{file.parent}: {error}')
     arrays = archive(str(file), read(str(file)))
     if 'parameters' not in arrays or any(array.dtype.kind not in 'fU' for array in arrays.values()):
         raise DataError(f'{file} contains no parameters. Expected the model.npz of a run.')

@@ -2,6 +2,7 @@
 
 import gzip
 import hashlib
+import json
 import socket
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -15,6 +16,7 @@ from simulator.errors import DataError
 from simulator.learning.data import downloads, shakespeare, standard
 from simulator.notices import collect_warnings
 from simulator.registry import DATA
+from simulator.scenario.build.datasets import load_dataset
 from tests.simulator.learning.data.standard_files import (
     CIFAR10,
     COLOR,
@@ -44,6 +46,7 @@ def empty_machine(tmp_path, monkeypatch):
     monkeypatch.setattr(downloads, 'SYSTEM_ROOT', str(tmp_path / 'system'))
     monkeypatch.setattr('simulator.scenario.build.datasets._cache', {})
     monkeypatch.setattr(downloads, '_slow_failures', {})
+    monkeypatch.setattr(downloads, 'RETRY_DELAYS', (0.0, 0.0, 0.0))
 
 
 @pytest.fixture
@@ -60,6 +63,12 @@ def server(monkeypatch, closed_url):
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             served.requests.append(self.path)
+            if served.errors:
+                if status := served.errors.pop(0):
+                    self.send_response(status)
+                    self.send_header('Retry-After', served.retry_after)
+                    self.end_headers()
+                return  # without a status, the connection is closed
             if self.path not in served.files:
                 self.send_error(404)
                 return
@@ -85,6 +94,7 @@ def server(monkeypatch, closed_url):
 
     with HTTPServer(('127.0.0.1', 0), Handler) as served:
         served.files, served.requests, served.missing_bytes = {}, [], 0
+        served.errors, served.retry_after = [], '0'
         for name, source in standard.SOURCES.items():
             monkeypatch.setitem(standard.SOURCES, name, redirected(source))
         monkeypatch.setattr(shakespeare, 'SOURCE', redirected(shakespeare.SOURCE))
@@ -127,6 +137,31 @@ def test_a_failed_download_leaves_nothing_and_can_be_repeated(reason, server, tm
     assert cached(tmp_path) == []
     server.files, server.missing_bytes = files, 0
     assert len(DATA['cifar10']().train.inputs) == 25
+
+
+@pytest.mark.parametrize('errors', [[503], [500, 502, 504], [429], [None]])
+def test_a_download_is_retried_after_a_temporary_error(errors, server):
+    server.errors = list(errors)
+    assert len(DATA['cifar10']().train.inputs) == 25
+    assert len(server.requests) == len(errors) + 1
+
+
+@pytest.mark.parametrize(('status', 'attempts'), [(503, 4), (404, 1), (403, 1)])
+def test_only_temporary_errors_are_retried_and_not_forever(status, attempts, server, tmp_path):
+    server.errors = [status] * 10
+    with pytest.raises(DataError, match=f'HTTP status {status}'):
+        DATA['cifar10']()
+    assert len(server.requests) == attempts
+    assert cached(tmp_path) == []
+
+
+@pytest.mark.parametrize(('header', 'seconds'), [('7', 7), ('86400', 30), ('soon', 0)])
+def test_a_retry_waits_as_long_as_the_server_asks(header, seconds, server, monkeypatch):
+    waits = []
+    monkeypatch.setattr(downloads.time, 'sleep', waits.append)
+    server.errors, server.retry_after = [503], header
+    DATA['cifar10']()
+    assert max(waits) == seconds
 
 
 def test_the_offline_error_says_which_files_to_put_where(server, tmp_path, monkeypatch):
@@ -237,3 +272,59 @@ def test_shakespeare_predicts_every_character_of_a_role(tmp_path):
     assert decode(data.train.targets[:3]) == ['To be, o', 'r not<end>', 'O!<end>']
     assert data.columns['role'].tolist() == ['HAMLET'] * 3 + ['LEAR'] * 2
     assert decode(data.test.targets) == ['Words.<end>']
+
+
+def test_a_changed_pixel_in_a_cached_archive_is_detected(tmp_path):
+    [(name, raw)] = PUBLISHED['cifar10'].items()
+    stored = bytearray(gzip.compress(gzip.decompress(raw), compresslevel=0))
+    stored[5000] ^= 128
+    write(tmp_path / 'cache/cifar10', {name: stored})
+    with pytest.raises(DataError, match=r'archive is damaged \(CRC check failed'):
+        DATA['cifar10']()
+
+
+@pytest.mark.parametrize('name', ['mnist', 'emnist', 'cifar10', 'shakespeare'])
+def test_a_flipped_bit_in_a_cached_file_is_harmless_or_detected(name, tmp_path):
+    folder = tmp_path / 'cache' / name
+    write(folder, PUBLISHED[name])
+    expected = DATA[name]().sha256
+    file, raw = next(iter(PUBLISHED[name].items()))
+    errors = []
+    for place in [*range(8), *range(8, len(raw), len(raw) // 20), *range(-120, 0, 3)]:
+        damaged = bytearray(raw)
+        damaged[place] ^= 1
+        write(folder, {file: damaged})
+        try:
+            digest = DATA[name]().sha256
+        except DataError as error:
+            errors.append(str(error))
+        else:
+            assert digest == expected
+    assert errors
+    assert all(str(folder) in error for error in errors)
+
+
+def test_a_standard_dataset_is_read_again_when_other_files_are_found(tmp_path):
+    choice = DATA.choice('mnist')
+    write(tmp_path / 'cache/mnist', mnist_files())
+    first = load_dataset(choice, 0)
+    assert load_dataset(choice, 0) is first
+    write(tmp_path / 'cache/mnist', mnist_files(LABELS % 2))
+    assert set(load_dataset(choice, 0).train.targets) == {0, 1}
+    write(tmp_path / 'data/mnist', mnist_files())
+    assert set(load_dataset(choice, 0).train.targets) == {0, 1, 2}
+
+
+def test_a_run_is_repeated_when_the_files_of_its_standard_dataset_change(tmp_path):
+    (tmp_path / 'mnist.yaml').write_text(SCENARIO.replace('[0, 1, 2]', '[0]'))
+
+    def manifest():
+        CliRunner().invoke(main, ['run', 'mnist.yaml', '--jobs', '1', '--no-report'])
+        [file] = tmp_path.glob('runs/**/manifest.json')
+        return json.loads(file.read_text()), file.with_name('summary.json').read_text()
+
+    write(tmp_path / 'data/mnist', mnist_files())
+    first, summary = manifest()
+    assert manifest()[1] == summary
+    write(tmp_path / 'data/mnist', mnist_files(LABELS % 2))
+    assert manifest()[0]['data'] != first['data']
