@@ -22,6 +22,7 @@ import pyarrow.dataset as ds
 
 from analysis.migration import has_averaged_accuracy, migrate_metrics, migrate_summary
 from simulator import traces
+from simulator._diagnostics import Diagnostic, kind_of, message_of
 from simulator.checksums import damages
 from simulator.compatibility.effects import lookup
 from simulator.compatibility.format1_runs import is_first_release
@@ -539,7 +540,7 @@ def _frame(content: Any, table: str) -> pd.DataFrame:
 
 
 def _reason(error: RunFolderError, folder: Path) -> str:
-    return str(error).removeprefix(f'{folder}: ')
+    return Diagnostic(str(error).removeprefix(f'{folder}: '), kind_of(message_of(error)))
 
 
 def _first_line(error: Exception) -> str:

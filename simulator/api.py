@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from warnings import warn
 
+from simulator._diagnostics import Diagnostic, kind_of
 from simulator.errors import BosphorusError, PluginError, RunFolderError, must_be_known
 from simulator.memory import total_memory
-from simulator.notices import BosphorusWarning
+from simulator.notices import BosphorusWarning, stored_warnings
 from simulator.scenario import RunSpec, Scenario, load_text
 from simulator.scenario import load as read_scenario
 from simulator.scenario.checks import check
 from simulator.scenario.spec import to_yaml
 from simulator.shadowing import require_unshadowed
-from simulator.traces import NEWER_VERSION
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -356,7 +356,7 @@ def run(
     write_summaries(home / 'summary.csv', outcomes)
     if not progress:
         messages = [message for spec in specs for message in spec.warnings]
-        messages += [text for outcome in outcomes for text in outcome.summary.get('doubts') or ()]
+        messages += [text for outcome in outcomes for text in stored_warnings(outcome.summary)]
         for message in dict.fromkeys(messages):
             warn(message, BosphorusWarning, stacklevel=3)
     return _results(outcomes, with_traceback=not progress)
@@ -394,12 +394,12 @@ def _processes(
             'its path in `plugins`.'
         )
     if functions and jobs != 1 and not known_elsewhere(functions):
-        warn(
+        message = (
             'All runs will execute in this process, because other processes cannot import '
             'lambdas, nested functions or functions defined in a notebook. Move the '
-            'functions to a file to run in parallel.',
-            stacklevel=4,
+            'functions to a file to run in parallel.'
         )
+        warn(Diagnostic(message, 'single_process'), BosphorusWarning, stacklevel=4)
         return 1
     return None if jobs == 'auto' else jobs
 
@@ -447,7 +447,7 @@ def load(folder: str | Path, **options: Any) -> Results:
     loaded = read(path)
     runs, _ = split_superseded(loaded.runs)
     if not runs:
-        reasons = [skipped.reason for skipped in loaded.skipped if NEWER_VERSION in skipped.reason]
+        reasons = [reason for _, reason in loaded.skipped if kind_of(reason) == 'newer_format']
         reason = reasons[0] if reasons else 'No runs were found in this folder.'
         raise RunFolderError(f'{folder}: {reason}')
     for run in runs:

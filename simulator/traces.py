@@ -15,6 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from simulator._diagnostics import Diagnostic, kind_of, message_of
 from simulator.errors import RunFolderError
 
 if TYPE_CHECKING:
@@ -332,6 +333,7 @@ FIGURES: Final[dict[str, str]] = {
     'overflows': 'finite values that overflowed when sent in half precision, by format',
     'diverged': 'round of the first evaluation at which the model was not finite',
     'doubts': 'warnings about the run, such as a plug-in that returned NaN',
+    'doubt_kinds': 'the kind of each warning in `doubts`, such as no_effect',
     'server_distance': 'maximum L2 distance between two honest servers after any step',
     'byzantine_in_quorums': 'mean fraction of Byzantine senders in the quorums of honest nodes',
     'lie_spread': "fraction of the honest ranks' chunks that the first attack corrupts",
@@ -442,7 +444,7 @@ def stored_format(file: Path) -> int | None:
     try:
         return int(read_manifest(file.parent)['format'])
     except RunFolderError as error:
-        if NEWER_VERSION in str(error):
+        if kind_of(message_of(error)) == 'newer_format':
             raise
         return None
 
@@ -482,10 +484,11 @@ version of Bosphorus. This version reads formats 1 to 3. Upgrade Bosphorus to op
             f'found {version!r}.'
         )
     if version > FORMAT:
-        raise RunFolderError(
+        message = (
             f'{folder}: This run was written in format {version} {NEWER_VERSION}. This '
             f'version reads formats 1 to {FORMAT}. Upgrade Bosphorus to open the run.'
         )
+        raise RunFolderError(Diagnostic(message, 'newer_format'))
     if missing := [key for key in MANIFEST if key not in manifest]:
         raise RunFolderError(
             f'{folder}: manifest.json is damaged. Required keys are missing: {", ".join(missing)}.'

@@ -31,14 +31,14 @@ def verify(folders: tuple[Path, ...]) -> None:
     newer version of Bosphorus.
     """
     from analysis.load import load
-    from simulator.traces import NEWER_VERSION
+    from simulator._diagnostics import kind_of
 
     loaded = load(folders)
     damaged = set[Path]()
     newer = set[Path]()
     for folder, reason in _integrity_errors(loaded):
         click.echo(f'{folder}: {reason}')
-        (newer if NEWER_VERSION in reason else damaged).add(folder)
+        (newer if kind_of(reason) == 'newer_format' else damaged).add(folder)
     finished = [run for run in loaded.runs if run.finished]
     intact = [run for run in finished if run.folder not in damaged]
     unfinished = len(loaded.runs) - len(finished)

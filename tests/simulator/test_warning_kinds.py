@@ -27,6 +27,7 @@ def run_and_read_summary(out, overrides):
     [file] = out.rglob('summary.json')
     summary = json.loads(file.read_text())
     assert [str(warning.message) for warning in issued] == summary['doubts']
+    assert [warning.message.kind for warning in issued] == summary['doubt_kinds']
     return summary
 
 
