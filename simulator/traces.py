@@ -380,6 +380,7 @@ NOTES: Final[dict[str, str]] = {
     'vocabulary': "sha256 of a text model's vocabulary, one token per line",
     'files': 'sha256 of each input file, by its path in the scenario',
     'plugins': 'names of the plug-in components that the run uses, by file or package',
+    'plugin_files': 'sha256 of each plug-in file, to recognize it in a moved project',
     'start': 'the initial checkpoint: file, sha256 and the layers loaded',
     'stands_for': 'the simulated model: name, size and source',
     'question': 'the question that the scenario answers',
