@@ -49,7 +49,7 @@ _BOOKKEEPING = frozenset({
     '__module__', '__name__', '__package__', '__path__', '__pydantic_core_schema__',
     '__pydantic_parent_namespace__', '__pydantic_serializer__', '__pydantic_setattr_handlers__',
     '__pydantic_validator__', '__signature__', '__slotnames__', '__spec__', '__warningregistry__',
-    '__weakref__', '_abc_impl',
+    '__weakref__', '_abc_impl', '_autograd_function_id',
 })  # fmt: skip
 """Attributes that only describe a definition, or that are derived from its other attributes."""
 

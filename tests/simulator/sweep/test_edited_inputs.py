@@ -229,6 +229,10 @@ def write_project(folder, case, number):
         (folder / name).write_bytes(data)
 
 
+def settings(folder):
+    return (folder / 'scenario.yaml').read_text()
+
+
 def run_project():
     """Run the project in the working directory, and return its run ID and its results."""
     namespace = {'__name__': '__main__', 'overrides': {}}
@@ -241,7 +245,9 @@ def run_project():
         progress=False,
     )
     [folder] = results.folders
-    assert [path.name for path in bosphorus.load('runs').folders] == [folder.name]
+    # Runs with different resolved scenarios, as after an edit to a device profile, are all loaded.
+    loaded = [path for path in bosphorus.load('runs').folders if settings(path) == settings(folder)]
+    assert [path.name for path in loaded] == [folder.name]
     summary = json.loads((folder / 'summary.json').read_text())
     return folder.name, {key: value for key, value in summary.items() if 'wall' not in key}
 
