@@ -42,6 +42,7 @@ SITUATIONS = {
     ],
     'topologies': [{'training': 'all_reduce', 'cluster': {'device': 'H100'}}],
     'optimizers': [{'training': 'fednova'}],
+    'operation_graphs': [{'learning': None, 'stop': None, 'evaluate': None}],
     'models': [{'learning': {'data': 'text'}}, {'learning': {'data': 'breast_cancer'}}],
     'data': [{'learning': {'model': 'rnn'}, **PAIR}, PAIR],
     'profiles': [{'cluster': {'device': {'speed': '1 Pflop/s'}}}],
@@ -114,6 +115,8 @@ def situations(kind, choice, folder):
         key = 'protocol' if kind == 'protocols' else 'aggregation'
         options = {'overlay': 'ring', 'aggregation': 'trimmed_mean', key: choice}
         yield {'training': {'gossip': options}, **PEERS, **ATTACK}
+    elif kind == 'overlays':
+        yield {'training': {'gossip': {'overlay': choice, 'protocol': 'push_sum'}}}
     elif kind == 'partitions':
         yield {'learning': {'data': {'leaf': user_files(folder)['leaf']}}, **PAIR}
     elif kind == 'training':
@@ -150,6 +153,7 @@ def outcome(scenario, name, folder):
             result = {'error': error.messages if isinstance(error, ScenarioError) else str(error)}
         else:
             manifest = read_manifest(folder)
+            manifest.get('promises', {}).pop('rule', None)  # the component as it is written
             result = {key: value for key, value in summary.items() if 'wall' not in key}
             result['manifest'] = {key: manifest.get(key) for key in MANIFEST_KEYS}
     text = json.dumps({**result, 'warnings': warnings}, default=str).replace(PREFIX, '')
