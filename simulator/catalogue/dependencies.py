@@ -9,13 +9,19 @@ from __future__ import annotations
 
 import ast
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from hashlib import sha256
 from pathlib import Path
+from typing import Any
 
-from simulator.catalogue.code.libraries import PROJECT_PACKAGES, is_user_module, library_version
+from simulator.catalogue.code.libraries import (
+    PROJECT_PACKAGES,
+    hash_package,
+    is_user_module,
+    library_version,
+)
 
-__all__ = ['code_of_file', 'line_of', 'modules_beside']
+__all__ = ['code_of_file', 'code_of_function', 'code_of_package', 'line_of', 'modules_beside']
 
 _DYNAMIC = {'globals', 'vars', 'eval', 'exec'}
 """Code that uses these built-ins may depend on anything in the file."""
@@ -47,6 +53,29 @@ def code_of_file(
         ).hexdigest()
         for name in names
     }
+
+
+def code_of_package(module: str) -> str:
+    """Return a SHA-256 hash of the Python files in the package that contains *module*."""
+    return hash_package(module.partition('.')[0])
+
+
+def code_of_function(function: Callable[..., Any]) -> str:
+    """Return a SHA-256 hash of a function and of the user code and values that it reaches.
+
+    Examples
+    --------
+    >>> factor = 2
+    >>> def scaled(x):
+    ...     return factor * x
+    >>> before = code_of_function(scaled)
+    >>> factor = 3
+    >>> before == code_of_function(scaled)
+    False
+    """
+    from simulator.catalogue.code.reach import trace_component  # it imports the registries
+
+    return trace_component(function).digest
 
 
 def line_of(source: str, word: object) -> str:

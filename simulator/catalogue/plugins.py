@@ -31,10 +31,9 @@ from typing import Any, NamedTuple
 from uuid import uuid4
 
 from simulator.catalogue.catalogue import Catalogue
-from simulator.catalogue.code.libraries import hash_package
 from simulator.catalogue.code.reach import Reach, trace_component
 from simulator.catalogue.code.sources import SourceLoader, import_from_source
-from simulator.catalogue.dependencies import code_of_file, line_of, modules_beside
+from simulator.catalogue.dependencies import code_of_file, code_of_package, line_of, modules_beside
 from simulator.errors import PluginError, did_you_mean
 from simulator.tracebacks import described_error, place_of
 
@@ -133,7 +132,7 @@ def packaged_plugins() -> Iterator[Plugin]:
                 f'{owner}: Cannot load the entry point {point.name!r}: {error}'
             ) from error
         entries = _check_entries(getattr(loaded, ENTRIES, loaded), owner)
-        code = dict.fromkeys(_names(entries), hash_package(point.module.partition('.')[0]))
+        code = dict.fromkeys(_names(entries), code_of_package(point.module))
         yield trace_plugin(Plugin(owner, entries, code))
 
 
