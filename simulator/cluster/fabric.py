@@ -154,7 +154,8 @@ class Fabric:
     def totals(self) -> dict[str, float]:
         """The cumulative counts of transmission attempts, lost messages and bytes.
 
-        Attempts that were lost at random are included.
+        Attempts that were lost at random are included, and so is the part of a transfer that
+        arrived before a crash or an outage cut it.
         """
         world = self._world[0]
         return {name: world[name].item() for name in ('messages', 'lost', 'bytes')}

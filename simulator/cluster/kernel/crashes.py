@@ -16,7 +16,6 @@ from simulator.cluster.kernel.arrays import (
 )
 from simulator.cluster.kernel.computations import meld, offer, record_span
 from simulator.cluster.kernel.events import cancel, is_early, look_ahead
-from simulator.cluster.kernel.fair import remove_flow, transferred_bytes
 from simulator.cluster.kernel.tasks import (
     finish,
     make_ready,
@@ -24,11 +23,10 @@ from simulator.cluster.kernel.tasks import (
     take_ready,
     wake,
 )
-from simulator.cluster.kernel.transfers import note
+from simulator.cluster.kernel.transfers import interrupt, note
 from simulator.cluster.kernel.words import (
     COMPUTATION,
     DONE,
-    DRAINING,
     EARLY,
     NONE,
     READY,
@@ -53,8 +51,7 @@ def discard(w, s):
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
     phase = slot.phase
-    if phase == DRAINING:
-        remove_flow(w, s, transferred_bytes(w, s))
+    interrupt(w, s)
     cancel(w, s)
     if cargo.kind == COMPUTATION:
         if phase == RUNNING:

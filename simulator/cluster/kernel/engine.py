@@ -36,7 +36,7 @@ from simulator.cluster.kernel.events import (
     look_ahead,
     schedule,
 )
-from simulator.cluster.kernel.fair import drain, refill, remove_flow, touch, transferred_bytes
+from simulator.cluster.kernel.fair import drain, refill, remove_flow, touch
 from simulator.cluster.kernel.fifo import reschedule_queue, serve
 from simulator.cluster.kernel.order import arrange
 from simulator.cluster.kernel.tasks import (
@@ -48,7 +48,14 @@ from simulator.cluster.kernel.tasks import (
     take_ready,
     take_slot,
 )
-from simulator.cluster.kernel.transfers import account, arrive, begin, lose, must_defer_retry
+from simulator.cluster.kernel.transfers import (
+    account,
+    arrive,
+    begin,
+    interrupt,
+    lose,
+    must_defer_retry,
+)
 from simulator.cluster.kernel.words import (
     ARRIVING,
     DOWN,
@@ -349,8 +356,7 @@ def drop(w, link):
             continue
         for h in range(slot.hops):
             if path[slot.path + h] == link and is_on(w, s, h, link):
-                if slot.phase == DRAINING:
-                    remove_flow(w, s, transferred_bytes(w, s))
+                interrupt(w, s)
                 cancel(w, s)
                 slot.phase = DROPPED
                 schedule(w, s, w.now)

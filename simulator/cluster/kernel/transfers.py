@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from simulator.cluster.kernel.arrays import (
+    buckets_of,
     cargo_of,
     devices_of,
     links_of,
@@ -15,16 +16,19 @@ from simulator.cluster.kernel.arrays import (
     slots_of,
 )
 from simulator.cluster.kernel.events import round_up, schedule
+from simulator.cluster.kernel.fair import remove_flow, transferred_bytes
 from simulator.cluster.kernel.fifo import serve
 from simulator.cluster.kernel.tasks import finish, hash_uniform, jitter
 from simulator.cluster.kernel.words import (
     ARRIVING,
     DOWN,
+    DRAINING,
     DROPPED,
     FAIR,
     FIFO,
     FLYING,
     INFINITY,
+    NONE,
     REDUCING,
     RESENDING,
     TASK_DONE,
@@ -100,7 +104,7 @@ def begin(w, s):
 
 @inner
 def account(w, s):
-    """Add a completed transfer to the usage counters of its links.
+    """Add a transfer to the usage counters of its links.
 
     This is used when the sharing mode is `fifo` or `none`.
     """
@@ -112,6 +116,23 @@ def account(w, s):
         link.bytes += slot.remaining
         link.messages += 1
         link.busy += slot.remaining / link.bandwidth
+
+
+@inner
+def interrupt(w, s):
+    """Count the bytes that the transfer in slot *s* delivered before a crash or outage cut it."""
+    slot = slots_of(w)[s]
+    if slot.phase == DRAINING:
+        carried = transferred_bytes(w, s)
+        remove_flow(w, s, carried)
+        w.bytes += carried
+    elif slot.phase == ARRIVING and slot.hops > 0 and slot.bucket != NONE:
+        seconds_left = buckets_of(w)[slot.bucket].time - w.now
+        carried = slot.remaining - seconds_left * bottleneck_bandwidth(w, slot)
+        if carried > 0.0:
+            slot.remaining = carried
+            account(w, s)
+            w.bytes += carried
 
 
 @inner
