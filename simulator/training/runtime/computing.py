@@ -19,10 +19,10 @@ from simulator.training.runtime.buckets import Buckets
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.data import LocalData, Segment
 from simulator.training.runtime.graph import Graph
+from simulator.training.runtime.optimizer_states import find_optimizer_state, keep_optimizer_state
 from simulator.training.runtime.optimizing import checked_optimizer, has_state, wrap_optimizer
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.summary import Summary
-from simulator.training.runtime.updates import keep_optimizer_state
 from simulator.training.runtime.vectors import Vector, check_vector, operand, samples_of
 from simulator.training.runtime.work import NUMBERS, Work, finished_work
 from simulator.training.usage import Usage
@@ -133,7 +133,10 @@ class LocalTraining:
             segments = self._data.epochs(node, request.epochs)
             steps = sum(len(batches) for batches, _ in segments)
         factors = self._rate_factors(node, steps, request.round_steps)
-        stepped = None if request.reset_optimizer else node.optimizer_states.get(optimizer)
+        keeps_state = has_state(optimizer) and not request.reset_optimizer
+        stepped = None
+        if keeps_state:
+            stepped = find_optimizer_state(node, node.optimizer_states, optimizer)
         trained = model
         steps_taken = 0
         for batches, noise in segments:
@@ -152,7 +155,7 @@ class LocalTraining:
             )
             self._record(node, stepped)
             steps_taken += len(batches)
-        if stepped is not None and has_state(optimizer) and not request.reset_optimizer:
+        if stepped is not None and keeps_state:
             keep_optimizer_state(node.optimizer_states, optimizer, stepped, self._summary)
         work = Work(method, self._as_result(node, method, model, trained))
         is_standard = request.epochs is None and node.host == 'worker'

@@ -36,7 +36,8 @@ class NodeState:
         *('round', 'done', 'life', 'counts_rounds', 'members', 'excluded', 'last_group'),
         *('is_running', 'in_main', 'spins', 'unclaimed', 'uniform_draws'),
         *('contributions', 'handed_out', 'used', 'heard'),
-        *('round_steps', 'optimizer_states', 'collective_calls', 'backward_pass'),
+        *('round_steps', 'optimizer_states', 'optimizers_in_use'),
+        *('collective_calls', 'backward_pass'),
     )  # fmt: skip
 
     def __init__(self, id_: int, device: int, number: int, host: str, clock: Clock, model: Vector):
@@ -61,6 +62,7 @@ class NodeState:
         self.memory: dict[Any, Any] = {}
         self.disk: dict[Any, Any] = {}
         self.outgoing: dict[Any, Any] = {}  # state of worker momentum and compression
+        self.optimizer_states: dict[Optimizer, Vector] = {}  # of local training
         self.streams: dict[Any, np.random.Generator] = {}
 
         self.round = 1
@@ -85,7 +87,7 @@ class NodeState:
         self.used: list[Sequence[Contribution]] = []  # aggregated since its last round
         self.heard: list[Any] = []  # messages that a server has read since its last round
         self.round_steps = (0, 0)  # a round, and the local steps taken in it
-        self.optimizer_states: dict[Optimizer, Vector] = {}  # of local training
+        self.optimizers_in_use: set[Any] = set()  # keys of the states that its programs have read
         self.collective_calls: Any = (0, None)  # a round, and its all-reduce counters
         self.backward_pass: Any = None  # a gradient, and its remaining buckets
 
@@ -94,6 +96,7 @@ class NodeState:
         self.model = None
         self.memory = {}
         self.outgoing = {}
+        self.optimizer_states = {}
 
     def __repr__(self) -> str:
         return f'{self.role} {self.number} in round {self.round}'

@@ -12,6 +12,7 @@ from simulator.learning import Optimizer
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.graph import Graph
+from simulator.training.runtime.optimizer_states import find_optimizer_state, keep_optimizer_state
 from simulator.training.runtime.optimizing import checked_optimizer, parameters_of, stepping
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.summary import Summary
@@ -24,9 +25,7 @@ from simulator.training.runtime.vectors import (
 )
 from simulator.training.usage import Usage
 
-__all__ = ['ModelUpdates', 'keep_optimizer_state']
-
-MAX_OPTIMIZERS = 3  # per node; more suggests that a program recreates its optimizer in a loop
+__all__ = ['ModelUpdates']
 
 
 class ModelUpdates:
@@ -109,7 +108,8 @@ class ModelUpdates:
             return model + (vector if factor == 1.0 else vector * factor)
         step, is_stateful = stepping(optimizer, factor)
         gradient = vector if vector.is_gradient else -vector
-        if is_stateful and (previous := node.memory.get(state_key)) is not None:
+        previous = find_optimizer_state(node, node.memory, state_key) if is_stateful else None
+        if previous is not None:
             stepped = self._graph.derive(step, model, gradient, previous, like=model)
         else:
             stepped = self._graph.derive(step, model, gradient, like=model)
@@ -120,14 +120,3 @@ class ModelUpdates:
             return stepped
         keep_optimizer_state(node.memory, state_key, stepped, self._summary)
         return self._graph.derive(parameters_of, stepped, like=stepped)
-
-
-def keep_optimizer_state(states: dict[Any, Any], key: Any, state: Vector, summary: Summary) -> None:
-    """Store an optimizer's state under *key*.
-
-    If too many optimizers accumulate, flag the program as recreating its optimizer in a loop.
-    """
-    if key not in states and not summary.recreates_optimizers:
-        optimizers = sum(isinstance(stored_key, Optimizer) for stored_key in states)
-        summary.recreates_optimizers = optimizers >= MAX_OPTIMIZERS
-    states[key] = state

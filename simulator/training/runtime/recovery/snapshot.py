@@ -18,7 +18,7 @@ class Snapshot(NamedTuple):
     """A copy of a node's training state, from which the node can be restored after a crash.
 
     It holds the round, the model and `Node.memory`. *outgoing* holds the worker momentum and the
-    compressor state.
+    compressor state, and *optimizer_states* the state of the local optimizers.
     """
 
     round: int
@@ -26,11 +26,19 @@ class Snapshot(NamedTuple):
     model: Any
     memory: dict[Any, Any]
     outgoing: dict[Any, Any]
+    optimizer_states: dict[Any, Any]
 
     @classmethod
     def of(cls, node: NodeState) -> Snapshot:
         """Take a snapshot of a node's current state."""
-        return cls(node.round, node.done, node.model, deepcopy(node.memory), dict(node.outgoing))
+        return cls(
+            node.round,
+            node.done,
+            node.model,
+            deepcopy(node.memory),
+            dict(node.outgoing),
+            dict(node.optimizer_states),
+        )
 
     @property
     def elements(self) -> int:
@@ -40,13 +48,15 @@ class Snapshot(NamedTuple):
     def restore(self, node: NodeState, *, is_own: bool = False) -> None:
         """Load the snapshot into *node*.
 
-        The worker momentum and the compressor state are restored only if *is_own* is true.
+        The worker momentum, the compressor state and the state of the local optimizers are never
+        transmitted, so they are restored only if *is_own* is true.
         """
         node.round = self.round
         node.done = self.done
         node.model = self.model
         node.memory = deepcopy(self.memory)
         node.outgoing = dict(self.outgoing) if is_own else {}
+        node.optimizer_states = dict(self.optimizer_states) if is_own else {}
 
 
 def elements_of(state: Any) -> int:
