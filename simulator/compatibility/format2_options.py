@@ -14,4 +14,6 @@ from typing import Any
 
 __all__ = ['OLD_BEHAVIOR']
 
-OLD_BEHAVIOR: dict[str, Any] = {}
+OLD_BEHAVIOR: dict[str, Any] = {
+    'training:fedavg|fedprox|scaffold|fednova|ditto|hierarchical_fedavg.min_clients': 1,
+}

@@ -9,6 +9,8 @@ from typing import Any
 import numpy as np
 
 from simulator.catalogue import Choice
+from simulator.learning.arrays import Floats
+from simulator.notices import warn
 from simulator.robust.aggregation import inputs_of
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.options import RoundOptions
@@ -69,25 +71,26 @@ def scaffold_client(node: Node, options: ScaffoldOptions) -> Steps:
             disk['control'] = proposed
         own = disk.get('control') or task.control * 0.0
         epochs = options.draw_epochs(node)
-        lr = node.optimizer.options['lr']
         trained = yield node.train(
-            task.model, epochs=epochs, drift=(own - task.control) * lr, reset_optimizer=True
+            task.model, epochs=epochs, correction=task.control - own, reset_optimizer=True
         )
         change = trained - task.model
-        total_lr = lr * float(node.lr_factors(node.steps_in(epochs)).sum())
+        total_lr = node.optimizer.options['lr'] * _effective_steps_in(node, epochs)
         control_change = -task.control - change / total_lr if total_lr else own * 0.0
         control_change = control_change.with_statistics(None)
-        disk['proposed'] = task.round, own + control_change
+        received = node.compress_increment('update', 'control', control_change)
+        disk['proposed'] = task.round, own + received
         node.reply(task, 'update', change=change, control=control_change)
-        del task, trained, change, control_change, own, proposed
+        del task, trained, change, control_change, received, own, proposed
 
 
 @federated(ScaffoldOptions, client=scaffold_client, sends=('change', 'control'), model_copies='one')
 def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
     """SCAFFOLD: federated averaging with control variates that correct client drift.
 
-    After each local step a client moves by -lr (c - c_i), outside any momentum buffer, where c_i
-    estimates its own update direction and c is the mean of all c_i (option II of the paper).
+    A client adds c - c_i to each gradient, where c_i estimates its own gradient and c is the mean
+    of all c_i (option II of the paper). With momentum, the estimate divides by the effective number
+    of steps. With `compression`, a client adds to c_i exactly what the server decodes.
     Messages carry two vectors, so the traffic is twice that of FedAvg. A client's c_i survives
     crashes, and stays unchanged if its update is late or lost.
 
@@ -97,6 +100,15 @@ def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
        ICML 2020.
     """
     server = Server(node, options)
+    # The plain mean keeps c the mean of all c_i, whatever `sparse_average` is.
+    control_rule = node.rule if node.rule.properties.is_mean else None
+    if control_rule is None:
+        warn(
+            f"SCAFFOLD requires the mean of the clients' control variates, but {node.rule.name} "
+            'aggregates their changes, so training can settle away from the optimum. Use `fedavg` '
+            'with this rule, or `aggregation: mean`.',
+            kind='biased_objective',
+        )
     control = (node.model * 0.0).with_statistics(None)
     last_used: dict[int, int] = {}
     for round_ in node.rounds():
@@ -108,18 +120,20 @@ def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
         if not updates:
             continue
         node.apply((yield server.average(updates)))
-        weights = server.weights(updates)
+        weights = server.weights(updates) if options.weighting == 'samples' else None
         fraction = (
             sum(weights) / server.pool.sizes.sum() if weights else len(updates) / len(node.workers)
         )
-        control = control + (yield server.average(updates, 'control')) * fraction
+        mean = yield node.aggregate(updates, 'control', rule=control_rule, weights=weights)
+        control = control + mean * fraction
         last_used.update((update.source, round_) for update in updates)
 
 
-def effective_steps(optimizer: Choice, steps: int) -> float:
+def effective_steps(optimizer: Choice, steps: int, lr_factors: Floats | None = None) -> float:
     """Return the effective number of local steps, a_i in the FedNova paper.
 
     This is the sum of the coefficients of all gradients after *steps* SGD steps.
+    *lr_factors* holds the learning rate multiplier of each step, by default 1.
 
     Examples
     --------
@@ -128,8 +142,14 @@ def effective_steps(optimizer: Choice, steps: int) -> float:
     2.5
     """
     momentum: float = optimizer.options['momentum']
-    buffers = (steps - momentum * (1 - momentum**steps) / (1 - momentum)) / (1 - momentum)
-    return steps + momentum * buffers if optimizer.options['nesterov'] else buffers
+    buffers = (1 - momentum ** np.arange(1, steps + 1)) / (1 - momentum)
+    moves = 1 + momentum * buffers if optimizer.options['nesterov'] else buffers
+    return float(moves.sum() if lr_factors is None else moves @ lr_factors)
+
+
+def _effective_steps_in(node: Node, epochs: float | None) -> float:
+    steps = node.steps_in(epochs)
+    return effective_steps(node.optimizer, steps, node.lr_factors(steps))
 
 
 def fednova_client(node: Node, options: SgdOptions) -> Steps:
@@ -138,8 +158,8 @@ def fednova_client(node: Node, options: SgdOptions) -> Steps:
         task = yield node.receive('task')
         epochs = options.draw_epochs(node)
         trained = yield node.train(task.model, epochs=epochs, reset_optimizer=True)
-        steps = effective_steps(node.optimizer, node.steps_in(epochs))
-        change = ((trained - task.model) / steps).with_statistics(trained)
+        steps = _effective_steps_in(node, epochs)
+        change = ((trained - task.model) / (steps or 1.0)).with_statistics(trained)
         node.reply(task, 'update', change=change, steps=steps)
         del task, trained, change
 

@@ -15,6 +15,7 @@ from simulator.training.federated.client import client as default_client
 from simulator.training.federated.option_usage import OptionUsage, is_builtin
 from simulator.training.federated.options import ClientOptions
 from simulator.training.federated.options_schema import OptionsSchema
+from simulator.training.federated.server import warn_of_small_rounds
 from simulator.training.options import Settings
 from simulator.training.runtime import Node, Steps
 from simulator.training.runtime.programs import Programs
@@ -37,6 +38,7 @@ class _FederatedAlgorithm(Algorithm):
 
     def _run(self, runtime: Runtime, programs: Programs, settings: Settings) -> dict[str, Any]:
         results = super()._run(runtime, programs, settings)
+        warn_of_small_rounds(results)
         if (option_usage := programs.options['option_usage']) and runtime.board.rounds:
             updates = runtime.summary.values.get('used_updates', 0)
             option_usage.check(self.own, settings, runtime.usage, updates)

@@ -58,6 +58,11 @@ class PrivateOptions(RoundOptions):
             raise ValueError(
                 '`privacy` requires equal client weights. Remove `weighting: samples`.'
             )
+        if self.min_clients > 1:
+            raise ValueError(
+                '`privacy` does not support `min_clients`, because one client could then decide '
+                'whether all other updates are used. Remove `min_clients`.'
+            )
         if shared['sparse_average'] == 'senders':
             raise ValueError(
                 '`privacy` requires equal client weights, but `sparse_average: senders` gives more '

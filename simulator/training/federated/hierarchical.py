@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Annotated
@@ -10,16 +10,17 @@ from typing import Annotated
 from annotated_types import Ge, Le
 
 from simulator.catalogue import Choice
+from simulator.notices import warn
 from simulator.registry import RULES
 from simulator.robust.aggregation import problems
 from simulator.training.algorithm import rule_errors
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.fedavg import client
 from simulator.training.federated.options import RoundOptions
-from simulator.training.federated.server import Server
+from simulator.training.federated.server import EMPTY_ROUNDS, Server
 from simulator.training.options import MEAN
 from simulator.training.run_info import RunInfo
-from simulator.training.runtime import Node, Steps, cut
+from simulator.training.runtime import Node, Steps, Vector, cut
 
 __all__ = ['hierarchical_fedavg']
 
@@ -62,20 +63,71 @@ class HierarchicalOptions(RoundOptions):
             yield f'cloud_aggregation: {error}'
 
 
+class EdgeServer(Server):
+    """A `Server` that skips rounds instead of waiting for clients, so that the cloud can go on."""
+
+    def train(self, model: Vector, rounds: int) -> Steps:
+        """Run up to *rounds* edge rounds from *model*.
+
+        Returns the total change, or None if no update was used, and whether any round was started.
+        """
+        node = self._node
+        node.model = model
+        total = None
+        yield from self.pool.wait_for_start()
+        for done in range(rounds):
+            if not self._has_enough_clients():
+                self._fail_round()
+                return total, done > 0
+            if updates := (yield self.collect(model=node.model)):
+                average = yield self.average(updates)
+                total = ((total or model * 0.0) + average).with_statistics(average)
+                node.model = model + total
+        return total, True
+
+    def report_when_ready(self, cloud: int) -> Steps:
+        """Notify the cloud once clients are available, and return its next task."""
+        while not self._has_enough_clients():
+            message = yield self.pool.next_result(or_return=True, or_kind='task')
+            if message is not None and message.kind == 'task':
+                return message
+        self._node.send(cloud, 'ready')
+        return (yield self._node.receive('task'))
+
+
 def edge(node: Node, options: HierarchicalOptions) -> Steps:
     """Run an edge server, which runs FedAvg with its clients and sends the update to the cloud."""
     edges = node.with_role('edge')
-    server = Server(node, options, cut(len(node.workers), len(edges))[edges.index(node.id)])
+    [cloud] = node.with_role('server')
+    server = EdgeServer(node, options, cut(len(node.workers), len(edges))[edges.index(node.id)])
+    had_clients = not node.life  # after a crash, the cloud may be waiting for this edge server
     while node.running:
-        task = yield node.receive('task')
-        change = task.model * 0.0
-        node.model = task.model
-        for _ in range(options.edge_rounds):
-            if updates := (yield server.collect(model=node.model)):
-                average = yield server.average(updates)
-                change = (change + average).with_statistics(average)
-                node.model = task.model + change
-        node.reply(task, 'update', change=change)
+        task = yield (node.receive('task') if had_clients else server.report_when_ready(cloud))
+        change, had_clients = yield server.train(task.model, options.edge_rounds)
+        if change is not None:
+            node.reply(task, 'update', change=change)
+        else:
+            node.reply(task, 'empty' if had_clients else 'idle')
+
+
+def _collect_from_edges(node: Node, edges: Sequence[int]) -> Steps:
+    """Send the model to the edge servers, and return their updates.
+
+    While no edge server has available clients, the cloud waits, as the server of FedAvg does.
+    """
+    while True:
+        pending = set((yield node.wait_online(edges)))
+        node.arrived('ready')  # outdated by the new tasks
+        node.assign(sorted(pending), 'task', model=node.model)
+        results = []
+        while pending:
+            result = yield node.receive('update', 'empty', 'idle', 'lost')
+            if result.source in pending and result.round == node.round:
+                pending.remove(result.source)
+                results.append(result)
+        if any(result.kind != 'idle' for result in results):
+            return [result for result in results if result.kind == 'update']
+        yield node.receive('ready')
 
 
 @federated(
@@ -90,9 +142,11 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
 
     The first server is the cloud, and the others are edge servers. Clients are divided among the
     edge servers in consecutive blocks. Rounds are counted at the cloud, which waits for every edge
-    server that is online. An edge server's weight is its total sample count, or its number of
-    clients with `weighting: uniform`. `compression_down` applies to everything that servers send,
-    including messages from edge to cloud.
+    server that is online, and leaves out those that received no update. An edge server without
+    available clients skips its edge rounds. An edge server's weight is its total sample count, or
+    its number of clients with `weighting: uniform`, unless clients are sampled `by_size`.
+    `compression_down` applies to everything that servers send, including messages from edge to
+    cloud.
 
     References
     ----------
@@ -101,21 +155,16 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
     edges = node.with_role('edge')
     rule = options.cloud_aggregation
     sizes = node.shard_sizes
+    by_samples = options.weighting == 'samples' or options.sampling.properties.proportional_to_size
     weight_of = {
-        edge: sizes[part].sum() if options.weighting == 'samples' else len(sizes[part])
+        edge: sizes[part].sum() if by_samples else len(sizes[part])
         for edge, part in zip(edges, cut(len(sizes), len(edges)), strict=True)
     }
-    for round_ in node.rounds():
-        pending = set((yield node.wait_online(edges)))
-        node.assign(sorted(pending), 'task', model=node.model)
-        updates = []
-        while pending:
-            result = yield node.receive('update', 'lost')
-            if result.source in pending and result.round == round_:
-                pending.remove(result.source)
-                updates += [result] if result.kind == 'update' else []
+    for _ in node.rounds():
+        updates = yield _collect_from_edges(node, edges)
         if not updates or any(problems(rule, len(updates))):
             node.count('failed_rounds')
+            warn(EMPTY_ROUNDS, kind='empty_rounds')
             continue
         updates.sort(key=attrgetter('source'))
         weights = None

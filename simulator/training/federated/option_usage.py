@@ -20,6 +20,7 @@ REMEDIES = {
     'local_steps': 'Pass `epochs=options.draw_epochs(node)` to `node.train`',
     'sampling': COLLECT,
     'clients_per_round': COLLECT,
+    'min_clients': COLLECT,
     'over_selection': COLLECT,
     'deadline': COLLECT,
     'weighting': 'Combine the updates with `server.average`, or use `server.weights`',

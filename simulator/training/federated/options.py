@@ -146,6 +146,9 @@ class RoundOptions(ClientOptions):
     clients_per_round : int or percentage
         Number of updates per round, such as 10 or 5%. The default is all clients. If fewer clients
         are available, the round uses those.
+    min_clients : int
+        Minimum number of updates per round. The server waits until this many clients are available,
+        and discards a round in which fewer updates arrive.
     over_selection : float
         Factor by which the server selects more clients than `clients_per_round`. It uses the first
         updates to arrive. With 1.3 and 100 clients per round, the server selects 130 clients.
@@ -159,6 +162,7 @@ class RoundOptions(ClientOptions):
     """
 
     clients_per_round: Annotated[CountOrFraction, Alias('cohort_size')] = 1.0
+    min_clients: Annotated[int, Ge(1)] = 1
     over_selection: Annotated[float, Ge(1), Le(100)] = 1.0
     deadline: Annotated[Seconds, Gt(0), Alias('timeout')] | None = None
     weighting: Literal['samples', 'uniform'] | None = None
@@ -181,6 +185,12 @@ class RoundOptions(ClientOptions):
             raise ValueError(
                 f'weighting: {rule.name} does not support weights. Set `weighting: uniform`.'
             )
+        if self.weighting == 'samples' and self.sampling.properties.proportional_to_size:
+            warn(
+                f'`sampling: {self.sampling.name}` and `weighting: samples` both favor large '
+                "clients, so a client's size counts twice. Remove `weighting`.",
+                kind='biased_objective',
+            )
 
     def problems(self, info: RunInfo) -> Iterator[str]:
         """Yield an error if a round requires more clients than exist.
@@ -193,6 +203,11 @@ class RoundOptions(ClientOptions):
             yield (
                 '`clients_per_round` must be at most the number of clients per server '
                 f'({clients}), found {count}. Reduce it or specify a percentage.'
+            )
+        elif self.min_clients > count:
+            yield (
+                f'`min_clients` must be at most `clients_per_round` ({count}), found '
+                f'{self.min_clients}. Reduce it, or increase `clients_per_round`.'
             )
         elif self.over_selection > 1 and count == clients:
             yield (

@@ -8,8 +8,8 @@ from typing import Any, Literal
 import numpy as np
 
 from simulator.catalogue import Choice
-from simulator.learning.arrays import freeze_array
-from simulator.training.federated.sampling import Clients, sample
+from simulator.learning.arrays import Integers, freeze_array
+from simulator.training.federated.sampling import Clients, certain_size, sample
 from simulator.training.runtime import Message, Node, Steps
 
 __all__ = ['OUTCOMES', 'ClientPool']
@@ -39,6 +39,8 @@ class ClientPool:
         The number of training samples of each client.
     busy : dict of int to (int, float)
         The round and the start time of each open task, by client id.
+    stream : str
+        The name of the random stream from which clients are sampled.
     """
 
     def __init__(self, node: Node, sampler: Choice, part: slice = slice(None)):
@@ -51,12 +53,27 @@ class ClientPool:
         self._times_selected = np.zeros(len(self.ids), np.int64)
         self._response_times = np.full(len(self.ids), np.nan)
         self.busy: dict[int, tuple[int, float]] = {}
+        self.stream = 'client sampling'
+        self._certain_size = np.inf
         for outcome in OUTCOMES:
             node.count(f'{outcome}_updates', 0)
 
     def sample_count(self, client: int) -> int:
         """Return the number of training samples of the client with the given id."""
         return int(self.sizes[self._numbers[client]])
+
+    def sampling_weight(self, client: int) -> float:
+        """Return a client's weight in the latest selection, if the sampler selects by size.
+
+        It is 1 unless the client is too large to be selected in proportion to its size.
+        """
+        return max(1.0, self.sample_count(client) / self._certain_size)
+
+    def available(self) -> Integers:
+        """Return the indices in `ids` of the clients that are online and idle."""
+        is_available = self._is_idle.copy()
+        is_available[[self._numbers[client] for client in self._offline()]] = False
+        return np.flatnonzero(is_available)
 
     def wait_for_start(self) -> Steps:
         """Let faults at time 0 take effect before the first clients are selected.
@@ -72,9 +89,7 @@ class ClientPool:
         The sampler aims for *count* clients, but may select more or fewer.
         """
         node = self._node
-        is_available = self._is_idle.copy()
-        is_available[[self._numbers[client] for client in self._offline()]] = False
-        available = np.flatnonzero(is_available)
+        available = self.available()
         if not len(available):
             return None
         history = (
@@ -82,7 +97,9 @@ class ClientPool:
             freeze_array(self._response_times.view()),
         )
         clients = Clients(freeze_array(available), self.sizes, *history, node.round)
-        numbers = sample(self._sampler, clients, count, node.rng('client sampling'))
+        numbers = sample(self._sampler, clients, count, node.rng(self.stream))
+        if self._sampler.properties.proportional_to_size:
+            self._certain_size = certain_size(self.sizes[available], count)
         return [self.ids[number] for number in numbers]
 
     def assign(self, clients: Sequence[int], **content: Any) -> None:
@@ -94,18 +111,24 @@ class ClientPool:
         self.busy |= dict.fromkeys(clients, (node.round, node.now))
         node.assign(clients, 'task', **content)
 
-    def next_result(self, timeout: float | None = None, *, or_return: bool = False) -> Steps:
+    def next_result(
+        self, timeout: float | None = None, *, or_return: bool = False, or_kind: str | None = None
+    ) -> Steps:
         """Wait until a client replies or drops out, and return the 'update' or 'lost' message.
 
         The result is None if *timeout* seconds pass or the message is a duplicate. With
-        *or_return*, it is also None when an offline client comes back online.
+        *or_return*, it is also None when an offline client comes back online. A message of
+        the kind *or_kind* also ends the wait, and is returned.
         """
         node = self._node
         round_ = node.round
-        waiting = node.receive('update', 'lost', timeout=timeout)
+        kinds = ('update', 'lost', or_kind) if or_kind else ('update', 'lost')
+        waiting = node.receive(*kinds, timeout=timeout)
         if or_return and (offline := self._offline()):
             waiting = node.first(waiting, node.wait_online(offline))
         message = yield waiting
+        if isinstance(message, Message) and message.kind == or_kind:
+            return message
         node.round = round_  # a late reply must not change an edge server's round
         return message if isinstance(message, Message) and self._close(message) else None
 

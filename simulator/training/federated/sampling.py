@@ -13,7 +13,7 @@ from simulator.errors import PluginError
 from simulator.learning.arrays import Floats, Integers
 from simulator.registry.training import SamplerProperties
 
-__all__ = ['Clients', 'by_size', 'poisson', 'sample', 'uniform']
+__all__ = ['Clients', 'by_size', 'certain_size', 'poisson', 'sample', 'uniform']
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,13 +58,41 @@ def uniform(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
 def by_size(clients: Clients, count: int, rng: np.random.Generator) -> Integers:
     """Sample clients without replacement, with probability proportional to their dataset size.
 
+    A client whose probability would exceed 1 is always selected, and the server gives it a larger
+    weight than the others. The expected update is therefore the mean over all samples, as in
+    sampling with replacement [1]_. The method is systematic sampling in a random order.
+
     References
     ----------
     .. [1] Li et al., "On the Convergence of FedAvg on Non-IID Data", ICLR 2020.
     """
-    sizes = clients.sizes[clients.available]
+    order = rng.permutation(clients.available)
+    if count >= len(order):
+        return order
+    sizes = clients.sizes[order]
+    is_certain = sizes >= certain_size(sizes, count)
+    remaining = count - int(is_certain.sum())
+    ends = np.cumsum(sizes[~is_certain])
+    points = (rng.integers(ends[-1]) + ends[-1] * np.arange(remaining)) // remaining
+    sampled = order[~is_certain][np.searchsorted(ends, points, side='right')]
+    return np.concatenate([order[is_certain], sampled])
+
+
+def certain_size(sizes: Integers, count: int) -> float:
+    """Return the dataset size from which sampling *count* clients by size always selects a client.
+
+    A smaller client is selected with a probability of its size divided by this value.
+
+    Examples
+    --------
+    >>> certain_size(np.array([1, 2, 3, 4]), 2), certain_size(np.array([1, 1, 1, 40]), 2)
+    (5.0, 3.0)
+    """
+    descending = np.sort(sizes)[::-1]
     count = min(count, len(sizes))
-    return rng.choice(clients.available, count, replace=False, p=sizes / sizes.sum())
+    # Entry k is the threshold if exactly the k largest clients are always selected.
+    thresholds = np.cumsum(descending[::-1])[::-1][:count] / np.arange(count, 0, -1)
+    return float(thresholds[np.argmax(descending[:count] <= thresholds)])
 
 
 @SamplerProperties(independent=True)

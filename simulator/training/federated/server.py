@@ -14,12 +14,18 @@ from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.pool import ClientPool
 from simulator.training.runtime import Message, Node, Steps, Vector
 
-__all__ = ['Server']
+__all__ = ['EMPTY_ROUNDS', 'Server', 'warn_of_small_rounds']
 
 EMPTY_ROUNDS = (
     'Some rounds received too few updates to aggregate, so no client update was applied (see '
     '`failed_rounds`). Increase `deadline` or `clients_per_round`.'
 )
+EMPTY_EDGE_ROUNDS = (
+    'In some edge rounds, an edge server received too few updates to aggregate (see '
+    '`failed_rounds`), so its clients were left out. Increase `deadline` or `clients_per_round`.'
+)
+SMALL_ROUND = 0.5  # a round with less than this fraction of the requested updates is small
+MAX_SMALL_ROUNDS = 0.2  # fraction of the rounds that may be small without a warning
 
 
 class Server:
@@ -62,6 +68,7 @@ class Server:
         self._options = options
         self.pool = ClientPool(node, options.sampling, part)
         self.cohort_size = options.cohort_size(len(self.pool.ids))
+        self._has_all_clients = len(self.pool.ids) == len(node.workers)
         node.count('failed_rounds', 0)
 
     def collect(
@@ -70,8 +77,8 @@ class Server:
         """Send a task to sampled clients, and return the accepted updates, sorted by client.
 
         Use it as ``updates = yield server.collect(model=node.model)``. It applies `sampling`,
-        `clients_per_round`, `over_selection` and `deadline`. The result is a list of messages,
-        which is empty if no update arrived in time or the aggregation rule needs more updates.
+        `clients_per_round`, `min_clients`, `over_selection` and `deadline`. The result is a list of
+        messages, which is empty if fewer arrived than `min_clients` or the aggregation rule needs.
 
         Parameters
         ----------
@@ -88,9 +95,10 @@ class Server:
         node = self._node
         pool = self.pool
         yield from pool.wait_for_start()
-        pool.arrived()  # clients that were late in earlier rounds are available again
-        while (selected := pool.select(self._options.selection_size(len(pool.ids)))) is None:
+        while not self._has_enough_clients():
             yield pool.next_result(or_return=True)
+        unavailable = 1 - len(pool.available()) / len(pool.ids)
+        selected = pool.select(self._options.selection_size(len(pool.ids))) or []
         if per_client is None:
             pool.assign(selected, **content)
         else:
@@ -98,22 +106,29 @@ class Server:
                 pool.assign([client], **content, **per_client(client))
         updates = yield self._wait_for(selected)
         node.use(())  # late updates that the server has read do not count as training progress
-        if selected and (not updates or any(problems(node.rule, len(updates)))):
+        is_too_few = len(updates) < self._options.min_clients
+        if selected and (is_too_few or any(problems(node.rule, len(updates)))):
             pool.record('late', [update.source for update in updates])
-            node.count('failed_rounds')
-            warn(EMPTY_ROUNDS, kind='empty_rounds')
+            self._fail_round()
             return []
+        self._count_round(len(updates), len(selected), unavailable)
         pool.record('used', [update.source for update in updates])
         updates.sort(key=attrgetter('source'))
         node.use(*map(_contributions, updates))  # the program may combine them without `average`
         return updates
 
-    def weights(self, updates: Sequence[Message]) -> list[int] | None:
-        """Return the sample count of each update's client, or None with `weighting: uniform`."""
+    def weights(self, updates: Sequence[Message]) -> list[float] | None:
+        """Return the weight of each update, or None if the weights are uniform.
+
+        With `weighting: samples`, a weight is the client's sample count. With `sampling: by_size`,
+        it is 1 except for clients that are too large to be selected in proportion to their size.
+        """
         _check_updates(updates, 'weights')
-        if self._options.weighting == 'uniform':
-            return None
-        return [self.pool.sample_count(update.source) for update in updates]
+        if self._options.weighting != 'uniform':
+            return [self.pool.sample_count(update.source) for update in updates]
+        weights = [self.pool.sampling_weight(update.source) for update in updates]
+        supports_weights = self._node.rule.properties.promises.weighted_by_samples
+        return weights if supports_weights and len(set(weights)) > 1 else None
 
     def average(self, updates: Sequence[Message], name: str = 'change') -> Steps:
         """Aggregate the field *name* of the clients' updates with the aggregation rule.
@@ -134,6 +149,30 @@ class Server:
             )
         return (yield self._node.aggregate(updates, name, weights=self.weights(updates)))
 
+    def _has_enough_clients(self) -> bool:
+        """Return whether at least `min_clients` clients are available."""
+        self.pool.arrived()  # clients that were late in earlier rounds are available again
+        return len(self.pool.available()) >= self._options.min_clients
+
+    def _fail_round(self) -> None:
+        self._node.count('failed_rounds')
+        warn(EMPTY_ROUNDS if self._has_all_clients else EMPTY_EDGE_ROUNDS, kind='empty_rounds')
+
+    def _count_round(self, used: int, selected: int, unavailable: float) -> None:
+        """Count a round for `warn_of_small_rounds`.
+
+        *unavailable* is the fraction of the clients that were offline or busy.
+        """
+        options = self._options
+        requested: float = self.cohort_size
+        if options.sampling.properties.independent:  # its cohorts vary in size by design
+            requested = min(requested, selected + unavailable * requested)
+        self._node.count('_collected_rounds')
+        if options.min_clients == 1 and used < SMALL_ROUND * requested:
+            self._node.count('_small_rounds')
+            self._node.count('_small_round_updates', used)
+            self._node.count('_small_round_requests', self.cohort_size)
+
     def _wait_for(self, selected: Sequence[int]) -> Steps:
         """Wait until enough client updates have arrived or the round's deadline has passed."""
         node = self._node
@@ -153,6 +192,24 @@ class Server:
                 self.pool.record('lost', [result.source])
         self.pool.record('late', pending)
         return updates
+
+
+def warn_of_small_rounds(results: dict[str, Any]) -> None:
+    """Warn if many rounds were far below `clients_per_round`.
+
+    The counters of `Server` are removed from the run's *results*.
+    """
+    rounds = results.pop('_collected_rounds', 0)
+    small = results.pop('_small_rounds', 0)
+    updates = results.pop('_small_round_updates', 0)
+    requests = results.pop('_small_round_requests', 0)
+    if small > MAX_SMALL_ROUNDS * rounds:
+        warn(
+            f'{small:,} of {rounds:,} rounds had on average only {updates / small:.3g} of the '
+            f'{requests / small:,.0f} requested updates, because clients were offline or late. '
+            'Set `min_clients` to require a minimum, or reduce `clients_per_round`.',
+            kind='small_rounds',
+        )
 
 
 def _contributions(update: Message) -> Any:

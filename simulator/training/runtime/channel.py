@@ -2,7 +2,8 @@
 
 Gradients and model updates are compressed directly, with one compressor state (such as error
 feedback) per sender, message kind and name. For a model, the difference from the receivers' copy is
-compressed, so that the compression error is sent later.
+compressed, so that the compression error is sent later. Federated servers instead cast the model
+itself if they compress to a smaller floating-point type, because clients keep no copy.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from simulator.catalogue import Choice
 from simulator.catalogue.calls import defined_at
 from simulator.compression import Compressor, Packet, compose_stages
 from simulator.compression.compressor import State, contraction
+from simulator.compression.floats import Floats
 from simulator.errors import PluginError
 from simulator.learning.arrays import chunks
 from simulator.registry.validators import not_finite
@@ -129,6 +131,10 @@ class Channel:
         model_compression = self._compressions.get(('worker', True))
         self.without_feedback: Any = model_compression and model_compression.compressor
         self.form: Any = self.compressor and self.compressor.form
+        download = self._compressions.get(('server', True))
+        self._casts_downloads = bool(
+            settings.federated and download and isinstance(download.compressor.form, Floats)
+        )
         self.sizes_vary = False
         if self.compressor:
             sizes = {self.compressor.size(experiment.parameters, step) for step in (0, 10**6)}
@@ -190,13 +196,24 @@ class Channel:
             )
         model_place = None
         if compression := self._compression(node, sent):
+            if self._is_increment(node, place):
+                compression = self._compressions.get((node.host, True), compression)
             sent, size = self._compressed(node, place, compression, sent)
-            model_place = place if vector.kind == 'model' else None
+            model_place = place if self._sends_difference(node, vector) else None
         else:
             size = wire_size(sent, self._experiment.scale)
         sent.statistics = vector.statistics  # sent unchanged
         node.outgoing['last', place] = vector, (sent, size, model_place)
         return sent, size, model_place
+
+    def increment(self, node: NodeState, kind: str, name: str, vector: Vector) -> Vector:
+        """Compress a vector as `Node.compress_increment` describes, and return it decoded."""
+        if (node.host, False) not in self._compressions:
+            return vector
+        node.outgoing['increment', kind, name] = True
+        if node.byzantine:  # its own state does not include its attack
+            return vector
+        return self.outgoing(node, kind, name, vector)[0]  # sending it reuses this result
 
     def attacked(
         self, node: NodeState, names: Any, vector: Vector, target: NodeState | None = None
@@ -253,6 +270,13 @@ class Channel:
         totals = [(host, *sizes.tolist()) for host, sizes in self._totals.items()]
         return {f'{OPTION[host]}_ratio': raw / sent for host, raw, sent in totals if sent}
 
+    def _is_increment(self, node: NodeState, place: Place) -> bool:
+        return ('increment', place.kind, place.name) in node.outgoing
+
+    def _sends_difference(self, node: NodeState, vector: Vector) -> bool:
+        """Return whether *vector* is sent as the difference from the receivers' copy."""
+        return vector.kind == 'model' and not (self._casts_downloads and node.host == 'server')
+
     def _compression(self, node: NodeState, vector: Vector) -> Compression | None:
         if vector.bytes is not None:  # the program has encoded it
             self._usage.bypassed.add(OPTION[node.host])
@@ -278,7 +302,7 @@ class Channel:
             kept = None if packet.indices is None else len(packet.indices)
         size = self._experiment.scale.packet(compressor, vector.length, size, kept, count)
         self._usage.applied.add(OPTION[node.host])
-        if vector.kind != 'model':  # models are counted per receiver, in `catch_up_size`
+        if not self._sends_difference(node, vector):  # else counted in `catch_up_size`
             self.count(node, vector.length, size)
         node.outgoing['sent', place] = count + 1, total + size
         return decoded, size
@@ -294,7 +318,7 @@ class Channel:
         graph.bind((vector,))
         public_copy: Vector | None = None
         payload = vector
-        if vector.kind == 'model':
+        if self._sends_difference(node, vector):
             _, public_copy = node.outgoing.get(('known', place), (None, None))
             if public_copy is None:  # receivers have the common initial model, not the node's own
                 public_copy = self._initial[place.start : place.start + place.length]
@@ -304,11 +328,11 @@ class Channel:
         packed = graph.derive(compression, payload, previous, rng, like=payload, pure=False)
         node.outgoing['packed', place] = packed
         decoded = graph.derive(lambda packed: packed.packet.vector, packed, like=payload)
+        if compression.factor != 1.0:
+            decoded = decoded * compression.factor
         if public_copy is None:
             return decoded
-        decoded = public_copy + (
-            decoded if compression.factor == 1.0 else decoded * compression.factor
-        )
+        decoded = public_copy + decoded
         node.outgoing['known', place] = vector, decoded
         return decoded
 

@@ -640,8 +640,8 @@ class Node:
         reset_optimizer : bool
             Start from a fresh optimizer state, and discard it afterwards, as FedAvg does.
         drift : Vector, optional
-            A term that is added to the model after every step, outside the optimizer, as in
-            SCAFFOLD. It is scaled by the learning rate schedule.
+            A term that is added to the model after every step, outside the optimizer. It is
+            scaled by the learning rate schedule.
         """
         state = self._state
         state.calls.add('train')
@@ -793,6 +793,16 @@ class Node:
         return self._services.sender.send(
             state, message.source, kind, content, message.round, None, lost, remarks
         )
+
+    def compress_increment(self, kind: str, name: str, increment: Vector) -> Vector:
+        """Compress an increment of a sum that both sides keep, and return what the receiver gets.
+
+        Add the result to this node's copy of the sum, such as a control variate, and send
+        *increment* itself as *name* in the next message of *kind*. It is compressed without error
+        feedback and scaled down if the compressor has a high variance, so that the sum converges.
+        """
+        check_vector('compress_increment', increment)
+        return self._services.channel.increment(self._state, kind, name, increment)
 
     def assign(
         self,

@@ -65,8 +65,8 @@ class Federation:
             order = self.orders[client].permutation(self.shards[client])
             for start in range(0, len(order), BATCH):
                 gradient = self.gradient(model, order[start : start + BATCH])
-                velocity = momentum * velocity + gradient + mu * (model - anchor)
-                model = model - LR * velocity - LR * shift
+                velocity = momentum * velocity + gradient + mu * (model - anchor) + shift
+                model = model - LR * velocity
                 steps += 1
         return model, steps
 
@@ -148,7 +148,7 @@ def test_fedprox(simulate):
 
 
 @pytest.mark.parametrize('selection', [{}, {'over_selection': 1.5}])
-def test_scaffold_corrects_outside_the_momentum_and_forgets_late_updates(simulate, selection):
+def test_scaffold_corrects_the_gradients_and_forgets_late_updates(simulate, selection):
     result = simulate({'scaffold': SAMPLED | selection}, learning=MOMENTUM, rounds=8)
     asked = iter(result.tasks.groupby('step')['device'])
     controls = np.zeros((CLIENTS, result.models.shape[1]))
@@ -160,7 +160,8 @@ def test_scaffold_corrects_outside_the_momentum_and_forgets_late_updates(simulat
             trained, steps = federation.train(i, model, momentum=0.6, shift=control - controls[i])
             if i in cohort:
                 changes.append(trained - model)
-                controls[i] += -control - changes[-1] / (steps * LR)
+                effective = (steps - 0.6 * (1 - 0.6**steps) / 0.4) / 0.4
+                controls[i] += -control - changes[-1] / (effective * LR)
         return model + np.mean(changes, axis=0)
 
     assert_follows(result, step)
