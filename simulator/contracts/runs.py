@@ -25,6 +25,7 @@ __all__ = [
     'SMALL',
     'effects',
     'figures',
+    'run_spec',
     'scenario_with',
     'try_scenario',
     'twice',
@@ -96,10 +97,11 @@ def scenario_with(kind: str, choice: Any) -> dict[str, Any]:
 def figures(scenario: Mapping[str, Any], folder: Path) -> dict[str, Any]:
     """Run a scenario in *folder* and return its summary."""
     [spec] = load_text(to_yaml(scenario), 'trial')
-    return _run(spec, folder)
+    return run_spec(spec, folder)
 
 
-def _run(spec: RunSpec, folder: Path) -> dict[str, Any]:
+def run_spec(spec: RunSpec, folder: Path) -> dict[str, Any]:
+    """Execute a validated run in *folder* and return its summary."""
     from simulator.sweep.one import one_thread
 
     identity = Identity('0' * 12, spec.scenario.name, 'base', {}, spec.seed, spec.yaml)

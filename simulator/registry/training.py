@@ -112,6 +112,14 @@ class TrainingProperties(Properties):
     default_f : callable
         ``(info, **options)``: the default `f` of its aggregation rules and a noun phrase that
         describes it, or None for the number of Byzantine workers.
+    objective : {'uniform', 'samples', 'none'}, optional
+        The loss that it minimizes with its default options: the mean of the workers' losses, their
+        mean weighted by sample counts, or no fixed loss. `bosphorus check` tests this promise.
+    corrects : collection of {'unequal_steps', 'client_drift'}
+        The biases of local training that it removes, which `bosphorus check` then also tests.
+    biased_by : mapping of str to str
+        The features of that test under which it misses its objective by design, each with the
+        reason, such as ``{'slow_worker': 'Faster workers send more updates.'}``.
     """
 
     check: Callable[..., Iterable[str]] = nothing
@@ -144,6 +152,9 @@ class TrainingProperties(Properties):
     unused_settings: Callable[..., Mapping[str, str]] = lambda **_: {}
     micro_batches: Callable[..., int] = lambda **_: 1
     default_f: Callable[..., tuple[int, str] | None] = lambda info, **_: None
+    objective: Literal['uniform', 'samples', 'none'] | None = None
+    corrects: Collection[Literal['unequal_steps', 'client_drift']] = ()
+    biased_by: Mapping[str, str] = field(default_factory=dict)
 
 
 _FEDAVG_VARIANTS = {

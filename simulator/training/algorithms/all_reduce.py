@@ -165,6 +165,7 @@ def predict(
     too_few='Increase `wait_for`.',
     bytes_formulas=lambda *, algorithm, **_: traffic_formulas(algorithm),
     model_copies='same',
+    objective='uniform',
 )
 def all_reduce(workers: int, *, wait_for: Count | None = None, late: Late = 'drop') -> Programs:
     """Data-parallel training (DDP): workers all-reduce their gradients, and each applies the mean.
@@ -244,6 +245,7 @@ def row(members: Sequence[int], member: int, side: int, axis: int) -> Sequence[i
     check=check_grid,
     aggregated=shortest_row,
     too_few='Enlarge the shortest grid row (see `side` and `axes`).',
+    objective='uniform',
 )
 def moshpit(
     node: Node, *, inner_steps: InnerSteps = 50, side: Count | None = None, axes: Count = 2

@@ -106,6 +106,7 @@ def check(info: RunInfo, *, validators: int, **_: Any) -> Iterator[str]:
             'gradients with exact recomputations.'
         ),
     },
+    objective='uniform',
 )
 def btard(
     node: Node, *, radius: Annotated[float, Gt(0)] = 1.0, validators: Annotated[int, Ge(0)] = 1

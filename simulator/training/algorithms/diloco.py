@@ -44,6 +44,7 @@ ALL_REDUCES_CHANGES: dict[str, Any] = FAMILY | {
     predict=predict,
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
     model_copies='same',
+    objective='uniform',
 )
 def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
     """DiLoCo: train locally, then apply the mean update with an outer Nesterov optimizer.
@@ -75,6 +76,7 @@ def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
         'sparse_average': 'senders',
     },
     model_copies='same',
+    objective='uniform',
 )
 def sparse_loco(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
     """SparseLoCo: train locally, then exchange top-k pseudo-gradients quantized to 2 bits.
@@ -143,6 +145,7 @@ def validate_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
         'compression': [COMPRESSORS.choice('float4')],
         'exchange': 'scatter',
     },
+    objective='uniform',
 )
 def streaming_diloco(
     node: Node,
@@ -203,6 +206,7 @@ def random_groups(
     check=enough,
     aggregated=lambda _, *, group, **__: group,
     too_few='Increase `group`.',
+    objective='uniform',
 )
 def noloco(
     node: Node,
@@ -349,6 +353,7 @@ def check(info: RunInfo, **options: Any) -> Iterator[str]:
     too_few='Increase `quorum`, the minimum number of learners per update.',
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
     model_copies='one',
+    objective='uniform',
 )
 def decoupled_diloco(
     node: Node, *, fragments: Count = 24, quorum: Count = 1, margin: Annotated[float, Ge(0)] = 0.5
@@ -407,6 +412,7 @@ def decoupled_diloco(
         ],
     },
     model_copies='same',
+    objective='uniform',
 )
 def demo(node: Node) -> Steps:
     """DeMo: exchange the largest DCT coefficients of the local momentum, and take sign steps.

@@ -143,6 +143,7 @@ def check(info: RunInfo, **_: Any) -> Iterator[str]:
     too_few='Increase `counted`.',
     defaults={'compression': SPARSE, 'sparse_average': 'senders'},
     model_copies='one',
+    objective='uniform',
 )
 def gauntlet(
     node: Node,

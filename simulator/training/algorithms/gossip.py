@@ -274,6 +274,7 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     promises=promises,
     bytes_formulas=lambda **_: [Formula('M N', lambda M, N: M * N)],
     default_f=default_f,
+    objective='uniform',
 )
 def gossip(
     workers: int, *, protocol: Annotated[Choice, PROTOCOLS] = PROTOCOLS.choice('dpsgd')

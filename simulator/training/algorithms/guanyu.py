@@ -145,6 +145,7 @@ def welcome(node: Node) -> Steps:
         Formula('R (2 n s + s (s − 1)) N', lambda R, n, s, N: R * (2 * n * s + s * (s - 1)) * N)
     ],
     default_f=default_f,
+    objective='uniform',
 )
 def guanyu(
     node: Node,

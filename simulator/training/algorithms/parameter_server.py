@@ -258,6 +258,7 @@ def worker(node: Node) -> Steps:
     ),
     bytes_formulas=lambda **_: [Formula('2 R n N', lambda R, n, N: 2 * R * n * N)],
     model_copies='one',
+    objective='uniform',
 )
 def parameter_server(
     node: Node,

@@ -84,7 +84,14 @@ def scaffold_client(node: Node, options: ScaffoldOptions) -> Steps:
         del task, trained, change, control_change, received, own, proposed
 
 
-@federated(ScaffoldOptions, client=scaffold_client, sends=('change', 'control'), model_copies='one')
+@federated(
+    ScaffoldOptions,
+    client=scaffold_client,
+    sends=('change', 'control'),
+    model_copies='one',
+    objective='uniform',
+    corrects=('unequal_steps', 'client_drift'),
+)
 def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
     """SCAFFOLD: federated averaging with control variates that correct client drift.
 
@@ -164,7 +171,13 @@ def fednova_client(node: Node, options: SgdOptions) -> Steps:
         del task, trained, change
 
 
-@federated(SgdOptions, client=fednova_client, model_copies='one')
+@federated(
+    SgdOptions,
+    client=fednova_client,
+    model_copies='one',
+    objective='samples',
+    corrects=('unequal_steps',),
+)
 def fednova(node: Node, options: SgdOptions) -> Steps:
     """FedNova: normalized averaging, so that clients with more local steps do not dominate.
 

@@ -145,7 +145,7 @@ def fedavg_client(node: Node, options: FedAvgOptions) -> Steps:
         del task, start, trained
 
 
-@federated(FedAvgOptions, client=fedavg_client, model_copies='one')
+@federated(FedAvgOptions, client=fedavg_client, model_copies='one', objective='samples')
 def fedavg(node: Node, options: FedAvgOptions) -> Steps:
     """Federated averaging: sampled clients train locally, and the server averages their updates.
 
@@ -236,7 +236,7 @@ def _train_until_deadline(
     return model
 
 
-@federated(FedProxOptions, client=fedprox_client, model_copies='one')
+@federated(FedProxOptions, client=fedprox_client, model_copies='one', objective='samples')
 def fedprox(node: Node, options: FedProxOptions) -> Steps:
     """FedProx: FedAvg with a proximal term that keeps local models close to the global model.
 
@@ -282,7 +282,7 @@ def ditto_client(node: Node, options: DittoOptions) -> Steps:
         del task, trained
 
 
-@federated(DittoOptions, client=ditto_client, scored='personal')
+@federated(DittoOptions, client=ditto_client, scored='personal', objective='samples')
 def ditto(node: Node, options: DittoOptions) -> Steps:
     """Ditto: FedAvg with a personal model per client, regularized toward the global model.
 

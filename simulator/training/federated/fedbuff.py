@@ -66,7 +66,13 @@ class FedBuffOptions(ClientOptions):
         )
 
 
-@federated(FedBuffOptions, client=client, too_few='Increase `buffer_size`.', model_copies='one')
+@federated(
+    FedBuffOptions,
+    client=client,
+    too_few='Increase `buffer_size`.',
+    model_copies='one',
+    objective='uniform',
+)
 def fedbuff(node: Node, options: FedBuffOptions) -> Steps:
     """FedBuff: clients train asynchronously, and the server aggregates their updates in batches.
 

@@ -136,6 +136,7 @@ def _collect_from_edges(node: Node, edges: Sequence[int]) -> Steps:
     edge=edge,
     too_few='Use more clients per edge server (increase `clients_per_round` or add clients).',
     model_copies='one',
+    objective='samples',
 )
 def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
     """Hierarchical FedAvg: edge servers run FedAvg, and the cloud averages their models.

@@ -62,6 +62,7 @@ def memory(info: RunInfo, placement: Choice, **_: Any) -> Iterator[Holding]:
     model_copies='one',
     compared_by='time_per_round',
     metrics=('makespan',),
+    objective='samples',
 )
 def model_parallel(
     experiment: Experiment,

@@ -123,6 +123,7 @@ class Plan:
             memory=lambda info, **options: make_plan(info, **options).memory(),
             shards=lambda workers, **options: max(1, workers // (options[cls.width] or workers)),
             splits_model=True,
+            objective='uniform',
             model_copies='one',
             compared_by='time_per_round',
             micro_batches=lambda micro_batches=1, **_: micro_batches,

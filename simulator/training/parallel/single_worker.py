@@ -85,7 +85,7 @@ def predict(info: RunInfo) -> dict[str, float]:
     return {'step_seconds': info.deployment.simulate(0).seconds}
 
 
-@TrainingProperties(check=check, predict=predict)
+@TrainingProperties(check=check, predict=predict, objective='samples')
 def single_worker(experiment: Experiment) -> dict[str, Any]:
     """Train on a single group of GPUs, as configured in the `parallelism` section.
 

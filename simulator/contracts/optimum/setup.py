@@ -1,0 +1,272 @@
+"""The scenario of one algorithm on the known problem, and the optimum that it promises."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from dataclasses import dataclass, field, replace
+from itertools import combinations
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from simulator.contracts.optimum.problem import SIZES, WORKERS, Problem, Weights
+from simulator.recording.options import NOTHING
+from simulator.registry import KINDS, MIXES, TrainingProperties
+
+__all__ = ['BATCH', 'TRAVEL', 'Setup', 'Subject', 'effective_steps']
+
+BATCH = 4
+STEP_FLOPS = 288  # one batch, so that a step takes one simulated second
+TRAVEL = 5.5  # a run shrinks the distance to the optimum by about exp(-TRAVEL)
+PATIENCE = 60  # simulated seconds per step after which a run counts as stuck
+
+
+@dataclass(frozen=True, eq=False)
+class Subject:
+    """A training algorithm with its options, and what the test needs to know about it.
+
+    Attributes
+    ----------
+    algorithm : str
+        The name in the registry.
+    options : mapping
+    servers : int
+    steps : int
+        Local steps per round.
+    gain : float, optional
+        How far a round moves the model, relative to `steps` plain gradient steps. By default it is
+        measured.
+    rounds : int
+        The fewest rounds in which it can converge.
+    objective : str, optional
+        Replaces the declared objective.
+    races : bool
+        Whether the order of arrival decides whose update counts.
+    averages_gradients : bool
+        Whether the optimizer sees only the mean gradient, if there are no local steps.
+    timeout : tuple of str, optional
+        The path to its timeout in the options. The default is `deadline` or `timeout`.
+    adjust : callable, optional
+        Makes final changes to the `Setup`.
+    """
+
+    algorithm: str
+    options: Mapping[str, Any] = field(default_factory=dict)
+    servers: int = 0
+    steps: int = 1
+    gain: float | None = None
+    rounds: int = 0
+    objective: str | None = None
+    races: bool = False
+    averages_gradients: bool = False
+    timeout: tuple[str, ...] | None = None
+    adjust: Callable[[Setup], None] | None = None
+
+    @property
+    def properties(self) -> TrainingProperties:
+        """The algorithm's declared properties."""
+        properties: TrainingProperties = KINDS.entry(self.algorithm).properties
+        return properties
+
+    @property
+    def steps_option(self) -> str:
+        """The option for the number of local steps."""
+        return self.properties.steps_option or 'local_steps'
+
+    @property
+    def timeout_path(self) -> tuple[str, ...]:
+        """The path to the timeout in the options, which is empty if there is none."""
+        if self.timeout is not None:
+            return self.timeout
+        return tuple(name for name in ('deadline', 'timeout') if self.has(name))[:1]
+
+    @property
+    def mixes(self) -> bool:
+        """Whether its `aggregation` mixes a peer's model with those of its neighbors."""
+        option = KINDS.entry(self.algorithm).parameters.get('aggregation')
+        return option is not None and getattr(option.default, 'catalogue', None) is MIXES
+
+    def has(self, option: str) -> bool:
+        """Return whether the algorithm has *option*."""
+        return self.name_of(option) in KINDS.entry(self.algorithm).parameters
+
+    def name_of(self, option: str) -> str:
+        """Return the algorithm's own name for a shared *option*."""
+        return self.properties.option_names.get(option, option)
+
+
+def effective_steps(steps: Any, momentum: float, *, nesterov: bool = False) -> Any:
+    """Return how many plain SGD steps equal *steps* steps that start without momentum.
+
+    Examples
+    --------
+    >>> effective_steps(2, 0.5), effective_steps(2, 0.5, nesterov=True)
+    (2.5, 3.25)
+    """
+    carried = momentum ** (1 + nesterov) * (1 - momentum**steps) / (1 - momentum)
+    return (steps - carried) / (1 - momentum)
+
+
+class Setup:
+    """A scenario under construction. Features change its sections and its promise.
+
+    Parameters
+    ----------
+    subject : Subject
+    rounds : int
+    second : float
+        Scales every duration.
+
+    Attributes
+    ----------
+    options, cluster, learning, sections : dict
+        The algorithm's options, two sections of the scenario, and all further sections.
+    optimizer : str
+    optimizer_options : dict
+        The options except `lr`, which follows from `gain`, `steps` and `travel`.
+    scale_free : bool
+        Whether the size of a step is independent of the size of the gradient, as in Adam.
+    objective : str
+        'uniform' or 'samples'.
+    absent : set of int
+        The workers that must have no weight.
+    cohort : int
+        The clients per server and round, if they are sampled uniformly; otherwise 0.
+    trimmed : bool
+        Whether the rule drops the largest value of each coordinate.
+    """
+
+    def __init__(self, subject: Subject, rounds: int, second: float = 1.0) -> None:
+        self.subject = subject
+        self.rounds = rounds
+        self.second = second
+        self.problem = Problem()
+        self.steps = subject.steps
+        self.gain = subject.gain or 1.0
+        self.travel = TRAVEL
+        self.batches = np.full(WORKERS, BATCH)
+        self.options: dict[str, Any] = deepcopy(dict(subject.options))
+        self.cluster: dict[str, Any] = {
+            'topology': {'star': {'workers': WORKERS, 'servers': subject.servers}},
+            'link': {'bandwidth': f'{100 / second} kb/s', 'latency': self.seconds(0.001)},
+        }
+        self.learning: dict[str, Any] = {'model': 'linear'}
+        self.sections: dict[str, Any] = {}
+        self.optimizer = 'sgd'
+        self.optimizer_options: dict[str, Any] = {}
+        self.scale_free = False
+        self.slowdowns: dict[int, float] = {}
+        self.objective = subject.objective or subject.properties.objective
+        self.absent: set[int] = set()
+        self.cohort = 0
+        self.trimmed = False
+        if subject.races:  # otherwise ties would always favor the same nodes
+            self.cluster['stragglers'] = {'lognormal': {'sigma': 0.5}}
+
+    def seconds(self, count: float) -> str:
+        """Format a duration for the scenario."""
+        return f'{count * self.second} s'
+
+    def vary_problem(self, **changes: bool) -> None:
+        """Switch to another version of the problem."""
+        self.problem = replace(self.problem, **changes)
+
+    def set_timeout(self, steps: float) -> None:
+        """Set the algorithm's timeout to *steps* times the duration of a round's local steps."""
+        *parents, name = self.subject.timeout_path
+        options = self.options
+        for parent in parents:
+            options = options.setdefault(parent, {})
+        options[name] = self.seconds(steps * self.steps)
+
+    def add_fault(self, fault: Mapping[str, Any] | None = None) -> None:
+        """Add a fault, and make retransmissions fast relative to a step."""
+        self.cluster['retransmit'] = {
+            'timeout': self.seconds(0.05),
+            'max_timeout': self.seconds(0.5),
+        }
+        if fault:
+            self.cluster.setdefault('faults', []).append(fault)
+
+    @property
+    def lr(self) -> float:
+        """The learning rate at which the run covers the distance `travel`."""
+        curvature = self.problem.curvatures.mean()
+        if self.scale_free:
+            curvature = Problem().curvatures.mean()
+        return float(self.travel / (self.rounds * self.gain * self.steps * curvature))
+
+    def scenario(self, folder: Path) -> dict[str, Any]:
+        """Return the scenario, and write its dataset to *folder*."""
+        options = dict(self.options)
+        if self.subject.has(self.subject.steps_option) and 'local_epochs' not in options:
+            options[self.subject.steps_option] = self.steps
+        cluster = self.cluster | {'device': self._device(1)}
+        if self.slowdowns:
+            devices = {node: self._device(factor) for node, factor in self.slowdowns.items()}
+            cluster['overrides'] = {'devices': devices}
+        is_uniform = (self.batches == BATCH).all()
+        learning = {
+            'data': {'npz': {'path': str(self.problem.save(folder)), 'kind': 'values'}},
+            'partition': {'column': {'name': 'site'}},
+            'batch_size': BATCH if is_uniform else self.batches.tolist(),
+            'optimizer': {self.optimizer: {'lr': self.lr, **self.optimizer_options}},
+        }
+        time_limit = self.seconds(PATIENCE * self.steps * self.rounds)
+        return {
+            'name': 'cell',
+            'stop': {'rounds': self.rounds, 'time': time_limit},
+            'evaluate': {'every': f'{self.rounds} rounds'},
+            'record': NOTHING.model_dump(),
+            'cluster': cluster,
+            'learning': learning | self.learning,
+            'training': {self.subject.algorithm: options},
+            **self.sections,
+        }
+
+    def _device(self, slowdown: float) -> dict[str, str]:
+        flops = STEP_FLOPS * (2 if self.problem.matrix else 1)
+        return {'speed': f'{flops / self.second / slowdown} flop/s'}
+
+    def promised_weights(self) -> Weights:
+        """Return the weight that each worker's loss must have in the objective."""
+        weights = SIZES * 1.0 if self.objective == 'samples' else np.ones(WORKERS)
+        weights[list(self.absent)] = 0
+        if self.cohort and self.objective == 'samples':
+            weights = self._mean_over_cohorts(weights)
+        if (
+            'local_epochs' in self.options
+            and 'unequal_steps' not in self.subject.properties.corrects
+        ):
+            # More local steps count for more (Wang et al., NeurIPS 2020).
+            weights = weights * effective_steps(
+                SIZES // self.batches,
+                self.optimizer_options.get('momentum', 0.0),
+                nesterov=self.optimizer_options.get('nesterov', False),
+            )
+        return np.asarray(weights / weights.sum())
+
+    def promised_prediction(self) -> Weights:
+        """Return the prediction of the model at which training must end."""
+        weight_decay = self.optimizer_options.get('weight_decay', 0.0)
+        if self.trimmed and not self.problem.shared:
+            # In each coordinate, the one worker with a larger target is trimmed.
+            curvature = self.problem.curvatures.mean()
+            return np.full(WORKERS, curvature / (curvature + weight_decay))
+        return self.problem.optimum(self.promised_weights(), weight_decay)
+
+    def _mean_over_cohorts(self, weights: Weights) -> Weights:
+        """Return the expected weights if each round divides by the samples of its cohort.
+
+        Small clients gain a little from this. With edge servers, each samples its own clients.
+        """
+        expected = np.zeros(WORKERS)
+        for block in np.array_split(np.arange(WORKERS), max(1, self.subject.servers - 1)):
+            present = [worker for worker in block if weights[worker]]
+            cohorts = list(map(list, combinations(present, min(self.cohort, len(present)))))
+            for cohort in filter(None, cohorts):
+                share = weights[present].sum() / len(cohorts)
+                expected[cohort] += share * weights[cohort] / weights[cohort].sum()
+        return expected

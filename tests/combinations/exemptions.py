@@ -1,0 +1,70 @@
+"""The cells in which theory predicts a bias, or in which a run must warn about one."""
+
+from typing import NamedTuple
+
+from simulator.contracts.optimum.verdict import Exemption
+from tests.combinations.subjects import SUBJECTS
+
+RACES = {name for name, subject in SUBJECTS.items() if subject.races}
+WALKS = {'push', 'pull', 'push_pull'}
+GOSSIP = {name for name, subject in SUBJECTS.items() if subject.algorithm == 'gossip'}
+
+
+class Cells(NamedTuple):
+    """The cells of some subjects that have one of `features`, and one of `together_with`."""
+
+    subjects: set
+    features: set
+    together_with: set | None = None
+
+    def contain(self, subject, features):
+        has_second = self.together_with is None or not self.together_with.isdisjoint(features)
+        return subject in self.subjects and not self.features.isdisjoint(features) and has_second
+
+
+# The first match applies, so the weakest requirements come first.
+EXEMPTIONS = [
+    (
+        Cells({'demo'}, {'weight_decay'}),
+        Exemption('Weight decay acts after the sign, so it does not add an L2 term.', 'finishes'),
+    ),
+    (
+        Cells({'demo'}, {'random_k', 'churn', 'trimmed_mean'}),
+        Exemption('The sign of a noisy or trimmed mean is biased.', 'shared'),
+    ),
+    (
+        Cells({'sparse_loco'}, {'trimmed_mean'}),
+        Exemption('The trimmed mean of coarsely rounded values is biased.', 'shared'),
+    ),
+    (
+        Cells({'scaffold'}, {'leave'}),
+        Exemption('SCAFFOLD keeps the last control variate of a client that left.', 'finishes'),
+    ),
+    (
+        Cells({'hierarchy'}, {'attacker'}),
+        Exemption('An edge server without an attacker drops an honest client.', 'shared'),
+    ),
+    (
+        Cells(RACES, {'slow_worker', 'batch_sizes', 'epochs', 'by_size'}),
+        Exemption('In a race, faster workers count for more.', 'mixture'),
+    ),
+    (
+        Cells(WALKS, {'churn'}),
+        Exemption('A crash destroys the steps that a peer has not yet passed on.', 'mixture'),
+    ),
+    (
+        Cells(RACES - GOSSIP, {'attacker'}),
+        Exemption('When the attacker loses the race, the rule drops an honest worker.', 'mixture'),
+    ),
+]
+
+# Cells that may miss the optimum if the run gives a warning of this kind.
+WARNINGS = []
+
+
+def exemption_for(subject, features):
+    return next((why for cells, why in EXEMPTIONS if cells.contain(subject, features)), None)
+
+
+def expected_warnings(subject, features):
+    return {kind for cells, kind in WARNINGS if cells.contain(subject, features)}

@@ -1,0 +1,190 @@
+"""The algorithms under test.
+
+Every training algorithm, gossip protocol and synchronization mode in the registry is a subject. One
+that is not listed here is tested with its default options, and its step size is measured.
+"""
+
+from dataclasses import replace
+
+from simulator.contracts.optimum.features import FEATURES, NOISY
+from simulator.contracts.optimum.problem import WORKERS
+from simulator.contracts.optimum.setup import Subject
+from simulator.registry import CLOCKS, KINDS, PROTOCOLS
+
+
+def server(servers=1, gain=1.0, races=False, adjust=None, **options):
+    is_bsp = 'sync' not in options
+    return Subject(
+        'parameter_server',
+        options,
+        servers,
+        gain=gain,
+        rounds=NOISY if races else 0,
+        races=races,
+        averages_gradients=not races,
+        timeout=('sync', 'bsp', 'timeout') if is_bsp else (),
+        adjust=adjust,
+    )
+
+
+def all_reduce(races=False, **options):
+    rounds = NOISY if races else 0
+    return Subject(
+        'all_reduce', options, gain=1.0, rounds=rounds, races=races, averages_gradients=not races
+    )
+
+
+def gossip(protocol, overlay='ring', gain=1.0, rounds=0, **options):
+    options = {'protocol': {protocol: options}, 'overlay': overlay}
+    return Subject('gossip', options, gain=gain, rounds=rounds)
+
+
+def racing(subject, **changes):
+    return replace(subject, races=True, rounds=NOISY, timeout=(), **changes)
+
+
+def random_walk(protocol):
+    """Return a protocol of gossip learning, in which models take random walks."""
+    return racing(gossip(protocol, 'complete', gain=0.45), adjust=lengthen_period)
+
+
+def federated(name, servers=1, gain=1.0, **options):
+    return Subject(name, options, servers, gain=gain, objective=options.get('weighting'))
+
+
+def lengthen_period(setup):
+    """Leave time for compressing and merging, which the default period does not."""
+    [options] = setup.options['protocol'].values()
+    options['period'] = setup.seconds(4 * setup.steps)
+
+
+def scale_failover(setup):
+    setup.options['failover'] = setup.seconds(1)
+
+
+def slow_down_server(setup):
+    """Make the server too slow to keep up with the workers."""
+    setup.slowdowns[WORKERS] = 4
+
+
+def damp_epochs(setup):
+    """Account for FedBuff's damping of the stale updates of large clients."""
+    if 'local_epochs' in setup.options:
+        setup.gain /= 2
+
+
+def take_signs(setup):
+    """Decay the learning rate, without which sign steps keep circling the optimum."""
+    setup.scale_free = True
+    if 'lr_schedule' not in setup.learning:
+        FEATURES['schedule'].enable(setup)
+
+
+# The defaults of Streaming DiLoCo, SparseLoCo, Gauntlet and DeMo (4-bit rounding, leaking error
+# feedback, a mean over senders) are biased by design, so they are replaced here.
+UNBIASED_SPARSE = {'compression': ['two_bit', 'error_feedback'], 'sparse_average': 'all'}
+FLOAT16 = ['float16']
+
+LISTED = {
+    'bsp': server(),
+    'sharded': server(2, shards=3),
+    'replicas': server(2, replicas=1, adjust=scale_failover),
+    'ssp': server(sync={'ssp': {'staleness': 2}}),
+    'asp': server(races=True, gain=6, sync='asp'),
+    'asp_buffer': server(races=True, gain=6, sync='asp', buffer=3),
+    'busy_server': server(races=True, gain=6, sync='asp', buffer=3, adjust=slow_down_server),
+    'backup': server(races=True, sync={'backup': {'wait_for': 4}}),
+    'all_reduce': all_reduce(),
+    'buckets': all_reduce(buckets=2, algorithm='tree'),
+    'partial': all_reduce(races=True, wait_for=4),
+    'partial_late': all_reduce(races=True, wait_for=4, late='apply'),
+    'gather': all_reduce(exchange='gather', compression=FLOAT16),
+    'merge': all_reduce(exchange='merge', compression=FLOAT16),
+    'scatter': all_reduce(exchange='scatter', compression=FLOAT16),
+    'dpsgd': gossip('dpsgd'),
+    'choco': gossip('choco'),
+    'epidemic': gossip('epidemic', 'complete', rounds=NOISY, receivers=2),
+    'push_sum': gossip('push_sum', 'random_out', rounds=NOISY),
+    'pairwise': racing(gossip('pairwise')),
+    'push': random_walk('push'),
+    'pull': random_walk('pull'),
+    'push_pull': random_walk('push_pull'),
+    'guanyu': Subject(
+        'guanyu',
+        {'aggregation': 'mean', 'byzantine': {'workers': 0}},
+        servers=3,
+        gain=1.0,
+        averages_gradients=True,
+    ),
+    'diloco': Subject('diloco', steps=2, gain=7, rounds=NOISY),
+    'streaming': Subject(
+        'streaming_diloco', {'fragments': 2, 'compression': ['int8']}, steps=4, gain=1.4
+    ),
+    'decoupled': racing(
+        Subject('decoupled_diloco', {'fragments': 2, 'quorum': 3}, servers=1, steps=4, gain=7)
+    ),
+    'sparse_loco': Subject('sparse_loco', UNBIASED_SPARSE, steps=2, gain=1.0),
+    'noloco': Subject('noloco', steps=2, gain=1.4),
+    'demo': Subject('demo', {'sparse_average': 'all'}, gain=2, rounds=NOISY, adjust=take_signs),
+    'moshpit': Subject('moshpit', steps=2, gain=1.0),
+    'btard': Subject('btard', {'radius': 1e5}, gain=1.0, averages_gradients=True),
+    'gauntlet': Subject(
+        'gauntlet', {**UNBIASED_SPARSE, 'tries': 2, 'samples': 4}, servers=1, steps=2, gain=1.0
+    ),
+    'fedavg': federated('fedavg'),
+    'fedprox': federated('fedprox', mu=0.1),
+    'ditto': federated('ditto'),
+    'fednova': federated('fednova'),
+    'scaffold': federated('scaffold'),
+    'fedbuff': racing(federated('fedbuff', gain=0.6, buffer_size=3), adjust=damp_epochs),
+    'hierarchy': federated('hierarchical_fedavg', 3, gain=2),
+    'pipeline': Subject('pipeline', {'stages': 1, 'micro_batches': 2}, averages_gradients=True),
+    'tensor_parallel': Subject('tensor_parallel', {'degree': 1}, averages_gradients=True),
+}
+
+NOT_TESTED = {
+    'single_worker': 'It trains on one shard, so there are no workers to weight.',
+    'model_parallel': 'It trains on one shard, so there are no workers to weight.',
+}
+
+
+def with_defaults(listed):
+    """Add a subject for each registered algorithm, protocol and mode that *listed* lacks."""
+    subjects = dict(listed)
+    covered = {subject.algorithm for subject in listed.values()} | NOT_TESTED.keys()
+    for name in KINDS:
+        properties = KINDS.entry(name).properties
+        if properties.learns and not properties.timeless and name not in covered:
+            subjects[name] = Subject(name, servers=1)
+    for name in PROTOCOLS:
+        subjects.setdefault(name, gossip(name, gain=None))
+    for name in CLOCKS:
+        subjects.setdefault(name, server(gain=None, sync=name))
+    return subjects
+
+
+SUBJECTS = with_defaults(LISTED)
+
+PLAIN = {'outer_optimizer': {'sgd': {'lr': 1.0}}}
+UNSTREAMED = {'fragments': 1, 'fragment_sync_delay': 0, 'fragment_update_alpha': 0}
+
+SPECIAL_CASES = {
+    'ssp_0': server(sync={'ssp': {'staleness': 0}}),
+    'backup_all': server(sync={'backup': {'wait_for': WORKERS}}),
+    'complete_dpsgd': gossip('dpsgd', 'complete', overlap=False),
+    'complete_choco': gossip('choco', 'complete', consensus_step=1),
+    'complete_epidemic': gossip('epidemic', 'complete', receivers=WORKERS - 1),
+    'complete_push_sum': gossip('push_sum', 'complete'),
+    'plain_diloco': Subject('diloco', PLAIN),
+    'plain_moshpit': Subject('moshpit', {'side': WORKERS, 'axes': 1}),
+    'plain_noloco': Subject('noloco', {'group': WORKERS, 'momentum': 0, 'lr': 1, 'pull': 1}),
+    'plain_streaming': Subject(
+        'streaming_diloco', {**UNSTREAMED, 'compression': [], 'exchange': 'auto', **PLAIN}
+    ),
+    'uniform_fedavg': federated('fedavg', weighting='uniform'),
+    'fedprox_0': federated('fedprox', mu=0),
+    'full_fedbuff': federated('fedbuff', buffer_size=WORKERS),
+    'one_edge': federated('hierarchical_fedavg', 2, gain=2, edge_rounds=2),
+    'two_edges': federated('hierarchical_fedavg', 3, edge_rounds=1),
+}
+"""Settings in which one algorithm reduces to another. They are used only in comparisons."""
