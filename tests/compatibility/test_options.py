@@ -19,7 +19,7 @@ from simulator.compatibility.format1_scenarios import (
     standard_owner,
 )
 from simulator.compatibility.stored_scenarios import current_scenario
-from simulator.registry import OPTIMIZERS, TOPOLOGIES
+from simulator.registry import KINDS, OPTIMIZERS, TOPOLOGIES
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import Scenario
 from tests.compatibility.conftest import LAST_RELEASE
@@ -159,7 +159,7 @@ def test_a_migrated_scenario_is_what_this_version_resolves(release):
 
 
 @pytest.mark.parametrize('commit', ['871748b', LAST_RELEASE])
-def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases, last, commit):
+def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases, commit):
     release = releases / commit
     shipped = json.loads((release / 'outputs' / 'resolved_with_plugins.json').read_text('utf-8'))
     for name, scenarios in shipped.items():
@@ -167,7 +167,7 @@ def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases
             for stored in scenarios:
                 training = stored['training']
                 [algorithm] = [training] if isinstance(training, str) else training
-                is_plugin = f'training:{algorithm}' not in last
+                is_plugin = bool(KINDS.entry(algorithm).source)  # it may shadow a built-in name
                 plugins = {name: [algorithm] if is_plugin else []}
                 assert_migrates(name, stored, {**MANIFESTS[commit], 'plugins': plugins})
 
