@@ -146,13 +146,14 @@ def _compressor(info: RunInfo, compression: Sequence[Choice], **context: Any) ->
 
 
 def predict(
-    info: RunInfo, *, protocol: Choice, compression: Sequence[Choice], overlay: Any, **_: Any
+    info: RunInfo, *, protocol: Choice, compression: Sequence[Choice], overlay: Any, **options: Any
 ) -> dict[str, float]:
     """Predict the traffic and the spectral gap of a gossip run.
 
-    Traffic is predicted only if the number of rounds and the messages per round are fixed. The
-    spectral gap measures how fast disagreement contracts per round without gradients, when every
-    peer mixes with all its neighbors.
+    Traffic is predicted only if the number of rounds and the messages per round are fixed. Bytes
+    are not predicted for compressed models with changing receivers, which also get the packets that
+    they missed. The spectral gap measures how fast disagreement contracts per round without
+    gradients, when every peer mixes with all its neighbors.
     """
     if info.rounds is None or info.parameters is None:
         return {}
@@ -168,6 +169,8 @@ def predict(
         return metrics
     max_partners = properties.partners(len(near.degrees), **protocol.options)
     messages = info.rounds * sum(min(max_partners, degree) for degree in near.degrees)
+    if compression and (options.get('redraw_every') or max_partners < max(near.degrees)):
+        return metrics | {'messages': float(messages)}
     return metrics | {
         'bytes': messages * (model + properties.extra_bytes),
         'messages': float(messages),

@@ -13,6 +13,7 @@ from annotated_types import Ge, Gt
 from simulator.aliases import Alias
 from simulator.catalogue import Choice
 from simulator.errors import ScenarioError
+from simulator.notices import warn
 from simulator.registry import CLOCKS
 from simulator.registry.formula import Formula
 from simulator.registry.training import ClockProperties
@@ -25,6 +26,7 @@ from simulator.units import Seconds
 __all__ = ['ClockRule', 'Standing', 'asp', 'backup', 'bsp', 'parameter_server', 'ssp']
 
 BSP = CLOCKS.choice('bsp')
+STALE_ROUNDS = 20  # age at which a buffered gradient is reported, unless `buffer_staleness` is set
 
 
 class Standing(NamedTuple):
@@ -58,6 +60,9 @@ class ClockRule:
         Whether each update is a round. Otherwise, a round is one update per worker.
     timeout : float, optional
         Seconds after which a round proceeds with the gradients received so far.
+    lockstep : bool
+        Whether no worker starts a round before all have finished the previous one. Without a
+        `buffer`, the server then takes one optimizer step per round, as in `bsp`.
     """
 
     collects: int
@@ -66,6 +71,7 @@ class ClockRule:
     factor: Callable[[int], float] = lambda _: 1.0
     synchronous: bool = True
     timeout: float | None = None
+    lockstep: bool = False
 
 
 @ClockProperties(synchronous=True)
@@ -76,8 +82,9 @@ def bsp(workers: int, *, timeout: Annotated[Seconds, Gt(0)] | None = None) -> Cl
     ----------
     timeout : time, optional
         Time that a server waits for all gradients after sending the model. It then proceeds with
-        the gradients received so far, provided there is at least one. Late gradients are dropped,
-        and their workers continue from the current model. By default there is no timeout.
+        the gradients received so far, provided they are enough for the aggregation rule. Late
+        gradients are dropped, and their workers continue from the current model. By default there
+        is no timeout.
 
     References
     ----------
@@ -133,12 +140,13 @@ def backup(
 def ssp(workers: int, *, staleness: Annotated[int, Ge(0)]) -> ClockRule:
     """Stale synchronous parallel (SSP): no worker runs more than s rounds ahead of the slowest.
 
-    Each gradient is applied when it arrives, with the factor 1/n, so that s = 0 is BSP.
+    Each gradient is one optimizer step, taken on arrival with the factor 1/n. The optimizer's
+    state, such as momentum, therefore advances n times per round.
 
     Parameters
     ----------
     staleness : int
-        The bound s. With 0, training matches BSP: each of the n gradients has weight 1/n.
+        The bound s. With 0 and no `buffer`, training is BSP: one step per round on all n gradients.
 
     References
     ----------
@@ -156,6 +164,7 @@ def ssp(workers: int, *, staleness: Annotated[int, Ge(0)]) -> ClockRule:
         lambda standing: standing.finished - standing.slowest <= staleness,
         factor=lambda _: 1.0 / workers,
         synchronous=False,
+        lockstep=staleness == 0,
     )
 
 
@@ -181,6 +190,12 @@ def asp(workers: int, *, damped: bool = False) -> ClockRule:
     return ClockRule(
         1, factor=lambda staleness: 1.0 / (1 + staleness) if damped else 1.0, synchronous=False
     )
+
+
+def clock_rule(sync: Choice, workers: int, buffer: int | None) -> ClockRule:
+    """Return the synchronization policy that the servers follow."""
+    rule: ClockRule = sync(workers)
+    return bsp(workers) if rule.lockstep and buffer is None else rule
 
 
 def check(
@@ -251,7 +266,9 @@ def worker(node: Node) -> Steps:
             '{timeout: 1 s}}`.'
         )
     },
-    aggregated=lambda info, *, sync, buffer, **_: buffer or sync(info.workers).collects,
+    aggregated=lambda info, *, sync, buffer, **_: (
+        buffer or clock_rule(sync, info.workers, buffer).collects
+    ),
     too_few=(
         'Aggregate more gradients per update (set `buffer` for `asp` and `ssp`, or '
         '`wait_for` for `backup`).'
@@ -284,7 +301,9 @@ def parameter_server(
         used per update.
     buffer : int
         With asynchronous `sync`: aggregate the latest gradient of each worker once this many
-        workers have sent one, instead of applying each gradient alone.
+        workers have sent one, instead of applying each gradient alone. The gradient of a worker
+        that goes offline is dropped. If fewer workers remain, the server aggregates theirs and
+        warns, or waits if they are too few for the aggregation rule.
     buffer_staleness : int
         Maximum staleness, in updates, of a gradient in the buffer. By default there is no limit.
 
@@ -295,14 +314,16 @@ def parameter_server(
        Data", AISTATS 2017 (local steps).
     .. [3] Reddi et al., "Adaptive Federated Optimization", ICLR 2021 (server optimizers).
     """
-    rule = sync(len(node.workers))
+    rule = clock_rule(sync, len(node.workers), buffer)
     tracker = WorkerTracker(rule, node.workers, buffer, buffer_staleness)
     staleness, deadline = 0, None
     can_be_stale = rule.collects < len(node.workers) or rule.timeout is not None
     if not can_be_stale:
         node.metric('staleness', 0, listed=False)
+    required = None  # gradients per update, if too few workers are online to fill the buffer
     while node.running:
-        if released := tracker.released():
+        can_update = required is None or required <= len(node.online)
+        if can_update and (released := tracker.released()):
             node.send(released, model=node.model)
         if rule.timeout is not None and deadline is None:
             deadline = node.now + rule.timeout
@@ -315,18 +336,53 @@ def parameter_server(
             if can_be_stale:
                 node.metric('staleness', staleness, of=push.source)
         late = deadline is not None and node.now >= deadline
-        if taken := tracker.take_gradients(min_vectors(node.rule, rule.collects) if late else None):
+        required = drop_offline_workers(node, tracker, buffer) if buffer else None
+        least = min_vectors(node.rule, rule.collects) if late else required
+        if taken := tracker.take_gradients(least):
             deadline = None
+            if buffer and buffer_staleness is None:
+                warn_if_stale(node, tracker)
             node.apply((yield node.aggregate(taken, 'gradient')), factor=rule.factor(staleness))
             node.finish() if rule.synchronous else node.updated()
 
 
+def drop_offline_workers(node: Node, tracker: WorkerTracker, buffer: int) -> int | None:
+    """Remove the gradients of offline workers from the buffer.
+
+    Returns the number of gradients per update if the other workers cannot fill the buffer.
+    """
+    offline = node.offline
+    for worker in offline:
+        tracker.forget(worker)
+    online = len(node.workers) - len(offline)
+    if online >= buffer:
+        return None
+    warn(
+        f'Fewer than `buffer: {buffer}` workers were online at times, so the server aggregated '
+        'fewer gradients, or waited if the rule required more. Reduce `buffer`.',
+        kind='too_few_clients',
+    )
+    return max(online, min_vectors(node.rule, buffer))
+
+
+def warn_if_stale(node: Node, tracker: WorkerTracker) -> None:
+    """Warn if the buffer holds the gradient of a worker that has long been silent."""
+    if tracker.max_staleness() > STALE_ROUNDS * len(node.workers):
+        warn(
+            f'The server kept aggregating a gradient that was more than {STALE_ROUNDS} rounds '
+            'old, because its worker sent no newer one. This biases the model. Set '
+            '`buffer_staleness` to drop such gradients.',
+            kind='stale_gradients',
+        )
+
+
 def min_vectors(rule: Choice, most: int) -> int:
-    """Return the minimum number of vectors that an aggregation rule requires.
+    """Return the minimum number of vectors with which an aggregation rule keeps its robustness.
 
     The result is at most *most*.
     """
-    return next((n for n in range(1, most) if not any(problems(rule, n))), most)
+    least = max(1, rule.properties.equals_mean_below)
+    return next((n for n in range(least, most) if not any(problems(rule, n))), most)
 
 
 class WorkerTracker:
@@ -382,9 +438,14 @@ class WorkerTracker:
         self._idle.add(worker)
         self._held.discard(worker)
         self._fetched[worker] = -1
-        self._forget(worker)
+        self.forget(worker)
 
-    def _forget(self, worker: int) -> None:
+    def max_staleness(self) -> int:
+        """Return the staleness of the oldest pending gradient, in updates."""
+        return self.updates - min(self._pushes.values(), default=self.updates)
+
+    def forget(self, worker: int) -> None:
+        """Drop the pending gradients of a worker."""
         for old in [push for push in self._pushes if push.source == worker]:
             del self._pushes[old]
 
@@ -400,7 +461,7 @@ class WorkerTracker:
             self._finish_round(worker)
         if rule.counts is None or rule.counts(staleness):
             if self._buffer:
-                self._forget(worker)
+                self.forget(worker)
             self._pushes[push] = self._fetched[worker]
             self._news = True
         return staleness

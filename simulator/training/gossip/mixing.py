@@ -32,7 +32,6 @@ from simulator.robust.aggregation import (
     on_updates,
     outcome,
     problems,
-    tolerance,
 )
 from simulator.robust.aggregation.distances import distances_to
 from simulator.robust.aggregation.mean import average, weighted_sum
@@ -42,6 +41,7 @@ __all__ = [
     'NEEDS_ROUNDS',
     'balance',
     'by_rule',
+    'can_mix',
     'cs_plus',
     'gossip_problems',
     'median',
@@ -313,10 +313,9 @@ def balance(
 
 def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Choice) -> Outcome:
     models = clean_vectors([own, *received])
-    fitting = _with_feasible_f(rule, len(models))
-    if fitting is None:
+    if not _is_applicable(rule, len(models)):
         return Outcome(own)
-    return outcome(fitting, models, replace(context, previous=own))
+    return outcome(rule, models, replace(context, previous=own))
 
 
 @MixProperties(
@@ -335,8 +334,8 @@ def by_rule(
 ) -> Floats:
     """Apply a server-side aggregation rule to all models, ignoring the graph's weights.
 
-    If models are missing in a round, f is reduced to the largest value that the rule supports for
-    the remaining models.
+    A peer that has too few models for the rule in a round keeps its own model. `f` is never
+    reduced.
 
     Parameters
     ----------
@@ -359,17 +358,20 @@ def by_rule(
 
 
 @cache
-def _with_feasible_f(rule: Choice, n: int) -> Choice | None:
-    """Adapt an aggregation rule to *n* models by reducing its `f` if necessary.
-
-    The result is None if the rule cannot aggregate that few models.
-    """
+def _is_applicable(rule: Choice, n: int) -> bool:
+    """Return whether an aggregation rule keeps its robustness with only *n* models."""
     for problem in gossip_problems(rule):
         raise ScenarioError(problem)
-    f, max_f = rule.options.get('f'), tolerance(rule, n)
-    if f is not None and max_f is not None and f > max_f >= 0:
-        rule = rule.catalogue.choice(rule.name, **{**rule.options, 'f': max_f})
-    return None if any(problems(rule, n)) else rule
+    return n >= rule.properties.equals_mean_below and not any(problems(rule, n))
+
+
+@cache
+def can_mix(choice: Choice, n: int) -> bool:
+    """Return whether *n* models, including the peer's own, are enough for a gossip rule."""
+    if any(choice.properties.check(n, **choice.options)):
+        return False
+    rule = choice.properties.rule(**choice.options)
+    return rule is None or _is_applicable(rule, n)
 
 
 def from_aggregation_rule(name: str, summary: str, **properties: Any) -> Callable[..., Floats]:

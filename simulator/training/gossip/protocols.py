@@ -17,8 +17,9 @@ import numpy as np
 from annotated_types import Ge, Gt, Le
 
 from simulator.registry import ProtocolProperties
+from simulator.training.gossip.lagging import warn_if_lagging
 from simulator.training.gossip.neighbors import Weighting
-from simulator.training.runtime import Node, Programs, Steps
+from simulator.training.runtime import Node, Programs, Steps, Vector
 from simulator.units import Seconds
 
 __all__ = ['choco', 'dpsgd', 'epidemic', 'pairwise', 'pull', 'push', 'push_pull', 'push_sum']
@@ -45,7 +46,8 @@ def dpsgd(
     A peer sends its model to all neighbors, computes a gradient in the meantime, mixes the received
     models with its own, and applies the gradient: x_i <- sum_j W_ij x_j - eta G_i(x_i). W is
     symmetric and doubly stochastic, so the average model changes only by the average gradient. The
-    weight of a missing neighbor goes to the peer's own model.
+    weight of a missing neighbor goes to the peer's own model. Compressed models are mixed as in
+    `choco`, with its default consensus step size.
 
     Parameters
     ----------
@@ -161,7 +163,8 @@ def epidemic(
 
     In each round, a peer takes its local steps, sends the result to s random neighbors, and
     averages its model with all received ones, using equal weights. The receivers follow from a
-    shared seed, so each peer knows which models to wait for.
+    shared seed, so each peer knows which models to wait for. Compressed models are mixed as in
+    `choco`. A peer that receives too few models for a robust rule keeps its own.
 
     Parameters
     ----------
@@ -255,14 +258,27 @@ def active(node: Node) -> Steps:
         if node.neighbors:
             own = node.model
             answer = yield node.ask(node.one_of(node.neighbors), 'offer', model=own)
-            # an earlier averaging may have been undone
             if answer is not None and answer.model is not None:
-                undone = None if node.model is own else node.model - own
-                node.model = answer.model if undone is None else answer.model + undone
+                node.model = averaged(node, own, answer)
         for offer in node.memory.pop('waiting'):
             average(node, offer)
         node.apply(trained - start)
         node.updated()
+
+
+def averaged(node: Node, offered: Vector, answer: Any) -> Vector:
+    """Return the peer's model after a neighbor has answered its offer of the model *offered*."""
+    if answer.kind == 'offer':
+        return node.model + shift_toward(node, offered, answer.model)
+    if node.model is offered:
+        return answer.model  # type: ignore[no-any-return]
+    undone = node.model - offered  # the reply to an earlier offer was lost
+    return answer.model + undone  # type: ignore[no-any-return]
+
+
+def shift_toward(node: Node, sent: Vector, received: Vector) -> Vector:
+    """Return a peer's half of a compressed averaging. Its neighbor's half is the negative."""
+    return (received - node.public_copy(sent, 'offer')) * (0.5 * node.kept_fraction)
 
 
 def passive(node: Node) -> Steps:
@@ -284,15 +300,20 @@ def passive(node: Node) -> Steps:
 def average(node: Node, offer: Any) -> None:
     """Average the peer's model with a neighbor's model, and reply with the result.
 
-    The averaging is undone if the reply is lost.
+    A compressed average would not arrive intact, so the reply is then a counteroffer of the peer's
+    own model. The averaging is undone if the reply is lost.
     """
-    own, middle = node.model, (offer.model + node.model) * 0.5
+    own = node.model
 
     def undo(_: Any) -> None:
         node.model = node.model + (own - middle)
 
-    node.model = middle
-    node.reply(offer, lost=undo, model=middle)
+    if node.kept_fraction < 1:
+        node.reply(offer, 'offer', lost=undo, model=own)
+        node.model = middle = own + shift_toward(node, own, offer.model)
+    else:
+        node.model = middle = (offer.model + own) * 0.5
+        node.reply(offer, lost=undo, model=middle)
 
 
 @ProtocolProperties(
@@ -308,6 +329,9 @@ def pairwise() -> Programs:
     deadlock, it queues offers from peers with lower IDs and rejects the others, whose senders
     continue with their next step. If a reply is lost, the averaging is undone. The sum of all
     models therefore changes only by gradients.
+
+    With compression, the two peers exchange their public copies and move toward each other as in
+    `choco`, with its default consensus step size.
 
     References
     ----------
@@ -350,6 +374,7 @@ def respond(node: Node) -> Steps:
 
 def merge_and_train(node: Node, *, merge: Merge) -> Steps:
     """Merge each received model into the peer's model, then train the merged model."""
+    warn_if_lagging(node.kept_fraction)
     memory = node.memory
     while node.running:
         messages = [(yield node.receive('model')), *node.arrived('model')]
@@ -361,7 +386,7 @@ def merge_and_train(node: Node, *, merge: Merge) -> Steps:
                 continue
             weight = message.age / total if total and merge == 'age' else 0.5
             model, age = (
-                (yield node.mix([message], own=model, weights=[weight])),
+                (yield node.mix([message], own=model, weights=[weight], step=1.0)),
                 max(age, message.age),
             )
         steps, trained = node.steps, (yield node.train(model))

@@ -98,6 +98,8 @@ class Channel:
         The workers' compressor for gradients and model updates, and its wire format; or None.
     kept_fraction : float
         The contraction parameter delta that the workers' compressor guarantees.
+    contractions : dict
+        The same for each host that compresses models; None if there is no guarantee.
     without_feedback : Compressor or None
         The workers' compressor without its error feedback stage, which is used for models.
     sizes_vary : bool
@@ -123,6 +125,7 @@ class Channel:
         self._totals = defaultdict[str, Any](lambda: np.zeros(2))  # raw and compressed bytes
         self._compressions: dict[tuple[str, bool], Compression] = {}  # by host and is_model
         self.kept_fraction = 1.0
+        self.contractions: dict[str, float | None] = {}
         for host, option in OPTION.items():
             self._add_compressions(host, getattr(settings, option))
         self.compresses = bool(self._compressions)
@@ -146,6 +149,7 @@ class Channel:
         if without_feedback := self._compose(_without_feedback(choices)):
             factor, kept_fraction = contraction(without_feedback, self._experiment.parameters)
             self._compressions[host, True] = Compression(without_feedback, factor)
+            self.contractions[host] = kept_fraction
             if host == 'worker':
                 self.kept_fraction = kept_fraction or 1.0
 
@@ -238,7 +242,10 @@ class Channel:
         If *own* is not the last compressed model that the node sent, it is returned unchanged.
         """
         place = Place(kind, name, own.start, len(own))
-        sent, decoded = node.outgoing.get(('known', place), (None, own))
+        if node.byzantine:  # it may have sent something else
+            sent, decoded = node.outgoing.get(('known', place), (None, own))
+        else:  # also available while the compression awaits an attack's decision
+            sent, (decoded, *_) = node.outgoing.get(('last', place), (None, (own,)))
         return decoded if sent is own else own
 
     def catch_up_size(self, node: NodeState, target: NodeState, place: Place) -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, count
 from math import inf
 from typing import Any
 
@@ -122,8 +122,8 @@ class Inbox:
 
     Attributes
     ----------
-    arrived : dict of str to deque of Message
-        Unread messages by kind.
+    arrived : dict of str to deque of (int, Message)
+        Unread messages by kind, each with its position in the order of arrival.
     held : dict
         Messages of kinds that the node collects, by kind, round and sender.
     waiting, asked
@@ -146,6 +146,7 @@ class Inbox:
         self.waiting: tuple[Waiting, ...] = ()
         self.asked: dict[Waiting, None] = {}
         self._log: dict[Any, list[Any]] | None = defaultdict(list) if can_crash else None
+        self._arrivals = count()
         self.clear()
 
     def clear(self) -> None:
@@ -154,7 +155,7 @@ class Inbox:
             waiting.callbacks = None
         self.waiting = ()
         self.asked = {}
-        self.arrived: defaultdict[str, deque[Message]] = defaultdict(deque)
+        self.arrived: defaultdict[str, deque[tuple[int, Message]]] = defaultdict(deque)
         self.held: defaultdict[str, dict[int, dict[int, Message]]] = defaultdict(dict)
         self.gone: set[int] = self.node.excluded | self.context.roster.departed
         self.latest_round_seen = 0
@@ -177,7 +178,7 @@ class Inbox:
                 waiting.take(message)
                 is_taken = True
         if not is_taken:
-            self.arrived[kind].append(message)
+            self.arrived[kind].append((next(self._arrivals), message))
         elif self.on_waiting is not None:
             self.on_waiting()
 
@@ -218,31 +219,37 @@ class Inbox:
         return removed
 
     def hand_over(self, waiting: Waiting) -> bool:
-        """Deliver the first matching unread message to a receive operation.
+        """Deliver the matching unread message that arrived first, whatever its kind.
 
         Returns whether there was a matching message.
         """
-        for kind in [kind for kind in waiting.kinds if kind in self.arrived]:
-            messages = self.arrived[kind]
-            for index, message in enumerate(messages):
+        matches = []
+        for kind in waiting.kinds:
+            for index, (arrival, message) in enumerate(self.arrived.get(kind, ())):
                 if waiting.source in (None, message.source):
-                    del messages[index]
-                    if not messages:
-                        del self.arrived[kind]
-                    waiting.take(message)
-                    return True
-        return False
+                    matches.append((arrival, kind, index))
+                    break
+        if not matches:
+            return False
+        _, kind, index = min(matches)
+        messages = self.arrived[kind]
+        _, message = messages[index]
+        del messages[index]
+        if not messages:
+            del self.arrived[kind]
+        waiting.take(message)
+        return True
 
     def take_all(self, kind: str) -> list[Message]:
         """Remove and return all unread messages of the given kind."""
-        return list(self.arrived.pop(kind, ()))
+        return [message for _, message in self.arrived.pop(kind, ())]
 
     def needed_after_crash(self) -> list[Any]:
         """Return the messages that must be delivered again if the node crashes.
 
         These are the logged envelopes that are unread or of a kind that the node collects.
         """
-        unread = set(chain(*self.arrived.values()))
+        unread = {message for _, message in chain(*self.arrived.values())}
         return [
             envelope
             for envelope in chain(*(self._log or {}).values())

@@ -17,7 +17,9 @@ from simulator.training.runtime.channel import Channel
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.messages import Message, first_vector
+from simulator.training.runtime.mix_monitor import MixMonitor
 from simulator.training.runtime.neighbors import Neighbors
+from simulator.training.runtime.public_copies import public_copy
 from simulator.training.runtime.rules import check_weights
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.statistics import combine_statistics
@@ -38,6 +40,7 @@ class Mixing:
         channel: Channel,
         costs: ComputeCosts,
         aggregation: Aggregation,
+        monitor: MixMonitor | None = None,
     ):
         self._combine = combine = settings.mixing
         self._graph = graph
@@ -45,6 +48,7 @@ class Mixing:
         self._channel = channel
         self._costs = costs
         self._aggregation = aggregation
+        self._monitor = monitor
         self._needs_context = needs_context(combine)
         self._states: dict[tuple[Any, ...], dict[Any, Any]] = {}
         self._flops = cache(
@@ -58,11 +62,13 @@ class Mixing:
         name: str | None,
         own: Vector,
         weights: Sequence[float] | None,
-        step: float,
+        step: float | None,
     ) -> Work:
         """Start mixing the node's vector with the received vectors, as described in `Node.mix`."""
         if not messages:
             return finished_work('mix', own)
+        if self._monitor is not None:
+            self._monitor.record(node, messages)
         name = name or first_vector(messages[0])
         vectors = [getattr(message, name) for message in messages]
         if weights is None:
@@ -80,7 +86,7 @@ class Mixing:
         def combine(own: Floats, *received: Floats) -> Floats:
             return self._combine(own, received, fixed_weights)  # type: ignore[no-any-return]
 
-        public = self._channel.public_copy(node, messages[0].kind, name, own)
+        public = public_copy(self._channel, node, messages[0], name, own, step)
         function: Callable[..., Floats] = combine
         is_measured = self._aggregation.is_attacked and node.byzantine is None
         if self._needs_context or is_measured:
@@ -92,9 +98,10 @@ class Mixing:
                 context = replace(context, state=state)
             measured = senders[1:] if is_measured else ()
             function = partial(self._apply_rule, context, measured, fixed_weights)
-        result = self._graph.derive(function, public, *vectors, like=public, pure=False)
-        if public is not own or step != 1.0:
-            result = own + (result - public) * step
+        mixed = self._graph.derive(
+            function, public.vector, *vectors, like=public.vector, pure=False
+        )
+        result = public.moved_to(mixed)
         if carried := statistics_of([own, *vectors]):
             # The context describes the parameters, not the statistics.
             for_statistics = _median if self._needs_context else combine

@@ -29,11 +29,12 @@ from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.inbox import Reception
 from simulator.training.runtime.inspection import Inspection
 from simulator.training.runtime.lifecycle import Lifecycle
-from simulator.training.runtime.messages import NO_REMARKS, Message, Sent
+from simulator.training.runtime.messages import NO_REMARKS, Message, Sent, first_vector
 from simulator.training.runtime.mixing import Mixing
 from simulator.training.runtime.neighbors import Neighbors
 from simulator.training.runtime.personal import PersonalEvaluator
 from simulator.training.runtime.provenance import record_use
+from simulator.training.runtime.public_copies import consensus_step, public_copy
 from simulator.training.runtime.quorum import Quorum, QuorumLog
 from simulator.training.runtime.recovery.membership import Membership
 from simulator.training.runtime.rounds import Rounds
@@ -517,9 +518,10 @@ class Node:
     def kept_fraction(self) -> float:
         """The contraction parameter (delta) of the compressor that the workers use.
 
-        The compressor C satisfies ||x - C(x)||^2 <= (1 - delta) ||x||^2.
+        The compressor C satisfies ||x - C(x)||^2 <= (1 - delta) ||x||^2. If it guarantees no delta,
+        the result is 1 and the run warns.
         """
-        return self._services.channel.kept_fraction
+        return consensus_step(self._services.channel.contractions.get('worker', 1.0))
 
     @property
     def round_time(self) -> float:
@@ -838,7 +840,7 @@ class Node:
         return state.claim(answer)
 
     def receive(self, *kinds: str, source: int | None = None, timeout: float | None = None) -> Work:
-        """Wait for the next message of any of the given kinds.
+        """Wait for the next message of any of the given kinds, in order of arrival.
 
         The result is None if no message arrives within *timeout* seconds.
         """
@@ -1004,11 +1006,19 @@ class Node:
             the scenario's rule does not support them, the weighted mean is used and the run emits a
             warning.
         own : Vector, optional
-            The node's own vector, which is treated like a received one.
+            The node's own vector, which is treated like a received one. If it is a model that the
+            node has just sent compressed, the result is corrected as in `mix`.
         """
         state = self._state
         state.calls.add('aggregate')
-        work = self._services.aggregation.aggregate(state, messages, name, rule, weights, own)
+        aggregate = self._services.aggregation.aggregate
+        if own is None or not messages:
+            work = aggregate(state, messages, name, rule, weights, own)
+        else:
+            name = name or first_vector(messages[0])
+            public = public_copy(self._services.channel, state, messages[0], name, own, None)
+            work = aggregate(state, messages, name, rule, weights, public.vector)
+            work.result = public.moved_to(work.result)
         state.unclaimed += (work,)
         return work
 
@@ -1019,7 +1029,7 @@ class Node:
         own: Vector | None = None,
         *,
         weights: Sequence[float] | None = None,
-        step: float = 1.0,
+        step: float | None = None,
     ) -> Work:
         """Compute the gossip average sum_j W_ij x_j of the received vectors and the node's own.
 
@@ -1032,8 +1042,10 @@ class Node:
         weights : sequence of float, optional
             One weight per message, by default from the neighbor graph. A robust rule may ignore
             them.
-        step : float
-            The consensus step size: 0 returns *own*, and 1 returns the mixed vector.
+        step : float, optional
+            The consensus step size: 0 returns *own*, and 1 returns the mixed vector. The default
+            is 1, or `kept_fraction` for compressed models. Those lag behind their senders, so the
+            node mixes the copy of *own* that it has just sent, and adds the shift to *own*.
         """
         state = self._state
         services = self._services
@@ -1042,6 +1054,14 @@ class Node:
         services.usage.applied.add('aggregation')
         own = state.model if own is None else own
         return state.claim(services.mixing.mix(state, messages, name, own, weights, step))
+
+    def public_copy(self, model: Vector, kind: str, name: str = 'model') -> Vector:
+        """Return *model* as its receivers have reconstructed it from compressed messages.
+
+        *model* must be the last vector that the node sent as *name* in a message of this *kind*.
+        Otherwise, and without compression, it is returned unchanged.
+        """
+        return self._services.channel.public_copy(self._state, kind, name, model)
 
     def use(self, *contributions: Sequence[Contribution], result: Any = None) -> Any:
         """Mark received messages as used for training, so that their samples are counted.

@@ -36,6 +36,7 @@ from simulator.training.runtime.inbox import Inbox, InboxContext
 from simulator.training.runtime.inspection import Inspection
 from simulator.training.runtime.layout import create_roster
 from simulator.training.runtime.lifecycle import Lifecycle
+from simulator.training.runtime.mix_monitor import MixMonitor
 from simulator.training.runtime.mixing import Mixing
 from simulator.training.runtime.neighbors import Neighbors
 from simulator.training.runtime.node import Node, Services
@@ -110,6 +111,7 @@ class Runtime:
         self.aggregation = Aggregation(
             experiment, settings, self.roster, self.graph, self.costs, self.usage, self.summary
         )
+        self.mix_monitor = MixMonitor(settings.mixing, self.roster, self.summary)
         self.value_attacks = None
         if experiment.adversary:
             experiment.adversary.poison(experiment.learning, experiment.workers)
@@ -283,6 +285,7 @@ class Runtime:
                 self.channel,
                 self.costs,
                 self.aggregation,
+                self.mix_monitor,
             ),
             rounds=self.rounds,
             personal=self.personal,
@@ -349,6 +352,7 @@ class Runtime:
         """Return the warnings that apply to the run up to this point."""
         warnings = [
             *self._behavior_warnings(),
+            *self.mix_monitor.warnings(),
             *ineffective_options(self.settings, self.usage, self.roster),
         ]
         if relays := sorted(self.usage.relays):

@@ -131,15 +131,6 @@ def test_missing_models_are_no_error(name, missing):
     assert np.isfinite(mix(name, honest[0], list(honest[1 : 7 - missing]))).all()
 
 
-def test_where_models_are_missing_fewer_are_set_aside():
-    own, others = np.array([1.0]), [np.array([2.0]), np.array([99.0])]
-    for name in ('trimmed_mean', 'mean_around_median'):
-        expected = mix(name, own, others, f=1)
-        np.testing.assert_array_equal(mix(name, own, others, f=2), expected)
-        assert expected <= 2
-    assert mix('krum', own, others[:1], f=1) == own  # needs 3 for any f
-
-
 @pytest.mark.parametrize('name', ROBUST)
 def test_robust_gossip_learns(tools, name):
     experiment = tools.make('star', workers=7, rounds=25, rate=0.5, sigma=0.5)

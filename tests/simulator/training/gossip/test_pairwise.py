@@ -92,3 +92,12 @@ def test_who_comes_back_from_a_crash_takes_over_a_model(tools):
     tools.faulted(experiment, {'churn': {'devices': 2, 'at': '10 ms', 'until': '50 ms'}})
     run = tools.gossip(experiment, 'pairwise', start='own')
     assert run.summary['consensus'] < 0.05
+
+
+@pytest.mark.parametrize('loss', [0.0, 0.3])
+def test_compressed_averaging_keeps_the_sum(tools, loss):
+    experiment = tools.make('ring', workers=5, rounds=150, loss=loss, sigma=0.7)
+    run = tools.gossip(experiment, 'pairwise', start='own', compression=[{'top_k': {'share': 0.3}}])
+    expected = run.starts.mean(axis=0)
+    np.testing.assert_allclose(run.models.mean(axis=0), expected, atol=1e-4)
+    assert run.summary['consensus'] < 0.05 * np.linalg.norm(run.starts - expected, axis=1).mean()
