@@ -36,8 +36,9 @@ from numpy.typing import NDArray
 
 from simulator.errors import DataError
 from simulator.learning.arrays import CACHE, Floats
+from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
 from simulator.learning.models.model import Array, Evaluation, Gradients, Part
-from simulator.learning.models.torch_flops import flops_per_sample
+from simulator.learning.models.torch_flops import flops_per_sample, gradient_flops_per_sample
 from simulator.learning.task import Task
 from simulator.learning.torch_backend.device import AT_ONCE, Device, reproducible_torch
 
@@ -86,6 +87,8 @@ class TorchModel:
         PyTorch and its version.
     device : str
         The compute device.
+    gradient_passes : float
+        The cost of a gradient in forward passes: 3, or the measured value with frozen parameters.
     root : str
         Layer name of the parameters that belong to the module itself rather than to a submodule.
 
@@ -122,6 +125,8 @@ class TorchModel:
             self._kept = self._saved_activation_bytes()
             self.layers = tuple(self._describe_layers())
         self.forward_flops = sum(layer.flops for layer in self.layers)
+        with self._seeded(0):
+            self.gradient_passes = self._measure_gradient_passes()
         self.statistics = np.empty(0, np.float32)
         self._module.to(self._on.place)
         self._gradients = torch.func.vmap(torch.func.grad_and_value(self._batch_loss))
@@ -284,6 +289,12 @@ class TorchModel:
         # some time steps may have no target
         flat = outputs.reshape(-1, outputs.shape[-1])
         return functional.cross_entropy(flat, targets.reshape(-1), ignore_index=-1)
+
+    def _measure_gradient_passes(self) -> float:
+        if not self.forward_flops or not _parameters(self._module, trainable=False):
+            return PASSES_PER_GRADIENT
+        passes = gradient_flops_per_sample(self._module, self._sample) / self.forward_flops
+        return min(float(passes), PASSES_PER_GRADIENT)
 
     def _saved_activation_bytes(self) -> float:
         """Measure the bytes per sample that autograd saves for the backward pass."""

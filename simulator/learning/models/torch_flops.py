@@ -8,7 +8,7 @@ from functools import partial
 from math import prod
 from typing import Any
 
-__all__ = ['flops_per_sample']
+__all__ = ['flops_per_sample', 'gradient_flops_per_sample']
 
 Shape = Sequence[int]
 
@@ -34,6 +34,32 @@ def flops_per_sample(
     # Batch normalization rejects a single sample.
     two, three = (_count(module, layers, sample(size)) for size in (2, 3))
     return {layer: float(max(0, three[layer] - two[layer])) for layer in layers}
+
+
+def gradient_flops_per_sample(module: Any, sample: Callable[[int], Any]) -> float:
+    """Measure the FLOPs per sample of a forward and a backward pass of a PyTorch module.
+
+    Autograd skips the weight gradients of frozen parameters, and everything that comes before the
+    first trainable one.
+    """
+    two, three = (_count_gradient(module, sample(size)) for size in (2, 3))
+    return float(max(0, three - two))
+
+
+def _count_gradient(module: Any, inputs: Any) -> int:
+    import torch
+    from torch.utils.flop_counter import FlopCounterMode
+
+    counter = FlopCounterMode(display=False, custom_mapping=_missing_formulas(torch))
+    module.train()
+    with _unfused_recurrence(torch), torch.random.fork_rng(devices=[]), torch.enable_grad():
+        torch.default_generator.manual_seed(0)
+        with counter:
+            outputs = module(inputs)
+            if outputs.requires_grad:
+                outputs.sum().backward()
+    module.zero_grad()
+    return int(counter.get_total_flops())
 
 
 def _count(module: Any, layers: Sequence[str], inputs: Any) -> dict[str, int]:
@@ -97,6 +123,7 @@ def _missing_formulas(torch: Any) -> dict[Any, Callable[..., int]]:
     """Return FLOP formulas for the operators that PyTorch's FLOP counter does not cover."""
     formulas: dict[str, Callable[..., int]] = {
         '_scaled_dot_product_flash_attention_for_cpu': _attention,
+        '_scaled_dot_product_flash_attention_for_cpu_backward': _attention_backward,
         '_trilinear': _bilinear,
         'mv': lambda matrix, *_, **__: 2 * prod(matrix),
         'addmv': lambda _, matrix, *__, **___: 2 * prod(matrix),
@@ -109,6 +136,12 @@ def _missing_formulas(torch: Any) -> dict[Any, Callable[..., int]]:
 
 def _attention(query: Shape, key: Shape, value: Shape, *_: object, **__: object) -> int:
     return 2 * prod(query[:-1]) * key[-2] * (query[-1] + value[-1])
+
+
+def _attention_backward(
+    _gradient: Shape, query: Shape, key: Shape, value: Shape, *_: object, **__: object
+) -> int:
+    return 2 * _attention(query, key, value)
 
 
 def _bilinear(left: Shape, weight: Shape, *_: object, **__: object) -> int:

@@ -49,6 +49,10 @@ class TrainingRequest:
     reset_optimizer: bool = False
     drift: Vector | None = None
 
+    def __post_init__(self) -> None:
+        if self.layers is not None:  # it is read twice, and may be an iterator or a single name
+            self.layers = [self.layers] if isinstance(self.layers, str) else list(self.layers)
+
 
 class LocalTraining:
     """Computes gradients and runs local training on behalf of `Node`.
@@ -158,9 +162,12 @@ class LocalTraining:
         if stepped is not None and keeps_state:
             keep_optimizer_state(node.optimizer_states, optimizer, stepped, self._summary)
         work = Work(method, self._as_result(node, method, model, trained))
-        is_standard = request.epochs is None and node.host == 'worker'
-        samples = None if is_standard else sum(batches.size for batches, _ in segments)
-        self._costs.run_steps(node, work, steps, samples)
+        samples = sum(batches.size for batches, _ in segments)
+        if request.layers is not None:
+            self._costs.run_steps_of_layers(node, work, steps, samples, set(request.layers))
+        else:
+            is_standard = request.epochs is None and node.host == 'worker'
+            self._costs.run_steps(node, work, steps, None if is_standard else samples)
         return work
 
     def _steps(self, node: NodeState, request: TrainingRequest) -> int:
@@ -223,7 +230,7 @@ class LocalTraining:
         return optimizer, extras
 
     def _frozen_parts(self, trained: Iterable[str]) -> tuple[tuple[int, int], ...]:
-        names = [trained] if isinstance(trained, str) else list(trained)
+        names = list(trained)
         for name in names:
             if name not in self.layers:
                 raise AlgorithmError(

@@ -6,19 +6,31 @@ than a single device, such as a group of GPUs, subclass it and pass the subclass
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 import numpy as np
 
+from simulator.learning.models.foreign import TorchModel
+from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT, passes_to_train
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.work import Work, finished_work
 
-__all__ = ['ComputeCosts']
+__all__ = ['ComputeCosts', 'gradient_passes']
 
-PASSES_PER_GRADIENT = 3.0  # a gradient costs three forward passes
-FORWARD_FRACTION = 1 / 3
+FORWARD_FRACTION = 1 / PASSES_PER_GRADIENT
+
+
+def gradient_passes(experiment: Experiment) -> float:
+    """Return the cost of a gradient in forward passes.
+
+    It is below 3 for a model with frozen parameters. A simulated large model has none.
+    """
+    model = experiment.learning.model
+    if isinstance(model, TorchModel) and experiment.scale.large is None:
+        return model.gradient_passes
+    return PASSES_PER_GRADIENT
 
 
 class ComputeCosts:
@@ -30,6 +42,9 @@ class ComputeCosts:
     def __init__(self, experiment: Experiment):
         self._experiment = experiment
         self._cluster = experiment.cluster
+        self._passes = gradient_passes(experiment)
+        fraction = self._passes / PASSES_PER_GRADIENT
+        self._gradient_flops = [flops * fraction for flops in experiment.gradient_flops]
         self._slowest: dict[int, float] = {}
 
     def run_steps(self, node: NodeState, work: Work, steps: int, samples: int | None) -> None:
@@ -39,9 +54,25 @@ class ComputeCosts:
         worker's configured batch size.
         """
         if samples is None:
-            flops = self._experiment.gradient_flops[node.number]
+            flops = self._gradient_flops[node.number]
         else:
-            flops = PASSES_PER_GRADIENT * self._forward_flops(samples) / steps
+            flops = self._passes * self._forward_flops(samples) / steps
+        seconds = self._cluster.seconds(node.device, flops, steps)
+        self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
+
+    def run_steps_of_layers(
+        self, node: NodeState, work: Work, steps: int, samples: int, layers: Collection[str]
+    ) -> None:
+        """Like `run_steps`, for steps that train only the named *layers*.
+
+        A simulated large model has other layers, so it is charged for whole gradients.
+        """
+        experiment = self._experiment
+        if experiment.scale.large is not None:
+            self.run_steps(node, work, steps, samples)
+            return
+        passes = passes_to_train(experiment.learning.model.layers, layers)
+        flops = min(passes, self._passes) * self._forward_flops(samples) / steps
         seconds = self._cluster.seconds(node.device, flops, steps)
         self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
 
@@ -51,10 +82,10 @@ class ComputeCosts:
         A stage starts when it is requested from the iterator. *fractions* divide the backward pass,
         and the first stage includes the forward pass.
         """
-        seconds = self._cluster.seconds(node.device, self._experiment.gradient_flops[node.number])
+        seconds = self._cluster.seconds(node.device, self._gradient_flops[node.number])
+        forward = 1 / self._passes
         for stage, fraction in enumerate(fractions):
-            forward = FORWARD_FRACTION if stage == 0 else 0.0
-            duration = ((1 - FORWARD_FRACTION) * fraction + forward) * seconds
+            duration = ((1 - forward) * fraction + (forward if stage == 0 else 0.0)) * seconds
             work = Work('contribution')
             self._cluster.work(node.device, duration, 'gradient', 'compute', node.round, work)
             yield work
@@ -66,7 +97,7 @@ class ComputeCosts:
         """
         if steps not in self._slowest:
             speeds = self._cluster.devices.speed[self._experiment.workers]
-            seconds = steps * np.array(self._experiment.gradient_flops) / speeds
+            seconds = steps * np.array(self._gradient_flops) / speeds
             self._slowest[steps] = float(seconds.max())
         return self._slowest[steps]
 

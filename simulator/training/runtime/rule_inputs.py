@@ -12,7 +12,7 @@ from simulator.errors import ScenarioError
 from simulator.robust.aggregation import Context, Tensor, inputs_of, option_of
 from simulator.training.algorithm_checks import NEEDS_ROOT_DATA, NEEDS_SERVER, NEEDS_WHOLE_MODEL
 from simulator.training.experiment import Experiment
-from simulator.training.runtime.costs import PASSES_PER_GRADIENT
+from simulator.training.runtime.costs import gradient_passes
 from simulator.training.runtime.data import LocalData
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.state import NodeState
@@ -103,7 +103,7 @@ class RuleInputs:
             )
             self._server_updates[key] = self._trained(node, like.kind, steps)
             experiment = self._experiment
-            passes = PASSES_PER_GRADIENT * steps * self._data.batch_size(node)
+            passes = gradient_passes(experiment) * steps * self._data.batch_size(node)
             flops = passes * experiment.learning.model.forward_flops * experiment.scale.flops
             flops /= experiment.scale.parameters  # vector operations are scaled by this again
         return self._server_updates[key][like.start : like.start + like.length], flops

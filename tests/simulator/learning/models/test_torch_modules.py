@@ -1,5 +1,6 @@
 """User-defined PyTorch modules: seeding, frozen parameters, FLOP counts and stored weights."""
 
+import json
 import random
 import runpy
 
@@ -190,6 +191,36 @@ def test_root_parameters_add_no_flops_and_frozen_ones_no_bytes(tuned):
     layers = [(layer.name, layer.parameters, layer.flops) for layer in model.layers]
     assert layers == [('Tuned', 1, 0), ('body', 0, 8192), ('head', 650, 1280)]
     assert (model.forward_flops, model.bytes) == (9472, 4 * 651)
+
+
+def test_frozen_layers_shorten_the_backward_pass():
+    def passes(*trained):
+        def build():
+            layers = [nn.Linear(64, 32), nn.Linear(32, 16), nn.Linear(16, 10)]
+            for index, layer in enumerate(layers):
+                layer.requires_grad_(index in trained)
+            return nn.Sequential(nn.Flatten(), *layers)
+
+        return build_plugin_model(build, TASK).gradient_passes
+
+    first, second, head = 64 * 32, 32 * 16, 16 * 10
+    forward = first + second + head
+    assert passes(0, 1, 2) == 3
+    assert passes(2) == pytest.approx(1 + head / forward)
+    assert passes(1) == pytest.approx(1 + (second + head) / forward)
+    assert passes(0, 2) == pytest.approx(1 + (first + second + 2 * head) / forward)
+
+
+@pytest.mark.parametrize(
+    ('options', 'flops'),
+    [([], 8192 + 2 * 1280), (['--set', 'learning.simulate_as={flops: 1 Mflop}'], 3e6)],
+)
+def test_time_of_a_step_with_a_frozen_body(tuned, tmp_path, options, flops):
+    options = [*options, '--set', 'cluster.device.speed=1 flop/s', '--out', tmp_path / 'runs']
+    bosphorus('run', tmp_path / 'run.yaml', '--plugin', tmp_path / 'own.py', *options)
+    [file] = tmp_path.rglob('summary.json')
+    seconds = json.loads(file.read_text())['simulated_seconds']
+    assert seconds == pytest.approx(5 * 32 * flops, rel=1e-3)
 
 
 def test_frozen_parameters_follow_the_seed(tuned):
