@@ -18,7 +18,8 @@ from simulator.training.runtime import Node, Steps, joined
 __all__ = ['btard']
 
 HASH_BYTES = 32  # SHA-256
-MAX_ITERATIONS = 100  # iteration limit of centered clipping
+MAX_ITERATIONS = 10_000  # iteration limit of centered clipping
+PRECISION = 1e-6  # of its fixed point, relative to a radius below 1
 TOLERANCE = 1e-3  # rounding error allowed in a mean of products that should be 0
 FINITE = partial(np.nan_to_num, posinf=0.0, neginf=0.0)  # non-finite values become 0
 
@@ -38,8 +39,10 @@ def mean_clipped_difference(radius: float, center: Floats, vectors: Floats) -> F
 def centered_clip(radius: float, *parts: Floats) -> Floats:
     """Aggregate gradient slices with centered clipping.
 
-    The result is the fixed point of v <- v + mean_i min(1, radius / |g_i - v|) (g_i - v). The
-    iteration starts at the coordinate-wise median and stops when the step norm falls below 1e-6.
+    The result is the fixed point of v <- v + mean_i min(1, radius / |g_i - v|) (g_i - v). That
+    iteration moves by at most *radius* per step, so the fixed point is found as in Weiszfeld's
+    algorithm: starting at the coordinate-wise median, take the mean weighted by the clipping
+    factors.
 
     Examples
     --------
@@ -49,9 +52,11 @@ def centered_clip(radius: float, *parts: Floats) -> Floats:
     vectors = clean_vectors(parts).astype(np.float64)
     center = np.median(vectors, axis=0)
     for _ in range(MAX_ITERATIONS):
-        step = mean_clipped_difference(radius, center, vectors)
-        center += step
-        if not np.linalg.norm(step) > 1e-6:
+        differences = vectors - center
+        factors = radius / np.maximum(np.linalg.norm(differences, axis=1), radius)
+        clipped = factors @ differences / len(vectors)
+        center += clipped / factors.mean()
+        if not np.linalg.norm(clipped) > PRECISION * min(1.0, radius):
             break
     return center.astype(np.float32)
 
@@ -68,7 +73,8 @@ def fails_verification(
     product = (
         mean_clipped_difference(radius, center, clean_vectors(parts).astype(np.float64)) @ along
     )
-    return not abs(product) <= TOLERANCE * radius * np.linalg.norm(along)
+    rounding = float(np.finfo(np.float32).eps) * np.linalg.norm(center.astype(np.float64))
+    return not abs(product) <= (TOLERANCE * radius + rounding) * np.linalg.norm(along)
 
 
 def checks(peers: Sequence[int], validators: int, rng: np.random.Generator) -> dict[int, int]:

@@ -2,6 +2,8 @@
 
 import numpy as np
 import pytest
+from scipy.optimize import minimize
+from scipy.special import huber
 
 from simulator.registry import ATTACKS
 from simulator.seeds import Seeds
@@ -85,3 +87,19 @@ def test_the_fixed_point_is_the_mean_where_nothing_is_clipped():
     np.testing.assert_allclose(centered_clip(100.0, *parts), parts.mean(axis=0), atol=1e-5)
     far = centered_clip(1.0, *parts[:4], np.float32(1e6) * parts[4])
     assert np.linalg.norm(far - parts.mean(axis=0)) < 10
+
+
+@pytest.mark.parametrize('radius', [1.0, 1e-2, 1e-5])
+def test_the_aggregate_minimizes_the_huber_loss_for_any_radius(radius):
+    parts = np.random.default_rng(0).standard_normal((8, 20)).astype(np.float32)
+
+    def loss(center):
+        return huber(radius, np.linalg.norm(parts - center, axis=1)).sum() / radius
+
+    expected = minimize(loss, np.zeros(20), tol=1e-9).x
+    np.testing.assert_allclose(centered_clip(radius, *parts), expected, atol=1e-4)
+
+
+@pytest.mark.parametrize('radius', [1e-4, 1e-8])
+def test_a_small_radius_bans_no_honest_peer(bans, radius):
+    assert bans('sign_flip', byzantine=(), radius=radius, rounds=3) == {}
