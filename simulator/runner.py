@@ -30,6 +30,7 @@ from simulator.scenario.build.model_files import find_model_file
 from simulator.scenario.build.predictions import memory_requirements, predict_metrics
 from simulator.scenario.build.setup import build_setup
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
+from simulator.scenario.checks.limitations import warn_of_diluted_detection, warn_of_limitations
 from simulator.scenario.schema import Scenario
 from simulator.seeds import WatchedSeeds
 from simulator.traces import TABLES
@@ -110,6 +111,7 @@ def _attempt(
         if scenario.training.is_plugin and (metric := scenario.training.properties.compared_by):
             note(folder, compared_by={scenario.training.key: metric})  # reports know the built-ins
         warn_of_ineffective_settings(scenario, experiment.info)
+        warn_of_limitations(setup, experiment.info)
         stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
         with (
             collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}'),
@@ -128,6 +130,8 @@ def _attempt(
         for message in [returned] if isinstance(returned, str) else returned:
             warn(message)
         _warn_about_training(scenario, experiment.scoreboard)
+        if 'detection_recall' in algorithm_metrics:
+            warn_of_diluted_detection(scenario)
     if experiment.scoreboard.parameters is not None and not scenario.timing_only:
         save_model(folder, **experiment.scoreboard.model())
     rounds = experiment.scoreboard.rounds

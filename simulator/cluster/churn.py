@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Literal
 
 from simulator.cluster.availability import read_trace
@@ -19,6 +19,7 @@ from simulator.cluster.outages import (
     devices_in,
     windows,
 )
+from simulator.notices import plural, warn
 from simulator.registry.cluster import FaultProperties
 from simulator.seeds import Seeds
 from simulator.units import InputFile
@@ -87,10 +88,11 @@ def churn(
     trace : str, optional
         CSV file with the columns device, from and to, instead of the options above. Times are
         seconds or have a unit, and an empty *to* means forever. Device k is worker k, counted from
-        0. Servers are unaffected, and devices beyond the number of workers are ignored.
+        0. Servers are unaffected, and devices beyond the number of workers are ignored, with a
+        warning.
     listed : {'absences', 'sessions'}
         Whether the rows of the trace list when a device is absent or when it is present. Devices
-        without a row are always present.
+        without a row are always present, with a warning if the rows are sessions.
     """
     for device, times in _absences_by_device(
         cluster, seeds, devices, at, until, up, down, trace, listed
@@ -117,9 +119,28 @@ def _absences_by_device(
             yield device, windows(seeds, 'device', device, at, until, up, down)
         return
     listings = read_trace(trace)
+    _warn_of_unmatched_devices(listings.keys(), len(cluster.workers), listed)
     for number, device in enumerate(cluster.workers):
         if times := listings.get(number):
             yield device, iter(times if listed == 'absences' else _gaps(times))
+
+
+def _warn_of_unmatched_devices(devices: Collection[int], workers: int, listed: str) -> None:
+    """Warn of devices in a trace that are not workers, and of workers that have no session."""
+    beyond = sum(device >= workers for device in devices)
+    if beyond:
+        warn(
+            f'Ignored {plural(beyond, "device")} in the churn trace, because the cluster has only '
+            f'workers 0..{workers - 1}. Number the devices from 0, or add workers.',
+            kind='skipped_input',
+        )
+    if listed == 'sessions' and (unlisted := workers - (len(devices) - beyond)):
+        warn(
+            f'The churn trace lists no session for {plural(unlisted, "worker")} of {workers:,}, '
+            'which therefore never go offline. Add a row for each worker from 0 to '
+            f'{workers - 1}.',
+            kind='assumed_value',
+        )
 
 
 def _gaps(sessions: list[Window]) -> Iterator[Window]:

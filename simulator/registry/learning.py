@@ -109,9 +109,13 @@ class PartitionProperties(Properties):
     ----------
     by_column : bool
         Whether it gets the dataset's columns, by name, instead of the labels.
+    skews_features : bool
+        Whether it changes the inputs of each worker in its own way. A client's accuracy then
+        cannot be estimated from its labels.
     """
 
     by_column: bool = False
+    skews_features: bool = False
 
 
 PARTITIONS = Catalogue(

@@ -102,7 +102,8 @@ class Settings:
         independently (`own`).
     measured_peers : int
         Number of evenly spaced honest peers whose models are evaluated separately. The run
-        reports their mean and lowest accuracy.
+        reports their mean and lowest accuracy. At its end, it tests up to 128 other peers, and
+        warns if they change the mean by over 1 percentage point or the lowest by over 3.
     mixing : gossip aggregation
         The aggregation rule that `Node.mix` applies.
     mixing_takes_rule : bool

@@ -8,7 +8,6 @@ import numpy as np
 from annotated_types import Ge, Le
 from numpy.typing import NDArray
 
-from simulator.catalogue import Properties
 from simulator.errors import DataError
 from simulator.learning.arrays import freeze_array
 from simulator.learning.augmentation import warp_images
@@ -16,6 +15,7 @@ from simulator.learning.data import Dataset, Samples
 from simulator.learning.partitions.basic import iid
 from simulator.learning.partitions.common import Indices, Labels, Shards
 from simulator.learning.task import check_channels_last
+from simulator.registry.learning import PartitionProperties
 
 __all__ = ['SkewedShards', 'feature_skew']
 
@@ -88,7 +88,7 @@ def _check_skew(*, noise: float, rotation: float) -> None:
         )
 
 
-@Properties(valid=_check_skew, example={'noise': 0.1})
+@PartitionProperties(valid=_check_skew, example={'noise': 0.1}, skews_features=True)
 def feature_skew(
     rng: np.random.Generator,
     labels: Labels,

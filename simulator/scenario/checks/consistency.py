@@ -38,6 +38,7 @@ from simulator.scenario.build.setup import LearningSetup, RunSetup, build_setup
 from simulator.scenario.checks.adversary import check_adversary
 from simulator.scenario.checks.checkpoint import check_checkpoint
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
+from simulator.scenario.checks.limitations import warn_of_limitations
 from simulator.scenario.checks.limits import limit_errors
 from simulator.scenario.checks.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.rules import check_rule_inputs
@@ -418,6 +419,7 @@ def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
         yield Violation(('parallelism',) if scenario.parallelism else place, message, at_key=True)
     if not failed:
         warn_of_ineffective_settings(scenario, info)
+        warn_of_limitations(setup, info)
         # The closed form also rejects settings that its algorithm does not support.
         predictions = yield from _try_build(place, lambda: closed_forms(scenario, info))
         for message in limit_errors(scenario, info, predictions or {}, memory):

@@ -16,6 +16,7 @@ from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.attacks.values import ValueAttacks
 from simulator.training.runtime.graph import Graph
+from simulator.training.runtime.peer_sample import other_peers, warn_if_unrepresentative
 from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.vectors import Vector, statistics_of, trained_statistics
 from simulator.training.usage import Usage
@@ -152,9 +153,7 @@ class Evaluator:
             return overall
         indices = spread_evenly(len(available), self._measured_peers)
         nodes = [available[index] for index in indices]
-        stack = np.stack([models[index % len(models)] for index in indices])
-        statistics = trained_statistics([node.model for node in nodes])
-        separate = learning.evaluate_on(learning.data.test, stack, statistics)
+        separate = self._test_separately(models, indices)
         for node, accuracy in zip(nodes, separate.accuracy.tolist(), strict=True):
             if not np.isnan(accuracy):
                 self._board.metric('test_accuracy', accuracy, device=node.device)
@@ -165,6 +164,23 @@ class Evaluator:
             self._board.figure('average_model_accuracy', float(overall.accuracy))
         perplexity = np.exp(np.mean(np.log(separate.perplexity)))  # of the mean cross-entropy
         return Evaluation(separate.loss.mean(), separate.accuracy.mean(), perplexity)
+
+    def _test_separately(self, models: Sequence[Floats], indices: Sequence[int]) -> Evaluation:
+        """Return the test scores of the available nodes at *indices*."""
+        learning = self._experiment.learning
+        available = self.available()
+        stack = np.stack([models[index % len(models)] for index in indices])
+        statistics = trained_statistics([available[index].model for index in indices])
+        return learning.evaluate_on(learning.data.test, stack, statistics)
+
+    def _check_measured_peers(self, models: Sequence[Floats]) -> None:
+        """Test further peers, and warn if the measured ones do not represent them."""
+        measured = spread_evenly(len(models), self._measured_peers)
+        has_accuracy = self._experiment.learning.data.task.labels and not self._board.timing_only
+        if len(measured) < len(models) and has_accuracy:
+            indices = [*measured, *other_peers(len(models), measured)]
+            accuracies = self._test_separately(models, indices).accuracy
+            warn_if_unrepresentative(*np.split(accuracies, [len(measured)]), count=len(models))
 
     def measure_consensus(self) -> None:
         """Record the consensus distance: the distance of each node's model to the mean model.
@@ -202,6 +218,7 @@ class Evaluator:
         if len(models) == 1:
             return {}
         self.update_statistics()
+        self._check_measured_peers(models)
         center = self._board.parameters = self.center_of(models)
         return {'consensus': float(distances(models, center).mean())}
 

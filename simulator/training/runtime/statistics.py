@@ -14,20 +14,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import numpy as np
 
+from simulator._diagnostics import Diagnostic
 from simulator.catalogue import Choice
 from simulator.learning.arrays import Floats
 from simulator.learning.requests import MEMORY
+from simulator.notices import warn
 from simulator.robust.aggregation import Context, aggregate, inputs_of, problems, promises
 
 __all__ = [
     'Statistics',
     'aggregate_statistics',
     'combine_statistics',
+    'median_instead_of',
     'newer',
     'pool_statistics',
     'update_statistics',
@@ -106,12 +109,27 @@ def aggregate_statistics(
     Unlike gradients, statistics are not centered at zero. A rule that does not guarantee
     translation equivariance, such as one that clips norms, is replaced by the coordinate-wise
     median. So is a rule that requires extra inputs, which describe the parameters and not the
-    statistics.
+    statistics. The run warns about the replacement.
     """
     factors = None if weights is None else np.array(weights, float)
     if rule.properties.is_mean:
         return combine_statistics(partial(_mean, factors), inputs)
+    if message := median_instead_of(rule):
+        warn(message)
     return combine_statistics(partial(_robust, rule, factors), inputs)
+
+
+@cache
+def median_instead_of(rule: Choice) -> Diagnostic | None:
+    """Return a warning if *rule* cannot aggregate running statistics, and None if it can."""
+    if rule.properties.is_mean or (promises(rule).translation_equivariant and not inputs_of(rule)):
+        return None
+    return Diagnostic(
+        f'aggregation: {rule.name} is not defined for the running statistics of batch '
+        'normalization, so they are aggregated with the coordinate-wise median. To evaluate the '
+        'rule alone, use a model without batch normalization.',
+        'rule_bypassed',
+    )
 
 
 def _mean(weights: Any, *estimates: Floats) -> Floats:
@@ -125,8 +143,7 @@ def _mean(weights: Any, *estimates: Floats) -> Floats:
 def _robust(rule: Choice, weights: Floats | None, *estimates: Floats) -> Floats:
     rows = np.stack(estimates)
     median = np.sort(rows, axis=0)[(len(rows) - 1) // 2]  # sorting puts nan last
-    applies = promises(rule).translation_equivariant and not inputs_of(rule)
-    if not applies or any(problems(rule, len(rows))):
+    if median_instead_of(rule) or any(problems(rule, len(rows))):
         return np.asarray(median)
     context = Context(median, np.random.default_rng(0), weights)
     return np.asarray(aggregate(rule, rows, context), rows.dtype)

@@ -1,0 +1,198 @@
+"""A run that meets a limitation says so, and a similar run that does not meet it stays silent."""
+
+import json
+
+import numpy as np
+import pytest
+import yaml
+
+import bosphorus
+from bosphorus.plugin import algorithm
+from simulator.notices import collect_warnings
+from simulator.scenario.load import load_text
+from simulator.training.runtime.peer_sample import warn_if_unrepresentative
+
+pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+
+
+def scenario(training='parameter_server', *, cluster=(), rounds=2, **learning):
+    return {
+        'stop': {'rounds': rounds},
+        'cluster': {'topology': {'star': {'workers': 4, 'servers': 1}}, **dict(cluster)},
+        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd', **learning},
+        'training': training,
+    }
+
+
+def server(**options):
+    return {'parameter_server': options}
+
+
+def checked(content):
+    """Return the warnings that `check` prints."""
+    [spec] = load_text(yaml.safe_dump(content))
+    return spec.warnings
+
+
+def summary_of(content, out):
+    bosphorus.run(content, out=out, jobs=1, progress=False)
+    [file] = out.rglob('summary.json')
+    return json.loads(file.read_text())
+
+
+def resilience(partition):
+    content = scenario({'resilience': {'aggregation': 'median'}}, partition=partition)
+    return {**content, 'stop': {}, 'cluster': {'topology': {'star': {'workers': 7}}}}
+
+
+SIZE = {'parameters': '25M', 'flops': '4 Gflop'}
+NORMALIZED = {'mlp': {'hidden': [8], 'batch_norm': True}}
+WIDE = {'mlp': {'hidden': [256, 256]}}
+RANK_4 = server(compression=[{'powersgd': {'rank': 4}}])
+SKEW = {'feature_skew': {'noise': 0.5}}
+
+CASES = {
+    'size without flops': (
+        scenario(simulate_as={'parameters': '25M'}),
+        scenario(simulate_as=SIZE),
+        'approximate_costs',
+        'has no `flops`',
+    ),
+    'size without parameters': (
+        scenario(simulate_as={'flops': '4 Gflop'}),
+        scenario(simulate_as='resnet50'),
+        'approximate_costs',
+        'has no `parameters`',
+    ),
+    'memory without activations': (  # 200 MB of weights and gradients
+        scenario(simulate_as=SIZE, cluster={'device': {'memory': '500 MB'}}),
+        scenario(simulate_as=SIZE, cluster={'device': {'memory': '80 GB'}}),
+        'approximate_costs',
+        'omits activations',
+    ),
+    'low rank of a narrow proxy': (  # (4 * (64 + 10) + 10) / 650
+        scenario(RANK_4, simulate_as='gpt2'),
+        scenario(RANK_4, simulate_as='gpt2', model=WIDE),
+        'ineffective_compression',
+        'but 47% of those',
+    ),
+    'full rank': (
+        scenario(server(compression=[{'powersgd': {'rank': 32}}])),
+        scenario(RANK_4),
+        'ineffective_compression',
+        'Reduce `rank`',
+    ),
+    'k above the dimension': (
+        scenario(server(compression=[{'top_k': {'k': 5000}}])),
+        scenario(server(compression=[{'top_k': {'fraction': 1.0}}])),
+        'ineffective_compression',
+        'keeps all 650 values',
+    ),
+    'k slightly above the dimension': (
+        scenario(server(compression=[{'top_k': {'k': 650}}])),
+        scenario(server(compression=[{'top_k': {'k': 649}}])),
+        'ineffective_compression',
+        'Reduce `k`',
+    ),
+    'median of running statistics': (
+        scenario(server(aggregation={'cge': {'f': 1}}), model=NORMALIZED),
+        scenario(server(aggregation={'trimmed_mean': {'f': 1}}), model=NORMALIZED),
+        'rule_bypassed',
+        'cge is not defined for the running statistics',
+    ),
+    'capped local steps': (  # 2^14 > 10,000 > 2^13
+        scenario(server(local_steps=1, local_growth=2), rounds=15),
+        scenario(server(local_steps=1, local_growth=2), rounds=14),
+        'limit_reached',
+        '10,000 local steps',
+    ),
+    'feature skew without client tests': (
+        scenario('fedavg', partition=SKEW),
+        scenario('fedavg', partition=SKEW, client_test_fraction=0.2),
+        'no_client_tests',
+        'feature skew',
+    ),
+    'resilience on non-IID data': (
+        resilience({'shards': {'per_worker': 2}}),
+        resilience('shared'),
+        'assumption_violated',
+        '`partition: shared`',
+    ),
+}
+
+
+@pytest.mark.parametrize(('limited', 'unaffected', 'kind', 'phrase'), CASES.values(), ids=CASES)
+def test_check_warns_only_where_the_limitation_applies(limited, unaffected, kind, phrase):
+    [warning] = checked(limited)
+    assert warning.kind == kind
+    assert phrase in warning
+    assert not checked(unaffected)
+
+
+@pytest.mark.parametrize('case', ['size without flops', 'median of running statistics'])
+def test_run_stores_the_warning_of_check_once(case, tmp_path):
+    limited = CASES[case][0]
+    assert summary_of(limited, tmp_path)['doubts'] == list(checked(limited))
+
+
+def test_custom_algorithm_with_running_statistics_and_little_memory(tmp_path):
+    @algorithm
+    def undeclared(node):
+        """Apply the aggregate of all gradients."""
+        for _ in node.rounds():
+            node.apply((yield node.all_reduce((yield node.gradient(node.model)))))
+
+    content = scenario(undeclared, model=NORMALIZED, cluster={'device': {'memory': '50 kB'}})
+    content['training'] = {undeclared: {'aggregation': {'cge': {'f': 1}}}}
+    assert summary_of(content, tmp_path)['doubt_kinds'] == ['approximate_costs', 'rule_bypassed']
+
+
+@pytest.mark.parametrize(
+    ('period', 'kinds'), [({'from': '1 rounds'}, ['assumption_violated']), ({}, None)]
+)
+def test_detection_outside_the_attack_period(period, kinds, tmp_path):
+    content = scenario(server(aggregation='cge'))
+    content['adversary'] = {'workers': {'count': 1, 'attack': 'sign_flip', **period}}
+    assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
+
+
+@pytest.mark.parametrize(
+    ('devices', 'listed', 'kinds'),
+    [
+        ([1, 2, 3, 4], 'sessions', ['skipped_input', 'assumed_value']),
+        ([0, 1, 2, 3], 'sessions', None),
+        ([1], 'absences', None),
+    ],
+)
+def test_churn_trace_that_does_not_match_the_workers(devices, listed, kinds, tmp_path):
+    trace = tmp_path / 'trace.csv'
+    trace.write_text('device,from,to\n' + ''.join(f'{device},0,50\n' for device in devices))
+    faults = [{'churn': {'trace': str(trace), 'listed': listed}}]
+    content = scenario('fedavg', cluster={'faults': faults})
+    assert summary_of(content, tmp_path / 'runs').get('doubt_kinds') == kinds
+
+
+def test_measured_peers_that_miss_the_worst_peer(tmp_path):
+    def gossip(peers):
+        content = scenario(
+            {'gossip': {'measured_peers': peers}},
+            cluster={'topology': {'ring': {'workers': 12}}},
+            rounds=10,
+            partition={'shards': {'per_worker': 2}},
+        )
+        return summary_of(content, tmp_path / str(peers))
+
+    sampled, exact = gossip(2), gossip(12)
+    assert 'doubts' not in exact
+    assert sampled['doubt_kinds'] == ['sampled_peers']
+    true_values = f'{exact["test_accuracy"]:.1%} and {exact["lowest_accuracy"]:.1%}'
+    assert true_values in sampled['doubts'][0]
+
+
+@pytest.mark.parametrize(
+    ('others', 'warns'), [([0.9, 0.88], False), ([0.92, 0.92], True), ([0.94, 0.86], True)]
+)
+def test_tolerance_of_the_measured_peers(others, warns):
+    with collect_warnings() as messages:
+        warn_if_unrepresentative(np.array([0.9, 0.9]), np.array(others), count=8)
+    assert bool(messages) == warns
