@@ -7,6 +7,7 @@ import sys
 import venv
 from collections import Counter
 from contextlib import suppress
+from importlib import import_module
 from pathlib import Path
 from zlib import crc32
 
@@ -25,6 +26,22 @@ os.environ['BOSPHORUS_JOBS'] = '1'
 
 # No test downloads a dataset. Those that serve one on loopback remove the variable.
 os.environ['BOSPHORUS_OFFLINE'] = '1'
+
+
+def pytest_collection(session):
+    """Import the packages that have old names, if doctests are collected together with tests.
+
+    Pytest executes the parent packages of a source file itself, which bypasses the import hook that
+    adds their old names.
+    """
+    root = session.config.rootpath
+    paths = [Path(argument.partition('::')[0]).resolve() for argument in session.config.args]
+    if not all(path.is_relative_to(root / 'tests') for path in paths):
+        from simulator.compatibility.moved_names import MOVED
+
+        for module in sorted({name.partition(':')[0] for name in MOVED}):
+            if root.joinpath(*module.split('.'), '__init__.py').is_file():
+                import_module(module)
 
 
 @pytest.hookimpl(tryfirst=True)  # before any are taken by their markers
