@@ -95,10 +95,18 @@ def _to_target(key: str) -> Callable[[Run], float]:
 
 
 def _time_per_round(run: Run) -> float:
-    rounds, studied = run.summary.get('rounds'), STUDIES & {*run.scenario.get('training', ())}
-    return (
-        _seconds_of_complete_rounds(run) / float(rounds) if rounds and not studied else float('nan')
-    )
+    rounds = run.summary.get('rounds')
+    if not rounds or _is_study(run):
+        return float('nan')
+    return _seconds_of_complete_rounds(run) / float(rounds)
+
+
+def _is_study(run: Run) -> bool:
+    """Return whether a run executes one of `STUDIES`, under any name."""
+    studies = STUDIES & run.summary.keys()
+    if run.scenario.get('learning'):
+        studies -= {'placement'}  # model-parallel training also reports its placement
+    return bool(studies or STUDIES & {*run.scenario.get('training', ())})
 
 
 def _time_per_epoch(run: Run) -> float:

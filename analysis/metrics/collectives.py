@@ -22,7 +22,10 @@ _DELIVERED = pc.field('delivered_ns') >= 0
 def is_collective(run: Run) -> bool:
     """Return whether a run benchmarks a collective without training."""
     training = run.scenario.get('training')
-    return isinstance(training, Mapping) and 'collective' in training
+    # An unfinished run has no summary, and a plug-in's copy has another name.
+    return 'collective' in run.summary or (
+        isinstance(training, Mapping) and 'collective' in training
+    )
 
 
 def call_seconds(run: Run) -> float:
@@ -95,5 +98,5 @@ def _collective_summary(run: Run) -> Mapping[str, Any]:
 
 
 def _options(run: Run) -> Mapping[str, Any]:
-    options = run.scenario['training']['collective']
+    [options] = run.scenario['training'].values()
     return options if isinstance(options, Mapping) else {}

@@ -33,7 +33,8 @@ RATIO = 'variance_to_norm'
 
 def is_resilience(run: Run) -> bool:
     """Return whether a run evaluates an aggregation rule on a fixed model, without training."""
-    return 'resilience' in _training(run)
+    # An unfinished run has no summary, and a plug-in's copy has another name.
+    return 'resilience' in run.summary or 'resilience' in _training(run)
 
 
 def aggregation(run: Run) -> Mapping[str, Any] | None:
@@ -46,7 +47,7 @@ def aggregation(run: Run) -> Mapping[str, Any] | None:
 
 def attacks(run: Run) -> tuple[Mapping[str, Any], ...]:
     """Return the attacks of a run as `{name: options}`, in the order they are applied."""
-    study = _training(run).get('resilience')
+    study = _resilience_options(run)
     if isinstance(study, Mapping):
         return (_choice(study['attack']),) if study.get('attack') else ()
     chosen: list[Mapping[str, Any]] = []
@@ -61,7 +62,7 @@ def attacks(run: Run) -> tuple[Mapping[str, Any], ...]:
 
 def byzantine(run: Run) -> int:
     """Return how many nodes of a run are Byzantine."""
-    study = _training(run).get('resilience')
+    study = _resilience_options(run)
     if isinstance(study, Mapping):
         return int(study.get('byzantine') or study.get('liars') or 0)  # former key
     by_role = run.manifest.get('byzantine')
@@ -173,6 +174,10 @@ def _ratios(run: Run) -> NDArray[np.float64]:
     records = curve(run)
     ratios = records[RATIO].dropna() if RATIO in records else ()
     return np.asarray(ratios, float)
+
+
+def _resilience_options(run: Run) -> Any:
+    return next(iter(_training(run).values()), None) if is_resilience(run) else None
 
 
 def _training(run: Run) -> Mapping[str, Any]:

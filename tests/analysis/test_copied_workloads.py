@@ -1,0 +1,46 @@
+"""A workload that a plug-in registers under another name is reported like the original."""
+
+import pandas as pd
+import pytest
+
+import bosphorus
+from analysis.measures import FIGURES
+from analysis.metrics.collectives import is_collective, vector_bytes
+from analysis.metrics.robustness import attacks, byzantine, is_resilience
+
+PLUGIN = """
+from simulator.registry import KINDS
+BOSPHORUS = {{'training': {{'copy': KINDS['{name}']}}}}
+"""
+LEARNING = {'learning': {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'}}
+RESILIENCE = {'aggregation': 'median', 'attack': 'sign_flip', 'byzantine': 1}
+
+
+def run_both(folder, name, options, sections):
+    plugin = folder / 'copies.py'
+    plugin.write_text(PLUGIN.format(name=name))
+    scenario = {'cluster': {'topology': {'star': {'workers': 5}}}, **sections}
+    original, copy = (
+        bosphorus.run(
+            {**scenario, 'training': {key: options}}, out=folder, plugins=[plugin], progress=False
+        ).runs[0]
+        for key in (name, 'copy')
+    )
+    metrics = [
+        pd.Series({key: metric(run) for key, metric in FIGURES.items()}) for run in (original, copy)
+    ]
+    pd.testing.assert_series_equal(*metrics)
+    return copy
+
+
+def test_a_copy_of_collective(tmp_path):
+    copy = run_both(tmp_path, 'collective', {'algorithm': 'ring', 'bytes': '4 kB'}, {})
+    assert is_collective(copy)
+    assert vector_bytes(copy) == pytest.approx(4000)
+
+
+def test_a_copy_of_resilience(tmp_path):
+    copy = run_both(tmp_path, 'resilience', RESILIENCE, LEARNING)
+    assert is_resilience(copy)
+    assert byzantine(copy) == 1
+    assert [list(attack) for attack in attacks(copy)] == [['sign_flip']]
