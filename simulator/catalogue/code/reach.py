@@ -302,6 +302,7 @@ class _Tracer:
                     yield _patched_attribute(value, attributes)
             elif is_global and variable not in _BOOKKEEPING and hasattr(builtins, variable):
                 name = f'builtins.{variable}'
+                yield _patched_attribute(builtins, (variable,))
             if name is not None:
                 self._note_use('.'.join([name, *attributes]))
                 methods -= {name.rpartition('.')[2], *attributes}
@@ -321,12 +322,12 @@ def _follow_modules(value: Any, attributes: tuple[str, ...]) -> tuple[Any, tuple
     return value, attributes
 
 
-def _patched_attribute(value: Any, attributes: tuple[str, ...]) -> FunctionType | None:
-    """Return the user's function that has replaced an attribute of a library module, if any."""
+def _patched_attribute(value: Any, attributes: tuple[str, ...]) -> Any:
+    """Return an attribute of a library module if it is a number or the user's function."""
     for attribute in attributes:
         value = vars(value).get(attribute) if isinstance(value, ModuleType) else None
     is_patched = isinstance(value, FunctionType) and is_user_namespace(value.__globals__)
-    return value if is_patched else None
+    return value if is_patched or type(value) in (bool, int, float) else None
 
 
 def _without_bookkeeping(attributes: Mapping[str, Any]) -> dict[str, Any]:

@@ -232,3 +232,13 @@ def test_a_plugin_file_ignores_stale_bytecode(helper):
     importlib.import_module('reach_helper')
     edit_unnoticed(helper, '* 1', '* 2')
     assert load_plugin(file).entries['aggregation']['rule'](None) == 2
+
+
+@pytest.mark.parametrize(('module', 'expression'), [('numpy', 'np.scale'), ('builtins', 'scale')])
+def test_a_number_that_is_set_on_a_library_module_counts(monkeypatch, module, expression):
+    component = eval(f'lambda: {expression}', {'__name__': '__main__', 'np': sys.modules['numpy']})  # noqa: S307
+    digests = set()
+    for scale in (1, 2):
+        monkeypatch.setattr(sys.modules[module], 'scale', scale, raising=False)
+        digests.add(trace_component(component).digest)
+    assert len(digests) == 2
