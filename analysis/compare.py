@@ -8,6 +8,7 @@ from functools import cached_property
 from math import isnan
 from pathlib import Path
 from typing import Any
+from warnings import warn
 
 import pandas as pd
 
@@ -17,6 +18,7 @@ from analysis.measures import FIGURES, Criterion, applies
 from analysis.metrics import costs
 from analysis.restored.comparison import FORMER_NAMES, HIGHER_IS_BETTER, Probability, figures
 from analysis.restored.targets import Target, choose_target
+from analysis.revisions import mixed_versions_warning
 from analysis.statistics import (
     Contrast,
     contrast,
@@ -26,6 +28,7 @@ from analysis.statistics import (
     probability_of_improvement,
 )
 from simulator.errors import BosphorusError
+from simulator.notices import BosphorusWarning
 
 __all__ = ['Comparing', 'compare']
 
@@ -194,12 +197,15 @@ def compare(folders: Sequence[Path] | Path, *, by: str | None = None) -> Compari
         comparison.difference('time_to_target', 'ring all-reduce', 'parameter server')
     """
     loaded = load(folders).checked()
-    runs, older = split_superseded(run for run in loaded.runs if run.finished)
+    latest, older = split_superseded(loaded.runs)
+    runs = [run for run in latest if run.finished]
     unfinished = tuple(
         Skipped(run.folder, f'The run did not finish (status: {run.status}).')
-        for run in loaded.runs
+        for run in latest
         if not run.finished
     )
+    if warning := mixed_versions_warning(runs):
+        warn(warning, BosphorusWarning, stacklevel=2)
     comparison = Comparing(group(runs), (*loaded.skipped, *unfinished, *older), by)
     if by is not None and comparison.table()['mean'].isna().all():
         valid = ', '.join(comparison._table_measures())  # noqa: SLF001

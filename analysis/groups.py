@@ -9,12 +9,14 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final
 
 from analysis.load import Run, Skipped
 from analysis.text import count
 from simulator.compatibility.effects import NO_EFFECT, effective_settings, without
 from simulator.compatibility.format1_runs import release_order
+from simulator.provenance import current_path
 from simulator.traces import last_requested
 
 __all__ = [
@@ -103,14 +105,16 @@ def group(runs: Iterable[Run]) -> tuple[Group, ...]:
 def split_superseded(runs: Iterable[Run]) -> tuple[tuple[Run, ...], tuple[Skipped, ...]]:
     """Split runs into the latest ones and the older duplicates that they supersede.
 
-    Rerunning a scenario and seed with newer code creates a second folder. A finished run is
-    preferred to an unfinished one, and otherwise the run that was requested last is used.
+    Rerunning a scenario and seed with newer code creates a second folder. The run that was
+    requested last is used even if it did not finish, because the older ones ran other code or data.
+    Of several copies of that run, a finished one is preferred.
     """
-    latest: dict[tuple[str, int], Run] = {}
     listed = list(runs)
-    for run in listed:
+    latest: dict[tuple[str, int], Run] = {}
+    for run in sorted(listed, key=_age, reverse=True):
         key = (_key(run), run.seed)
-        if key not in latest or _age(run) > _age(latest[key]):
+        newest = latest.setdefault(key, run)
+        if run.id == newest.id and run.finished and not newest.finished:
             latest[key] = run
     kept = [run for run in listed if latest[_key(run), run.seed] is run]
     older = [
@@ -225,14 +229,26 @@ def _scenario(run: Run) -> dict[str, Any]:
     """Return a run's resolved scenario with the default aggregation rule filled in.
 
     For a custom algorithm, that default depends on the calls that the algorithm makes, so it is
-    read from the run's manifest.
+    read from the run's manifest. Paths are updated if the project was moved, so that runs from
+    before and after the move belong to the same variant.
     """
+    if 'relocated' not in run.memory:
+        run.memory['relocated'] = _with_current_paths(run.scenario, run.folder)
+    scenario: dict[str, Any] = run.memory['relocated']
     aggregation = run.manifest.get('default_aggregation')
-    training = run.scenario.get('training')
+    training = scenario.get('training')
     if not aggregation or not isinstance(training, Mapping):
-        return run.scenario
+        return scenario
     filled = {name: {**options, 'aggregation': aggregation} for name, options in training.items()}
-    return {**run.scenario, 'training': filled}
+    return {**scenario, 'training': filled}
+
+
+def _with_current_paths(value: Any, folder: Path) -> Any:
+    if isinstance(value, Mapping):
+        return {key: _with_current_paths(item, folder) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_with_current_paths(item, folder) for item in value]
+    return current_path(value, folder) if isinstance(value, str) else value
 
 
 def _relevant_differences(runs: Sequence[Run]) -> dict[str, list[Any]]:
@@ -256,8 +272,8 @@ def _key(run: Run) -> str:
     return str(run.memory['key'])
 
 
-def _age(run: Run) -> tuple[bool, int, str, str]:
-    return run.finished, release_order(run.manifest), last_requested(run.manifest), run.id
+def _age(run: Run) -> tuple[int, str, str]:
+    return release_order(run.manifest), last_requested(run.manifest), run.id
 
 
 def _labels(firsts: Sequence[Run]) -> list[str]:

@@ -442,6 +442,7 @@ def load(folder: str | Path, **options: Any) -> Results:
     require_unshadowed('analysis')
     from analysis.groups import split_superseded
     from analysis.load import load as read
+    from analysis.revisions import mixed_versions_warning
     from simulator.provenance import stale_data_error
 
     loaded = read(path)
@@ -453,6 +454,17 @@ def load(folder: str | Path, **options: Any) -> Results:
     for run in runs:
         if error := stale_data_error(run.folder, run.manifest):
             warn(f'{run.folder}: {error}', BosphorusWarning, stacklevel=3)
+    if warning := mixed_versions_warning(runs):
+        warn(f'{folder}: {warning}', BosphorusWarning, stacklevel=3)
+    finished, _ = split_superseded(run for run in loaded.runs if run.finished)
+    if replaced := [run for run in finished if run not in runs]:
+        warn(
+            f'{folder}: The latest run did not finish for {len(replaced)} of {len(runs)} results. '
+            'Earlier runs used other code or data, and are not loaded. Run the scenario again, '
+            f'or load such a run from its own folder, such as {replaced[0].folder}.',
+            BosphorusWarning,
+            stacklevel=3,
+        )
     return Results(tuple(run.folder for run in runs), {})
 
 

@@ -9,13 +9,22 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 from simulator.files.digests import content_digests
 
-__all__ = ['STALE_DATA', 'dataset_options', 'moved_paths', 'plugin_file', 'stale_data_error']
+__all__ = [
+    'STALE_DATA',
+    'base_name',
+    'current_path',
+    'dataset_options',
+    'moved_paths',
+    'plugin_file',
+    'stale_data_error',
+]
 
 STALE_DATA = (
     'The run trained on a different version of {name} than its ID stands for, so its results are '
@@ -59,7 +68,7 @@ def stale_data_error(folder: Path, manifest: Mapping[str, Any]) -> str:
         file for option in _HASHED_OPTIONS.get(kind, ()) for file in _as_list(options.get(option))
     ]
     # `chosen` has base names only. Files that share one are listed in the scenario's order.
-    paths = {file: [path for path in files if _base_name(path) == file] for file in names}
+    paths = {file: [path for path in files if base_name(path) == file] for file in names}
     if not names or any(len(paths[file]) != names.count(file) for file in names):
         return ''
     ordered = [paths[file].pop(0) for file in names]
@@ -92,6 +101,20 @@ def moved_paths(path: Path, folder: Path) -> list[Path]:
     return list(dict.fromkeys([*(root / ending for root in roots for ending in endings), path]))
 
 
+def current_path(recorded: str, folder: Path) -> str:
+    """Return where a *recorded* absolute path is after the project of the run in *folder* moved.
+
+    Other strings, and the paths of files that still exist or were deleted, are returned unchanged.
+    """
+    path = Path(recorded)
+    with suppress(OSError):  # a string that is too long for a path, or an unreadable folder
+        if path.is_absolute() and not path.exists():
+            for candidate in moved_paths(path, folder):
+                if candidate.exists() and not path.is_relative_to(candidate.parent):
+                    return str(candidate)
+    return recorded
+
+
 def plugin_file(source: str, folder: Path, manifest: Mapping[str, Any]) -> str:
     """Return the current path of a run's plug-in file, or *source* if no file has its contents."""
     digest = (manifest.get('plugin_files') or {}).get(source)
@@ -102,8 +125,9 @@ def _as_list(value: Any) -> list[str]:
     return [value] if isinstance(value, str) else list(value or ())
 
 
-def _base_name(path: str) -> str:
-    return path.replace('\\', '/').rpartition('/')[2]  # the run may come from another system
+def base_name(path: str) -> str:
+    """Return the last part of a recorded path, which may come from another operating system."""
+    return path.replace('\\', '/').rpartition('/')[2]
 
 
 def _find(path: str, digest: str, folder: Path) -> Path | None:

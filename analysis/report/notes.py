@@ -16,6 +16,7 @@ from analysis.metrics.robustness import attacks, configured_f, promises, voting_
 from analysis.metrics.scaling import simulated_model
 from analysis.report.study import Study
 from analysis.report.words import bold, message, say, series, shortlist
+from analysis.revisions import mixed_versions_warning
 from analysis.statistics import SAME
 from analysis.text import number
 from simulator.errors import as_sentence
@@ -131,6 +132,11 @@ def _note_unfinished(study: Study) -> Markup | None:
     count = len(study.aside)
     subject = 'unfinished run is' if count == 1 else 'unfinished runs are'
     return say('{} {} excluded.', count, subject) if count else None
+
+
+def _note_mixed_versions(study: Study) -> Markup | None:
+    warning = mixed_versions_warning(study.runs)
+    return say('{}', warning) if warning else None
 
 
 def _tolerance_exceeded(study: Study) -> Markup | None:
@@ -317,6 +323,7 @@ def _names(groups: Iterable[Group]) -> Markup:
 
 
 NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
+    _note_mixed_versions,
     _note_unfinished,
     _note_overflows,
     _note_divergence,

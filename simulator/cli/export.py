@@ -102,6 +102,10 @@ def export(
         write_weights(read_model(_only(runs, folders).folder / MODEL), weights)
         click.echo(weights)
     if tables is not None:
+        from analysis.groups import split_superseded
+
+        for folder, reason in split_superseded(runs)[1]:
+            click.echo(f'{folder}: {reason}', err=True)
         for run in runs:
             for path in write_tables(run, tables if len(runs) == 1 else tables / _subfolder(run)):
                 click.echo(path)

@@ -62,16 +62,20 @@ def load_replay_runs(folders: Sequence[Path]) -> Sequence[Group]:
 
 
 def runs_below(folders: Sequence[Path], purpose: str) -> Sequence[Run]:
-    """Load the runs in *folders*, printing a warning for each folder that is skipped.
+    """Load the runs in *folders*, printing a warning for each skipped folder or stale run.
 
     Raise `RunFolderError` if there are no runs. Its message includes the verb *purpose*.
     """
     from analysis.load import load
     from simulator.errors import RunFolderError
+    from simulator.provenance import stale_data_error
 
     loaded = load(folders)
     for folder, reason in loaded.skipped:
         click.echo(f'{folder}: skipped: {reason}', err=True)
+    for run in loaded.runs:
+        if error := stale_data_error(run.folder, run.manifest):
+            click.echo(f'{run.folder}: {error}', err=True)
     if not loaded.runs:
         raise RunFolderError(f'{folders[0]}: There are no runs to {purpose} in this folder.')
     return loaded.runs

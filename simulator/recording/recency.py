@@ -12,7 +12,7 @@ from simulator.errors import RunFolderError
 from simulator.recording.folder import note
 from simulator.traces import last_requested, read_manifest
 
-__all__ = ['mark_reused']
+__all__ = ['mark_reused', 'read_manifests']
 
 
 def mark_reused(folders: Iterable[Path]) -> None:
@@ -25,15 +25,16 @@ def mark_reused(folders: Iterable[Path]) -> None:
     parents = {folder.parent for folder in reused}
     others = {folder for parent in parents for folder in parent.iterdir()} - reused
     latest: dict[str, str] = {}
-    for folder, manifest in _read_manifests(others):
+    for folder, manifest in read_manifests(others):
         key = _key(folder, manifest)
         latest[key] = max(latest.get(key, ''), last_requested(manifest))
-    for folder, manifest in _read_manifests(reused if latest else ()):
+    for folder, manifest in read_manifests(reused if latest else ()):
         if latest.get(_key(folder, manifest), '') >= last_requested(manifest):
             note(folder, reused=datetime.now(UTC).isoformat(timespec='microseconds'))
 
 
-def _read_manifests(folders: Iterable[Path]) -> Iterator[tuple[Path, dict[str, Any]]]:
+def read_manifests(folders: Iterable[Path]) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield each of the *folders* that holds a run, with its manifest."""
     for folder in folders:
         with suppress(RunFolderError):  # not a run
             yield folder, read_manifest(folder)

@@ -11,12 +11,14 @@ from simulator.scenario.checks import check
 from simulator.scenario.document import Mark, Node, parse, read_text
 from simulator.scenario.inputs import RUNS, files_named
 from simulator.scenario.reading.expand import RUN_KEYS, Assigned, Checks, expand, split_key
-from simulator.scenario.reading.stored import migrate, with_current_paths
+from simulator.scenario.reading.stored import migrate, stored_default_f, with_current_paths
 from simulator.scenario.schema import as_name
 from simulator.scenario.spec import RunSpec
 from simulator.shipped import locate_scenario, question_of
 
 __all__ = ['load', 'load_text']
+
+_SAME_VARIANT_KEYS = ('seed', 'vary.seed', 'name', 'question')
 
 
 def load(
@@ -100,6 +102,10 @@ def load_text(
             raise
         explanations = [Problem(message, file=file) for message in missing]
         raise ScenarioError([*error.problems, *explanations]) from None
+    # A stored scenario spells out an inferred f. Its rerun belongs to the same variant.
+    is_rerun = all(item.key in _SAME_VARIANT_KEYS for item in assigned)
+    if is_rerun and (default_f := stored_default_f(Path(file))):
+        specs = [replace(spec, default_f=spec.default_f or default_f) for spec in specs]
     return [_with_path_warnings(spec, path_warnings) for spec in specs] if path_warnings else specs
 
 

@@ -44,6 +44,13 @@ class Environment(NamedTuple):
         digests = {names.get(source, source): code for source, code in self.plugins.items()}
         return self._replace(plugins=digests)
 
+    def component_hashes(self, spec: RunSpec) -> dict[str, str]:
+        """Return the digest of each plug-in component that the run *spec* uses, by its name."""
+        return {
+            name: self.plugins.get(source, {}).get(name, '')
+            for source, name in sorted(plugin_components(spec))
+        }
+
     def fingerprint(self, spec: RunSpec) -> tuple[str, ...]:
         """Return the library versions and plug-in digests that the run *spec* depends on.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -54,6 +55,8 @@ def plan(
         fingerprint = environment.fingerprint(spec)
         code = [*fingerprint, *single_use_tokens(spec, plugins)]
         identity = _identity(spec, order, spec.variant if with_variants else '', code)
+        if hashes := environment.component_hashes(spec):
+            identity = replace(identity, notes={**identity.notes, 'component_hashes': hashes})
         folder = out / identity.scenario / spec.variant / identity.id
         jobs.setdefault(folder, Job(spec, folder, identity, fingerprint))
     return list(jobs.values())

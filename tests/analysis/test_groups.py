@@ -2,6 +2,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from analysis.groups import differences, group, split_superseded
 from analysis.load import load
 
@@ -55,14 +57,15 @@ def test_a_rerun_of_the_same_scenario_replaces_the_older_one(make, tmp_path):
     assert '2001' in older[0].reason
 
 
-def test_a_finished_run_goes_before_a_later_unfinished_one(make, tmp_path):
-    make(tmp_path / 'a')
-    later = {'status': 'interrupted', 'started': '2020-01-01T00:00:00Z'}
+@pytest.mark.parametrize(('later_id', 'expected'), [('same', 'a'), ('edited', 'b')])
+def test_a_later_unfinished_run_replaces_only_other_ids(make, tmp_path, later_id, expected):
+    make(tmp_path / 'a', manifest={'id': 'same', 'started': '2019-01-01T00:00:00Z'})
+    later = {'id': later_id, 'status': 'interrupted', 'started': '2020-01-01T00:00:00Z'}
     make(tmp_path / 'b', manifest=later)
 
     kept, _ = split_superseded(load(tmp_path).runs)
 
-    assert [run.folder.name for run in kept] == ['a']
+    assert [run.folder.name for run in kept] == [expected]
 
 
 def test_differences_are_told_as_deep_as_scenarios_are_alike():

@@ -14,6 +14,7 @@ from simulator.compatibility.format1_runs import release_order
 from simulator.errors import DataError, RunFolderError
 from simulator.learning.data.files import archive, read
 from simulator.provenance import stale_data_error
+from simulator.recording.recency import read_manifests
 from simulator.scenario.build.weights import SUFFIX, read_weights
 from simulator.traces import last_requested, read_manifest
 
@@ -49,6 +50,12 @@ def find_model_file(path: Path, seed: int) -> Path:
     runs = _without_superseded(valid or runs)  # `read_model` reports a stale run
     if not runs:
         raise DataError(f'{path} contains no finished run with a {MODEL}. Run its scenario first.')
+    file = _select_by_seed(path, runs, seed)
+    _require_latest(path, dict(runs)[file])
+    return file
+
+
+def _select_by_seed(path: Path, runs: list[tuple[Path, dict[str, Any]]], seed: int) -> Path:
     same_seed = [file for file, manifest in runs if manifest['seed'] == seed]
     if len(runs) == 1 or len(same_seed) == 1:
         return same_seed[0] if same_seed else runs[0][0]
@@ -58,6 +65,23 @@ def find_model_file(path: Path, seed: int) -> Path:
     raise DataError(
         f'{path} contains {description} seed {seed}. Specify one of them, such as {examples}.'
     )
+
+
+def _require_latest(path: Path, finished: dict[str, Any]) -> None:
+    """Raise `DataError` if a later run under *path* replaces a finished one but did not finish."""
+    for folder, manifest in read_manifests(file.parent for file in path.rglob('manifest.json')):
+        if (
+            manifest['status'] != 'finished'
+            and manifest['id'] != finished['id']
+            and _identity(manifest) == _identity(finished)
+            and manifest.get('chosen') == finished.get('chosen')
+            and last_requested(manifest) > last_requested(finished)
+        ):
+            raise DataError(
+                f'{folder}: The latest run did not finish (status: {manifest["status"]}), and the '
+                f'earlier run {finished["id"]} used other code or data. Run its scenario again, or '
+                "specify the earlier run's folder."
+            )
 
 
 def read_model(file: Path) -> dict[str, NDArray[Any]]:
@@ -85,31 +109,27 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
 
 
 def _finished_model_files(path: Path) -> Iterator[tuple[Path, dict[str, Any]]]:
-    for file in sorted(path.rglob(MODEL)):
-        try:
-            manifest = read_manifest(file.parent)
-        except RunFolderError:
-            continue
+    for folder, manifest in read_manifests(file.parent for file in sorted(path.rglob(MODEL))):
         if manifest['status'] == 'finished':
-            yield file, manifest
+            yield folder / MODEL, manifest
+
+
+def _identity(manifest: dict[str, Any]) -> str:
+    varied = list((manifest['vary'] or {}).values())  # the keys may have been renamed
+    return repr([manifest['scenario'], manifest['variant'], manifest['seed'], varied])
 
 
 def _without_superseded(
     runs: list[tuple[Path, dict[str, Any]]],
 ) -> list[tuple[Path, dict[str, Any]]]:
     """Discard runs that were repeated with a later release, other code or other input files."""
-
-    def identity(manifest: dict[str, Any]) -> str:
-        varied = list((manifest['vary'] or {}).values())  # the keys may have been renamed
-        return repr([manifest['scenario'], manifest['variant'], manifest['seed'], varied])
-
     latest: dict[str, int] = {}
     for _, manifest in runs:
-        key = identity(manifest)
+        key = _identity(manifest)
         latest[key] = max(latest.get(key, 0), release_order(manifest))
-    current = [run for run in runs if release_order(run[1]) == latest[identity(run[1])]]
+    current = [run for run in runs if release_order(run[1]) == latest[_identity(run[1])]]
     by_settings = {
-        repr([identity(manifest), manifest.get('chosen') or file]): file
+        repr([_identity(manifest), manifest.get('chosen') or file]): file
         for file, manifest in sorted(current, key=lambda run: last_requested(run[1]))
     }
     return [run for run in current if run[0] in by_settings.values()]

@@ -12,7 +12,7 @@ from simulator.scenario.document import Node
 from simulator.scenario.relocation import relocate
 from simulator.traces import FORMAT, read_manifest, stored_format
 
-__all__ = ['migrate', 'with_current_paths']
+__all__ = ['migrate', 'stored_default_f', 'with_current_paths']
 
 
 def migrate(root: Node, file: Path) -> Node:
@@ -45,6 +45,13 @@ def with_current_paths(root: Node, file: Path) -> tuple[Node, dict[Path, str]]:
         return root, {}
     scenario, warnings = relocate(root.plain(), file.parent, read_manifest(file.parent))
     return _with_marks(scenario, root), warnings
+
+
+def stored_default_f(file: Path) -> dict[str, Any]:
+    """Return how a stored run inferred the `f` in its scenario *file*, or {} if it did not."""
+    if stored_format(file) is None:
+        return {}
+    return dict(read_manifest(file.parent).get('default_f') or {})
 
 
 def _with_marks(value: Any, original: Node) -> Node:

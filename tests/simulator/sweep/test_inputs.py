@@ -98,6 +98,7 @@ def test_a_stale_run_is_flagged_everywhere_and_not_reused(tmp_path):
     result = verify()
     assert (result.exit_code, message in result.output) == (1, True)
     assert message in CliRunner().invoke(main, ['report', 'runs']).output
+    assert message in CliRunner().invoke(main, ['export', 'runs', '--csv', 'tables']).output
     with pytest.warns(BosphorusWarning, match=message):
         bosphorus.load('runs')
     with pytest.raises(DataError, match=message):

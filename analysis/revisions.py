@@ -1,0 +1,32 @@
+"""Detect runs that do not reflect the latest edit to the user's code or input files."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from analysis.load import Run
+from simulator.provenance import base_name, current_path
+
+__all__ = ['mixed_versions_warning']
+
+
+def mixed_versions_warning(runs: Iterable[Run]) -> str:
+    """Return a warning if runs of one scenario used different versions of an input, or else ''.
+
+    This happens if only some seeds or variants are run again after an edit to a custom component or
+    an input file.
+    """
+    versions = defaultdict[tuple[str, str], set[str]](set)
+    for run in runs:
+        for key in ('component_hashes', 'files'):
+            hashes = run.manifest.get(key)
+            for name, digest in hashes.items() if isinstance(hashes, dict) else ():
+                versions[run.name, current_path(name, run.folder)].add(str(digest))
+    edited = sorted({base_name(name) for (_, name), seen in versions.items() if len(seen) > 1})
+    if not edited:
+        return ''
+    return (
+        f'These runs used different versions of {", ".join(edited)}, so some results predate an '
+        'edit. Run all seeds and variants again, or delete the older runs.'
+    )
