@@ -12,8 +12,10 @@ from simulator.notices import warn
 from simulator.registry import RULES
 from simulator.scenario.build.predictions import memory_requirements
 from simulator.scenario.build.setup import LearningSetup, RunSetup
+from simulator.scenario.checks.edge_links import distant_edge_servers
 from simulator.scenario.schema import Learning, Scenario
 from simulator.training import RunInfo
+from simulator.training.gossip.neighbors import first_round
 from simulator.training.options import MAX_LOCAL_STEPS, Settings
 from simulator.training.runtime.statistics import median_instead_of
 from simulator.training.scale import HUGE_DIMENSION
@@ -35,12 +37,17 @@ def warn_of_limitations(setup: RunSetup, info: RunInfo) -> None:
     scenario, section = setup.scenario, setup.scenario.learning
     if section is None or setup.learning is None:
         return
+    has_edge_servers = scenario.training.properties.federated and (
+        'edge_rounds' in scenario.training.options
+    )
     for message in (
         *_partial_size(info),
         *_incomplete_memory(scenario, info),
         *_compression(scenario.training, setup.learning, info),
         *_running_statistics(scenario.training, setup.learning),
         *_capped_steps(scenario),
+        *_capped_receivers(scenario.training, info),
+        *(distant_edge_servers(info) if has_edge_servers else ()),
         *_partition(scenario.training, section, setup.learning),
     ):
         warn(message)
@@ -161,6 +168,23 @@ def _capped_steps(scenario: Scenario) -> Iterator[str]:
             f'`local_growth: {growth:g}` reaches the limit of {MAX_LOCAL_STEPS:,} local steps per '
             f'round within {rounds:,} rounds, and the steps then stop growing. Reduce '
             '`local_growth` or `stop.rounds`.',
+            'limit_reached',
+        )
+
+
+def _capped_receivers(training: Choice, info: RunInfo) -> Iterator[str]:
+    """Yield a warning if most peers have fewer neighbors than a protocol is told to send to."""
+    protocol = training.options.get('protocol')
+    receivers = protocol.options.get('receivers') if isinstance(protocol, Choice) else None
+    if not isinstance(receivers, int):
+        return
+    degrees = first_round(info, training.options.get('overlay')).degrees
+    capped = sum(degree < receivers for degree in degrees)
+    if 2 * capped > len(degrees):
+        yield Diagnostic(
+            f'`receivers: {receivers}` exceeds the number of neighbors of {capped:,} of '
+            f'{len(degrees):,} peers, which send to all their neighbors instead. Reduce '
+            '`receivers`, or use a denser `overlay`.',
             'limit_reached',
         )
 

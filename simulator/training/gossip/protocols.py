@@ -169,8 +169,8 @@ def epidemic(
     Parameters
     ----------
     receivers : int, optional
-        Number of receivers per peer (s), capped at its number of neighbors. The default is log2 of
-        the number of peers, as the paper recommends.
+        Number of receivers per peer (s), capped at its number of neighbors, with a warning if that
+        affects most peers. The default is log2 of the number of peers, as the paper recommends.
     timeout : time, optional
         Time that a ready peer waits for the other models; by default there is no limit.
 

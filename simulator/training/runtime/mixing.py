@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from typing import Any
 
 from simulator.errors import AlgorithmError
 from simulator.learning.arrays import Floats
+from simulator.notices import warn
 from simulator.robust.aggregation import ALONE, Context
 from simulator.training.gossip.mixing import median, mix_models, needs_context
 from simulator.training.options import Settings
@@ -27,6 +28,11 @@ from simulator.training.runtime.vectors import Vector, statistics_of
 from simulator.training.runtime.work import Work, finished_work
 
 __all__ = ['Mixing']
+
+NOT_A_NEIGHBOR = (
+    '`node.mix` gave the weight 0 to messages from nodes that are not neighbors in the current '
+    'round. Pass `weights`, or send only to `node.neighbors`.'
+)
 
 
 class Mixing:
@@ -50,6 +56,7 @@ class Mixing:
         self._aggregation = aggregation
         self._monitor = monitor
         self._needs_context = needs_context(combine)
+        self._uses_weights = combine.properties.rule(**combine.options) is None
         self._states: dict[tuple[Any, ...], dict[Any, Any]] = {}
         self._flops = cache(
             lambda count, length: float(combine.properties.flops(count, length, **combine.options))
@@ -74,6 +81,8 @@ class Mixing:
         if weights is None:
             by_sender = self._neighbors.weights(node)
             weights = [by_sender.get(message.source, 0.0) for message in messages]
+            if self._uses_weights and not all(weights):
+                self._warn_of_other_senders(node, messages, by_sender)
         else:
             check_weights('mix', weights, vectors)
             if (total := sum(weights)) > 1 + 1e-6:
@@ -108,6 +117,12 @@ class Mixing:
             result.statistics = combine_statistics(for_statistics, carried).scaled(carried[0].mass)
         flops = self._flops(1 + len(messages), len(own))
         return self._costs.vector_operations(node, flops, self._combine.name, 'aggregate', result)
+
+    def _warn_of_other_senders(
+        self, node: NodeState, messages: Sequence[Message], neighbors: Container[int]
+    ) -> None:
+        if any(sent.source != node.id and sent.source not in neighbors for sent in messages):
+            warn(NOT_A_NEIGHBOR, kind='skipped_mixing')
 
     def _apply_rule(
         self,

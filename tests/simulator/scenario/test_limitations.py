@@ -45,6 +45,11 @@ def resilience(partition):
     return {**content, 'stop': {}, 'cluster': {'topology': {'star': {'workers': 7}}}}
 
 
+def epidemic(receivers):
+    training = {'gossip': {'protocol': {'epidemic': {'receivers': receivers}}}}
+    return scenario(training, cluster={'topology': {'ring': {'workers': 6}}})
+
+
 SIZE = {'parameters': '25M', 'flops': '4 Gflop'}
 NORMALIZED = {'mlp': {'hidden': [8], 'batch_norm': True}}
 WIDE = {'mlp': {'hidden': [256, 256]}}
@@ -106,6 +111,7 @@ CASES = {
         'limit_reached',
         '10,000 local steps',
     ),
+    'more receivers than neighbors': (epidemic(3), epidemic(2), 'limit_reached', '6 of 6 peers'),
     'feature skew without client tests': (
         scenario('fedavg', partition=SKEW),
         scenario('fedavg', partition=SKEW, client_test_fraction=0.2),
@@ -170,6 +176,39 @@ def test_churn_trace_that_does_not_match_the_workers(devices, listed, kinds, tmp
     faults = [{'churn': {'trace': str(trace), 'listed': listed}}]
     content = scenario('fedavg', cluster={'faults': faults})
     assert summary_of(content, tmp_path / 'runs').get('doubt_kinds') == kinds
+
+
+@pytest.mark.parametrize(
+    ('regions', 'expected'), [('aabb', None), ('abab', '50.5 ms, where 1 ms is possible')]
+)
+def test_clients_far_from_their_edge_server(regions, expected, tmp_path):
+    hosts = [*regions, 'c', 'a', 'b']  # the clients, the cloud and the two edge servers
+    rows = [','.join('1' if one == other else '100' for other in hosts) for one in hosts]
+    (tmp_path / 'pings.csv').write_text('\n'.join(rows))
+    matrix = {'path': str(tmp_path / 'pings.csv'), 'unit': 'ms', 'measured': 'one_way'}
+    topology = {'latency_matrix': {**matrix, 'servers': 3}}
+    warnings = checked(scenario('hierarchical_fedavg', cluster={'topology': topology}))
+    found = [warning for warning in warnings if warning.kind == 'assumption_violated']
+    assert [expected in warning for warning in found] == ([True] if expected else [])
+
+
+@pytest.mark.parametrize(
+    ('distance', 'rule', 'kinds'),
+    [(2, 'weighted', ['skipped_mixing']), (1, 'weighted', None), (2, 'median', None)],
+)
+def test_mixing_with_nodes_that_are_not_neighbors(distance, rule, kinds, tmp_path):
+    @algorithm
+    def shifted(node):
+        """Mix with the two peers at a fixed distance on the ring."""
+        peers = [(node.id + distance) % 6, (node.id - distance) % 6]
+        for _ in node.rounds():
+            trained = yield node.train(node.model)
+            node.send(peers, model=trained)
+            node.model = yield node.mix((yield node.collect('model', senders=peers)), own=trained)
+
+    content = scenario(cluster={'topology': {'ring': {'workers': 6}}})
+    content['training'] = {shifted: {'aggregation': rule}}
+    assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
 
 
 def test_measured_peers_that_miss_the_worst_peer(tmp_path):
