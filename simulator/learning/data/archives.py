@@ -20,6 +20,8 @@ from simulator.memory import refuse_above
 
 __all__ = ['Archive']
 
+_DIRECTORY_ENTRY = b'PK\x01\x02'  # the signature of an entry in a zip file's directory
+
 
 class Archive(Mapping[str, NDArray[Any]]):
     """A read-only mapping from names to the arrays of an .npz file.
@@ -46,6 +48,7 @@ class Archive(Mapping[str, NDArray[Any]]):
             )
         with self._reading():
             self._zip = zipfile.ZipFile(BytesIO(raw))
+            self._check_directory()
             members = [info for info in self._zip.infolist() if info.filename.endswith('.npy')]
             self._members = {info.filename.removesuffix('.npy'): info for info in members}
             size = sum(info.file_size for info in members)
@@ -77,6 +80,13 @@ class Archive(Mapping[str, NDArray[Any]]):
 
     def __len__(self) -> int:
         return len(self._members)
+
+    def _check_directory(self) -> None:
+        """Detect damage to the zip directory, which has no checksum and could hide an array."""
+        for member in self._zip.infolist():
+            self._zip.open(member).close()  # compares the name with that in the member's header
+            if member.comment.startswith(_DIRECTORY_ENTRY):
+                raise zipfile.BadZipFile(f'the entry of {member.filename} overlaps the next one')
 
     def _shape(self, member: zipfile.ZipInfo) -> tuple[int, ...]:
         with self._zip.open(member) as file:

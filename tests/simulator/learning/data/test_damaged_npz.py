@@ -1,0 +1,24 @@
+"""A damaged .npz file gives the stored arrays or an error."""
+
+from contextlib import suppress
+from io import BytesIO
+
+import numpy as np
+import pytest
+
+from simulator.errors import DataError
+from simulator.learning.data.files import archive
+
+
+@pytest.mark.parametrize('mask', [1, 128])
+def test_a_damaged_directory_does_not_hide_an_array(mask):
+    stored = {'x': [0.5, 1.5], 'y': [0, 1]}
+    file = BytesIO()
+    np.savez(file, **stored)
+    raw = file.getvalue()
+    for index in range(raw.index(b'PK\x01\x02'), len(raw)):
+        damaged = bytearray(raw)
+        damaged[index] ^= mask
+        with suppress(DataError):
+            arrays = archive('data.npz', bytes(damaged))
+            assert {name: array.tolist() for name, array in arrays.items()} == stored
