@@ -105,8 +105,9 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
             )
     cause, remedy = _cause_and_remedy(near, protocol, n)
     explanation = f"Here n includes the peer's own model, and {cause}."
-    for error in rule_errors(rule, n, remedy, explanation):
-        yield error.replace('monna', aggregation.name)
+    if 'rule' not in aggregation.options and rule.name != aggregation.name:
+        explanation = f'{aggregation.name} applies this rule. {explanation}'
+    yield from rule_errors(rule, n, remedy, explanation)
     if n < (least := rule.properties.equals_mean_below):
         yield (
             f'{rule.name} requires n >= {least} to differ from the mean, found n={n}. '
