@@ -11,7 +11,7 @@ from simulator.learning.data.dataset import Dataset, HeldOut, Samples
 from simulator.learning.partitions import Shards
 from simulator.seeds import Seeds
 
-__all__ = ['hold_out']
+__all__ = ['hold_out', 'with_client_tests']
 
 
 def hold_out(
@@ -44,6 +44,27 @@ def hold_out(
     if client_test_fraction:
         return _split_off_tests(data, shards, client_test_fraction, seeds)
     return data, shards
+
+
+def with_client_tests(data: Dataset, shards: Shards, column: str | None) -> Dataset:
+    """Give each worker the test samples of the users whose training samples it holds.
+
+    *column* names the users. The dataset is returned unchanged if the test samples lack that
+    column, if a user is split among workers, or if no user has both training and test samples.
+    """
+    if column is None or column not in data.test_columns:
+        return data
+    users = [np.unique(data.columns[column][shard]).tolist() for shard in shards]
+    owners = {user: worker for worker, held in enumerate(users) for user in held}
+    rows: list[list[int]] = [[] for _ in shards]
+    for row, user in enumerate(data.test_columns[column].tolist()):
+        if user in owners:
+            rows[owners[user]].append(row)
+    if len(owners) < sum(map(len, users)) or not any(rows):
+        return data
+    inputs, targets = data.test
+    tests = (Samples(freeze_array(inputs[own]), freeze_array(targets[own])) for own in rows)
+    return data._replace(held_out=data.held_out._replace(client_tests=tuple(tests)))
 
 
 def _sample_for_server(shards: Shards, count: int, rng: np.random.Generator) -> Indices:

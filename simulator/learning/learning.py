@@ -15,7 +15,7 @@ from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.augmentation import Augmentation, augment_shards
 from simulator.learning.batches import Batches, Indices
 from simulator.learning.data import Dataset, Samples, with_validation
-from simulator.learning.held_out import hold_out
+from simulator.learning.held_out import hold_out, with_client_tests
 from simulator.learning.layout import (
     check_vocabulary,
     common,
@@ -385,6 +385,8 @@ def deal(
         data = shards.apply(data, seeds.stream('feature skew'))
         shards = list(shards)
     data, shards = hold_out(data, shards, seeds, server_samples, client_test_fraction)
+    if isinstance(partition, Choice) and by_column and not client_test_fraction:
+        data = with_client_tests(data, shards, partition.options.get('name'))
     if augmentation is None:
         return data, shards
     return augment_shards(data, shards, augmentation, seeds.stream('augmentation'))

@@ -72,6 +72,7 @@ def character_dataset(
         if (empty := np.flatnonzero(tokens[:, 0] == NONE)).size:
             raise DataError(f'{name}: The text of sample {empty[0]} is empty. Remove the sample.')
     train, *tests = map(Samples, inputs, targets)
+    test_columns = {}
     if not tests:
         is_test = (
             _last_fifth_per_client(clients, len(inputs[0]))
@@ -79,12 +80,13 @@ def character_dataset(
             else held_out(train.targets)
         )
         train, *tests = (Samples(inputs[0][rows], targets[0][rows]) for rows in (~is_test, is_test))
+        test_columns = {key: values[is_test] for key, values in columns.items()}
         columns = {key: values[~is_test] for key, values in columns.items()}
     task = Task((width,), len(classes or vocabulary), tokens=len(vocabulary))
     data = sequences(
         name, task, train, tests[0], sha256=sha256, columns=columns, vocabulary=vocabulary
     )
-    return data._replace(classes=classes)
+    return data._replace(classes=classes, test_columns=test_columns)
 
 
 def _code_points(texts: NDArray[np.str_], width: int) -> NDArray[np.int32]:

@@ -74,6 +74,8 @@ class Dataset(NamedTuple):
         Number of consecutive copies of the training set, such as independently masked text.
     held_out : HeldOut
         The samples that were set aside after partitioning.
+    test_columns : mapping of str to array
+        Metadata of the test samples, if known. It gives each client its own test set.
     """
 
     name: str
@@ -88,6 +90,7 @@ class Dataset(NamedTuple):
     notes: tuple[str, ...] = ()
     copies: int = 1
     held_out: HeldOut = HeldOut()
+    test_columns: Columns = NO_COLUMNS
 
     @property
     def commonest(self) -> float | None:
@@ -145,11 +148,13 @@ def dataset(
     array([0, 1])
     """
     check(name, inputs, targets)
+    test_columns = {}
     if test is None:
         is_test = held_out(targets)
         train, test = (
             Samples(inputs.compress(rows, axis=0), targets[rows]) for rows in (~is_test, is_test)
         )
+        test_columns = {name: values[is_test] for name, values in columns.items()}
         columns = {name: values[~is_test] for name, values in columns.items()}
     else:
         train = Samples(inputs, targets)
@@ -164,7 +169,14 @@ def dataset(
     if standardize:
         train, test = _standardize_splits(train, test)
     parts = _convert_samples(name, train), _convert_samples(name, test)
-    return Dataset(name, task, *parts, sha256 or fingerprint(*parts), columns=columns)
+    return Dataset(
+        name,
+        task,
+        *parts,
+        sha256 or fingerprint(*parts),
+        columns=columns,
+        test_columns=test_columns,
+    )
 
 
 def held_out(targets: NDArray[Any]) -> NDArray[np.bool_]:

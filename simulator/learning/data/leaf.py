@@ -40,7 +40,8 @@ def leaf(
     """Federated dataset in LEAF's JSON format, such as FEMNIST or Shakespeare.
 
     Inputs are rows of numbers with a class each, or strings with their next character. By default,
-    samples are partitioned by the column ``user``, so that each worker gets whole users.
+    samples are partitioned by the column ``user``, so that each worker gets whole users. A
+    client's accuracy is then measured on the test samples of its users.
 
     Parameters
     ----------
@@ -72,13 +73,18 @@ def leaf(
         for files, users in zip(parts, (train, *tests), strict=True)
         for array in _concatenate(files[0][0], users)
     ]
-    names = np.repeat([user.name for user in train], [len(user.inputs) for user in train])
+    names, *test_names = (
+        np.repeat([user.name for user in users], [len(user.inputs) for user in users])
+        for users in (train, *tests)
+    )
     sha256 = digest(*(raw for files in parts for _, raw in files))
     if shape is not None:
         arrays[::2] = [_reshape(first_path, inputs, shape) for inputs in arrays[::2]]
     if arrays[0].dtype.kind == 'U':
-        return character_dataset(Path(first_path).name, arrays, sha256, {'user': names}, names)
-    return dataset_from_arrays(first_path, arrays, sha256, {'user': names}, 'classes')
+        data = character_dataset(Path(first_path).name, arrays, sha256, {'user': names}, names)
+    else:
+        data = dataset_from_arrays(first_path, arrays, sha256, {'user': names}, 'classes')
+    return data._replace(test_columns={'user': test_names[0]}) if tests else data
 
 
 def _concatenate(path: str, users: list[_User]) -> tuple[NDArray[Any], NDArray[Any]]:

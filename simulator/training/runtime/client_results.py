@@ -13,7 +13,7 @@ from simulator.learning.arrays import Floats, Integers
 from simulator.notices import warn
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.evaluation import spread_evenly
-from simulator.training.runtime.personal import PersonalEvaluator
+from simulator.training.runtime.personal import PersonalEvaluator, with_test_samples
 from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.vectors import Contribution
@@ -75,10 +75,18 @@ class ClientResults:
         }
 
     def _accuracy_results(self) -> dict[str, Any]:
-        clients = [client for client in self._clients if not client.byzantine] or self._clients
+        honest = [client for client in self._clients if not client.byzantine] or self._clients
+        clients = with_test_samples(honest, self._learning)
         accuracies, source = self._accuracies([client.number for client in clients])
         if np.isnan(accuracies).all():
             return {}
+        if len(clients) < len(honest):
+            warn(
+                f'{len(honest) - len(clients):,} of {len(honest):,} clients have no test samples, '
+                'so the per-client accuracies leave them out. Set `learning.client_test_fraction` '
+                'to test every client.',
+                kind='no_client_tests',
+            )
         for client, accuracy in zip(clients, accuracies.tolist(), strict=True):
             self._board.metric('client_accuracy', accuracy, device=client.device)
         ranked = np.sort(accuracies[~np.isnan(accuracies)])

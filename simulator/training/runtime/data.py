@@ -157,6 +157,11 @@ class LocalData:
                 'node.evaluate: Workers have no test split by default. Set '
                 '`learning.client_test_fraction`, for example to 0.2.'
             )
+        if not len(splits[node.number].inputs):
+            raise AlgorithmError(
+                f'node.evaluate: The dataset has no test samples for worker {node.number}. Set '
+                '`learning.client_test_fraction`, for example to 0.2.'
+            )
         return splits[node.number]
 
     def _segment(self, node: NodeState, batches: Indices) -> Segment:

@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import numpy as np
 
+from simulator.learning import Learning
 from simulator.learning.arrays import Floats
 from simulator.learning.layout import normalization_layers
 from simulator.learning.models import Evaluation
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.graph import Graph
-from simulator.training.runtime.state import Roster
+from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.vectors import trained_statistics
 
-__all__ = ['PersonalEvaluator']
+__all__ = ['PersonalEvaluator', 'with_test_samples']
+
+
+def with_test_samples(workers: list[NodeState], learning: Learning) -> list[NodeState]:
+    """Return the *workers* that can be evaluated, which excludes those with an empty test split."""
+    splits = learning.held_out.client_tests
+    return [worker for worker in workers if not splits or len(splits[worker.number].inputs)]
 
 
 class PersonalEvaluator:
@@ -35,6 +42,7 @@ class PersonalEvaluator:
         self._graph = graph
         workers = [roster.nodes[worker] for worker in roster.workers]
         self._workers = [worker for worker in workers if not worker.byzantine] or workers
+        self._workers = with_test_samples(self._workers, self._learning)
         self.in_use = is_main_score
         self.accuracies: Floats = np.empty(0)  # of the honest workers, at the last evaluation
         self._has_own_statistics = True
