@@ -55,7 +55,10 @@ def check_churn(
 
 
 @FaultProperties(
-    valid=check_churn, example={'devices': 1, 'at': '1 s', 'until': '2 s'}, only_crashes=True
+    valid=check_churn,
+    example={'devices': 1, 'at': '1 s', 'until': '2 s'},
+    only_crashes=True,
+    crashes_devices=True,
 )
 def churn(
     cluster: Cluster,

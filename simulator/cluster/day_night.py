@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import count
 
-from simulator.catalogue import Properties
 from simulator.cluster.cluster import Cluster
 from simulator.cluster.outages import Moment, Names, Outage, Span, Window, act, devices_in
+from simulator.registry.cluster import FaultProperties
 from simulator.seeds import Seeds
 
 __all__ = ['day_night']
@@ -34,7 +34,7 @@ def _check(*, period: float, online: float | None, **_: object) -> None:
         )
 
 
-@Properties(valid=_check, resolve=_resolve)
+@FaultProperties(valid=_check, resolve=_resolve, crashes_devices=True)
 def day_night(
     cluster: Cluster,
     seeds: Seeds,

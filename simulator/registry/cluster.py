@@ -131,10 +131,14 @@ class FaultProperties(Properties):
     fails_nodes : bool
         Whether it fails whole GPU nodes, which `checkpoint.every: auto` and
         `checkpoint.spare_nodes` require.
+    crashes_devices : bool
+        Whether it crashes the devices in its option `devices`. `check` then warns if one of them
+        holds the only copy of the model.
     """
 
     only_crashes: bool = not_inherited(default=False)
     fails_nodes: bool = False
+    crashes_devices: bool = False
 
 
 FAULTS = Catalogue(

@@ -85,6 +85,9 @@ class TrainingProperties(Properties):
         Whether it accepts shared options that it may never use. `@algorithm` sets this.
     federated : bool
         Whether the run records per-client results: accuracy, labels, traffic and wasted work.
+    tolerates_withheld : callable
+        ``(info, **options) ->`` the number of workers that can withhold their updates without
+        stalling the run, or None if there is no known limit. `check` warns about more.
     if_withheld : callable
         ``(**own options) -> str``: the remedy to suggest if a federated run stalls because clients
         withhold their updates.
@@ -143,6 +146,7 @@ class TrainingProperties(Properties):
     accepts_all_options: bool = False
     federated: bool = False
     if_withheld: Callable[..., str] = lambda **_: ''
+    tolerates_withheld: Callable[..., int | None] = lambda _info, **_: None
     bytes_formulas: Callable[..., Iterable[Formula]] = nothing
     splits_model: bool = False
     model_copies: Literal['one', 'same', 'different'] = 'different'

@@ -42,6 +42,7 @@ from simulator.scenario.checks.limitations import warn_of_limitations
 from simulator.scenario.checks.limits import limit_errors
 from simulator.scenario.checks.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.rules import check_rule_inputs
+from simulator.scenario.checks.stalls import warn_of_stalls
 from simulator.scenario.schema import Cluster, Learning, Overrides, Scenario
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.batches import batch_sizes
@@ -420,6 +421,7 @@ def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
     if not failed:
         warn_of_ineffective_settings(scenario, info)
         warn_of_limitations(setup, info)
+        warn_of_stalls(scenario, info)
         # The closed form also rejects settings that its algorithm does not support.
         predictions = yield from _try_build(place, lambda: closed_forms(scenario, info))
         for message in limit_errors(scenario, info, predictions or {}, memory):

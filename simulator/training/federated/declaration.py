@@ -115,6 +115,9 @@ def federated(
             'too_few': 'Increase `clients_per_round`.',
             'federated': True,
             'if_withheld': lambda **options: schema.create(options).if_withheld(),
+            'tolerates_withheld': lambda info, **options: schema.create(options).tolerates_withheld(
+                info
+            ),
         } | properties
         layout = {
             field.name: declared.pop(field.name)

@@ -58,6 +58,10 @@ class FedBuffOptions(ClientOptions):
         """Return the number of updates per aggregation, which is the buffer size."""
         return self.buffer_size
 
+    def tolerates_withheld(self, info: RunInfo) -> int:
+        """Return one less than `concurrency`, so that an honest client is always training."""
+        return client_count(self.concurrency, info.workers) - 1
+
     def if_withheld(self) -> str:
         """Return a hint for runs that stall because unresponsive clients fill `concurrency`."""
         return (

@@ -124,6 +124,10 @@ class ClientOptions:
         """Return a hint for runs that stall because clients withhold their updates."""
         return ''
 
+    def tolerates_withheld(self, info: RunInfo) -> int | None:
+        """Return how many clients can withhold their updates without a stall, or None for any."""
+        return None
+
     def draw_epochs(self, node: Node) -> float | None:
         """Return how many epochs a client trains next, or None if `local_steps` is set."""
         if not isinstance(self.local_epochs, Choice):
@@ -232,6 +236,13 @@ class RoundOptions(ClientOptions):
             'The server waits for their updates without a time limit. Set `deadline`, or '
             f'{change} `over_selection` to select more clients than a round requires.'
         )
+
+    def tolerates_withheld(self, info: RunInfo) -> int | None:
+        """Return the number of over-selected clients, or None if there is a deadline."""
+        if self.deadline is not None:
+            return None
+        clients = self.clients_per_server(info)
+        return min(clients, self.selection_size(clients)) - self.cohort_size(clients)
 
     def aggregated(self, info: RunInfo) -> int:
         """Return the number of clients per round."""

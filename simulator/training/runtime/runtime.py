@@ -56,6 +56,7 @@ from simulator.training.runtime.state import ById, NodeState
 from simulator.training.runtime.summary import Summary
 from simulator.training.runtime.tasks import Tasks
 from simulator.training.runtime.updates import ModelUpdates
+from simulator.training.runtime.watchdog import Watchdog
 from simulator.training.runtime.wire import Wire, report_loss
 from simulator.training.runtime.work import Steps
 from simulator.training.usage import Usage
@@ -146,6 +147,8 @@ class Runtime:
         self.rounds.before_scoring.append(self.quorums.record_distance)
         self.rounds.before_scoring.append(lambda _: self.evaluator.update_statistics())
         self.rounds.after_scoring.append(lambda _: self.aggregation.round_done())
+        watchdog = Watchdog(self.board, is_federated=self.settings.federated)
+        self.rounds.after_scoring.append(watchdog.round_done)
 
     def _build_messaging(self) -> None:
         experiment = self.experiment

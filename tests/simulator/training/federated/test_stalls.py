@@ -1,0 +1,64 @@
+"""Runs that cannot succeed are reported by `check`, and none of them runs forever."""
+
+import pytest
+
+from simulator.errors import StalledError
+from simulator.notices import collect_warnings
+from simulator.scenario.checks.consistency import check
+from simulator.training.runtime import watchdog
+from tests.simulator.training.federated.conftest import scenario
+
+
+def stall_warnings(training, **sections):
+    with collect_warnings() as warnings:
+        assert not [*check(scenario(training, **sections))]
+    return ' '.join(warning for warning in warnings if warning.kind == 'cannot_finish')
+
+
+@pytest.mark.parametrize(
+    ('training', 'servers', 'devices', 'warns'),
+    [
+        ('fedavg', 1, '*', True),
+        ('fedbuff', 1, 8, True),
+        ('parameter_server', 1, '*', True),
+        ('hierarchical_fedavg', 3, 8, True),
+        ('hierarchical_fedavg', 3, 9, False),
+        ('fedavg', 1, '0..7', False),
+        ({'parameter_server': {'replicas': 1}}, 2, 8, False),
+    ],
+)
+def test_check_finds_a_crash_that_loses_the_model(training, servers, devices, warns):
+    cluster = {'faults': [{'churn': {'devices': devices, 'up': '1 s', 'down': '50 ms'}}]}
+    message = stall_warnings(training, servers=servers, cluster=cluster)
+    assert ('crashes the server on device 8' in message) == warns
+
+
+@pytest.mark.parametrize(
+    ('training', 'warns'),
+    [
+        ('fedavg', True),
+        ({'scaffold': {'clients_per_round': 4, 'over_selection': 1.25}}, True),
+        ({'fedbuff': {'concurrency': 2}}, True),
+        ({'fedavg': {'deadline': '5 s'}}, False),
+        ({'fedavg': {'clients_per_round': 4, 'over_selection': 1.5}}, False),
+        ({'fedbuff': {'concurrency': 3}}, False),
+    ],
+)
+def test_check_finds_rounds_that_wait_for_withheld_updates(training, warns):
+    adversary = {'clients': {'count': 2, 'attack': 'withhold'}}
+    assert ('can stall' in stall_warnings(training, adversary=adversary)) == warns
+
+
+@pytest.mark.parametrize(('deadline', 'warns'), [('1.1 s', True), ('1.2 s', False)])
+def test_check_finds_a_deadline_below_the_transfer_time(deadline, warns):
+    cluster = {'link': {'bandwidth': '1 kb/s', 'latency': '1 ms'}}  # 72 bytes take 0.576 s
+    message = stall_warnings({'fedavg': {'deadline': deadline}}, cluster=cluster)
+    assert ('No update can meet' in message) == warns
+
+
+@pytest.mark.parametrize('stop', [{'epochs': 1}, {'accuracy': 1.0}])
+@pytest.mark.parametrize(('algorithm', 'servers'), [('fedavg', 1), ('hierarchical_fedavg', 3)])
+def test_a_run_without_updates_fails(simulate, monkeypatch, algorithm, servers, stop):
+    monkeypatch.setattr(watchdog, 'MAX_EMPTY_ROUNDS', 5)
+    with pytest.raises(StalledError, match='No update was used in the last 5 rounds'):
+        simulate({algorithm: {'deadline': '1 ms'}}, servers=servers, stop=stop)
