@@ -26,6 +26,7 @@ from simulator.recording.folder import note, save_model
 from simulator.recording.identity import file_digest
 from simulator.scenario.build.experiment import build_experiment
 from simulator.scenario.build.formulas import formulas
+from simulator.scenario.build.lineage import lineage_notes
 from simulator.scenario.build.model_files import find_model_file
 from simulator.scenario.build.predictions import memory_requirements, predict_metrics
 from simulator.scenario.build.setup import build_setup
@@ -123,7 +124,12 @@ def _attempt(
         is_timing_random = is_random or (
             learning is not None and timing_depends_on_values(scenario, learning)
         )
-        note(folder, drawn=is_random or learns, times_drawn=is_timing_random)
+        note(
+            folder,
+            drawn=is_random or learns,
+            times_drawn=is_timing_random,
+            **lineage_notes(experiment.privacy),
+        )
         experiment.finish()
         summary = experiment.scoreboard.summary()
         returned = algorithm_metrics.pop('doubts', None) or ()

@@ -382,6 +382,7 @@ NOTES: Final[dict[str, str]] = {
     'plugins': 'names of the plug-in components that the run uses, by file or package',
     'plugin_files': 'sha256 of each plug-in file, to recognize it in a moved project',
     'start': 'the initial checkpoint: file, sha256 and the layers loaded',
+    'lineage': 'the runs that the model depends on, each with its dataset and the privacy it spent',
     'stands_for': 'the simulated model: name, size and source',
     'question': 'the question that the scenario answers',
     'order': 'index of the run among those of its scenario, from 0',

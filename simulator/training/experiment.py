@@ -16,6 +16,7 @@ from simulator.training.adversary import Adversary
 from simulator.training.memory import moments_of
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.group import GpuGroup
+from simulator.training.privacy_ledger import PrivacyLedger
 from simulator.training.run_info import ELEMENT, RunInfo, Scale
 from simulator.training.scoreboard import Scoreboard
 from simulator.training.usage import Findings
@@ -44,6 +45,8 @@ class Experiment:
         With `parallelism`: the GPUs of each worker. `groups` has one `GpuGroup` per worker.
     run_info : RunInfo, optional
         The description of the run from its scenario; see `info`.
+    privacy : PrivacyLedger
+        The privacy that this run and the runs behind its checkpoints have spent.
     workers, servers : list of int
         The devices of each role. Data shard i is on ``workers[i]``.
     participants : set of int
@@ -63,6 +66,7 @@ class Experiment:
     optimizer_choice: Choice | None = None
     deployment: Deployment | None = None
     run_info: RunInfo | None = None
+    privacy: PrivacyLedger = field(default_factory=PrivacyLedger)
 
     def __post_init__(self) -> None:
         self.cluster = cluster = self.scoreboard.cluster

@@ -19,6 +19,7 @@ from simulator.recording import Progress, Recorder
 from simulator.registry.validators import not_finite
 from simulator.scenario.build.initial_model import start_from
 from simulator.scenario.build.learning import assemble_learning, regularization_of
+from simulator.scenario.build.lineage import build_ledger
 from simulator.scenario.build.setup import RunSetup
 from simulator.scenario.schema import Learning as LearningSection
 from simulator.seeds import Seeds
@@ -56,6 +57,7 @@ def build_experiment(
         adversary=setup.adversary,
         deployment=setup.cluster.deployment,
         run_info=info,
+        privacy=build_ledger(scenario.learning, scenario.seed, learning),
     )
     if learning is not None:
         track_attack_success(experiment, learning)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
+from hashlib import sha256
 from importlib.util import find_spec
-from typing import Annotated
+from typing import Annotated, Any
 
 import numpy as np
 from annotated_types import Ge, Gt, Lt
@@ -15,9 +17,12 @@ from pydantic import ConfigDict, Field
 from simulator.catalogue.options import AliasedModel
 from simulator.learning.arrays import Floats
 from simulator.notices import warn
+from simulator.training.experiment import Experiment
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.server import Server
+from simulator.training.privacy_ledger import PrivacyLedger, Stage
 from simulator.training.runtime import Message, Node, Steps, Vector
+from simulator.training.runtime.node import experiment_of
 
 __all__ = ['Privacy', 'PrivateMean', 'epsilon_by_round']
 
@@ -47,7 +52,7 @@ class PrivateMean:
     """The DP-FedAvg aggregator, which also reports epsilon after each round.
 
     The server clips updates after decoding them, so the bound also holds under compression and
-    attacks.
+    attacks. Epsilon includes the private runs behind the initial checkpoint and the teacher.
 
     Parameters
     ----------
@@ -64,14 +69,26 @@ class PrivateMean:
         self._privacy = privacy
         self._zero = like * 0.0
         self._epsilon_after = None
-        reasons = [*_reasons_for_no_epsilon(node, options, privacy, like)]
+        experiment = experiment_of(node)
+        self._ledger = ledger = experiment.privacy
+        suffix = _open_ledger(experiment)
+        self._noise_stream = f'privacy noise{suffix}'
+        server.pool.stream += suffix
+        self._rate = server.cohort_size / len(server.pool.ids)
+        reasons = [
+            *_reasons_for_no_epsilon(node, options, privacy, like),
+            *_reasons_in_attacks(experiment),
+            *_reasons_in_earlier_runs(ledger),
+        ]
         for reason in reasons:
             warn(
                 f'privacy: Epsilon is not reported, because {reason}.', kind='epsilon_not_reported'
             )
         if not reasons:
-            rate = server.cohort_size / len(server.pool.ids)
-            self._epsilon_after = epsilon_by_round(rate, privacy.noise_multiplier, privacy.delta)
+            self._epsilon_after = epsilon_by_round(
+                self._rate, privacy.noise_multiplier, privacy.delta, ledger.earlier
+            )
+            _warn_of_scope(ledger)
 
     def __call__(self, updates: Sequence[Message]) -> Steps:
         """Return the mean of the clipped updates plus Gaussian noise.
@@ -92,19 +109,37 @@ class PrivateMean:
             mean = yield self._server.average(clipped)
             if node.rule.properties.is_mean:
                 mean = mean * (len(clipped) / expected)
-        noise = node.rng('privacy noise').standard_normal(length, np.float32)
+        noise = node.rng(self._noise_stream).standard_normal(length, np.float32)
         noisy = mean + noise * (privacy.noise_multiplier * privacy.clip / expected)
         yield node.busy(2.0 * length, 'noise')
         if self._epsilon_after is not None:
-            node.report('epsilon', self._epsilon_after(node.round))
+            self._ledger.spend(self._rate, privacy.noise_multiplier)
+            node.report('epsilon', self._epsilon_after(self._ledger.own.rounds))
         return noisy
 
 
-def epsilon_by_round(rate: float, noise_multiplier: float, delta: float) -> Callable[[int], float]:
+def epsilon_by_round(
+    rate: float, noise_multiplier: float, delta: float, earlier: Sequence[Stage] = ()
+) -> Callable[[int], float]:
     """Return a function that maps a number of rounds to the privacy loss epsilon.
 
-    It applies Renyi DP accounting to the Poisson-sampled Gaussian mechanism.
+    It applies Renyi DP accounting to the Poisson-sampled Gaussian mechanism, composed with the
+    private runs in *earlier*.
     """
+    import dp_accounting
+
+    orders, per_round = _renyi_divergences(rate, noise_multiplier)
+    spent = sum(  # Renyi divergences add up over rounds
+        stage.rounds * _renyi_divergences(stage.rate, stage.noise_multiplier)[1]
+        for stage in earlier
+        if stage.rate is not None
+    )
+    convert = dp_accounting.rdp.compute_epsilon
+    return lambda rounds: float(convert(orders, spent + rounds * per_round, delta)[0])
+
+
+def _renyi_divergences(rate: float, noise_multiplier: float) -> tuple[Any, Any]:
+    """Return the accountant's orders, and the divergence of one round at each."""
     import dp_accounting
 
     accountant = dp_accounting.rdp.RdpAccountant()
@@ -119,10 +154,65 @@ def epsilon_by_round(rate: float, noise_multiplier: float, delta: float) -> Call
     finally:
         logging.root.removeHandler(placeholder)
         logger.setLevel(level)
-    orders = accountant.orders
-    per_round = accountant.rdp  # Renyi divergences add up over rounds
-    convert = dp_accounting.rdp.compute_epsilon
-    return lambda rounds: float(convert(orders, rounds * per_round, delta)[0])
+    return accountant.orders, accountant.rdp
+
+
+def _open_ledger(experiment: Experiment) -> str:
+    """Mark the run as private, and return a suffix for the names of its random streams.
+
+    The suffix keeps a run from repeating the noise and cohorts of the runs that it continues.
+    """
+    ledger = experiment.privacy
+    learning = experiment.learning
+    suffix = ''
+    if ledger.earlier:
+        start = sha256(learning.initial.tobytes()).hexdigest()[:16]
+        suffix = f' after {len(ledger.earlier)} runs from {start}'
+    clients = sha256()
+    for shard in learning.shards:
+        clients.update(np.append(np.sort(shard), -1).astype('<i8').tobytes())
+    noise = f'seed {experiment.cluster.seeds.seed}{suffix}'
+    ledger.own = replace(ledger.own, clients=clients.hexdigest(), noise=noise)
+    ledger.is_private = True
+    return suffix
+
+
+def _warn_of_scope(ledger: PrivacyLedger) -> None:
+    """Warn about the uses of data that the reported epsilon does not cover."""
+    uses = [*ledger.unprotected]
+    if any(stage.rate is None for stage in ledger.earlier):
+        uses.append('the data behind the initial checkpoint or the teacher')
+    if uses:
+        warn(
+            f'privacy: Epsilon treats the following as public: {"; ".join(uses)}. It is valid '
+            "only if they do not depend on the clients' private data.",
+            kind='epsilon_scope',
+        )
+
+
+def _reasons_in_attacks(experiment: Experiment) -> Iterator[str]:
+    for attackers in experiment.adversary.by_role.values():
+        for attack in attackers.on('values'):
+            if attackers.knowledge != 'own' and attack.properties.knows != 'own':
+                yield (
+                    f'the attack {attack.name} reads the updates of honest clients, so one client '
+                    'can affect several updates. Set `knowledge: own` in `adversary`'
+                )
+
+
+def _reasons_in_earlier_runs(ledger: PrivacyLedger) -> Iterator[str]:
+    source = 'the initial checkpoint or the teacher comes from'
+    for stage in filter(ledger.on_same_data, ledger.earlier):
+        if stage.rate is None:
+            yield f'{source} a run on the same dataset that recorded no privacy guarantee'
+        elif stage.clients != ledger.own.clients:
+            yield (
+                f'{source} a run that divided the data among the clients differently. Use the '
+                'same partition, seed and number of clients'
+            )
+    streams = [stage.noise for stage in ledger.earlier if stage.rate is not None]
+    if len(set(streams)) < len(streams):
+        yield 'the initial checkpoint and the teacher come from two runs with the same noise'
 
 
 def _reasons_for_no_epsilon(

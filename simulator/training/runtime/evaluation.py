@@ -129,6 +129,9 @@ class Evaluator:
             learning.model_statistics = average([estimate.value for estimate in estimates])
             return
         pool = learning.pool
+        if self._experiment.privacy.is_private:  # the clients' own statistics have no noise
+            learning.model_statistics = pool.statistics
+            return
         trained = [
             number for number in self._honest_workers if pool.running(number) is not pool.statistics
         ]

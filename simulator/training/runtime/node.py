@@ -48,7 +48,7 @@ from simulator.training.runtime.wire import Wire
 from simulator.training.runtime.work import NUMBERS, Steps, Work
 from simulator.training.usage import Usage
 
-__all__ = ['Node', 'Services']
+__all__ = ['Node', 'Services', 'experiment_of']
 
 T = TypeVar('T')
 Group: TypeAlias = Iterable[int] | None
@@ -1132,3 +1132,8 @@ class Node:
             f'`Node` has no attribute {name!r}{resembling(name, public) or "."} To store '
             f'custom state, use `node.memory[{name!r}]`.'
         )
+
+
+def experiment_of(node: Node) -> Experiment:
+    """Return the run that *node* belongs to, for measurements that no real node could make."""
+    return node._services.experiment  # noqa: SLF001
