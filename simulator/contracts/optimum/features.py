@@ -316,6 +316,13 @@ def by_size(setup: Setup) -> None:
         setup.objective = 'samples'
 
 
+@feature('clients', option='min_clients', needs=_samples_clients, rounds=NOISY)
+def min_clients(setup: Setup) -> None:
+    """Sample four of the six clients per round, and require at least half of them."""
+    setup.cohort = sample_clients(setup, 'uniform')
+    setup.options['min_clients'] = max(2, setup.cohort // 2)
+
+
 @feature('clients', option='privacy', rounds=NOISY)
 def privacy(setup: Setup) -> None:
     """Add differential privacy with Poisson sampling, a wide clipping norm and little noise."""
