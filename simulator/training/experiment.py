@@ -13,10 +13,10 @@ from simulator.errors import StalledError
 from simulator.learning import Learning, Schedule
 from simulator.learning.arrays import Floats
 from simulator.training.adversary import Adversary
+from simulator.training.ledger import PrivacyLedger
 from simulator.training.memory import moments_of
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.group import GpuGroup
-from simulator.training.privacy_ledger import PrivacyLedger
 from simulator.training.run_info import ELEMENT, RunInfo, Scale
 from simulator.training.scoreboard import Scoreboard
 from simulator.training.usage import Findings

@@ -13,7 +13,7 @@ from simulator.recording.identity import file_digest
 from simulator.scenario.build.model_files import MODEL, find_model_file
 from simulator.scenario.schema import Learning as Section
 from simulator.traces import read_manifest
-from simulator.training.privacy_ledger import PrivacyLedger, Stage
+from simulator.training.ledger import PrivacyLedger, Stage
 
 __all__ = ['build_ledger', 'lineage_notes']
 

@@ -37,12 +37,12 @@ from simulator.scenario.build.predictions import closed_forms, memory_requiremen
 from simulator.scenario.build.setup import LearningSetup, RunSetup, build_setup
 from simulator.scenario.checks.adversary import check_adversary
 from simulator.scenario.checks.checkpoint import check_checkpoint
+from simulator.scenario.checks.feasibility import warn_of_stalls
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
 from simulator.scenario.checks.limitations import warn_of_limitations
 from simulator.scenario.checks.limits import limit_errors
 from simulator.scenario.checks.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.rules import check_rule_inputs
-from simulator.scenario.checks.stalls import warn_of_stalls
 from simulator.scenario.schema import Cluster, Learning, Overrides, Scenario
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.batches import batch_sizes

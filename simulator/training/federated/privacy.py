@@ -20,7 +20,7 @@ from simulator.notices import warn
 from simulator.training.experiment import Experiment
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.server import Server
-from simulator.training.privacy_ledger import PrivacyLedger, Stage
+from simulator.training.ledger import PrivacyLedger, Stage
 from simulator.training.runtime import Message, Node, Steps, Vector
 from simulator.training.runtime.node import experiment_of
 
