@@ -48,7 +48,7 @@ class RestartRound:
 
     def save_initial(self, node: NodeState) -> None:
         """Save the initial state of a running node as its snapshot for round 1."""
-        self._snapshots[node.id] = {1: Snapshot(1, 0.0, node.initial, {}, {}, {})}
+        self._snapshots[node.id] = {1: Snapshot(1, 0.0, node.initial, {}, {})}
         self._latest_round = 1
 
     def entered_round(self, node: NodeState) -> None:

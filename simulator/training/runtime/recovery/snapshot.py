@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from copy import deepcopy
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -26,7 +28,7 @@ class Snapshot(NamedTuple):
     model: Any
     memory: dict[Any, Any]
     outgoing: dict[Any, Any]
-    optimizer_states: dict[Any, Any]
+    optimizer_states: Mapping[Any, Any] = MappingProxyType({})
 
     @classmethod
     def of(cls, node: NodeState) -> Snapshot:
