@@ -17,7 +17,9 @@ from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.layout import checkpoint
 from simulator.measures import Target, target_of
 from simulator.recording import Progress
+from simulator.training.divergence import DivergedUpdates
 from simulator.training.stopping import Every, Stop
+from simulator.training.target_checks import TargetChecks
 
 __all__ = ['Scoreboard']
 
@@ -67,8 +69,10 @@ class Scoreboard:
         Metrics for the summary, and the results of the last evaluation.
     evaluator : callable, optional
         Evaluates parameters on the test set, instead of `Learning.evaluate`.
+    test_passes : int
+        The number of models that one evaluation tests. *evaluator* sets it.
     observers : list of callable
-        Called after each evaluation, to record further metrics at the same time.
+        Called after each scheduled evaluation, to record further metrics at the same time.
     """
 
     cluster: Cluster
@@ -96,6 +100,13 @@ class Scoreboard:
         self._evaluations_since_best = 0
         self._evaluated = -1.0  # simulated time of the last evaluation
         self._next_evaluation = self.every.count
+        self._tested_round = 0
+        self._checked = -1.0  # simulated time of the last target check
+        self._target_checks: TargetChecks | None = None
+        if self.every.checks_target and self.learning is not None and not self.timing_only:
+            self._target_checks = TargetChecks(self.learning)
+        self.test_passes = 1
+        self._diverged_updates = DivergedUpdates()
         self.tested: dict[str, float] = {}
         self.figures: dict[str, Any] = {'target': None}
         self.target = self.target or target_of({'stop': self.stop.model_dump()})
@@ -156,6 +167,7 @@ class Scoreboard:
         if losses and not self.timing_only:
             self.figures['train_loss'] = loss = sum(losses) / len(losses)
             self.metric('train_loss', loss)
+            self._diverged_updates.record(self.rounds, losses)
         self.cluster.clock.progress()
         now = {
             'rounds': self.rounds,
@@ -165,6 +177,8 @@ class Scoreboard:
         }[self.every.unit]
         if now >= self._next_evaluation:
             self.evaluate()
+        elif self._is_check_due():
+            self._check_target()
         while self._next_evaluation <= now:
             self._next_evaluation += self.every.count
         if self._should_stop():
@@ -191,14 +205,35 @@ class Scoreboard:
             return
         if self.timing_only:
             return
-        self._evaluated, self.tested = self.now, {}
-        self._test(self.learning, self.parameters)
+        self._evaluated = self.now
+        if (self._checked, self._tested_round) != (self.now, self.rounds):
+            self._test(self.learning, self.parameters)
         if self.learning.data.validation is not None:
             self._validate(self.learning, self.learning.data.validation, self.parameters)
         for observe in self.observers:
             observe()
 
+    def _is_check_due(self) -> bool:
+        """Return whether to test the model now, although no evaluation is scheduled."""
+        stops_at_target = self.stop.accuracy is not None or self.stop.loss is not None
+        is_pending = self.target is not None and self.figures['rounds_to_target'] is None
+        if self._target_checks is None or not (is_pending or stops_at_target):
+            return False
+        return self._target_checks.take(
+            self.rounds, self._tested_round, self.samples, self.test_passes
+        )
+
+    @DIVERGENCE
+    def _check_target(self) -> None:
+        """Evaluate only the test set, so that early stopping and other metrics are unaffected."""
+        if self.learning is not None and self.parameters is not None:
+            self._checked = self.now
+            self._test(self.learning, self.parameters)
+
     def _test(self, learning: Learning, parameters: Floats) -> None:
+        self.tested = {}
+        rounds_since_test = self.rounds - self._tested_round
+        self._tested_round = self.rounds
         evaluation = (self.evaluator or learning.evaluate)(parameters)
         self.figure('test_loss', float(evaluation.loss))
         if math.isnan(evaluation.loss) or not np.isfinite(parameters).all():
@@ -213,6 +248,7 @@ class Scoreboard:
         if goal and is_new and goal.is_met(self.tested.get(goal.figure, math.nan)):
             self.figures |= {'time_to_target': self.now, 'rounds_to_target': self.rounds}
             self.figures['bytes_to_target'] = totals['bytes']
+            self.figures['target_resolution'] = max(1, rounds_since_test)
 
     def _validate(self, learning: Learning, samples: Samples, parameters: Floats) -> None:
         evaluation = learning.evaluate_on(samples, parameters)
@@ -232,6 +268,7 @@ class Scoreboard:
         With ``keep='best'``, the test metrics are those of the best model.
         """
         self.evaluate()
+        self._diverged_updates.warn_if_hidden(self.tested.get('test_loss', math.nan))
         totals, best = self.cluster.fabric.totals, self.best
         learns = self.learning is not None and not self.timing_only
         if best is not None:

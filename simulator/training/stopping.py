@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Literal
 
 from annotated_types import Gt, Le
@@ -32,7 +32,11 @@ class Stop(Options):
 
 @dataclass(frozen=True)
 class Every:
-    """An interval in rounds, optimizer steps per worker, epochs or simulated seconds."""
+    """An interval in rounds, optimizer steps per worker, epochs or simulated seconds.
+
+    With *checks_target*, the test set is also evaluated in between, until the target is reached.
+    """
 
     count: float = 1.0
     unit: Literal['rounds', 'steps', 'epochs', 'seconds'] = 'epochs'
+    checks_target: bool = field(default=False, repr=False)

@@ -31,7 +31,7 @@ CHANGED_RESULTS: dict[str, set[str]] = {
     name: {f'training.{name}.sparse_average'} for name in ('demo', 'gauntlet', 'sparse_loco')
 }
 """By stored run, the keys whose new default changes its result."""
-CORRECTED_RESULTS: dict[str, set[str]] = {}
+CORRECTED_RESULTS: dict[str, set[str]] = {'fedavg': {'bytes'}}
 """By stored run of the last release, the keys of its summary that were wrong."""
 NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}
 """The summary keys that measure the simulator itself."""

@@ -11,8 +11,9 @@ from simulator.errors import QuantityError
 from simulator.training import Every
 from simulator.units import Seconds, format_quantity, parse_quantity
 
-__all__ = ['Interval', 'format_interval', 'parse_interval']
+__all__ = ['AUTO', 'Interval', 'format_interval', 'parse_interval']
 
+AUTO = Every(checks_target=True)
 _COUNTED = re.compile(r'((?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?)\s*(round|step|epoch)s?')
 _EXAMPLES = "'1 epoch', '10 rounds', '100 steps' or '5 s'"
 
@@ -68,6 +69,15 @@ def _check_interval(every: Every, text: str, *, whole: bool = False) -> Every:
     return every
 
 
+def _parse_or_auto(text: object) -> Every:
+    return AUTO if text == 'auto' else parse_interval(text)
+
+
+def _format_or_auto(every: Every) -> str:
+    return 'auto' if every.checks_target else format_interval(every)
+
+
 Interval: TypeAlias = Annotated[
-    Every, PlainText(parse_interval, format_interval, '1 epoch', '10 rounds', '100 steps', '5 s')
+    Every,
+    PlainText(_parse_or_auto, _format_or_auto, 'auto', '1 epoch', '10 rounds', '100 steps', '5 s'),
 ]

@@ -155,6 +155,7 @@ class Evaluator:
         if len(models) == 1 and self._attacks is None:
             return overall
         indices = spread_evenly(len(available), self._measured_peers)
+        self._board.test_passes = 1 + len(indices)
         nodes = [available[index] for index in indices]
         separate = self._test_separately(models, indices)
         for node, accuracy in zip(nodes, separate.accuracy.tolist(), strict=True):
