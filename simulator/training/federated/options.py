@@ -133,6 +133,12 @@ class ClientOptions:
         if not isinstance(self.local_epochs, Choice):
             return self.local_epochs
         epochs = float(sample_values(self.local_epochs, node.rng('number of epochs'), 1)[0])
+        if epochs > MAX_LOCAL_EPOCHS:
+            warn(
+                f'Sampled values of `local_epochs` were capped at {MAX_LOCAL_EPOCHS:,.0f}. Use a '
+                'distribution with a lighter tail.',
+                kind='limit_reached',
+            )
         return min(max(epochs, MIN_LOCAL_EPOCHS), MAX_LOCAL_EPOCHS)
 
 

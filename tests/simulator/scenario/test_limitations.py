@@ -211,6 +211,13 @@ def test_mixing_with_nodes_that_are_not_neighbors(distance, rule, kinds, tmp_pat
     assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
 
 
+@pytest.mark.parametrize(('median', 'kinds'), [(1000, ['limit_reached']), (2, None)])
+def test_sampled_epochs_above_the_limit(median, kinds, tmp_path):
+    epochs = {'lognormal': {'median': median, 'sigma': 0.5}}
+    content = scenario({'fedavg': {'local_epochs': epochs}}, data='iris', rounds=1)
+    assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
+
+
 def test_measured_peers_that_miss_the_worst_peer(tmp_path):
     def gossip(peers):
         content = scenario(
