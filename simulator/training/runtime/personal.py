@@ -75,6 +75,7 @@ class PersonalEvaluator:
         return combined
 
     def _main_score(self, global_model: Floats) -> Evaluation:
+        self._board.test_passes = 1 + len(self._workers)
         accuracy = float(self._learning.evaluate(global_model).accuracy)
         if not np.isnan(accuracy):
             self._board.figure('global_model_accuracy', accuracy)
