@@ -2,7 +2,7 @@
 
 import re
 
-KNOWN_FAILURES = ['^optimum/busy_server/']
+KNOWN_FAILURES = ['^optimum/busy_server/.*server_momentum']
 
 
 def is_known_failure(name):
