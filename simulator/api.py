@@ -321,6 +321,7 @@ def run(
     from simulator.scenario.reading.python_values import Converter
     from simulator.sweep import write_summaries
     from simulator.sweep.launch import planner_for, print_warnings, run_jobs, warn_about_reuse
+    from simulator.sweep.reuse import note_changed_components
     from simulator.sweep.tune import tune
 
     _check_arguments(overrides, sets, plugins, jobs)
@@ -340,6 +341,7 @@ def run(
         if progress:
             print_warnings(specs)
         warn_about_reuse(specs, installed, progress=progress)
+        stack.callback(note_changed_components, specs, installed)
         execute = partial(
             run_jobs,
             processes=processes,

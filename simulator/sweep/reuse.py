@@ -8,10 +8,31 @@ from pathlib import Path
 from simulator.catalogue import Entry, Plugin, Shape
 from simulator.catalogue.code.effects import Effect
 from simulator.catalogue.code.reach import Reach, Untracked
+from simulator.catalogue.plugins import trace_plugin
 from simulator.scenario import RunSpec
 from simulator.scenario.inputs import entries_used
+from simulator.traces import IN_MEMORY
 
-__all__ = ['reuse_warnings', 'single_use_tokens']
+__all__ = ['note_changed_components', 'reuse_warnings', 'single_use_tokens']
+
+_CHANGED_BY_RUN: set[tuple[str, str]] = set()
+"""The hash that a component had after a run that changed it, and the scenario of that run."""
+
+
+def note_changed_components(specs: Sequence[RunSpec], plugins: Sequence[Plugin]) -> None:
+    """Record which components the runs have changed, to explain it if the runs are requested again.
+
+    Plug-in files are left out, because every request loads them again.
+    """
+    for plugin in plugins:
+        if plugin.source != IN_MEMORY:
+            continue
+        after = trace_plugin(plugin).reach
+        for spec in specs:
+            for _, entry, before in _components_used(spec, [plugin]):
+                _CHANGED_BY_RUN.discard((before.digest, repr(spec.resolved)))
+                if after[entry.name].digest != before.digest:
+                    _CHANGED_BY_RUN.add((after[entry.name].digest, repr(spec.resolved)))
 
 
 def single_use_tokens(spec: RunSpec, plugins: Sequence[Plugin]) -> list[str]:
@@ -35,6 +56,13 @@ def reuse_warnings(specs: Sequence[RunSpec], plugins: Sequence[Plugin]) -> list[
                     f'{effect.description} (`{name}`), which a run ID cannot cover. '
                     f'{effect.remedy} to reuse finished runs.'
                 )
+            elif (reach.digest, repr(spec.resolved)) in _CHANGED_BY_RUN:
+                messages.append(
+                    f'The previous run that used `{entry.name}` is not reused, because it changed '
+                    'a value that the component refers to, such as a global counter, list or '
+                    'generator. Create such values inside the component, or reset them before '
+                    'each run.'
+                )
             messages += [
                 f'{Path(file).name} differs from the version that Python has loaded, and the '
                 'results come from the loaded version. To use the file, reload the module or '
@@ -53,7 +81,16 @@ def _components_used(
     for entry in entries_used(spec.resolved):
         for plugin in plugins:
             if plugin.source == entry.source and entry.name in plugin.reach:
-                yield plugin, entry, plugin.reach[entry.name]
+                yield plugin, entry, _reach_of(plugin, entry.name)
+
+
+def _reach_of(plugin: Plugin, name: str) -> Reach:
+    """Return what a component depends on. A model's use of PyTorch's generator is always seeded."""
+    reach = plugin.reach[name]
+    if name not in plugin.entries.get('models', ()):
+        return reach
+    untracked = [item for item in reach.untracked if item.effect != Effect.TORCH_RANDOM]
+    return reach._replace(untracked=tuple(untracked))
 
 
 def _untracked(entry: Entry, reach: Reach) -> list[Untracked]:

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import dis
+import re
 from collections.abc import Iterator
 from functools import lru_cache
 from hashlib import sha256
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from types import CodeType
 from typing import NamedTuple
 
-__all__ = ['Bytecode', 'Import', 'Reference', 'nested_code', 'read_bytecode']
+__all__ = ['Bytecode', 'Call', 'Import', 'Reference', 'nested_code', 'read_bytecode']
 
 _GLOBAL_LOADS = ('LOAD_GLOBAL', 'LOAD_NAME', 'LOAD_FROM_DICT_OR_GLOBALS')
 _ATTRIBUTE_LOADS = ('LOAD_ATTR', 'LOAD_METHOD')
 _LOCAL_LOADS = ('LOAD_FAST', 'LOAD_DEREF', 'STORE_FAST_LOAD_FAST')
+_CALL_SETUP = ('PUSH_NULL', 'PRECALL', 'KW_NAMES')
+_SEED_VARIABLE = re.compile('rng|seed|generator|random_state')
 
 
 class Reference(NamedTuple):
@@ -23,6 +26,21 @@ class Reference(NamedTuple):
     variable: str
     attributes: tuple[str, ...]
     is_global: bool
+
+
+class Call(NamedTuple):
+    """How a `Reference` is used.
+
+    Attributes
+    ----------
+    line : int or None
+    is_seedless : bool
+        Whether it is called without arguments or with None, and the function neither tests whether
+        it was given a seed or generator nor sets the generator's state afterwards.
+    """
+
+    line: int | None
+    is_seedless: bool
 
 
 class Import(NamedTuple):
@@ -49,6 +67,8 @@ class Bytecode(NamedTuple):
         All global names and attribute names.
     strings : frozenset of str
         All string literals.
+    calls : tuple of Call
+        One item per item of *references*.
     """
 
     digest: bytes
@@ -56,6 +76,7 @@ class Bytecode(NamedTuple):
     imports: tuple[Import, ...]
     names: frozenset[str]
     strings: frozenset[str]
+    calls: tuple[Call, ...]
 
 
 @lru_cache(maxsize=4096)
@@ -69,6 +90,7 @@ def read_bytecode(code: CodeType) -> Bytecode:
     """
     digest = sha256()
     references: list[Reference] = []
+    calls: list[Call] = []
     imports: list[Import] = []
     names: set[str] = set()
     strings: set[str] = set()
@@ -84,11 +106,18 @@ def read_bytecode(code: CodeType) -> Bytecode:
             if is_constant:
                 items = operand if isinstance(operand, tuple | frozenset) else [operand]
                 strings.update(item for item in items if isinstance(item, str))
-        references += _find_references(steps)
+        for reference, call in _find_references(steps):
+            references.append(reference)
+            calls.append(call)
         imports += _find_imports(steps)
         names.update(block.co_names)
     return Bytecode(
-        digest.digest(), tuple(references), tuple(imports), frozenset(names), frozenset(strings)
+        digest.digest(),
+        tuple(references),
+        tuple(imports),
+        frozenset(names),
+        frozenset(strings),
+        tuple(calls),
     )
 
 
@@ -111,7 +140,8 @@ def _format_constant(constant: object) -> str:
     return hex(constant) if type(constant) is int else ascii(constant)
 
 
-def _find_references(steps: list[dis.Instruction]) -> Iterator[Reference]:
+def _find_references(steps: list[dis.Instruction]) -> Iterator[tuple[Reference, Call]]:
+    handles_seed = _tests_for_seed(steps) or _sets_generator_state(steps)
     for index, step in enumerate(steps):
         is_global = step.opname in _GLOBAL_LOADS
         if is_global or step.opname.startswith(_LOCAL_LOADS):
@@ -119,7 +149,47 @@ def _find_references(steps: list[dis.Instruction]) -> Iterator[Reference]:
             loads = takewhile(lambda load: load.opname in _ATTRIBUTE_LOADS, following)
             # Since Python 3.13, one instruction can name two variables.
             variable = step.argval[-1] if isinstance(step.argval, tuple) else step.argval
-            yield Reference(variable, tuple(load.argval for load in loads), is_global)
+            attributes = tuple(load.argval for load in loads)
+            end = index + 1 + len(attributes)
+            is_seedless = not handles_seed and _is_empty_call(steps[end : end + 6])
+            line = step.positions.lineno if step.positions else None
+            yield Reference(variable, attributes, is_global), Call(line, is_seedless)
+
+
+def _is_empty_call(steps: list[dis.Instruction]) -> bool:
+    """Return whether *steps* start by calling the preceding value with nothing or with None."""
+    steps = [step for step in steps if step.opname not in _CALL_SETUP]
+    passes_none = bool(steps) and steps[0].opname == 'LOAD_CONST' and steps[0].argval is None
+    call = next((step for step in steps if step.opname != 'LOAD_CONST'), None)
+    return (
+        call is not None
+        and call.opname in ('CALL', 'CALL_KW')
+        and (call.arg == 1 if passes_none else call.arg == 0 and call is steps[0])
+    )
+
+
+def _tests_for_seed(steps: list[dis.Instruction]) -> bool:
+    """Return whether code branches on a seed or generator, as in ``rng or default_rng()``."""
+    steps = [step for step in steps if step.opname not in ('COPY', 'TO_BOOL')]
+    return any(
+        load.opname.startswith('LOAD_')
+        and _SEED_VARIABLE.search(str(load.argval))
+        and 'JUMP_' in jump.opname
+        and '_IF_' in jump.opname
+        for load, jump in pairwise(steps)
+    )
+
+
+def _sets_generator_state(steps: list[dis.Instruction]) -> bool:
+    """Return whether code seeds a local generator or restores its state."""
+    return any(
+        step.opname in _ATTRIBUTE_LOADS
+        and (
+            step.argval in ('setstate', 'set_state', 'bit_generator')
+            or (step.argval == 'seed' and owner.opname.startswith(_LOCAL_LOADS))
+        )
+        for owner, step in pairwise(steps)
+    )
 
 
 def _find_imports(steps: list[dis.Instruction]) -> Iterator[Import]:

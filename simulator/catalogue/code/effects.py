@@ -5,7 +5,16 @@ from __future__ import annotations
 import re
 from enum import Enum
 
-__all__ = ['FILE_METHODS', 'PATH_OPERATIONS', 'SEEDING', 'Effect', 'effect_of']
+__all__ = [
+    'FILE_METHODS',
+    'PATH_OPERATIONS',
+    'REPORTING',
+    'SEEDING',
+    'Effect',
+    'effect_of',
+    'reads_clock',
+    'takes_seed',
+]
 
 
 class Effect(Enum):
@@ -19,6 +28,9 @@ class Effect(Enum):
     DYNAMIC = ('chooses code at run time', 'Use ordinary imports and calls')
     EXTERNAL = ('uses another program or the network', 'Store the data in an `InputFile`')
     RANDOM = ('uses a global random number generator', 'Use a seeded generator')
+    TORCH_RANDOM = ("uses PyTorch's global random number generator", 'Pass a seeded `generator`')
+    UNSEEDED = ('draws random numbers without a seed', 'Use a seeded generator')
+    CLOCK = ('reads the clock', 'Use a fixed seed or the simulated time')
     CACHED = ('calls a function that cached results before an edit', 'Define that function again')
     OPAQUE = ('uses an object whose state cannot be read', 'Create the object inside the component')
 
@@ -41,7 +53,29 @@ PATH_OPERATIONS = frozenset(
 SEEDING = frozenset({'random.seed', 'numpy.random.seed'})
 """Calls after which a global random number generator no longer depends on earlier code."""
 
+REPORTING = frozenset({'print', 'debug', 'info', 'warning', 'tqdm', 'stderr', 'stdout'})
+"""Code that uses these names is assumed to read the clock only to report its progress."""
+
+_CLOCK = re.compile(
+    r'time\.(time|monotonic|perf_counter|process_time)(_ns)?|timeit\.default_timer'
+    r'|_?datetime\.date(time)?\.(now|utcnow|today)(\..*)?'
+)
+_TAKES_SEED = re.compile(
+    r'(numpy\.)?random\.(\w+\.)?'
+    r'(seed|default_rng|Random|RandomState|SeedSequence|PCG64(DXSM)?|MT19937|Philox|SFC64)'
+    r'|torch\.(random\.)?manual_seed'
+)
+
 _PATTERNS = {
+    Effect.UNSEEDED: r"""
+        (os|posix|nt)\.urandom | secrets\.\w+ | random\.SystemRandom | torch\.(random\.)?seed
+    """,
+    Effect.TORCH_RANDOM: r"""
+        torch\.(\w+\.)*(
+            (rand|randn|randint)(_like)? | randperm | normal | bernoulli | multinomial | poisson
+            | random_split | (\w+_)?(normal|uniform)_ | orthogonal_
+        )
+    """,
     Effect.DYNAMIC: r"""
         builtins\.(eval|exec|globals|__import__) | sys\.(modules|_getframe)(\..*)?
         | (_frozen_importlib|importlib(?!\.(metadata|resources))|runpy|ctypes|cffi)(\..*)?
@@ -70,6 +104,16 @@ _PATTERNS = {
         | os\.walk | (os\.path|genericpath)\.(exists|isfile|getsize)
     """,
 }
+
+
+def reads_clock(name: str) -> bool:
+    """Return whether the library function with a dotted *name* returns the wall-clock time."""
+    return _CLOCK.fullmatch(name) is not None
+
+
+def takes_seed(name: str) -> bool:
+    """Return whether the library function with a dotted *name* creates or seeds a generator."""
+    return _TAKES_SEED.fullmatch(name) is not None
 
 
 def effect_of(name: str) -> Effect | None:

@@ -20,13 +20,16 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
-from simulator.catalogue.code.bytecode import Bytecode, read_bytecode
+from simulator.catalogue.code.bytecode import Bytecode, Call, read_bytecode
 from simulator.catalogue.code.effects import (
     FILE_METHODS,
     PATH_OPERATIONS,
+    REPORTING,
     SEEDING,
     Effect,
     effect_of,
+    reads_clock,
+    takes_seed,
 )
 from simulator.catalogue.code.libraries import (
     describe_library_object,
@@ -134,6 +137,7 @@ class _Tracer:
         self._loaded: dict[int, tuple[Mapping[str, Any], list[CodeType]]] = {}
         self._untracked: list[Untracked] = []
         self._is_seeded = False
+        self._seeds_from_clock = False
         self._names_file = False
 
     def trace(self, root: object) -> Reach:
@@ -148,9 +152,12 @@ class _Tracer:
                 pending += self._used_module_attributes()
         if pending:
             self._untracked.append(Untracked(Effect.OPAQUE, f'over {_MAX_OBJECTS:,} objects'))
-        untracked = [
-            item for item in self._untracked if item.effect != Effect.RANDOM or not self._is_seeded
-        ]
+        is_harmless = {
+            Effect.RANDOM: self._is_seeded,
+            Effect.TORCH_RANDOM: bool(self._names & {'manual_seed', 'generator'}),
+            Effect.CLOCK: bool(self._names & REPORTING) and not self._seeds_from_clock,
+        }
+        untracked = [item for item in self._untracked if not is_harmless.get(item.effect)]
         outdated = [
             namespace['__spec__'].origin
             for namespace, functions in self._loaded.values()
@@ -291,7 +298,9 @@ class _Tracer:
     ) -> Iterator[Any]:
         """Yield the globals that a function reads, and note the library calls that it makes."""
         methods = set(bytecode.names & FILE_METHODS)
-        for variable, chain, is_global in bytecode.references:
+        library_calls: list[tuple[str, Call]] = []
+        for reference, call in zip(bytecode.references, bytecode.calls, strict=True):
+            variable, chain, is_global = reference
             scope = namespace if is_global else closure
             name, attributes = aliases.get(variable), chain
             if variable in scope and variable not in _BOOKKEEPING:
@@ -300,13 +309,27 @@ class _Tracer:
                 if isinstance(value, ModuleType) and not is_user_namespace(vars(value)):
                     name, attributes = value.__name__, remaining
                     yield _patched_attribute(value, attributes)
+                elif imported := library_name(value):
+                    library_calls.append(('.'.join([imported, *remaining]), call))
             elif is_global and variable not in _BOOKKEEPING and hasattr(builtins, variable):
                 name = f'builtins.{variable}'
                 yield _patched_attribute(builtins, (variable,))
             if name is not None:
                 self._note_use('.'.join([name, *attributes]))
+                library_calls.append(('.'.join([name, *attributes]), call))
                 methods -= {name.rpartition('.')[2], *attributes}
         self._untracked += [Untracked(Effect.FILES, method) for method in sorted(methods)]
+        self._note_seeds_and_clocks(library_calls)
+
+    def _note_seeds_and_clocks(self, calls: list[tuple[str, Call]]) -> None:
+        """Note the unseeded generators and the clocks among one function's library calls."""
+        seeding_lines = {call.line for name, call in calls if takes_seed(name)}
+        for name, call in calls:
+            if takes_seed(name) and call.is_seedless:
+                self._untracked.append(Untracked(Effect.UNSEEDED, name))
+            elif reads_clock(name):
+                self._untracked.append(Untracked(Effect.CLOCK, name))
+                self._seeds_from_clock |= call.line in seeding_lines
 
     def _note_use(self, name: str) -> None:
         self._is_seeded |= name in SEEDING

@@ -13,7 +13,9 @@ import pytest
 import bosphorus
 from bosphorus.plugin import InputFile
 from simulator.notices import BosphorusWarning
+from simulator.registry.interactive import Component, in_memory
 from simulator.scenario.build.model_files import find_model_file
+from simulator.sweep.reuse import _reach_of
 
 
 def scenario(rule):
@@ -74,6 +76,39 @@ def test_a_shipped_component_is_reused_after_it_has_run(tmp_path, name):
     key = 'training' if name == 'algorithm' else f'learning.{name}'
     first, second = (run(scenario('mean'), tmp_path, overrides={key: component}) for _ in range(2))
     assert first[0] == second[0]
+
+
+def test_a_component_with_an_unseeded_generator_runs_again(tmp_path):
+    def noisy(vectors):
+        return np.random.default_rng().uniform(0.5, 1) * vectors.mean(axis=0)
+
+    (first, _, _), (second, _, [message]) = (run(scenario(noisy), tmp_path) for _ in range(2))
+    assert first != second
+    assert 'draws random numbers without a seed' in message
+
+
+def test_only_a_model_may_use_the_global_generator_of_pytorch():
+    def component(task):
+        import torch
+
+        return torch.randn(3)
+
+    for category, is_reused in (('models', True), ('data', False)):
+        plugin = in_memory([Component(category, 'component', component)])
+        assert (not _reach_of(plugin, 'component').untracked) == is_reused
+
+
+def test_a_rerun_after_a_component_changed_its_state_is_explained(tmp_path):
+    cache = {}
+
+    def caching(vectors):
+        return cache.setdefault('factor', 0.5) * vectors.mean(axis=0)
+
+    first, second, third = (run(scenario(caching), tmp_path) for _ in range(3))
+    assert first[0] != second[0] == third[0]
+    assert first[2] == third[2] == []
+    [message] = second[2]
+    assert 'is not reused, because it changed a value that the component refers to' in message
 
 
 def reads_its_option(vectors, *, path: InputFile):
