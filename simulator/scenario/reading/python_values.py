@@ -23,6 +23,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.catalogue import Catalogue, Choice, Shape, format_path
+from simulator.catalogue.code.libraries import is_user_module, is_user_namespace
 from simulator.errors import PluginError, Problem, ScenarioError
 from simulator.recording.files import make_folder, write_arrays
 from simulator.registry import CATALOGUES, DATA
@@ -238,8 +239,15 @@ def _builtin_name(function: Callable[..., Any], registry: Catalogue[Any] | None)
     if getattr(function, '__module__', '').partition('.')[0] not in ('simulator', 'topologies'):
         return None
     entries = (item for candidates in _registries(registry) for item in candidates.items())
-    original = inspect.unwrap(function)
+    original = inspect.unwrap(function, stop=_is_user_code)
     return next((name for name, entry in entries if inspect.unwrap(entry) is original), None)
+
+
+def _is_user_code(function: Callable[..., Any]) -> bool:
+    """Return whether a user wrote *function*, even if `functools.wraps` gave it another module."""
+    if inspect.isfunction(function):
+        return is_user_namespace(function.__globals__)
+    return is_user_module(type(function).__module__)
 
 
 def _kind(function: Callable[..., Any], registry: Catalogue[Any] | None) -> str:

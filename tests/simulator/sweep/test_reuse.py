@@ -5,6 +5,7 @@ import runpy
 import subprocess
 import sys
 import warnings
+from functools import wraps
 from pathlib import Path
 
 import numpy as np
@@ -14,6 +15,7 @@ import bosphorus
 from bosphorus.plugin import InputFile
 from simulator.notices import BosphorusWarning
 from simulator.registry.interactive import Component, in_memory
+from simulator.robust.aggregation import median
 from simulator.scenario.build.model_files import find_model_file
 from simulator.sweep.reuse import _reach_of
 
@@ -109,6 +111,17 @@ def test_a_rerun_after_a_component_changed_its_state_is_explained(tmp_path):
     assert first[2] == third[2] == []
     [message] = second[2]
     assert 'is not reused, because it changed a value that the component refers to' in message
+
+
+def test_a_wrapper_of_a_builtin_does_not_get_the_run_of_the_builtin(tmp_path):
+    @wraps(median)
+    def halved(vectors, *context):
+        return 0.5 * median(vectors)
+
+    folder, loss, _ = run(scenario(median), tmp_path)
+    assert folder == run(scenario('median'), tmp_path)[0]
+    expected = run(scenario(scaled_by(0.5)), tmp_path)[1]  # the median of two is their mean
+    assert run(scenario(halved), tmp_path)[1] == pytest.approx(expected) != loss
 
 
 def reads_its_option(vectors, *, path: InputFile):
