@@ -57,6 +57,7 @@ def ineffective_options(settings: Settings, usage: Usage, roster: Roster) -> Ite
             is_default = settings.exchange in ('auto', 'gather', automatic)
         if not is_default and (reason := _why_unused(option, settings, usage, roster)):
             yield Diagnostic(f'`{option}` {NO_EFFECT}, because {reason}.', 'no_effect')
+    yield from _replaced_feedback(settings, usage)
     if not is_set('mixing', settings.mixing):
         return
     if 'mix' not in usage.features:
@@ -100,6 +101,22 @@ def _why_unused(option: str, settings: Settings, usage: Usage, roster: Roster) -
         return ''
     calls = ' or '.join(f'`node.{call}`' for call in NEEDS[option])
     return f'the programs never called {calls}'
+
+
+def _replaced_feedback(settings: Settings, usage: Usage) -> Iterator[str]:
+    """Yield a warning for custom error feedback that a low-rank all-reduce did not call."""
+    is_low_rank = any(stage.properties.needs_whole_layers for stage in settings.compression)
+    all_reduces = any('all_reduce' in calls for calls in usage.calls.values())
+    if not (is_low_rank and all_reduces and settings.exchange == 'merge'):
+        return
+    for stage in settings.compression:
+        if stage.is_custom and stage.properties.keeps_residual:
+            yield Diagnostic(
+                f'The code of `{stage.name}` {NO_EFFECT} on the all-reduce, because it declares '
+                '`keeps_residual`, and summing low-rank factors uses the built-in error feedback '
+                'instead. Set `exchange: gather` to run it.',
+                'no_effect',
+            )
 
 
 def behavior_warnings(

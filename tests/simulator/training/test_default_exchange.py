@@ -1,6 +1,8 @@
 """A compressed all-reduce follows the compressor's paper; sparse means follow the authors' code."""
 
 import json
+from functools import wraps
+from warnings import catch_warnings
 
 import numpy as np
 import pytest
@@ -9,6 +11,7 @@ from click.testing import CliRunner
 import bosphorus
 from bosphorus.plugin import algorithm
 from simulator.cli import main
+from simulator.compression.feedback import error_feedback
 from simulator.registry import KINDS
 
 
@@ -97,6 +100,24 @@ def test_feedback_decay_applies_to_summed_factors(run):
         return run(scenario({'all_reduce': {'compression': compression}}, workers=4))[1]
 
     assert not np.allclose(trained(1.0), trained(0.5), atol=1e-5)
+
+
+@pytest.mark.parametrize(('exchange', 'is_replaced'), [('auto', True), ('gather', False)])
+def test_custom_feedback_that_summed_factors_replace_is_reported(run, exchange, is_replaced):
+    @wraps(error_feedback)
+    def forgetful(inner, *, decay=1.0):
+        return error_feedback(inner, decay=decay / 2)
+
+    forgetful.__name__ = 'forgetful'
+
+    def trained(feedback):
+        options = {'compression': ['powersgd', feedback], 'exchange': exchange}
+        return run(scenario({'all_reduce': options}, workers=4))
+
+    with catch_warnings(action='ignore'):
+        summary, custom = trained(forgetful)
+    assert np.array_equal(custom, trained('error_feedback')[1]) == is_replaced
+    assert summary.get('doubt_kinds', []) == (['no_effect'] if is_replaced else [])
 
 
 def test_messages_keep_their_error_feedback_when_the_default_exchange_is_merge(run):
