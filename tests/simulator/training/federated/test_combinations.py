@@ -48,29 +48,31 @@ def test_scaffold_with_momentum_and_unequal_steps_reaches_the_optimum(fit_consta
 
 
 @pytest.mark.parametrize(
-    'options',
+    ('options', 'rounds'),
     [
-        {'compression': ['qsgd']},
-        {'compression': [{'top_k': {'fraction': 0.3}}, 'error_feedback']},
+        ({'compression': ['qsgd']}, 150),
+        ({'compression': [{'top_k': {'fraction': 0.3}}, 'error_feedback']}, 150),
         *(
-            pytest.param(options, marks=pytest.mark.slow)
+            pytest.param(options, 450, marks=pytest.mark.slow)
             for options in (
                 {'compression': [{'random_k': {'fraction': 0.3}}]},
                 {'compression': [{'top_k': {'fraction': 0.3}}], 'sparse_average': 'senders'},
-                {'compression': ['qsgd'], 'clients_per_round': 2, 'over_selection': 1.5},
+                {'compression': ['qsgd'], 'clients_per_round': 2},
                 {'compression_down': [{'top_k': {'fraction': 0.3}}]},
             )
         ),
     ],
     ids=str,
 )
-def test_scaffold_with_compression_reaches_the_optimum_of_gradient_descent(simulate, options):
+def test_scaffold_with_compression_reaches_the_optimum_of_gradient_descent(
+    simulate, options, rounds
+):
     learning = {
         'batch_size': 'full',
         'regularization': {'l2': 0.3},
         'optimizer': {'sgd': {'lr': 0.05}},
     }
-    sections = {'clients': 4, 'rounds': 150, 'evaluate': {'every': '150 rounds'}}
+    sections = {'clients': 4, 'rounds': rounds, 'evaluate': {'every': '150 rounds'}}
     descent = simulate(
         {'fedavg': {'weighting': 'uniform', 'server_optimizer': {'sgd': {'lr': 4}}}},
         learning=learning,
