@@ -83,7 +83,7 @@ test-torch:
 	$(MAKE) VENV=.venv-torch torch
 
 with-torch: $(READY)
-	$(BIN)/python -m pip install -qq torch==2.13.0 safetensors
+	$(BIN)/python -m pip install -qq torch==2.13.0 safetensors transformers==5.27.1
 
 torch: with-torch
 	$(BIN)/pytest -m torch $$(grep -rl --include='*.py' 'mark\.torch' tests)

@@ -8,8 +8,11 @@ from typing import Any, get_args
 
 from simulator.errors import DataError
 from simulator.files import read_json
-from simulator.learning.profiles.profile import Precision, Profile
-from simulator.learning.profiles.transformers import Size, transformer
+from simulator.learning.profiles.architecture import Architecture, GlobalHeads, LatentAttention
+from simulator.learning.profiles.decoder import decoder_profile
+from simulator.learning.profiles.families import FAMILIES, KEYS, Family
+from simulator.learning.profiles.profile import ELEMENTS, Precision, Profile
+from simulator.learning.profiles.transformers import Size
 from simulator.notices import warn
 from simulator.units import InputFile
 
@@ -19,38 +22,15 @@ DEFAULT_MAX_SEQUENCE = 8192
 MAX_LAYERS = 100_000
 MAX_SIZE = 10_000_000
 
-_KEYS = {
-    'num_layers': ('num_hidden_layers', 'n_layer', 'n_layers', 'num_layers'),
-    'hidden_size': ('hidden_size', 'n_embd', 'n_embed', 'd_model'),
-    'num_heads': ('num_attention_heads', 'n_head', 'n_heads', 'num_heads'),
-    'vocab_size': ('vocab_size', 'padded_vocab_size'),
-    'num_kv_heads': ('num_key_value_heads', 'num_kv_heads', 'n_head_kv'),
-    'ffn_size': ('intermediate_size', 'n_inner', 'ffn_dim', 'ffn_hidden_size'),
-    'seq_length': ('max_position_embeddings', 'n_positions', 'n_ctx', 'max_seq_len', 'seq_length'),
-}
-_EXPERTS = ('num_local_experts', 'num_experts', 'n_routed_experts')
-
-# Values that each model class hard-codes, or uses as defaults for keys missing from the file.
-_LLAMA = {'gated': True}
-_GPT2 = {'tied_embeddings': True, 'biases': True, 'learned_positions': True}
-_FAMILIES: dict[str, dict[str, bool]] = {
-    **dict.fromkeys(('llama', 'mistral', 'qwen2', 'qwen3', 'phi3', 'granite'), _LLAMA),
-    **dict.fromkeys(('olmo', 'olmo2', 'stablelm'), _LLAMA),
-    **dict.fromkeys(('gpt2', 'gpt_bigcode', 'gpt_neo', 'opt'), _GPT2),
-    **{name: {'biases': True} for name in ('gpt_neox', 'gptj', 'phi')},
-    **{name: {'gated': True, 'tied_embeddings': True} for name in ('gemma', 'gemma2', 'smollm3')},
-    'gemma3_text': {'gated': True, 'tied_embeddings': True},
-    'bloom': {'tied_embeddings': True, 'biases': True},
-    'starcoder2': {'tied_embeddings': True, 'biases': True},
-    'falcon': {'tied_embeddings': True},
-    'mpt': {'tied_embeddings': True},
-}
+_REMEDY = 'Describe a similar model with the `transformer` profile.'
 
 
 def huggingface(
     *, path: InputFile, seq_length: Size | None = None, precision: Precision | None = None
 ) -> Profile:
-    """Build the cost profile of a dense decoder-only model from its Hugging Face `config.json`.
+    """Build the cost profile of a decoder-only model from its Hugging Face `config.json`.
+
+    A `model_type` or a setting that is not modeled is rejected.
 
     Parameters
     ----------
@@ -62,30 +42,174 @@ def huggingface(
         Precision of parameters, gradients and activations. The default is the file's `dtype` or
         `torch_dtype`, or bfloat16 if it has neither.
     """
-    config = _language_model(path)
-    sizes = {name: _integer(path, config, keys) for name, keys in _KEYS.items()}
-    for name in ('num_layers', 'hidden_size', 'num_heads', 'vocab_size'):
-        if sizes[name] is None:
-            raise DataError(
-                f'{path}: The key {_KEYS[name][0]!r} is missing. Use the config.json of a '
-                'decoder-only transformer, or describe the model with `transformer`.'
-            )
-    if (sizes['num_layers'] or 0) > MAX_LAYERS:
-        raise DataError(
-            f'{path}: The model has {sizes["num_layers"]:,} layers, which exceeds the limit '
-            f'of {MAX_LAYERS:,}.'
-        )
-    if config.get('multi_query') and not config.get('new_decoder_architecture'):
-        sizes['num_kv_heads'] = 1
-    sizes['seq_length'] = seq_length or _default_sequence(path, sizes['seq_length'])
-    _warn_of_head_size(path, config, (sizes['hidden_size'] or 0) // (sizes['num_heads'] or 1))
+    config = _Config(path, _language_model(path))
+    family = config.family
     stored = config.get('dtype') or config.get('torch_dtype')
-    options: dict[str, Any] = {**sizes, **_features(path, config)}
-    options['precision'] = precision or (stored if stored in get_args(Precision) else 'bfloat16')
+    precision = precision or (stored if stored in get_args(Precision) else 'bfloat16')
+    layers, hidden = config.required('num_layers'), config.required('hidden_size')
+    if layers > MAX_LAYERS:
+        raise DataError(
+            f'{path}: The model has {layers:,} layers, which exceeds the limit of {MAX_LAYERS:,}.'
+        )
+    config.check_fixed_settings()
+    context = config.size('seq_length')
+    seq_length = seq_length or _default_sequence(path, context)
+    if (chunk := config.size('attention_chunk_size')) and seq_length > chunk:
+        raise config.unsupported(f'chunked attention on sequences above {chunk:,} tokens')
+    if config.size('word_embed_proj_dim') not in (0, hidden):
+        raise config.unsupported('a `word_embed_proj_dim` other than the hidden size')
+    architecture = Architecture(
+        num_layers=layers,
+        hidden_size=hidden,
+        ffn_size=config.size('ffn_size', required=family.needs_ffn_size) or 4 * hidden,
+        vocab_size=config.required('vocab_size'),
+        seq_length=seq_length,
+        gated=family.gated,
+        tied_embeddings=config.flag('tie_word_embeddings'),
+        element_bytes=ELEMENTS[precision],
+        **_heads(config),
+        **_window(config, layers),
+        **_experts(config, layers),
+    )
+    positions = (context or seq_length) if family.learned_positions else 0
     try:
-        return transformer(**options)
+        return decoder_profile(architecture, precision, biases=family.biases, positions=positions)
     except ValueError as error:
         raise DataError(f'{path}: {error}') from None
+
+
+class _Config:
+    """The settings of a language model, with the defaults of its family."""
+
+    def __init__(self, path: str, values: Mapping[str, Any]):
+        self.path, self._name = path, str(values.get('model_type'))
+        if self._name not in FAMILIES:
+            raise DataError(
+                f'{path}: The `model_type` {self._name!r:.40} is not supported. {_REMEDY} '
+                f'Supported types: {", ".join(sorted(FAMILIES))}.'
+            )
+        self.family: Family = FAMILIES[self._name]
+        self._values = values
+        self._keys = {**KEYS, **self.family.keys}
+
+    def get(self, key: str) -> Any:
+        """Return the file's value for *key*, or the family's default if the key is absent."""
+        return self._values.get(key, self.family.defaults.get(key))
+
+    def size(self, name: str, *, required: bool = False, minimum: int = 1) -> int:
+        """Return an integer setting under any of its keys, or 0 if none is set."""
+        keys = self._keys.get(name, (name,))
+        written = [key for key in keys if self._values.get(key) is not None]
+        key = next((key for key in (*written, *keys) if self.get(key) is not None), None)
+        if key is None:
+            if required:
+                raise DataError(
+                    f'{self.path}: The key {keys[0]!r} is missing. Add it, or describe the model '
+                    'with `transformer`.'
+                )
+            return 0
+        value = self.get(key)
+        if type(value) not in (int, float) or not minimum <= value <= 2**40 or value != int(value):
+            raise DataError(
+                f'{self.path}: `{key}` must be a positive integer, found {value!r:.40}.'
+            )
+        if value > MAX_SIZE and name not in ('seq_length', 'window'):
+            raise DataError(f'{self.path}: `{key}` must be at most {MAX_SIZE:,}, found {value:,}.')
+        return int(value)
+
+    def required(self, name: str) -> int:
+        """Return a positive integer setting that the model must have."""
+        return self.size(name, required=True)
+
+    def flag(self, key: str) -> bool:
+        """Return a boolean setting, which is false unless the file or the family sets it."""
+        value = self.get(key)
+        if value is not None and not isinstance(value, bool):
+            raise DataError(f'{self.path}: `{key}` must be true or false, found {value!r:.40}.')
+        return bool(value)
+
+    def check_fixed_settings(self) -> None:
+        """Reject settings that select a variant of the family that is not modeled."""
+        for key, allowed in self.family.fixed.items():
+            if (value := self.get(key)) is not None and value not in allowed:
+                raise self.unsupported(f'`{key}` = {value!r:.40}')
+
+    def unsupported(self, feature: str) -> DataError:
+        """Return the error for a feature that is not modeled."""
+        return DataError(f'{self.path}: {self._name} with {feature} is not supported. {_REMEDY}')
+
+
+def _heads(config: _Config) -> dict[str, Any]:
+    """Return the fields of `Architecture` that describe the attention heads."""
+    heads = config.required('num_heads')
+    if config.family.latent_attention:
+        head_dim = config.required('qk_nope_head_dim')
+        if config.required('v_head_dim') != head_dim:
+            raise config.unsupported('a `v_head_dim` other than `qk_nope_head_dim`')
+        latent = LatentAttention(
+            config.size('q_lora_rank'),
+            config.required('kv_lora_rank'),
+            config.required('qk_rope_head_dim'),
+        )
+        fields = {'num_kv_heads': heads, 'head_dim': head_dim, 'latent_attention': latent}
+        return {'num_heads': heads, **fields}
+    kv_heads = config.size('num_kv_heads') or heads
+    if 'multi_query' in config.family.defaults and not config.flag('new_decoder_architecture'):
+        kv_heads = 1 if config.flag('multi_query') else heads
+    fields = {'num_heads': heads, 'num_kv_heads': kv_heads, 'head_dim': config.size('head_dim')}
+    if 'global_head_dim' in config.family.defaults:
+        shares = config.flag('attention_k_eq_v')
+        global_kv_heads = (shares and config.size('num_global_key_value_heads')) or kv_heads
+        head_dim = config.required('global_head_dim')
+        fields['global_heads'] = GlobalHeads(head_dim, global_kv_heads, shares)
+    return fields
+
+
+def _window(config: _Config, layers: int) -> dict[str, Any]:
+    """Return the size of the attention window and the number of layers that use it."""
+    period = config.family.window_period
+    kinds = config.get('layer_types') or config.get('attention_layers')
+    if kinds is not None:
+        if not isinstance(kinds, list) or len(kinds) != layers:
+            raise DataError(f'{config.path}: `layer_types` must be a list of {layers} names.')
+        local = ('sliding_attention', 'local')
+        for kind in kinds:
+            if kind not in (*local, 'full_attention', 'global', 'chunked_attention'):
+                raise config.unsupported(f'layers of the type {kind!r:.40}')
+        count = sum(kind in local for kind in kinds)
+    elif 'use_sliding_window' in config.family.defaults:
+        full = config.size('max_window_layers', minimum=0) if period is None else 0
+        count = max(layers - full, 0) if config.flag('use_sliding_window') else 0
+    elif period is None:
+        count = 0
+    else:
+        period = period and (config.size('sliding_window_pattern') or period)
+        count = layers - (layers // period if period else 0)
+    window = config.size('window', minimum=0) if count else 0
+    return {'window': window, 'window_layers': count if window else 0}
+
+
+def _experts(config: _Config, layers: int) -> dict[str, Any]:
+    """Return the fields of `Architecture` that describe the experts."""
+    if not config.family.has_experts:
+        if (experts := config.size('experts', minimum=0)) > 1:
+            raise config.unsupported(f'{experts} experts')
+        return {}
+    if config.get('moe_layer_end_index') not in (None, -1, layers - 1):
+        raise config.unsupported('dense layers after the expert layers')
+    if config.get('moe_layers') not in (None, list(range(layers))):
+        raise config.unsupported('dense layers between the expert layers')
+    size = config.required('expert_ffn_size')
+    shared, rest = divmod(config.size('shared_expert_intermediate_size', minimum=0), size)
+    if rest:
+        raise config.unsupported('a shared expert that is not a multiple of the routed ones')
+    return {
+        'experts': config.required('experts'),
+        'top_k': config.required('top_k'),
+        'expert_ffn_size': size,
+        'shared_experts': shared or config.size('shared_experts', minimum=0),
+        'dense_layers': config.size('dense_layers', minimum=0),
+    }
 
 
 def _language_model(path: str) -> Mapping[str, Any]:
@@ -113,35 +237,11 @@ def _language_model(path: str) -> Mapping[str, Any]:
             'decoder-only models are supported. Use a preset such as `bert_base`, or the '
             '`size` profile.'
         )
-    if (experts := _integer(path, config, _EXPERTS, minimum=0) or 0) > 1:
-        raise DataError(
-            f'{path}: The file describes a mixture-of-experts model with {experts} experts, '
-            'but only dense models are supported. Use the `transformer` profile to '
-            'approximate it with a dense model.'
-        )
     return dict(config)
 
 
-def _integer(
-    path: str, config: Mapping[str, Any], keys: tuple[str, ...], minimum: int = 1
-) -> int | None:
-    """Read an integer setting that may be stored under any of several *keys*.
-
-    The first key that is set is used. Return None if none is set.
-    """
-    key = next((key for key in keys if config.get(key) is not None), None)
-    if key is None:
-        return None
-    value = config[key]
-    if type(value) not in (int, float) or not minimum <= value <= 2**40 or value != int(value):
-        raise DataError(f'{path}: `{key}` must be a positive integer, found {value!r:.40}.')
-    if value > MAX_SIZE and keys != _KEYS['seq_length']:
-        raise DataError(f'{path}: `{key}` must be at most {MAX_SIZE:,}, found {value:,}.')
-    return int(value)
-
-
-def _default_sequence(path: str, context: int | None) -> int:
-    if context is None:
+def _default_sequence(path: str, context: int) -> int:
+    if not context:
         raise DataError(f'{path}: The file does not specify a context length. Set `seq_length`.')
     if context > DEFAULT_MAX_SEQUENCE:
         warn(
@@ -150,32 +250,3 @@ def _default_sequence(path: str, context: int | None) -> int:
             kind='assumed_value',
         )
     return min(context, DEFAULT_MAX_SEQUENCE)
-
-
-def _warn_of_head_size(path: str, config: Mapping[str, Any], assumed: int) -> None:
-    if (stated := _integer(path, config, ('head_dim',))) not in (None, assumed):
-        warn(
-            f'{Path(path).name}: `head_dim` is {stated}, but attention costs are computed '
-            f'with hidden_size / num_attention_heads = {assumed}.',
-            kind='approximate_costs',
-        )
-
-
-def _features(path: str, config: Mapping[str, Any]) -> dict[str, bool]:
-    """Infer the boolean options of `transformer`, such as `gated`, from the model family."""
-    family = str(config.get('model_type'))
-    if family in _FAMILIES:
-        features = dict(_FAMILIES[family])
-    else:
-        gated = config.get('hidden_act') in ('silu', 'swish', 'swiglu')
-        features = {'gated': gated, 'tied_embeddings': True}
-        warn(
-            f'{Path(path).name}: Unknown `model_type` {family!r:.40}. A decoder-only '
-            f'transformer with {"a gated" if gated else "an ungated"} feed-forward layer is '
-            'assumed.',
-            kind='assumed_value',
-        )
-    tied = config.get('tie_word_embeddings', features.get('tied_embeddings', False))
-    if not isinstance(tied, bool):
-        raise DataError(f'{path}: `tie_word_embeddings` must be true or false, found {tied!r:.40}.')
-    return features | {'tied_embeddings': tied}

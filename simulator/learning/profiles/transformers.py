@@ -6,102 +6,23 @@ papers, normalization and activation functions are not counted.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from typing import Annotated, Any
+from collections.abc import Callable
+from typing import Annotated, Any, Literal
 
-from annotated_types import Gt, Le
+from annotated_types import Ge, Gt, Le
 
 from simulator.aliases import Alias, accepts_aliases
-from simulator.learning.profiles.architecture import Architecture
+from simulator.learning.profiles.architecture import Architecture, LatentAttention
+from simulator.learning.profiles.blocks import Shape
+from simulator.learning.profiles.decoder import decoder_profile
 from simulator.learning.profiles.profile import ELEMENTS, LayerProfile, Operator, Precision, Profile
 
 __all__ = ['transformer']
 
 Size = Annotated[int, Gt(0), Le(10_000_000)]
 Small = Annotated[int, Gt(0), Le(100_000)]
-
-
-@dataclass(frozen=True)
-class Shape:
-    """The dimensions that all blocks of a transformer share.
-
-    Attributes
-    ----------
-    width, heads, groups, hidden, tokens : int
-        *groups* is the number of key and value heads, and *hidden* the feed-forward width.
-    gated : bool
-    biased : bool
-        Whether linear and normalization layers have a bias.
-    """
-
-    width: int
-    heads: int
-    groups: int
-    hidden: int
-    tokens: int
-    gated: bool = False
-    biased: bool = False
-
-    def norm(self) -> Operator:
-        """Return the cost of a layer normalization."""
-        size, arrays = self.tokens * self.width, ((self.width,),) * (1 + self.biased)
-        return Operator('whole', arrays, inputs=size, outputs=size, kept=size)
-
-    def linear(self, inputs: int, units: int, count: int = 1) -> Operator:
-        """Return the cost of applying *count* linear layers to each token."""
-        arrays = ((inputs, units),) * count
-        outputs = self.tokens * units
-        return Operator(
-            'product',
-            arrays,
-            units * count * self.biased,
-            2.0 * count * inputs * outputs,
-            rows=inputs,
-            columns=units,
-            inputs=self.tokens * inputs,
-            outputs=outputs,
-            kept=count * outputs,
-        )
-
-    def attention(self) -> Operator:
-        """Return the cost of a self-attention layer.
-
-        The queries, keys, values and head outputs are saved for the backward pass.
-        """
-        width, size = self.width, self.tokens * self.width
-        kv_size = width // self.heads * self.groups  # width of the keys, and of the values
-        matrices = ((width, width), (width, kv_size), (width, kv_size))
-        biases = tuple((units,) for _, units in matrices) if self.biased else ()
-        products = 2.0 * self.tokens * (2 * width * width + 2 * width * kv_size)
-        return Operator(
-            'heads',
-            (*matrices, *biases, (width, width)),
-            width * self.biased,
-            products + 4.0 * self.tokens * size,  # scores, and their weighted sums
-            columns=self.groups,
-            inputs=size,
-            outputs=size,
-            kept=size,
-            scratch=2 * size + 2 * self.tokens * kv_size,
-        )
-
-    def block(self, name: str) -> LayerProfile:
-        """Return the profile of one transformer block, with attention and a feed-forward layer."""
-        between = Operator('unit_wise', outputs=self.tokens * self.hidden)
-        operators = (
-            self.norm(),
-            self.attention(),
-            self.norm(),
-            self.linear(self.width, self.hidden, 1 + self.gated),
-            between._replace(kept=between.outputs),
-            self.linear(self.hidden, self.width),
-        )
-        return LayerProfile(name, operators, self.tokens * self.width)
-
-    def blocks(self, count: int) -> Iterator[LayerProfile]:
-        """Yield the profiles of *count* transformer blocks."""
-        return (self.block(f'block {number}') for number in range(1, count + 1))
+Count = Annotated[int, Ge(0), Le(100_000)]
+Latent = dict[Literal['q_rank', 'kv_rank', 'rope_dim'], Count]
 
 
 @accepts_aliases
@@ -119,6 +40,15 @@ def transformer(
     biases: bool = False,
     learned_positions: bool = False,
     precision: Precision = 'bfloat16',
+    head_dim: Small | None = None,
+    experts: Small | None = None,
+    top_k: Small | None = None,
+    expert_ffn_size: Size | None = None,
+    shared_experts: Count = 0,
+    dense_layers: Count = 0,
+    window: Size | None = None,
+    window_layers: Small | None = None,
+    latent_attention: Latent | None = None,
 ) -> Profile:
     """Build the cost profile of a decoder-only language model from its architecture.
 
@@ -129,7 +59,7 @@ def transformer(
     num_layers : int
         Number of transformer blocks, each with attention and a feed-forward layer.
     hidden_size : int
-        Width of the residual stream; must be a multiple of *num_heads*.
+        Width of the residual stream; must be a multiple of *num_heads* unless *head_dim* is set.
     num_heads : int
         Number of attention (query) heads.
     vocab_size : int
@@ -151,6 +81,26 @@ def transformer(
     precision : {'float32', 'bfloat16', 'float16'}
         Precision of parameters, gradients and activations, in memory and on the wire. With half
         precision, the optimizer also keeps a float32 copy of the parameters.
+    head_dim : int, optional
+        Dimension of one attention head. The default is *hidden_size* / *num_heads*.
+    experts : int, optional
+        Number of routed experts that replace each feed-forward layer. By default the model is
+        dense.
+    top_k : int, optional
+        Number of routed experts per token. Required with *experts*.
+    expert_ffn_size : int, optional
+        Feed-forward width of one expert. The default is *ffn_size*.
+    shared_experts : int
+        Number of additional experts that process every token.
+    dense_layers : int
+        Number of leading blocks that have an ordinary feed-forward layer instead of experts.
+    window : int, optional
+        Number of tokens in a sliding attention window. By default, attention spans the sequence.
+    window_layers : int, optional
+        Number of blocks that use the window, spread evenly. The default is all blocks.
+    latent_attention : dict, optional
+        Multi-head latent attention, as `{q_rank, kv_rank, rope_dim}`: the ranks of the compressed
+        queries (0 for none) and keys and values, and the rotary dimensions added to each head.
 
     References
     ----------
@@ -166,51 +116,34 @@ def transformer(
     >>> small.parameters, [layer.name for layer in small.layers]
     (226624, ['embeddings', 'block 1', 'block 2', 'output'])
     """
-    groups = num_kv_heads or num_heads
-    if hidden_size % num_heads:
-        raise ValueError(
-            f'`hidden_size` ({hidden_size}) must be a multiple of `num_heads` ({num_heads}).'
-        )
-    if num_heads % groups:
-        raise ValueError(
-            f'`num_heads` ({num_heads}) must be a multiple of `num_kv_heads` ({groups}).'
-        )
-    hidden = ffn_size or 4 * hidden_size
-    shape = Shape(hidden_size, num_heads, groups, hidden, seq_length, gated, biases)
-    numbers = seq_length * hidden_size
-    embeddings = [
-        Operator('embedding', ((vocab_size, hidden_size),), rows=vocab_size, outputs=numbers),
-    ]
-    if learned_positions:
-        embeddings.append(Operator('whole', ((seq_length, hidden_size),)))
-    embeddings[-1] = embeddings[-1]._replace(outputs=numbers, kept=numbers)
-    logits = Operator(
-        'logits',
-        () if tied_embeddings else ((hidden_size, vocab_size),),
-        flops=2.0 * vocab_size * numbers,
-        columns=vocab_size,
-        inputs=numbers,
-        outputs=seq_length * vocab_size,
-        kept=seq_length * vocab_size,
-    )
-    layers = (
-        LayerProfile('embeddings', tuple(embeddings), numbers),
-        *shape.blocks(num_layers),
-        LayerProfile('output', (shape.norm(), logits), seq_length * vocab_size),
-    )
+    latent = None
+    if latent_attention is not None:
+        if not latent_attention.get('kv_rank'):
+            raise ValueError('`latent_attention` requires a positive `kv_rank`.')
+        latent = LatentAttention(**{'q_rank': 0, 'rope_dim': 0} | dict[Any, int](latent_attention))
     architecture = Architecture(
         num_layers=num_layers,
         hidden_size=hidden_size,
         num_heads=num_heads,
-        num_kv_heads=groups,
-        ffn_size=hidden,
+        num_kv_heads=num_kv_heads or num_heads,
+        ffn_size=ffn_size or 4 * hidden_size,
         vocab_size=vocab_size,
         seq_length=seq_length,
         gated=gated,
         tied_embeddings=tied_embeddings,
         element_bytes=ELEMENTS[precision],
+        head_dim=head_dim or 0,
+        experts=experts or 0,
+        top_k=top_k or 0,
+        expert_ffn_size=expert_ffn_size or 0,
+        shared_experts=shared_experts,
+        dense_layers=dense_layers,
+        window=window or 0,
+        window_layers=window_layers or (num_layers if window else 0),
+        latent_attention=latent,
     )
-    return Profile(layers, seq_length, precision, architecture=architecture)
+    positions = seq_length if learned_positions else 0
+    return decoder_profile(architecture, precision, biases=biases, positions=positions)
 
 
 def _language_preset(

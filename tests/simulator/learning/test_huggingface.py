@@ -45,6 +45,30 @@ def test_published_parameter_counts(read):
     assert transformers.llama3_405b().parameters == 405_853_388_800
 
 
+@pytest.mark.parametrize(
+    ('change', 'expected'),
+    [
+        ({'sliding_window': 512}, (0, 0)),  # Llama ignores the key
+        ({'model_type': 'mistral'}, (4096, 32)),
+        ({'model_type': 'mistral', 'sliding_window': None}, (0, 0)),
+        ({'model_type': 'qwen2', 'sliding_window': 512}, (0, 0)),
+        ({'model_type': 'qwen2', 'use_sliding_window': True}, (4096, 4)),
+        ({'model_type': 'gemma3_text', 'sliding_window': 512}, (512, 27)),
+    ],
+)
+def test_sliding_windows(read, change, expected):
+    model = read(LLAMA3_8B | change).architecture
+    assert (model.window, model.window_layers) == expected
+
+
+def test_head_size_and_experts_give_the_published_counts(read):
+    qwen = LLAMA3_8B | {'model_type': 'qwen3', 'num_hidden_layers': 64, 'hidden_size': 5120}
+    qwen |= {'num_attention_heads': 64, 'intermediate_size': 25600, 'vocab_size': 151936}
+    assert read(qwen).parameters == pytest.approx(32_762_123_264, rel=1e-5)
+    mixtral = {'model_type': 'mixtral', 'num_local_experts': 8, 'num_experts_per_tok': 2}
+    assert read(LLAMA3_8B | mixtral | {'vocab_size': 32000}).parameters == 46_702_792_704
+
+
 def test_options_take_precedence_over_the_file(read):
     config = LLAMA3_8B | {'torch_dtype': 'float32', 'max_position_embeddings': 131072}
     default = read(config).architecture
@@ -56,7 +80,12 @@ def test_options_take_precedence_over_the_file(read):
 @pytest.mark.parametrize(
     ('change', 'message'),
     [
-        ({'num_local_experts': 8}, 'mixture-of-experts model with 8 experts'),
+        ({'num_local_experts': 8}, 'llama with 8 experts is not supported'),
+        ({'model_type': 'nemotron_h'}, "`model_type` 'nemotron_h' is not supported"),
+        ({'model_type': 'mixtral'}, "'num_local_experts' is missing"),
+        ({'model_type': 'qwen3_moe', 'decoder_sparse_step': 2}, '`decoder_sparse_step` = 2'),
+        ({'layer_types': ['linear_attention'] * 32}, "layers of the type 'linear_attention'"),
+        ({'intermediate_size': None}, "'intermediate_size' is missing"),
         ({'is_encoder_decoder': True}, 'only decoder-only'),
         ({'hidden_size': None}, "'hidden_size' is missing"),
         ({'hidden_size': '4k'}, "`hidden_size` must be a positive integer, found '4k'"),

@@ -1,0 +1,66 @@
+"""Parameter counts from a `config.json`, against the models that `transformers` builds."""
+
+import json
+
+import pytest
+
+from simulator.learning.profiles.families import FAMILIES
+from simulator.learning.profiles.huggingface import huggingface
+
+pytestmark = pytest.mark.torch
+
+SIZES = {
+    'num_hidden_layers': 6,
+    'hidden_size': 2048,
+    'num_attention_heads': 32,
+    'vocab_size': 4000,
+    'max_position_embeddings': 1024,
+}
+EXPERTS = {'num_experts_per_tok': 2, 'moe_intermediate_size': 704}
+LATENT = {'kv_lora_rank': 256, 'qk_nope_head_dim': 96, 'v_head_dim': 96, 'qk_rope_head_dim': 32}
+EXPERT_KEYS = {
+    **dict.fromkeys(('olmoe', 'qwen2_moe', 'qwen3_moe'), 'num_experts'),
+    **dict.fromkeys(('glm4_moe', 'deepseek_v2', 'deepseek_v3'), 'n_routed_experts'),
+    'ernie4_5_moe': 'moe_num_experts',
+}
+EXTRAS = {
+    'gemma4_text': {'hidden_size_per_layer_input': 0},
+    'gpt_neo': {'attention_types': [[['global', 'local'], 3]], 'num_layers': 6},
+    'llama4_text': {'intermediate_size_mlp': 7000},
+    'nemotron': {'num_key_value_heads': 32},
+    'opt': {'ffn_dim': 5000},
+}
+GROUPED = {'num_key_value_heads': 4, 'tie_word_embeddings': False}
+VARIANTS = [
+    *((name, {}) for name in FAMILIES if name != 'kimi_k2'),  # it uses DeepSeek-V3's class
+    *(
+        (name, GROUPED | {'head_dim': 128})
+        for name in ('llama', 'mistral', 'qwen2', 'qwen3_moe', 'gemma2', 'glm4_moe', 'mixtral')
+    ),
+    ('gemma4_text', {'attention_k_eq_v': True, 'num_global_key_value_heads': 2}),
+    ('deepseek_v2', {'q_lora_rank': None, 'first_k_dense_replace': 1}),
+    ('falcon', {'new_decoder_architecture': True, 'num_kv_heads': 8}),
+    ('falcon', {'multi_query': False}),
+    ('gpt_bigcode', {'multi_query': False}),
+]
+
+
+@pytest.mark.parametrize(('name', 'changes'), VARIANTS)
+def test_counts_agree_with_transformers(tmp_path, name, changes):
+    torch, transformers = pytest.importorskip('torch'), pytest.importorskip('transformers')
+    family = FAMILIES[name]
+    settings = SIZES | EXTRAS.get(name, {}) | changes | {'pad_token_id': 0}
+    if family.needs_ffn_size and 'ffn_dim' not in settings:
+        settings['intermediate_size'] = 5000
+    if family.has_experts:
+        settings |= EXPERTS | {EXPERT_KEYS.get(name, 'num_local_experts'): 8}
+    if family.latent_attention:
+        settings |= LATENT | {'num_key_value_heads': 32}
+    (tmp_path / 'config.json').write_text(json.dumps({'model_type': name, **settings}))
+    with torch.device('meta'):
+        config = transformers.AutoConfig.for_model(name, **settings)
+        model = transformers.AutoModelForCausalLM.from_config(config)
+    expected = sum(parameter.numel() for parameter in model.parameters())
+    profile = huggingface(path=str(tmp_path / 'config.json'), seq_length=512)
+    assert profile.parameters == pytest.approx(expected, rel=0.002)
+    assert profile.architecture.parameters == pytest.approx(expected, rel=0.01)  # weights only
