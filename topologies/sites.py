@@ -10,6 +10,7 @@ from annotated_types import Ge, Le
 
 from simulator.errors import TopologyError
 from simulator.units import BytesPerSecond, Seconds
+from topologies.boxes import count_leaves
 from topologies.graphs import MAX_NODES, Graph, Servers, with_hosts
 from topologies.properties import declares
 
@@ -27,6 +28,8 @@ def multi_site(
     servers: Servers = 0,
     intra_node_bandwidth: BytesPerSecond = 300e9,
     intra_node_latency: Seconds = 1e-6,
+    nodes_per_leaf: Annotated[int, Ge(1), Le(MAX_NODES)] | None = None,
+    oversubscription: Annotated[float, Ge(1)] = 1.0,
 ) -> Graph:
     """GPU clusters at several sites, with a wide-area link between every two sites.
 
@@ -53,12 +56,18 @@ def multi_site(
         is that of the GPU in `cluster.device`.
     intra_node_latency : float
         Latency of the link between a GPU and its node's switch.
+    nodes_per_leaf : int, optional
+        Number of nodes under each leaf switch. By default, all nodes of a site share one
+        non-blocking switch.
+    oversubscription : float
+        Ratio of the bandwidth below a full leaf switch to that of its uplink. Requires
+        *nodes_per_leaf*.
 
     Returns
     -------
     networkx.Graph
-        The hosts, then one switch per node, then one per site. ``group`` is the index of a
-        host's site, and the graph's ``gpus_per_site`` is the size of a site.
+        The hosts, then one switch per node, one per site and any leaf switches. ``group`` is
+        the index of a host's site, and the graph's ``gpus_per_site`` is a site's size.
 
     Examples
     --------
@@ -72,12 +81,14 @@ def multi_site(
     hosts = gpus + servers
     nodes_per_site = -(-gpus_per_site // gpus_per_node)
     first_gateway = hosts + sites * nodes_per_site
+    leaves = count_leaves('multi_site', nodes_per_site, nodes_per_leaf, oversubscription)
+    ports = (nodes_per_leaf or nodes_per_site) * gpus_per_node
     graph = with_hosts(
         'multi_site',
         workers=gpus,
         servers=servers,
-        switches=sites * (nodes_per_site + 1),
-        edges=2 * hosts + sites * (sites - 1) // 2,
+        switches=sites * (nodes_per_site + 1 + leaves),
+        edges=2 * hosts + sites * leaves + sites * (sites - 1) // 2,
     )
     graph.graph['gpus_per_site'] = gpus_per_site
     intra_node_link = {
@@ -96,11 +107,15 @@ def multi_site(
         first_switch = hosts + site * nodes_per_site
         for node in range(nodes_per_site):
             place(first_switch + node, site, (node + 0.5) / nodes_per_site, radius=2.2)
+        first_leaf = first_gateway + sites + site * leaves
+        for leaf in range(leaves):
+            place(first_leaf + leaf, site, (leaf + 0.5) / leaves, radius=1.4)
+            graph.add_edge(first_leaf + leaf, gateway, scale=ports / oversubscription)
         for index in range(gpus_per_site):
             gpu = site * gpus_per_site + index
             place(gpu, site, (index + 0.5) / gpus_per_site, radius=3.0)
             graph.add_edge(gpu, first_switch + index // gpus_per_node, **intra_node_link)
-            graph.add_edge(gpu, gateway)
+            graph.add_edge(gpu, first_leaf + index // ports if leaves else gateway)
     for server in range(servers):
         place(gpus + server, server % sites, server / servers, radius=1.6)
         graph.add_edge(gpus + server, first_gateway + server % sites)
