@@ -17,11 +17,13 @@ __all__ = [
     'MEMORY_PARTS',
     'RUN_PARTS',
     'STEP_PARTS',
+    'TRAFFIC_PARTS',
     'Parts',
     'mean_parts',
     'memory_bars',
     'run_bars',
     'step_bars',
+    'traffic_bars',
 ]
 
 Parts = Mapping[str, tuple[str, str]]
@@ -37,7 +39,12 @@ STEP_PARTS: Final[Parts] = {
     'tensor': ('tensor-parallel communication', _ORANGE),
     'pipeline': ('pipeline communication', _GREEN),
     'data': ('data-parallel communication', _RED),
+    'context': ('context-parallel communication', INK),
+    'expert': ('expert all-to-all', _BROWN),
     'outside': ('inter-worker communication and faults', _PINK),
+}
+TRAFFIC_PARTS: Final[Parts] = {
+    name: STEP_PARTS[name] for name in ('tensor', 'pipeline', 'data', 'context', 'expert')
 }
 RUN_PARTS: Final[Parts] = {
     'kept': ('useful steps (goodput)', _BLUE),
@@ -57,9 +64,9 @@ MEMORY_PARTS: Final[Parts] = {
 
 
 def mean_parts(group: Group, key: str) -> dict[str, float]:
-    """Return a group's mean breakdown of step time, memory or total time.
+    """Return a group's mean breakdown of step time, traffic, memory or total time.
 
-    *key* is `step`, `memory` or `seconds`. Runs without that breakdown are ignored.
+    *key* is `step`, `step_bytes`, `memory` or `seconds`. Runs without that breakdown are ignored.
     """
     section = 'checkpoints' if key == 'seconds' else 'parallelism'
     reported = [(run.summary.get(section) or {}).get(key) for run in group.runs]
@@ -71,6 +78,13 @@ def step_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
     """Plot a breakdown of the step time, with one stacked bar per group."""
     _stacks(ax, groups, 'step', STEP_PARTS, 'seconds')
     measure(ax, 'x', 'seconds', 'time per step')
+    return ax
+
+
+def traffic_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
+    """Plot the traffic among the GPUs of one worker, with one stacked bar per group."""
+    _stacks(ax, groups, 'step_bytes', TRAFFIC_PARTS, 'bytes')
+    measure(ax, 'x', 'bytes', 'traffic per step')
     return ax
 
 

@@ -57,7 +57,7 @@ from analysis.metrics.quorums import lie_spread, membership
 from analysis.metrics.robustness import resilience
 from analysis.report.clients import client_figures
 from analysis.report.figures import FULL, HALF, Draw, Figure, Mark, Panel, sample, swatch
-from analysis.report.parallelism import plan_figures
+from analysis.report.parallelism import is_one_plan, plan_figures
 from analysis.report.privacy import epsilon_figure, sweeps_epsilon
 from analysis.report.study import Study
 from analysis.verdict import select_crossovers
@@ -293,8 +293,9 @@ def details(study: Study) -> dict[str, list[Figure]]:
         sections['Parallelism'] = figures
     if figures := list(client_figures(study)):
         sections['Clients'] = figures
-    # a single device computes all the time and sends nothing
-    first_seeds = [replace(g, runs=g.runs[:1]) for g in groups if len(hosts(g.first)) > 1]
+    # a single worker computes all the time and sends nothing
+    traced = [g for g in groups if len(hosts(g.first)) > 1 and not is_one_plan(g)]
+    first_seeds = [replace(g, runs=g.runs[:1]) for g in traced]
     shown = _main_curve(study.criterion) if study.compared else ''
     for detail in DETAILS:
         with_data = [

@@ -10,6 +10,7 @@ import numpy as np
 import pandas as pd
 
 from analysis.design import name_values
+from analysis.figures.parallelism import mean_parts
 from analysis.groups import Group
 from analysis.load import Run
 from analysis.measures import FIGURES, Criterion, applies, even
@@ -26,6 +27,7 @@ from analysis.metrics.robustness import (
 from analysis.report.choices import choices, differing_defaults, effective_differences
 from analysis.report.comparison import caveat
 from analysis.report.formulas import put_in
+from analysis.report.parallelism import is_one_plan
 from analysis.report.privacy import sweeps_epsilon
 from analysis.report.scaling import scaling_curves
 from analysis.report.study import Study
@@ -170,6 +172,8 @@ def everything(study: Study) -> Table:
     """Return a table of all metrics for all groups."""
     groups = study.design.groups
     redundant = {'worst_accuracy', *(['time_per_epoch'] if even(groups) else [])}
+    if all(map(is_one_plan, groups)):  # these count only the traffic between workers
+        redundant |= {'bytes_sent', 'busiest_link'}
     columns = {
         study.criterion.titled(by, 'target'): metric_cells(Criterion(groups, by), groups)
         for by in FIGURES
@@ -180,6 +184,9 @@ def everything(study: Study) -> Table:
         for title, key in TOTALS.items()
         if any(_total(g.first, key) > 0 for g in groups)
     }
+    if any(mean_parts(g, 'step_bytes') for g in groups):
+        sent = [[sum(mean_parts(g, 'step_bytes').values()) or np.nan] for g in groups]
+        columns['traffic within a worker per step'] = _cells(sent, 'bytes')
     rows = [
         Row(g.index, g.label, [Cell(str(len(g.runs))), *(cells[k] for cells in columns.values())])
         for k, g in enumerate(groups)
@@ -439,12 +446,16 @@ def _context_columns(study: Study) -> dict[str, Column]:
         metrics = [by for by in metrics if by != 'bytes_sent']
     target = f'{criterion.target.value:g}' if criterion.target else ''
     variants = [group.index for group in groups]
-    return {
+    columns = {
         criterion.titled(by, target): dict(
             zip(variants, metric_cells(Criterion(groups, by), groups), strict=True)
         )
         for by in metrics[:MAX_EXTRA]
     }
+    if criterion.by != 'mfu' and any(group.first.summary.get('mfu') for group in groups):
+        cells = summary_cells(groups, 'mfu', 'share')
+        return {'MFU': dict(zip(variants, cells, strict=True)), **columns}
+    return columns
 
 
 def _shown_conditions(count: int) -> list[int]:

@@ -10,12 +10,20 @@ from typing import NamedTuple
 
 import numpy as np
 
-from simulator.calibration.fit import LARGE, SMALL, Fit, fit_collectives, fit_memory, fit_step_times
+from simulator.calibration.fit import (
+    LARGE,
+    SMALL,
+    Fit,
+    count_models,
+    fit_collectives,
+    fit_memory,
+    fit_step_times,
+)
 from simulator.calibration.measurements import OPERATIONS, CollectiveRow, TrainingRow
 from simulator.calibration.nccl_log import is_nccl_log, read_nccl_log
 from simulator.calibration.predict import Bandwidths
 from simulator.calibration.tables import Overrides, read_rows
-from simulator.cluster.device_presets import GPUS, INTRA_NODE_BANDWIDTH, preset_name
+from simulator.cluster.device_presets import GPUS, INTRA_NODE_BANDWIDTH, preset_name, stack_profile
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.errors import DataError
 from simulator.learning.arrays import Floats
@@ -125,7 +133,7 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
             kind='skipped_input',
         )
     device = _device(runs, calls, overrides)
-    result = Calibration(GPUS[device])
+    result = Calibration(stack_profile(device, _stack(runs, overrides)))
     if calls:
         _add_collectives(result, calls, _bandwidths(device, runs, calls, overrides))
     if timed := [row for row in runs if row.step_seconds]:
@@ -134,6 +142,12 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
         result.profile = replace(result.profile, sustained_flops=_sustained_flops(timed))
     if runs:
         _add_memory(result, runs)
+        if count_models(runs) == 1:
+            warn(
+                'All runs use one model, so the cross-validated error applies only to that model. '
+                'Add runs of other models to estimate the error on new ones.',
+                kind='few_measurements',
+            )
     errors = [
         f'{accuracy.quantity} {accuracy.median:.0%} ({plural(accuracy.rows, "row")})'
         for accuracy in result.accuracies
@@ -175,6 +189,18 @@ def _device(
             kind='assumed_value',
         )
     return Counter(names or ['h100_80gb']).most_common(1)[0][0]
+
+
+def _stack(runs: Sequence[TrainingRow], overrides: Overrides) -> str:
+    """Return the most common software stack in the measurements, or 'mixed' if none is named."""
+    stacks = Counter(row.stack for row in runs if row.stack)
+    if len(stacks) > 1:
+        warn(
+            f'The rows mix the software stacks {preview(sorted(stacks))}, which differ in '
+            'efficiency. Calibrate each stack separately.',
+            kind='mixed_devices',
+        )
+    return overrides.stack or max(stacks, key=stacks.__getitem__, default='mixed')
 
 
 def _bandwidths(

@@ -7,13 +7,22 @@ gives one estimate per candidate.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import reduce
 
 import numpy as np
 
 from simulator.calibration.measurements import TrainingRow
 from simulator.cluster.device_profile import DeviceProfile
-from simulator.collectives.tuning import Links, Numbers, call_seconds, regular_links
-from simulator.training.plans.costs import Call, activation_bytes, pass_cost, update_cost
+from simulator.collectives.tuning import Numbers, call_seconds, regular_links
+from simulator.training.plans.chunks import model_chunks
+from simulator.training.plans.costs import (
+    Call,
+    activation_bytes,
+    pass_cost,
+    tensor_exposed,
+    update_cost,
+)
+from simulator.training.plans.exchange import copies_to_node, copies_within_node
 
 __all__ = ['estimate_step_seconds']
 
@@ -21,54 +30,58 @@ __all__ = ['estimate_step_seconds']
 def estimate_step_seconds(row: TrainingRow, constants: DeviceProfile) -> Numbers:
     """Estimate the step time of a training run in closed form.
 
-    Contention between tensor, pipeline and data-parallel traffic is ignored.
+    Contention between the kinds of traffic is ignored.
     """
     model, plan, profile = row.model, row.plan, row.profile(constants)
-    tensor = _links(row, profile, plan.tensor, stride=1)
-    data = _links(row, profile, plan.data, stride=plan.tensor)
+
+    def traffic(calls: Iterable[Call]) -> Numbers:
+        return sum(call.repeats * _call_seconds(row, profile, call) for call in calls)
 
     def pass_seconds(chunk: int, backward: bool) -> Numbers:
-        cost = pass_cost(
-            model, plan, profile, chunk, backward, lambda call: _seconds([call], tensor, profile)
-        )
-        busy = cost.seconds + _seconds(cost.tensor, tensor, profile)
-        return _overlap_times(busy, _seconds(cost.data, data, profile), profile.sharded_exposed)
+        cost = pass_cost(model, plan, profile, chunk, backward, lambda call: traffic([call]))
+        products, attention = cost.seconds - cost.attention_seconds, cost.attention_seconds
+        busy = _overlap_times(products, traffic(cost.tensor), tensor_exposed(plan, profile))
+        busy = busy + _overlap_times(attention, traffic(cost.context), profile.context_exposed)
+        busy = busy + traffic(cost.expert)
+        return _overlap_times(busy, traffic(cost.data), profile.sharded_exposed)
 
-    layers = plan.chunk_layers(model.num_layers)
-    last = plan.chunks - 1
-    backward = pass_seconds(last, True)
-    slowest = total = pass_seconds(last, False) + backward
-    sends = 0.0
-    if plan.pipeline > 1:
-        longest = int(np.argmax(layers[:-1]))
-        backward = pass_seconds(longest, True)
-        per_layer = (pass_seconds(longest, False) + backward) / max(layers[longest], 1)
-        logits = total - layers[-1] * per_layer
-        per_stage = [sum(layers[stage :: plan.pipeline]) for stage in range(plan.pipeline)]
-        slowest = np.maximum(max(per_stage) * per_layer, per_stage[-1] * per_layer + logits)
-        total = model.num_layers * per_layer + logits
-        sends = 2 * (plan.pipeline - 1) * _send_seconds(row, profile)
-        sends *= 1 + (plan.micro_batches - 1) / plan.pipeline * (plan.virtual_stages == 1)
+    chunks = model_chunks(model, plan)
+    numbers = {chunk: number for number, chunk in enumerate(chunks)}
+    backward = {chunk: pass_seconds(number, True) for chunk, number in numbers.items()}
+    both = {chunk: pass_seconds(numbers[chunk], False) + backward[chunk] for chunk in numbers}
+    stages = [
+        sum(both[chunk] for chunk in chunks[stage :: plan.pipeline])
+        for stage in range(plan.pipeline)
+    ]
+    slowest, total = reduce(np.maximum, stages), sum(stages)
+    sends = 2 * (plan.pipeline - 1) * _send_seconds(row, profile)
+    sends *= 1 + (plan.micro_batches - 1) / plan.pipeline * (plan.virtual_stages == 1)
     passes = plan.micro_batches * slowest + (total - slowest) / plan.virtual_stages
 
-    update = update_cost(model, plan, profile, 0)
-    gradients = _seconds(update.gradients, data, profile)
-    exposed = _overlap_times(backward, gradients, profile.gradient_exposed) - backward
-    return passes + sends + exposed + update.seconds + _seconds(update.parameters, data, profile)
+    update, last = update_cost(model, plan, profile, 0), backward[chunks[0]]
+    exposed = _overlap_times(last, traffic(update.gradients), profile.gradient_exposed) - last
+    return passes + sends + exposed + update.seconds + traffic(update.parameters)
 
 
-def _links(row: TrainingRow, profile: DeviceProfile, members: int, stride: int) -> Links:
+def _call_seconds(row: TrainingRow, profile: DeviceProfile, call: Call) -> Numbers:
+    plan = row.plan
+    members, stride = {
+        'tensor': (plan.tensor, 1),
+        'context': (plan.context, plan.tensor),
+        'data': (plan.replicas, plan.tensor),
+        'expert': (plan.expert_gpus, 1),
+        'expert_data': (plan.expert_replicas, plan.expert_gpus),
+    }[call.group]
     per_node = min(max(row.gpus_per_node // stride, 1), members)
-    return regular_links(
-        members, per_node, row.intra_node_bandwidth, row.network_bandwidth, profile
-    )
-
-
-def _seconds(calls: Iterable[Call], links: Links, profile: DeviceProfile) -> Numbers:
-    return sum(
-        call.repeats * call_seconds(call.kind == 'all_reduce', call.size, links, profile)
-        for call in calls
-    )
+    intra_node, network = row.intra_node_bandwidth, row.network_bandwidth
+    if call.kind != 'all_to_all':
+        links = regular_links(members, per_node, intra_node, network, profile)
+        return call_seconds(call.kind == 'all_reduce', call.size, links, profile)
+    top_k = row.model.top_k
+    inside = copies_within_node(plan, top_k, per_node) / intra_node / profile.intra_node_efficiency
+    across = (members / per_node - 1) * copies_to_node(plan, top_k, per_node)
+    across = across / network / profile.network_efficiency
+    return call.size * np.maximum(inside, across) + profile.call_seconds
 
 
 def _overlap_times(busy: Numbers, communication: Numbers, exposed: Numbers) -> Numbers:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -14,10 +14,20 @@ from simulator.calibration.predict import LINK_LATENCY, Bandwidths, predict_trai
 from simulator.calibration.solver import Bounds, Residuals, solve, with_constants
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.collectives.tuning import call_seconds, regular_links
-from simulator.learning.arrays import Floats
+from simulator.learning.arrays import Floats, Integers
+from simulator.training.plans.costs import overlaps_tensor
 from simulator.training.plans.memory import stage_memory
 
-__all__ = ['FOLDS', 'LARGE', 'SMALL', 'Fit', 'fit_collectives', 'fit_memory', 'fit_step_times']
+__all__ = [
+    'FOLDS',
+    'LARGE',
+    'SMALL',
+    'Fit',
+    'count_models',
+    'fit_collectives',
+    'fit_memory',
+    'fit_step_times',
+]
 
 FOLDS = 5
 # message sizes in bytes: latency dominates up to the first, bandwidth from the second
@@ -55,6 +65,15 @@ COMPUTE: Bounds = {
     'gradient_exposed': (0.02, 1.0),
     'sharded_exposed': (0.005, 1.0),
 }
+# These are fitted only if some run uses the feature.
+FEATURES: Bounds = {
+    'fp8_speed': (1.0, 2.0),
+    'fp4_speed': (1.0, 6.0),
+    'tensor_exposed': (0.05, 1.0),
+    'context_exposed': (0.05, 1.0),
+    'permute_bytes': (2.0, 400.0),
+    'routing_seconds': (1e-5, 1e-2),
+}
 MEMORY: Bounds = {
     'reserved_bytes': (2.0**26, 2.0**34),
     'state_factor': (0.25, 3.0),
@@ -89,7 +108,7 @@ def fit_step_times(rows: Sequence[TrainingRow], prior: DeviceProfile, *, links: 
     estimate. A second fit corrects each row by the ratio of the simulated to the estimated time, so
     that the constants match the simulator.
     """
-    bounds = {**COMPUTE, **(LINKS if links else {})}
+    bounds = {**COMPUTE, **_used_features(rows, prior), **(LINKS if links else {})}
     targets = np.array([row.step_seconds for row in rows], float)
 
     def residuals(profile: DeviceProfile) -> Floats:
@@ -97,14 +116,15 @@ def fit_step_times(rows: Sequence[TrainingRow], prior: DeviceProfile, *, links: 
         errors: Floats = np.log(estimates.reshape(len(rows), -1) / targets[:, None])
         return errors
 
-    weights = _fold_weights(len(rows))
+    folds = _folds_by_model(rows)
+    weights = _fold_weights(folds)
     solutions = solve(residuals, prior, bounds, weights, starts=3, iterations=20)
     first = _round_profile(prior, bounds, solutions[-1])
     for number, row in enumerate(rows):
         simulated = predict_training(row, first).step_seconds
         targets[number] *= estimate_step_seconds(row, first) / simulated
     solutions = solve(residuals, prior, bounds, weights, iterations=10, initial=solutions)
-    return _fit(residuals, prior, bounds, solutions)
+    return _fit(residuals, prior, bounds, solutions, folds)
 
 
 def fit_memory(rows: Sequence[TrainingRow], prior: DeviceProfile) -> Fit:
@@ -129,8 +149,9 @@ def fit_memory(rows: Sequence[TrainingRow], prior: DeviceProfile) -> Fit:
         ratios = log_ratios(profile)
         return np.where(sides == 0, ratios, np.maximum(sides * ratios + CAPACITY_MARGIN, 0.0))
 
-    solutions = solve(residuals, prior, MEMORY, _fold_weights(len(rows)), starts=3)
-    return _fit(log_ratios, prior, MEMORY, solutions)
+    folds = _folds_by_model(rows)
+    solutions = solve(residuals, prior, MEMORY, _fold_weights(folds), starts=3)
+    return _fit(log_ratios, prior, MEMORY, solutions, folds)
 
 
 def fit_collectives(
@@ -151,10 +172,11 @@ def fit_collectives(
 
     # NCCL switches protocols at medium sizes, where measured curves are erratic.
     importance = np.where(size >= LARGE, 6.0, np.where(size <= SMALL, 1.0, 0.25))[:, 0]
-    weights = _fold_weights(len(rows)) * importance
+    folds = _folds(range(len(rows)))
+    weights = _fold_weights(folds) * importance
     bounds = {**THROUGHPUTS, **(LATENCIES if size.min() <= SMALL else {})}
     solutions = solve(residuals, prior, bounds, weights, starts=12, iterations=40)
-    return _fit(residuals, prior, bounds, solutions)
+    return _fit(residuals, prior, bounds, solutions, folds)
 
 
 def _stage_components(row: TrainingRow, unit: DeviceProfile) -> Floats:
@@ -162,16 +184,52 @@ def _stage_components(row: TrainingRow, unit: DeviceProfile) -> Floats:
     return np.array([sum(stage_memory(row.model, row.plan, unit, stage)) for stage in stages])
 
 
-def _folds(rows: int) -> Any:
-    return np.random.default_rng(0).permutation(rows) % FOLDS
+def count_models(rows: Sequence[TrainingRow]) -> int:
+    """Return the number of distinct models among the runs."""
+    return len(set(map(_model_key, rows)))
 
 
-def _fold_weights(rows: int) -> Floats:
+def _used_features(rows: Sequence[TrainingRow], prior: DeviceProfile) -> Bounds:
+    used = set()
+    for row in rows:
+        used.add(f'{row.plan.precision}_speed')
+        if row.plan.tensor > 1 and overlaps_tensor(row.plan, prior):
+            used.add('tensor_exposed')
+        if row.plan.context > 1:
+            used.add('context_exposed')
+        if row.model.experts:
+            used |= {'permute_bytes', 'routing_seconds'}
+    return {name: bounds for name, bounds in FEATURES.items() if name in used}
+
+
+def _model_key(row: TrainingRow) -> Hashable:
+    """Return the shape of a layer, which variants of a model with another depth or length share."""
+    return row.model.hidden_size, row.model.ffn_size, row.model.experts
+
+
+def _folds_by_model(rows: Sequence[TrainingRow]) -> Integers:
+    """Assign each run to a fold, so that near-identical runs never test each other.
+
+    The runs of one model share a fold. If there is only one model, those of one weak-scaling
+    series do.
+    """
+    if count_models(rows) > 1:
+        return _folds([_model_key(row) for row in rows])
+    return _folds([replace(row.plan, data=1, global_batch_size=1) for row in rows])
+
+
+def _folds(keys: Sequence[Hashable]) -> Integers:
+    numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}
+    folds = np.random.default_rng(0).permutation(len(numbers)) % FOLDS
+    return folds[[numbers[key] for key in keys]]
+
+
+def _fold_weights(folds: Integers) -> Floats:
     """Return a 0/1 mask of the training rows for each cross-validation fold.
 
     A final mask includes all rows.
     """
-    weights: Floats = (_folds(rows) != np.arange(FOLDS + 1)[:, None]).astype(float)
+    weights: Floats = (folds != np.arange(FOLDS + 1)[:, None]).astype(float)
     return weights
 
 
@@ -180,8 +238,10 @@ def _round_profile(prior: DeviceProfile, bounds: Bounds, logarithms: Floats) -> 
     return replace(prior, **dict(zip(bounds, values, strict=True)))
 
 
-def _fit(log_ratios: Residuals, prior: DeviceProfile, bounds: Bounds, solutions: Floats) -> Fit:
+def _fit(
+    log_ratios: Residuals, prior: DeviceProfile, bounds: Bounds, solutions: Floats, folds: Integers
+) -> Fit:
     by_fold = log_ratios(with_constants(prior, bounds, solutions))
-    held_out = by_fold[np.arange(len(by_fold)), _folds(len(by_fold))]
+    held_out = by_fold[np.arange(len(by_fold)), folds]
     before = log_ratios(prior)[:, 0]
     return Fit(_round_profile(prior, bounds, solutions[-1]), np.exp(before), np.exp(held_out))

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+import numpy as np
+
 from simulator.cluster.device_presets import GPUS
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.learning.profiles.architecture import Architecture
@@ -23,10 +25,14 @@ class TrainingRow:
     ----------
     device : str
         Name of a GPU preset.
+    gpus_per_node : int
+        Number of GPUs that NVLink joins.
     network_bandwidth, intra_node_bandwidth : float
         Nominal bytes per second of one GPU.
     step_seconds, memory_bytes, fits : optional
         The measurements. *memory_bytes* is the highest peak memory of any GPU.
+    stack : str
+        The software stack; empty if unknown.
     """
 
     model: Architecture
@@ -38,6 +44,7 @@ class TrainingRow:
     step_seconds: float | None = None
     memory_bytes: float | None = None
     fits: bool | None = None
+    stack: str = ''
 
     def profile(self, constants: DeviceProfile) -> DeviceProfile:
         """Combine the specs of this run's GPU with the calibrated profile *constants*."""
@@ -49,6 +56,8 @@ class TrainingRow:
             peak_flops=gpu.peak_flops,
             memory=gpu.memory,
             memory_bandwidth=gpu.memory_bandwidth,
+            fp8_speed=constants.fp8_speed if np.all(constants.fp8_speed) else gpu.fp8_speed,
+            fp4_speed=constants.fp4_speed if np.all(constants.fp4_speed) else gpu.fp4_speed,
         )
 
 

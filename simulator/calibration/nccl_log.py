@@ -21,6 +21,9 @@ _PREFIX = re.compile(r'^\s*(?:\[[^\]]*\](?:<stdout>)?:|\d+:)?\s*')
 _RESULT = re.compile(r'(\d+)\s+\d+\s+(?:u?int\d*|b?float\d*|half|double|f8\w*|char)\s+(.*)')
 _RANK = re.compile(r'#\s*Rank\s+(\d+)\s.*?\bon\s+(\S+)\s+device\s+\d+\s+\[[^\]]*\]\s*(.*)')
 _TEST = re.compile(r'Collective test starting:\s*(\w+?)_perf')
+_OTHER_REDUCTION = 'sendrecv or reduce'
+_UNCLEAR = 'reduce_scatter or sendrecv'
+_RESOLUTION = 0.02e9  # bytes per second; bandwidths are printed in steps of 0.01 GB/s
 _REDUCTIONS = ('sum', 'prod', 'max', 'min', 'avg', 'mulsum')
 
 
@@ -56,7 +59,7 @@ def read_nccl_log(path: str, overrides: Overrides) -> list[CollectiveRow]:
                 skipped += 1
                 continue
             reduces, seconds, bus_ratio = result
-            name = operation or _operation(reduces, bus_ratio, gpus)
+            name = operation or _operation(reduces, bus_ratio, gpus, size / seconds)
             rows.append(CollectiveRow(name, gpus, per_node, size, seconds, device=device))
     if skipped:
         warn(
@@ -124,16 +127,22 @@ def _result(cells: list[str]) -> tuple[bool, float, float] | None:
     return reduces, microseconds * 1e-6, bus / algorithm if algorithm >= 1 else math.nan
 
 
-def _operation(reduces: bool, bus_ratio: float, gpus: int) -> str:
+def _operation(reduces: bool, bus_ratio: float, gpus: int, rate: float) -> str:
     """Infer the name of a collective from its busbw/algbw ratio.
 
-    The result is '' for a reduction without a usable ratio.
+    *rate* is algbw in bytes per second. The result is '' for a reduction without a usable ratio.
     """
     if math.isnan(bus_ratio):
         return '' if reduces else 'unnamed'
     laps = bus_ratio * gpus / max(gpus - 1, 1)
     if reduces:
-        return 'all_reduce' if laps > 1.5 else 'reduce_scatter'
+        # Send/receive and reduce print a ratio of 1, which only an all-reduce on 2 GPUs shares.
+        expected = {'all_reduce': 2.0, 'reduce_scatter': 1.0}
+        name = min(expected, key=lambda name: abs(expected[name] - laps))
+        factor = expected[name] * (gpus - 1) / gpus
+        if abs(factor - 1) * rate < _RESOLUTION and factor != 1:
+            return _UNCLEAR  # the printed digits cannot tell them apart
+        return name if abs(bus_ratio - factor) <= abs(bus_ratio - 1) else _OTHER_REDUCTION
     return 'unnamed'  # all-gather and all-to-all print the same columns
 
 
@@ -142,10 +151,16 @@ def _with_inferred_operations(path: str, rows: list[CollectiveRow]) -> list[Coll
     name = Path(path).name.lower().replace('_', '').replace('-', '')
     unnamed = 'all_gather' if 'allgather' in name else 'unnamed'
     following = 'reduce_scatter' if 'reducescatter' in name else 'all_reduce'
+    if 'sendrecv' in name:
+        following = _OTHER_REDUCTION
     named = []
     for row in reversed(rows):
-        if row.operation in ('all_reduce', 'reduce_scatter'):
-            following = row.operation
-        operation = {'': following, 'unnamed': unnamed}.get(row.operation)
-        named.append(replace(row, operation=operation or row.operation))
+        operation = {'': following, 'unnamed': unnamed}.get(row.operation, row.operation)
+        if operation == _UNCLEAR and following != 'all_reduce':
+            operation = following
+        if row.gpus == 2 and row.operation == 'all_reduce' and 'sendrecv' in name:
+            operation = _OTHER_REDUCTION
+        if operation in ('all_reduce', 'reduce_scatter', _OTHER_REDUCTION, _UNCLEAR):
+            following = operation
+        named.append(replace(row, operation=operation))
     return named[::-1]

@@ -8,13 +8,19 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from simulator.calibration.measurements import CollectiveRow, TrainingRow
-from simulator.cluster.device_presets import GPUS, INTRA_NODE_BANDWIDTH, preset_name
+from simulator.cluster.device_presets import (
+    GPUS,
+    INTRA_NODE_BANDWIDTH,
+    STACKS,
+    domain_gpus,
+    preset_name,
+)
 from simulator.errors import DataError
 from simulator.files import Table, column_key, is_missing, number_of, read_table, read_text
-from simulator.learning.profiles.architecture import Architecture
+from simulator.learning.profiles.architecture import Architecture, LatentAttention
 from simulator.notices import preview, warn
 from simulator.training.plans.plan import ParallelPlan
-from simulator.training.plans.validity import plan_errors
+from simulator.training.plans.validity import plan_errors, precision_errors
 
 __all__ = ['MAX_GPUS', 'Overrides', 'read_rows']
 
@@ -36,8 +42,19 @@ _TRAINING_OPTIONAL = (
     *('device', 'gpus', 'gpus_per_node', 'num_kv_heads', 'ffn_size', 'gated', 'tied_embeddings'),
     *('micro_batch_size', 'micro_batches', 'tp', 'pp', 'dp', 'tensor', 'pipeline', 'data'),
     *('virtual_stages', 'schedule', 'zero', 'recompute', 'sequence_parallel', 'flash_attention'),
-    *('step_seconds', 'reserved_gib', 'out_of_memory'),
+    *('step_seconds', 'reserved_gib', 'out_of_memory', 'stack', 'nvlink_domain', 'precision'),
+    *('cp', 'ep', 'context', 'expert', 'expert_tp', 'tp_overlap', 'shard_group', 'lora'),
+    *('head_dim', 'experts', 'top_k', 'expert_ffn_size', 'shared_experts', 'dense_layers'),
+    *('q_lora_rank', 'kv_lora_rank', 'rope_head_dim', 'window', 'window_layers', 'mtp_layers'),
+    *('model', 'release', 'reported_tflops', 'note'),  # remarks for the reader
 )
+_PRECISIONS = {
+    **dict.fromkeys(('bf16', 'fp16'), 'bf16'),
+    **dict.fromkeys(('fp8', 'mxfp8'), 'fp8'),
+    **dict.fromkeys(('fp4', 'nvfp4', 'mxfp4'), 'fp4'),
+}
+# Other limits depend on the framework.
+_CHECKED_KEYS = ('global_batch_size', 'virtual_stages', 'expert', 'expert_tensor', 'precision')
 _COLLECTIVE: dict[str, tuple[str, ...]] = {'gpus': (), 'gpus_per_node': (), 'bytes': ()}
 _COLLECTIVE_OPTIONAL = ('operation', 'system', 'device', 'time_us', 'busbw_gb_s')
 _COMMENT = re.compile(r'^"?#[^\r\n]*', re.MULTILINE)
@@ -55,6 +72,7 @@ class Overrides(NamedTuple):
     gpus_per_node: int | None = None
     intra_node_bandwidth: float | None = None
     network_bandwidth: float | None = None
+    stack: str | None = None
 
 
 def read_rows(path: str, overrides: Overrides) -> Sequence[TrainingRow] | Sequence[CollectiveRow]:
@@ -109,6 +127,10 @@ class _RowParser:
                 f'`{column}` must be an integer from 1 to {maximum:,}, found {found!r:.40}.'
             )
         return int(value)
+
+    def optional_count(self, column: str, maximum: int = 10**8) -> int:
+        """Parse a count for which 0 or an empty cell means that the feature is absent."""
+        return 0 if self._number(column) == 0 else self.count(column, 0, maximum)
 
     def one_of(self, column: str, values: Mapping[str, Any], default: Any) -> Any:
         text = self.text(column).lower()
@@ -165,8 +187,8 @@ def _training_row(cells: _RowParser, overrides: Overrides) -> TrainingRow:
         )
     model = _model(cells)
     plan = _plan(cells)
-    for key, reason in plan_errors(model, plan):
-        if key in ('global_batch_size', 'virtual_stages'):  # other limits depend on the framework
+    for key, reason in (*plan_errors(model, plan), *precision_errors(model, plan, GPUS[device])):
+        if key in _CHECKED_KEYS:
             raise cells.error(f'{key}: {reason}')
     per_node = overrides.gpus_per_node or cells.count('gpus_per_node', 8, maximum=1024)
     per_gpu = cells.measured('network_gbps_per_node', 1e9 / 8 / per_node)
@@ -174,18 +196,26 @@ def _training_row(cells: _RowParser, overrides: Overrides) -> TrainingRow:
         raise cells.error(
             '`network_gbps_per_node` is empty. Fill it in or pass --network-bandwidth.'
         )
+    if cells.count('shard_group', plan.replicas) != plan.replicas:
+        warn(
+            'Hybrid sharding is not modeled. Rows whose `shard_group` is below `dp` x `cp` are '
+            'sharded over all replicas.',
+            kind='approximate_costs',
+        )
+    domain = cells.count('nvlink_domain', per_node, maximum=1024)
     seconds, memory = cells.measured('step_seconds'), cells.measured('reserved_gib', GIB)
     failed = cells.one_of('out_of_memory', _FLAGS, False if seconds or memory else None)
     return TrainingRow(
         model,
         plan,
         device,
-        per_node,
+        domain_gpus(domain, plan.gpus) if domain > per_node else domain,
         network,
         overrides.intra_node_bandwidth or INTRA_NODE_BANDWIDTH[device],
         step_seconds=None if failed else seconds,
         memory_bytes=None if failed else memory,
         fits=None if failed is None else not failed,
+        stack=overrides.stack or cells.one_of('stack', {name: name for name in STACKS}, ''),
     )
 
 
@@ -193,8 +223,14 @@ def _model(cells: _RowParser) -> Architecture:
     hidden, heads = cells.count('hidden_size'), cells.count('num_heads')
     if heads > hidden:
         raise cells.error(f'`num_heads` must be at most `hidden_size` ({hidden}), found {heads}.')
-    return Architecture(
-        num_layers=cells.count('num_layers', maximum=MAX_LAYERS),
+    layers, window = cells.count('num_layers', maximum=MAX_LAYERS), cells.optional_count('window')
+    latent = LatentAttention(
+        *map(cells.optional_count, ('q_lora_rank', 'kv_lora_rank', 'rope_head_dim'))
+    )
+    if any(latent) and not latent.kv_rank:
+        raise cells.error('`q_lora_rank` and `rope_head_dim` require `kv_lora_rank`. Fill it in.')
+    model = Architecture(
+        num_layers=layers,
         hidden_size=hidden,
         num_heads=heads,
         num_kv_heads=cells.count('num_kv_heads', heads),
@@ -203,21 +239,38 @@ def _model(cells: _RowParser) -> Architecture:
         seq_length=cells.count('seq_length'),
         gated=cells.one_of('gated', _FLAGS, False),
         tied_embeddings=cells.one_of('tied_embeddings', _FLAGS, False),
+        head_dim=cells.count('head_dim', hidden // heads if hidden % heads else 0),
+        experts=cells.optional_count('experts'),
+        top_k=cells.optional_count('top_k'),
+        expert_ffn_size=cells.optional_count('expert_ffn_size'),
+        shared_experts=cells.optional_count('shared_experts'),
+        dense_layers=cells.optional_count('dense_layers'),
+        window=window,
+        window_layers=cells.optional_count('window_layers') or (layers if window else 0),
+        latent_attention=latent if latent.kv_rank else None,
+        mtp_layers=cells.optional_count('mtp_layers', maximum=MAX_LAYERS),
     )
+    try:
+        model.validate()
+    except ValueError as error:
+        raise cells.error(str(error)) from None
+    return model
 
 
 def _plan(cells: _RowParser) -> ParallelPlan:
     tensor = cells.count('tp', cells.count('tensor', 1))
     pipeline = cells.count('pp', cells.count('pipeline', 1), maximum=MAX_LAYERS)
-    remaining = max(cells.count('gpus', 1) // (tensor * pipeline), 1)
+    context = cells.count('cp', cells.count('context', 1))
+    remaining = max(cells.count('gpus', 1) // (tensor * pipeline * context), 1)
     data = cells.count('dp', cells.count('data', remaining))
-    gpus = tensor * pipeline * data
+    gpus = tensor * pipeline * context * data
+    degrees = '`tp` x `pp` x `dp`' + ' x `cp`' * (context > 1)
     if cells.count('gpus', gpus) != gpus:
         raise cells.error(
-            f'`gpus` must equal `tp` x `pp` x `dp` = {gpus:,}, found {cells.text("gpus")!r:.40}.'
+            f'`gpus` must equal {degrees} = {gpus:,}, found {cells.text("gpus")!r:.40}.'
         )
     if gpus > MAX_GPUS:
-        raise cells.error(f'`tp` x `pp` x `dp` must be at most {MAX_GPUS:,}, found {gpus:,}.')
+        raise cells.error(f'{degrees} must be at most {MAX_GPUS:,}, found {gpus:,}.')
     batch = cells.count('global_batch_size')
     return ParallelPlan(
         tensor=tensor,
@@ -231,6 +284,12 @@ def _plan(cells: _RowParser) -> ParallelPlan:
         recompute=cells.one_of('recompute', {k: k for k in ('none', 'selective', 'full')}, 'none'),
         sequence_parallel=cells.one_of('sequence_parallel', _FLAGS, False),
         flash_attention=cells.one_of('flash_attention', _FLAGS, True),
+        context=context,
+        expert=cells.count('ep', cells.count('expert', 1)),
+        expert_tensor=cells.count('expert_tp', 1),
+        precision=cells.one_of('precision', _PRECISIONS, 'bf16'),
+        tensor_overlap=cells.one_of('tp_overlap', _FLAGS, None),
+        lora=cells.one_of('lora', _FLAGS, False),
     )
 
 

@@ -37,7 +37,7 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
 
 
 @click.command()
-@click.argument('files', metavar='MEASURED...', nargs=-1, required=True, type=FILE)
+@click.argument('files', metavar='[MEASURED]...', nargs=-1, type=FILE)
 @click.option(
     '--out',
     type=click.Path(dir_okay=False, path_type=Path),
@@ -48,7 +48,8 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
     'plans',
     type=FILE,
     help=(
-        'Predict the performance of each configuration in this CSV file, using the fitted profile.'
+        'Predict the performance of each configuration in this CSV file, using the fitted profile '
+        'or, without MEASURED files, the presets.'
     ),
 )
 @click.option(
@@ -75,6 +76,11 @@ def _gpu(_context: click.Context, _option: click.Parameter, text: str | None) ->
     metavar='GPU',
     callback=_gpu,
     help='GPU preset to use instead of the one named in the input files.',
+)
+@click.option(
+    '--stack',
+    type=click.Choice(['megatron', 'fsdp', 'nanotron', 'mixed']),
+    help='Software stack to use instead of the `stack` column.',
 )
 @click.option(
     '--system', metavar='NAME', help='Use only the rows whose `system` column equals NAME.'
@@ -114,12 +120,20 @@ def calibrate(
     from simulator.scenario.sections.profile_file import format_profile
 
     overrides = Overrides(**cluster)
+    if not files and (plans is None or out is not None):
+        raise click.UsageError(
+            'Expected a MEASURED file to fit a profile to. To predict with the presets instead, '
+            'pass --predict TABLE without --out.'
+        )
     _check_out(out, [*files, *([plans] if plans else [])])
     with collect_warnings() as warnings:
         rows = [row for path in files for row in calibration.read_file(path, overrides, system)]
         planned = calibration.read_file(plans, overrides, system) if plans else []
-        result = calibration.calibrate(rows, overrides)
-        predictions = _predictions(planned, result)
+        if files:
+            result = calibration.calibrate(rows, overrides)
+            predictions = _predictions(planned, result)
+        else:
+            result, predictions = _preset_predictions(planned)
     for message in warnings:
         click.echo(f'warning: {message}', err=True)
     if out is not None:
@@ -129,7 +143,8 @@ def calibrate(
         click.echo(json.dumps({'rows': predictions, 'errors': errors, 'notes': result.notes}))
     else:
         _show(result, predictions)
-        click.echo(f'Wrote {out}' if out else 'Use --out FILE to save the profile.')
+        if files:
+            click.echo(f'Wrote {out}' if out else 'Use --out FILE to save the profile.')
 
 
 def _check_out(out: Path | None, inputs: Sequence[str]) -> None:
@@ -139,6 +154,34 @@ def _check_out(out: Path | None, inputs: Sequence[str]) -> None:
         raise DataError(f'--out: The folder {out.parent} does not exist. Create it first.')
     if out.exists() and any(out.samefile(path) for path in inputs):
         raise DataError(f'--out: {out} is one of the input files. Choose another file name.')
+
+
+def _preset_predictions(rows: Sequence[Row]) -> tuple[Calibration, list[dict[str, Any]]]:
+    """Predict each run with the preset for its GPU and stack, and note the presets' errors."""
+    from simulator.calibration.calibrate import Calibration
+    from simulator.calibration.measurements import TrainingRow
+    from simulator.calibration.predict import predict_training
+    from simulator.cluster.device_presets import stack_profile
+    from simulator.notices import warn
+
+    runs = [row for row in rows if isinstance(row, TrainingRow)]
+    if not runs:
+        raise DataError(
+            '--predict: Collective times cannot be predicted without measurements. Add a '
+            'MEASURED file, for example an nccl-tests log.'
+        )
+    if not all(row.stack for row in runs):
+        warn(
+            'Rows without a `stack` use the constants of `mixed`. Add the column, or pass --stack.',
+            kind='assumed_value',
+        )
+    profiles = [stack_profile(row.device, row.stack or 'mixed') for row in runs]
+    notes = [
+        f'{profile.name}, stack {profile.stack}: {profile.calibration}'
+        for profile in dict.fromkeys(profiles)
+    ]
+    predictions = [prediction._asdict() for prediction in map(predict_training, runs, profiles)]
+    return Calibration(profiles[0], notes=notes), predictions
 
 
 def _predictions(rows: Sequence[Row], result: Calibration) -> list[dict[str, Any]]:
@@ -153,6 +196,12 @@ def _predictions(rows: Sequence[Row], result: Calibration) -> list[dict[str, Any
                 warn(
                     f'The profile was fitted on {profile.name}, so predictions for '
                     f'{row.device} may be off by 20%.',
+                    kind='profile_mismatch',
+                )
+            if row.stack and profile.stack not in (row.stack, 'mixed'):
+                warn(
+                    f'The profile was fitted for the stack {profile.stack}, so its error does not '
+                    f'apply to rows of {row.stack}.',
                     kind='profile_mismatch',
                 )
             predictions.append(predict_training(row, profile)._asdict())

@@ -18,6 +18,8 @@ COLUMNS = {
     'tensor': 'TP',
     'pipeline': 'PP',
     'data': 'DP',
+    'context': 'CP',
+    'expert': 'EP',
     'micro_batch_size': 'micro',
     'virtual_stages': 'virtual',
     'zero': 'ZeRO',
@@ -75,7 +77,9 @@ def _as_data(ranked: Ranked, workers: int) -> dict[str, Any]:
 
     step = ranked.step
     return {
-        'parallelism': {key: value for key, value in asdict(ranked.plan).items() if value != ()},
+        'parallelism': {
+            key: value for key, value in asdict(ranked.plan).items() if value not in ((), None)
+        },
         'step_seconds': step.seconds,
         'tokens_per_second': workers * step.tokens_per_second,
         'mfu': step.mfu,
@@ -90,9 +94,13 @@ def _show(rows: list[dict[str, Any]], title: str) -> None:
     from simulator.scenario.spec import to_yaml
     from simulator.units import format_bytes
 
+    unused = {
+        key for key in ('context', 'expert') if all(row['parallelism'][key] == 1 for row in rows)
+    }
+    columns = {key: title for key, title in COLUMNS.items() if key not in unused}
     cells = [
         [
-            *(str(row['parallelism'][key]) for key in COLUMNS),
+            *(str(row['parallelism'][key]) for key in columns),
             f'{row["step_seconds"]:.4g} s',
             f'{row["tokens_per_second"]:,.0f}',
             f'{row["mfu"]:.1%}',
@@ -100,6 +108,6 @@ def _show(rows: list[dict[str, Any]], title: str) -> None:
         ]
         for row in rows
     ]
-    show_table([*COLUMNS.values(), 'step', 'tokens/s', 'MFU', 'memory'], cells, title=title)
+    show_table([*columns.values(), 'step', 'tokens/s', 'MFU', 'memory'], cells, title=title)
     click.echo('The fastest plan:\n')
     click.echo(to_yaml({'parallelism': rows[0]['parallelism']}), nl=False)

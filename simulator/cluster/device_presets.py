@@ -5,12 +5,30 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple, get_args
 
 from simulator.cluster.device_profile import DeviceProfile
+from simulator.cluster.device_stacks import BLACKWELL, BLACKWELL_ULTRA, H100, MEMORY
 from simulator.units import Bytes, FlopsPerSecond, format_quantity
 
-__all__ = ['GPUS', 'INTRA_NODE_BANDWIDTH', 'PRESETS', 'DevicePreset', 'preset_name', 'settings_of']
+__all__ = [
+    'DEFAULT_STACK',
+    'GPUS',
+    'INTRA_NODE_BANDWIDTH',
+    'NVLINK_DOMAIN',
+    'PRESETS',
+    'STACKS',
+    'DevicePreset',
+    'Stack',
+    'domain_gpus',
+    'preset_name',
+    'settings_of',
+    'stack_profile',
+]
+
+Stack = Literal['megatron', 'fsdp', 'nanotron', 'mixed']
+STACKS: tuple[Stack, ...] = get_args(Stack)
+DEFAULT_STACK: Stack = 'megatron'
 
 GIB = 2.0**30
 
@@ -33,9 +51,9 @@ class DevicePreset(NamedTuple):
     profile: DeviceProfile | None = None
 
 
-# Each preset is one fit to two software stacks. docs/guides/calibration.md lists the sources.
+# The stack `mixed` is one fit to two software stacks. docs/guides/calibration.md lists the sources.
 _A100 = DeviceProfile(
-    calibration='fitted to Megatron-DeepSpeed and FSDP runs; expect about 10 % error in step time',
+    calibration='fitted to dense models on Megatron and FSDP; about 10 % error in step time',
     gemm_efficiency=0.827,
     gemm_knee=450.0,
     attention_efficiency=0.275,
@@ -55,7 +73,7 @@ _A100 = DeviceProfile(
 
 _H100 = DeviceProfile(
     name='h100_80gb',
-    calibration='fitted to nanotron and FSDP runs; expect about 10 % error in step time',
+    calibration='one fit to nanotron and FSDP runs; about 10 % error there, 20 to 40 % on Megatron',
     sustained_flops=400e12,
     peak_flops=989e12,
     memory_bandwidth=3.35e12,
@@ -74,13 +92,22 @@ _H100 = DeviceProfile(
     ring_step_seconds=7.67e-6,
     tree_fill_seconds=5.44e-5,
     sharded_exposed=0.4,
-    reserved_bytes=6.62e8,
-    state_factor=1.08,
-    gradient_factor=2.17,
-    activation_factor=1.05,
-    gated_copies=4.71,
-    gathered_copies=0.777,
+    **MEMORY['nanotron'],
+    fp8_speed=1.6,
 )
+
+# Collectives have not been measured on Blackwell, so the link constants are those of the H100.
+_B200 = replace(
+    _H100,
+    name='b200',
+    sustained_flops=1100e12,
+    peak_flops=2250e12,
+    memory=179 * GIB,
+    memory_bandwidth=8e12,
+    **BLACKWELL,
+    **MEMORY['megatron'],
+)
+_GB200 = replace(_B200, name='gb200', sustained_flops=1200e12, peak_flops=2450e12, memory=185 * GIB)
 
 
 def _from_data_sheet(
@@ -103,13 +130,39 @@ GPUS = {
         replace(_A100, name='a100_40gb', memory=40 * GIB, memory_bandwidth=1.555e12),
         _A100,
         _H100,
-        _from_data_sheet(_A100, 'v100', 125e12, 32 * GIB, 0.9e12),
+        replace(_from_data_sheet(_A100, 'v100', 125e12, 32 * GIB, 0.9e12), float32_speed=0.126),
         _from_data_sheet(_H100, 'h200', 989e12, 140 * GIB, 4.8e12),
-        _from_data_sheet(_A100, 'l40s', 362e12, 45 * GIB, 0.864e12),
-        _from_data_sheet(_A100, 'rtx_4090', 165e12, 24 * GIB, 1.008e12),
+        replace(_from_data_sheet(_A100, 'l40s', 362e12, 45 * GIB, 0.864e12), fp8_speed=1.6),
+        replace(_from_data_sheet(_A100, 'rtx_4090', 165e12, 24 * GIB, 1.008e12), fp8_speed=1.6),
+        _B200,
+        _GB200,
+        replace(_B200, name='b300', memory=268 * GIB, **BLACKWELL_ULTRA),
+        replace(_GB200, name='gb300', memory=278 * GIB, **BLACKWELL_ULTRA),
     )
 }
-"""The profile of each GPU preset."""
+"""The profile of each GPU preset: of the stack `mixed`, or of `megatron` on Blackwell."""
+
+
+def stack_profile(name: str, stack: str) -> DeviceProfile:
+    """Return the profile of the GPU preset *name* under a software stack."""
+    profile = GPUS[name]
+    if stack in ('mixed', profile.stack):
+        return profile
+    constants: dict[str, Any] = {**MEMORY[stack], 'stack': stack}
+    if name in ('h100_80gb', 'h200'):
+        constants |= H100[stack]
+        if name == 'h200':
+            constants['calibration'] = profile.calibration
+    elif profile.stack != 'mixed' or stack == 'nanotron':
+        constants['calibration'] = f'uncalibrated: no {stack} run was measured on this GPU'
+        constants['tensor_overlap'] = False
+    elif stack == 'megatron':  # the runs behind the A100's fit used an older, less frugal version
+        constants |= {
+            'activation_factor': _A100.activation_factor,
+            'gated_copies': _A100.gated_copies,
+        }
+    return replace(profile, **constants)
+
 
 INTRA_NODE_BANDWIDTH = {
     'a100_40gb': 300e9,
@@ -119,8 +172,26 @@ INTRA_NODE_BANDWIDTH = {
     'h200': 450e9,
     'l40s': 32e9,
     'rtx_4090': 32e9,
+    **dict.fromkeys(('b200', 'b300', 'gb200', 'gb300'), 900e9),
 }
 """The NVLink (or else PCIe) bandwidth of each GPU, in bytes per second per direction."""
+
+NVLINK_DOMAIN = {'gb200': 72, 'gb300': 72}
+"""The number of GPUs that NVLink joins, where it spans more than one host."""
+
+
+def domain_gpus(domain: int, gpus: int) -> int:
+    """Return how many GPUs of each NVLink domain a job of *gpus* GPUs uses.
+
+    A job that does not fill whole domains is placed in blocks of a power of two, so that its
+    groups do not straddle domains.
+
+    Examples
+    --------
+    >>> domain_gpus(72, 144), domain_gpus(72, 256)
+    (72, 64)
+    """
+    return domain if gpus < domain or gpus % domain == 0 else 1 << (domain.bit_length() - 1)
 
 
 def settings_of(profile: DeviceProfile) -> dict[str, Any]:

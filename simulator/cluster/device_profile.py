@@ -72,6 +72,24 @@ class DeviceProfile:
         Extra tensors per layer that the framework stores beyond the theoretical count. The first
         are as wide as a gated feed-forward layer, and the second as the gathered input under
         sequence parallelism.
+    stack : str
+        The software stack that the constants describe.
+    float32_speed, fp8_speed, fp4_speed : float
+        Speed of matrix products in that precision relative to half precision; 0 if unsupported.
+        Float32 uses TF32 if the GPU has it.
+    tensor_overlap : bool
+        Whether the stack overlaps tensor-parallel traffic by default, given sequence parallelism.
+    tensor_exposed : float
+        Fraction of that traffic that still cannot overlap computation.
+    context_exposed : float
+        Fraction of the context-parallel traffic that cannot overlap attention.
+    permute_bytes : float
+        Memory traffic to route one activation to an expert and back, in bytes.
+    routing_seconds : float
+        Fixed time per expert layer and pass.
+    expert_activations, low_precision_activations, selective_activations : float
+        Fraction of the counted activations that the stack stores: in experts, with FP8 or FP4, and
+        with selective recomputation.
     """
 
     name: str = 'a100_80gb'
@@ -107,3 +125,15 @@ class DeviceProfile:
     logits_factor: float = 1.0
     gated_copies: float = 0.0
     gathered_copies: float = 0.0
+    stack: str = 'mixed'
+    float32_speed: float = 0.5
+    fp8_speed: float = 0.0
+    fp4_speed: float = 0.0
+    tensor_overlap: bool = False
+    tensor_exposed: float = 0.5
+    context_exposed: float = 0.3
+    permute_bytes: float = 20.0
+    routing_seconds: float = 5e-4
+    expert_activations: float = 1.0
+    low_precision_activations: float = 1.0
+    selective_activations: float = 1.0

@@ -76,7 +76,13 @@ def _names_a_column(scenario: Settings) -> bool:
     return has_header and isinstance(target, str) and not target.lstrip('-').isdigit()
 
 
+def _uses_no_stack(scenario: Settings) -> bool:
+    """Return whether the run has no parallel plan on a preset, which alone use the stack."""
+    return not lookup(scenario, 'parallelism') or not lookup(scenario, 'cluster.device.preset')
+
+
 NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
+    'cluster.device.stack': _uses_no_stack,
     'cluster.routing': _has_unique_routes,
     'cluster.retransmit.max_timeout': _loses_no_messages,
     'learning.data.csv.header': _names_a_column,

@@ -15,5 +15,25 @@ from typing import Any
 __all__ = ['OLD_BEHAVIOR']
 
 OLD_BEHAVIOR: dict[str, Any] = {
+    'cluster.device.stack': 'mixed',
+    'parallelism.check_memory': True,
+    'parallelism.context': 1,
+    'parallelism.expert': 1,
+    'parallelism.expert_imbalance': 1.0,
+    'parallelism.expert_tensor': 1,
+    'parallelism.lora': False,
+    'parallelism.precision': 'bf16',
+    'parallelism.tensor_overlap': None,
+    'profiles:transformer.dense_layers': 0,
+    'profiles:transformer.expert_ffn_size': None,
+    'profiles:transformer.experts': None,
+    'profiles:transformer.head_dim': None,
+    'profiles:transformer.latent_attention': None,
+    'profiles:transformer.shared_experts': 0,
+    'profiles:transformer.top_k': None,
+    'profiles:transformer.window': None,
+    'profiles:transformer.window_layers': None,
+    'topologies:gpu_nodes|multi_site.nodes_per_leaf': None,
+    'topologies:gpu_nodes|multi_site.oversubscription': 1.0,
     'training:fedavg|fedprox|scaffold|fednova|ditto|hierarchical_fedavg.min_clients': 1,
 }

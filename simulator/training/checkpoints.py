@@ -13,7 +13,7 @@ from simpy.events import Event
 from simulator.errors import StalledError
 from simulator.training.experiment import Experiment
 
-__all__ = ['Checkpoints']
+__all__ = ['MAX_FUTILE_FAILURES', 'Checkpoints', 'futile_crashes']
 
 # consecutive failures without a new checkpoint, if there is no time limit
 MAX_FUTILE_FAILURES = 1000
@@ -139,6 +139,8 @@ class Checkpoints:
         return any(map(self._cluster.has_crashed, self._devices))
 
     def _crashed(self, device: int) -> None:
+        if self._board.stop.time is not None:  # the run ends even if no step does
+            self._cluster.clock.progress()
         if device not in self._devices or self._activity == 'down' or self._board.ended:
             return
         self._switch('down')
@@ -154,12 +156,7 @@ class Checkpoints:
         board, saved = self._board, self._saved
         self._futile_failures += 1
         if self._futile_failures > MAX_FUTILE_FAILURES and board.stop.time is None:
-            raise StalledError(
-                f'The simulation stalled at {board.now:.6g} s: {MAX_FUTILE_FAILURES:,} '
-                f'consecutive crashes rolled training back to step {saved.rounds}. Save '
-                'checkpoints more often with `checkpoint: {every: ..., save: ...}`, or set '
-                '`stop.time`.'
-            )
+            raise StalledError(futile_crashes(board.now, f'step {saved.rounds}'))
         board.skip_rounds(saved.rounds - board.rounds)
         board.samples, board.parameters = saved.samples, saved.parameters
         self.optimizer_state = deepcopy(saved.optimizer_state)
@@ -168,6 +165,15 @@ class Checkpoints:
     def _returned(self, device: int) -> None:
         if device in self._devices and self._activity == 'down' and not self._is_down():
             self._switch('kept')
+
+
+def futile_crashes(now: float, checkpoint: str) -> str:
+    """Return the error for a run that crashes keep rolling back to the same *checkpoint*."""
+    return (
+        f'The simulation stalled at {now:.6g} s: {MAX_FUTILE_FAILURES:,} consecutive crashes '
+        f'rolled training back to {checkpoint}. Save checkpoints more often with `checkpoint: '
+        '{every: ..., save: ...}`, or set `stop.time`.'
+    )
 
 
 def _end_save(saving: Event, _: Event) -> None:

@@ -17,6 +17,7 @@ from simulator.training.ledger import PrivacyLedger
 from simulator.training.memory import moments_of
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.group import GpuGroup
+from simulator.training.plans.stripes import StripedLinks
 from simulator.training.run_info import ELEMENT, RunInfo, Scale
 from simulator.training.scoreboard import Scoreboard
 from simulator.training.usage import Findings
@@ -76,7 +77,9 @@ class Experiment:
         self.participants: set[int] = set()
         self.groups: list[GpuGroup] = []
         if deployment := self.deployment:
-            self.groups = [GpuGroup(cluster, deployment, k) for k in range(deployment.workers)]
+            links = StripedLinks(cluster, deployment.network, deployment.stripes)
+            workers = range(deployment.workers)
+            self.groups = [GpuGroup(cluster, deployment, worker, links) for worker in workers]
         # Training algorithms can rely on this: scenarios without `learning` are rejected.
         self.learning: Learning = self.scoreboard.learning  # type: ignore[assignment]
         if self.scoreboard.learning is not None:
@@ -153,7 +156,7 @@ class Experiment:
         batch = min(BATCH, max_events)
         with np.errstate(all='ignore'):  # divergence is a valid outcome
             while over.callbacks is not None:
-                if self.scoreboard.rounds > rounds:
+                if self.scoreboard.rounds != rounds:  # a crash may also roll rounds back
                     rounds, batches_run = self.scoreboard.rounds, 0
                 elif (batches_run := batches_run + 1) * batch > max_events:
                     raise StalledError(

@@ -9,6 +9,7 @@ import numpy as np
 
 from simulator.learning import Optimizer
 from simulator.learning.profiles import Profile
+from simulator.notices import warn
 from simulator.registry import MIXES
 from simulator.robust.aggregation.use import is_mean
 from simulator.training.run_info import ELEMENT, RunInfo, nodes_with
@@ -44,15 +45,22 @@ class Holding(NamedTuple):
 
 
 def memory_errors(info: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
-    """Yield an error message for the first device with insufficient memory, if any."""
+    """Yield an error message for the first device with insufficient memory, if any.
+
+    With `parallelism.check_memory: false`, warn instead.
+    """
     assert info.devices is not None  # noqa: S101  # callers have a cluster
     for holding in holdings:
         for device in holding.devices:
             if (capacity := info.devices.memory[device]) < holding.total:
-                yield (
+                message = (
                     f'Not enough memory: {holding}, but device {device} has '
-                    f'{format_bytes(float(capacity))}. {holding.remedy}'
-                ).rstrip()
+                    f'{format_bytes(float(capacity))}.'
+                )
+                if info.deployment is None or info.deployment.checks_memory:
+                    yield f'{message} {holding.remedy}'.rstrip()
+                else:
+                    warn(f'{message} The run assumes that it fits.', kind='assumed_value')
                 return
 
 

@@ -35,9 +35,10 @@ def plan_of(section: Parallelism, site: int) -> ParallelPlan:
 
     `data` defaults to the smallest degree that fills whole sites.
     """
-    replica = section.tensor * section.pipeline
+    replica = section.tensor * section.pipeline * section.context
     data = section.data or lcm(replica, site) // replica
-    return ParallelPlan(**{**dict(section), 'data': data, 'layers': tuple(section.layers)})
+    settings = section.model_dump(exclude={'check_memory'})
+    return ParallelPlan(**{**settings, 'data': data, 'layers': tuple(section.layers)})
 
 
 def deployment_of(
@@ -67,4 +68,5 @@ def deployment_of(
         steady=cluster.stragglers.properties.is_constant,
         faulty=bool(graph.graph.get('profiles'))
         or any(not fault.properties.only_crashes for fault in cluster.faults),
+        checks_memory=scenario.parallelism.check_memory,
     )

@@ -168,12 +168,16 @@ def _adversary(scenario: Scenario) -> Iterator[Finding]:
 
 def _parallelism(scenario: Scenario, info: RunInfo) -> Iterator[Finding]:
     if info.deployment is None:
+        if scenario.cluster.device.stack not in (None, 'mixed'):
+            yield 'cluster.device.stack', 'it applies only with a `parallelism` section'
         return
-    plan = info.deployment.plan
+    plan, experts = info.deployment.plan, info.deployment.model.experts
     if info.workers == 1 and not info.servers and scenario.cluster.link.jitter is not None:
         yield 'cluster.link.jitter', 'it applies between workers, not to the GPUs of one worker'
-    if plan.zero and plan.data == 1:
+    if plan.zero and plan.replicas == 1 and (plan.tensor == plan.expert_gpus or not experts):
         yield 'parallelism.zero', 'it shards over the data-parallel group, and `data` is 1'
+    if plan.tensor_overlap and plan.tensor == 1:
+        yield 'parallelism.tensor_overlap', 'it hides tensor-parallel traffic, and `tensor` is 1'
     if plan.sequence_parallel and plan.tensor == 1:
         yield (
             'parallelism.sequence_parallel',

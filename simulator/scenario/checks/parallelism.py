@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import prod
 
 import networkx as nx
 
@@ -10,7 +11,7 @@ from simulator.catalogue import Violation
 from simulator.scenario.build.cluster import device_profile_of
 from simulator.scenario.build.deployment import architecture_of, plan_of, site_size
 from simulator.scenario.schema import Evaluate, Scenario
-from simulator.training.plans.validity import plan_errors
+from simulator.training.plans.validity import plan_errors, precision_errors
 from simulator.training.run_info import nodes_with
 
 __all__ = ['check_plan', 'check_requirements']
@@ -66,9 +67,11 @@ def check_plan(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
     gpus, plan = len(nodes_with(graph, 'worker')), plan_of(section, site_size(graph))
     if gpus % plan.gpus:
         degrees = {'tensor': plan.tensor, 'pipeline': plan.pipeline}
+        if plan.context > 1:
+            degrees['context'] = plan.context
         if section.data is not None:
             degrees['data'] = plan.data
-        size = plan.tensor * plan.pipeline * (section.data or 1)
+        size = prod(degrees.values())
         message = (
             f'{" x ".join(degrees)} = {" x ".join(map(str, degrees.values()))} = {size} does '
             f"not divide the cluster's {gpus} GPUs. Change the degrees, or use "
@@ -76,5 +79,8 @@ def check_plan(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
         )
         yield Violation(('parallelism',), message, at_key=True)
         return
-    for key, message in plan_errors(model, plan):
+    errors = list(plan_errors(model, plan))
+    if profile := device_profile_of(scenario.cluster):
+        errors += precision_errors(model, plan, profile)
+    for key, message in errors:
         yield Violation(('parallelism', key), message)

@@ -9,7 +9,14 @@ from pydantic import AfterValidator, GetJsonSchemaHandler, WithJsonSchema, model
 from pydantic_core import CoreSchema
 
 from simulator.catalogue import Choice
-from simulator.cluster.device_presets import PRESETS, preset_name, settings_of
+from simulator.cluster.device_presets import (
+    DEFAULT_STACK,
+    PRESETS,
+    Stack,
+    preset_name,
+    settings_of,
+    stack_profile,
+)
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.laws import KindOrLaw, RateOrLaw, SizeOrLaw, SpeedOrLaw
 from simulator.errors import ScenarioError
@@ -76,6 +83,8 @@ class Device(WithPreset):
 
     profile: InputFile | None = None
     """File from `bosphorus calibrate` that supplies the speed, the memory and fitted constants."""
+    stack: Stack | None = None
+    """Software stack whose constants the preset uses under `parallelism`. Default: megatron."""
     speed: SpeedOrLaw = 1e12
     """Sustained compute speed: a value, or a distribution that is sampled once per device."""
     reduce: RateOrLaw | None = None
@@ -88,6 +97,11 @@ class Device(WithPreset):
     @classmethod
     def _supplied(cls, data: Mapping[str, Any]) -> Mapping[str, Any]:
         path = data.get('profile')
+        if data.get('stack') not in (None, 'mixed') and data.get('preset') is None:
+            raise ValueError(
+                '`stack` selects the constants of a preset. Add one, as in {preset: H100, '
+                'stack: megatron}, or remove `stack`.'
+            )
         if not isinstance(path, str):
             return super()._supplied(data)
         if data.get('preset') is not None:
@@ -103,7 +117,9 @@ class Device(WithPreset):
         """Return the device profile from the profile file or the preset, or None."""
         if self.profile is not None:
             return read_profile(self.profile)
-        return PRESETS[self.preset].profile if self.preset else None
+        if self.preset is None or PRESETS[self.preset].profile is None:
+            return None
+        return stack_profile(self.preset, self.stack or DEFAULT_STACK)
 
     def is_supplied(self, key: str) -> bool:
         """Return whether the setting *key* matches the value in the device preset or profile."""
@@ -111,10 +127,13 @@ class Device(WithPreset):
         supplied = defaults.model_fields_set - {'preset', 'profile'}
         return key in supplied and getattr(self, key) == getattr(defaults, key)
 
-    def notes(self) -> Iterator[str]:
+    def notes(self, *, has_plan: bool = False) -> Iterator[str]:
         """Yield a one-line summary of the device preset or profile for `bosphorus check`."""
         if profile := self.device_profile():
             name, source = profile.name, profile.calibration
+            if self.preset and has_plan:
+                assumed = '' if self.stack else ' assumed (set `cluster.device.stack`)'
+                source = f'stack {profile.stack}{assumed}, {source}'
         elif self.preset:
             name, source = self.preset, PRESETS[self.preset].description
         else:

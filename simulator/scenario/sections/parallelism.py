@@ -9,13 +9,19 @@ from annotated_types import Ge, Le, MaxLen
 from pydantic import Field
 
 from simulator.aliases import Alias
-from simulator.cluster.device_presets import INTRA_NODE_BANDWIDTH
+from simulator.cluster.device_presets import INTRA_NODE_BANDWIDTH, NVLINK_DOMAIN, domain_gpus
 from simulator.errors import BosphorusError
 from simulator.notices import warn
 from simulator.registry import TOPOLOGIES
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.devices import Device
-from simulator.training.plans.plan import Algorithm, RankOrder, Recompute, ScheduleName
+from simulator.training.plans.plan import (
+    Algorithm,
+    MatrixPrecision,
+    RankOrder,
+    Recompute,
+    ScheduleName,
+)
 from simulator.units import BytesPerSecond, format_quantity
 
 __all__ = ['PLACEHOLDER', 'Parallelism', 'with_defaults']
@@ -33,11 +39,9 @@ PLACEHOLDER: Mapping[str, Any] = {
 
 
 class Parallelism(Section):
-    """Tensor, pipeline and data parallelism for the model in `learning.simulate_as`."""
+    """How the model in `learning.simulate_as` is split across the GPUs of a worker."""
 
     without: ClassVar[Mapping[str, str]] = {
-        **dict.fromkeys(('expert', 'ep'), 'Expert parallelism is not supported.'),
-        **dict.fromkeys(('context', 'cp'), 'Context parallelism is not supported.'),
         'fsdp': 'For FSDP, set `zero: 3`.',
         **dict.fromkeys(
             ('micro_batches', 'gradient_accumulation_steps'),
@@ -74,6 +78,22 @@ class Parallelism(Section):
     """All-reduce algorithm within a worker. `auto` selects the faster algorithm per call."""
     order: RankOrder = 'tp-dp-pp'
     """Rank order, innermost dimension first. The last dimension spans the slowest links."""
+    context: Annotated[Degree, Alias('cp')] = 1
+    """Context-parallel degree: the number of GPUs that each sequence is split across."""
+    expert: Annotated[Degree, Alias('ep')] = 1
+    """Expert-parallel degree: the GPUs of a stage that a layer's experts are divided among."""
+    expert_tensor: Degree = 1
+    """Number of GPUs that each expert is split across."""
+    expert_imbalance: Annotated[float, Ge(1), Le(100_000)] = 1.0
+    """Tokens that the busiest GPU's experts compute, relative to the mean. 1 is balanced."""
+    precision: MatrixPrecision = 'bf16'
+    """Precision of the blocks' matrix products. `bf16` keeps the model's own precision."""
+    tensor_overlap: bool | None = None
+    """Overlap tensor-parallel traffic with computation. By default, as the software stack does."""
+    lora: bool = False
+    """Freeze the weights, as in LoRA fine-tuning. The adapters' own cost is not counted."""
+    check_memory: bool = True
+    """Reject a plan whose memory estimate exceeds the GPU's capacity, instead of warning."""
 
 
 def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]) -> Any:
@@ -102,7 +122,7 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
 
 
 def _with_nvlink(cluster: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Use the selected GPU's NVLink bandwidth as the default intra-node bandwidth."""
+    """Use the selected GPU's NVLink bandwidth and domain as the defaults for a node."""
     topology = cluster.get('topology')
     if not isinstance(topology, Mapping) or len(topology) != 1:
         return cluster
@@ -110,13 +130,20 @@ def _with_nvlink(cluster: Mapping[str, Any]) -> Mapping[str, Any]:
     has_nvlink = name in TOPOLOGIES and TOPOLOGIES.entry(name).properties.has_nvlink
     if not has_nvlink or not isinstance(options, Mapping):
         return cluster
-    if {'intra_node_bandwidth', 'box_bandwidth'} & options.keys():
-        return cluster
     try:
         profile = Device.model_validate(cluster.get('device')).device_profile()
     except (ValueError, BosphorusError):  # reported when `cluster.device` is validated
         return cluster
     if profile is None or profile.name not in INTRA_NODE_BANDWIDTH:
         return cluster
-    bandwidth = format_quantity(INTRA_NODE_BANDWIDTH[profile.name], BytesPerSecond)
-    return {**cluster, 'topology': {name: {**options, 'intra_node_bandwidth': bandwidth}}}
+    options = dict(options)
+    if not {'intra_node_bandwidth', 'box_bandwidth'} & options.keys():
+        bandwidth = INTRA_NODE_BANDWIDTH[profile.name]
+        options['intra_node_bandwidth'] = format_quantity(bandwidth, BytesPerSecond)
+    if profile.name in NVLINK_DOMAIN and not {'gpus_per_node', 'per_box'} & options.keys():
+        gpus, domain = (
+            options.get('gpus_per_site', options.get('workers')),
+            NVLINK_DOMAIN[profile.name],
+        )
+        options['gpus_per_node'] = domain_gpus(domain, gpus) if isinstance(gpus, int) else domain
+    return {**cluster, 'topology': {name: options}}

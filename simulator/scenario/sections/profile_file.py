@@ -8,7 +8,7 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any
 
-from simulator.cluster.device_presets import GPUS, preset_name
+from simulator.cluster.device_presets import GPUS, STACKS, preset_name, stack_profile
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.errors import Problem, QuantityError, ScenarioError, did_you_mean
 from simulator.scenario.document import Node, parse, read_text
@@ -23,7 +23,7 @@ from simulator.units import (
 
 __all__ = ['format_profile', 'read_profile']
 
-_TEXTS = ('name', 'calibration')
+_TEXTS = ('name', 'calibration', 'stack')
 _KEYS = tuple(field.name for field in fields(DeviceProfile))
 _DATA_SHEET = ('sustained_flops', 'peak_flops', 'memory', 'memory_bandwidth')
 _UNITS: dict[str, Any] = {
@@ -40,7 +40,7 @@ _UNITS: dict[str, Any] = {
 def read_profile(path: str) -> DeviceProfile:
     """Read a device profile from a YAML file.
 
-    Omitted keys come from the preset that `name` refers to.
+    Omitted keys come from the preset that `name` and `stack` refer to.
 
     Raises
     ------
@@ -66,7 +66,8 @@ def read_profile(path: str) -> DeviceProfile:
         problems.append(Problem(message, 'name', path, root.value['name'].mark.line))
     if problems:
         raise ScenarioError(problems)
-    return replace(base or GPUS['a100_80gb'], **{'calibration': 'user-defined', **values})
+    base = stack_profile(base.name if base else 'a100_80gb', values.get('stack', 'mixed'))
+    return replace(base, **{'calibration': 'user-defined', **values})
 
 
 def format_profile(profile: DeviceProfile) -> str:
@@ -83,16 +84,29 @@ def _value(key: str, node: Node) -> Any:
     value = node.plain()
     if key not in _KEYS:
         raise ValueError(f'Unknown key{did_you_mean(key, _KEYS)}')
+    if key == 'stack' and value not in STACKS:
+        raise ValueError(f'Expected one of {", ".join(STACKS)}, found {value!r:.40}.')
+    if key == 'tensor_overlap':
+        if not isinstance(value, bool):
+            raise ValueError(f'Expected true or false, found {value!r:.40}.')
+        return value
     if key in _TEXTS:
         if not isinstance(value, str):
             raise ValueError(f'Expected a string, found {value!r:.40}.')
         return value
+    return _number(key, value)
+
+
+def _number(key: str, value: Any) -> float:
     if key in _UNITS:
         value = parse_quantity(value, _UNITS[key])
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < math.inf:
         raise ValueError(f'Expected a finite, non-negative number, found {value!r:.40}.')
     if key.endswith(('_efficiency', '_exposed')) and value > 1:
         raise ValueError(f'Expected a value no greater than 1, found {value}.')
-    if value == 0 and (key in _DATA_SHEET or key.endswith(('_efficiency', '_gain', '_fill_bytes'))):
+    if value == 0 and (
+        key in (*_DATA_SHEET, 'float32_speed')
+        or key.endswith(('_efficiency', '_gain', '_fill_bytes'))
+    ):
         raise ValueError('Expected a positive value, found 0.')
     return float(value)

@@ -64,8 +64,9 @@ def best_plans(scenario: Scenario, top: int) -> tuple[SearchResult, int]:
     assert deployment is not None  # noqa: S101
     settings: dict[str, Any] = section.model_dump(exclude_unset=True, exclude_none=True)
     settings['layers'] = tuple(section.layers)
+    settings.pop('check_memory', None)
     degrees = [settings[key] for key in DEGREES if key in settings]
-    fixed, site = prod(degrees), site_size(world.graph)
+    fixed, site = prod(degrees) * section.context, site_size(world.graph)
     sizes = [fixed] if len(degrees) == len(DEGREES) else range(site, world.workers + 1, site)
     gpus = next((size for size in sizes if size % fixed == 0 == world.workers % size), None)
     if gpus is None:

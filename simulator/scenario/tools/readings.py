@@ -65,7 +65,7 @@ def cluster_reading(cluster: Cluster, world: ClusterSetup) -> dict[str, Any]:
     speed = _summarize_property('speed', world.devices.speed, hosts, chosen, cluster.device, graph)
     notes = [graph.graph['merged']] if 'merged' in graph.graph else []
     notes += _ignored_trace_devices(cluster, world.workers)
-    notes += cluster.device.notes()
+    notes += cluster.device.notes(has_plan=world.deployment is not None)
     return {
         'nodes': dict(Counter(_role(node) for _, node in graph.nodes(data=True))),
         'links': len(ends),

@@ -11,29 +11,45 @@ from typing import Literal, NamedTuple
 
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.learning.profiles.architecture import Architecture
+from simulator.training.plans.chunks import (
+    Chunk,
+    Parameters,
+    model_chunks,
+    parameters_of,
+    stage_weights,
+)
+from simulator.training.plans.kernels import Kernels
 from simulator.training.plans.plan import ParallelPlan
 
 __all__ = [
     'Call',
+    'Group',
     'PassCost',
     'UpdateCost',
     'activation_bytes',
     'chunk_parameters',
+    'overlaps_tensor',
     'pass_cost',
     'stage_parameters',
+    'tensor_exposed',
     'update_cost',
 ]
 
+Group = Literal['tensor', 'context', 'expert', 'data', 'expert_data']
+Kind = Literal['all_reduce', 'all_gather', 'reduce_scatter', 'all_to_all']
+
 
 class Call(NamedTuple):
-    """A collective operation with its message size and repeat count.
+    """A collective operation with its message size, its repeat count and the GPUs that take part.
 
-    *size* is the size in bytes of the whole vector in one call.
+    *size* is the size in bytes of the whole vector in one call. For an all-to-all, it is that of
+    one GPU's tokens, before they are copied for each expert.
     """
 
-    kind: Literal['all_reduce', 'all_gather', 'reduce_scatter']
+    kind: Kind
     size: float
     repeats: float = 1
+    group: Group = 'data'
 
 
 class PassCost(NamedTuple):
@@ -44,14 +60,23 @@ class PassCost(NamedTuple):
     seconds : float
         Compute time, including recomputation.
     tensor : tuple of Call
-        Collectives of the tensor-parallel group. They block computation.
+        Collectives of the tensor-parallel group. The fraction `tensor_exposed` blocks computation.
     data : tuple of Call
-        Collectives of the data-parallel group (ZeRO 2 and 3). They partly overlap the pass.
+        Collectives of the data-parallel groups (ZeRO 2 and 3). They partly overlap the pass.
+    context : tuple of Call
+        The exchange of keys and values, which partly overlaps attention.
+    expert : tuple of Call
+        The all-to-all exchanges of tokens. They block computation.
+    attention_seconds : float
+        The part of *seconds* that *context* can overlap; 0 without context parallelism.
     """
 
     seconds: float
     tensor: tuple[Call, ...]
     data: tuple[Call, ...]
+    context: tuple[Call, ...] = ()
+    expert: tuple[Call, ...] = ()
+    attention_seconds: float = 0.0
 
 
 class UpdateCost(NamedTuple):
@@ -63,23 +88,30 @@ class UpdateCost(NamedTuple):
 
 
 def chunk_parameters(model: Architecture, plan: ParallelPlan, chunk: int) -> float:
-    """Return a model chunk's parameter count per tensor-parallel rank, before ZeRO sharding."""
-    has_output = chunk == plan.chunks - 1 and not (model.tied_embeddings and plan.pipeline == 1)
-    tables = (chunk == 0) + has_output
-    embeddings = tables * plan.padded_vocabulary(model.vocab_size) * model.hidden_size
-    layers = plan.chunk_layers(model.num_layers)[chunk]
-    return (layers * model.layer_parameters + embeddings) / plan.tensor
+    """Return a model chunk's parameter count per GPU, before ZeRO sharding."""
+    return sum(parameters_of(model, plan, model_chunks(model, plan)[chunk]))
 
 
 def stage_parameters(model: Architecture, plan: ParallelPlan, stage: int) -> float:
-    """Return a stage's parameter count per tensor-parallel rank, before ZeRO sharding."""
-    chunks = range(stage, plan.chunks, plan.pipeline)
-    return sum(chunk_parameters(model, plan, chunk) for chunk in chunks)
+    """Return a stage's parameter count per GPU, before ZeRO sharding."""
+    return sum(stage_weights(model, plan, stage))
 
 
 def activation_bytes(model: Architecture, plan: ParallelPlan) -> float:
     """Return the activation bytes that one GPU sends to the next pipeline stage per micro-batch."""
-    return model.element_bytes * _tokens(model, plan) * model.hidden_size / plan.tensor
+    return model.element_bytes * plan.tokens(model.seq_length) * model.hidden_size / plan.tensor
+
+
+def overlaps_tensor(plan: ParallelPlan, profile: DeviceProfile) -> bool:
+    """Return whether tensor-parallel collectives overlap the matrix products."""
+    if plan.tensor_overlap is None:
+        return profile.tensor_overlap and plan.sequence_parallel
+    return plan.tensor_overlap
+
+
+def tensor_exposed(plan: ParallelPlan, profile: DeviceProfile) -> float:
+    """Return the fraction of the tensor-parallel traffic that cannot overlap computation."""
+    return profile.tensor_exposed if overlaps_tensor(plan, profile) else 1.0
 
 
 def pass_cost(
@@ -95,90 +127,103 @@ def pass_cost(
     *tensor_seconds* gives the time of tensor-parallel calls on an idle network. Kernel launches
     continue during that time, so it counts toward the minimum time of a layer.
     """
-    layers = plan.chunk_layers(model.num_layers)[chunk]
-    passes = 2 + (plan.recompute == 'full') if backward else 1
-    attention_passes = 2 + (plan.recompute != 'none') if backward else 1
-    work = passes * _dense_seconds(model, plan, profile)
-    work += attention_passes * _attention_seconds(model, plan, profile)
+    contents, kernels = model_chunks(model, plan)[chunk], Kernels(model, plan, profile)
+    # Work in multiples of a forward pass. LoRA computes no gradients of the frozen weights.
+    repeats = backward and plan.recompute == 'full'
+    passes = 1 + backward + repeats
+    products = passes - (backward and plan.lora)
+    attention = (1 + backward + (backward and plan.recompute != 'none')) * kernels.attention()
+    common = attention + products * kernels.projections() + passes * kernels.elementwise()
+    exchanges = 1 + repeats  # how often the traffic of a forward pass is sent
+    size = activation_bytes(model, plan)
 
-    tensor: tuple[Call, ...] = ()
-    waiting = 0.0
+    def layer_seconds(work: float, all_reduces: int) -> float:
+        waiting = 0.0
+        if plan.tensor > 1:
+            call = Call('all_reduce', size * plan.tensor, exchanges * all_reduces, 'tensor')
+            waiting = tensor_exposed(plan, profile) * tensor_seconds(call)
+        return _soft_max(common + work + waiting, passes * profile.launch_seconds) - waiting
+
+    seconds = contents.dense_layers * layer_seconds(products * kernels.feed_forward(), 2)
+    all_reduces = 2 * contents.dense_layers
+    if contents.expert_layers:
+        per_layer = 1 + bool(model.shared_experts)  # routed experts use the all-to-all instead
+        work = products * kernels.experts()
+        work += passes * (kernels.permutation() + profile.routing_seconds)
+        seconds += contents.expert_layers * layer_seconds(work, per_layer)
+        all_reduces += per_layer * contents.expert_layers
+    seconds += contents.outputs * (1 + (backward and not plan.lora)) * kernels.logits()
+
+    cost = PassCost(seconds, (), _sharded_calls(model, plan, contents, backward))
     if plan.tensor > 1:
-        per_layer = 4 if backward and plan.recompute == 'full' else 2
-        call = Call('all_reduce', activation_bytes(model, plan) * plan.tensor, per_layer)
-        waiting = tensor_seconds(call)
-        tensor = (call._replace(repeats=per_layer * layers),)
-    seconds = layers * (_soft_max(work + waiting, passes * profile.launch_seconds) - waiting)
-    if chunk == plan.chunks - 1:
-        seconds += (1 + backward) * _logits_seconds(model, plan, profile)
-
-    data = []
-    if plan.data > 1 and plan.zero >= 2:
-        units = max(layers, 1)
-        size = model.element_bytes * chunk_parameters(model, plan, chunk) / units
-        if plan.zero == 3 or not backward:
-            data.append(Call('all_gather', size, units))
-        if backward:
-            data.append(Call('reduce_scatter', size, units))
-    return PassCost(seconds, tensor, tuple(data))
+        call = Call('all_reduce', size * plan.tensor, exchanges * all_reduces, 'tensor')
+        cost = cost._replace(tensor=(call,))
+    if plan.context > 1:
+        calls = _context_calls(model, plan, contents.layers, backward)
+        cost = cost._replace(context=calls, attention_seconds=contents.layers * attention)
+    if plan.expert_gpus > 1 and contents.expert_layers:
+        call = Call('all_to_all', size, 2 * exchanges * contents.expert_layers, 'expert')
+        cost = cost._replace(expert=(call,))
+    return cost
 
 
 def update_cost(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, stage: int
 ) -> UpdateCost:
     """Return a pipeline stage's optimizer step cost, including data-parallel collectives."""
-    parameters = stage_parameters(model, plan, stage)
-    size = model.element_bytes * parameters
-    updated = parameters / plan.data if plan.zero else parameters
+    if plan.lora:  # the adapters are negligible
+        return UpdateCost((), 0.0, ())
+    weights = stage_weights(model, plan, stage)
+    updated = sum(weights)
+    if plan.zero:
+        updated = weights.dense / plan.replicas + weights.experts / plan.expert_replicas
     seconds = profile.optimizer_bytes * updated / profile.memory_bandwidth
-    if plan.data == 1 or plan.zero >= 2:
-        return UpdateCost((), seconds, ())
-    if plan.zero == 1:
-        return UpdateCost((Call('reduce_scatter', size),), seconds, (Call('all_gather', size),))
-    return UpdateCost((Call('all_reduce', size),), seconds, ())
+    if plan.zero == 0:
+        return UpdateCost(_data_calls('all_reduce', model, plan, weights), seconds, ())
+    gradients = _data_calls('reduce_scatter', model, plan, weights) if plan.zero == 1 else ()
+    parameters = _data_calls('all_gather', model, plan, weights) if plan.zero < 3 else ()
+    return UpdateCost(gradients, seconds, parameters)
 
 
-def _tokens(model: Architecture, plan: ParallelPlan) -> int:
-    return plan.micro_batch_size * model.seq_length
+def _sharded_calls(
+    model: Architecture, plan: ParallelPlan, chunk: Chunk, backward: bool
+) -> tuple[Call, ...]:
+    """Return the collectives of ZeRO 2 and 3 during one pass, which are issued layer by layer."""
+    if plan.zero < 2:
+        return ()
+    weights, units = parameters_of(model, plan, chunk), max(chunk.layers, 1)
+    calls = _data_calls('all_gather', model, plan, weights, units) if plan.zero == 3 else ()
+    if backward and not plan.lora:
+        calls += _data_calls('reduce_scatter', model, plan, weights, units)
+    return calls
+
+
+def _data_calls(
+    kind: Kind, model: Architecture, plan: ParallelPlan, weights: Parameters, parts: int = 1
+) -> tuple[Call, ...]:
+    """Return a collective over the replicas of the dense weights, and one for the experts."""
+    groups: tuple[tuple[Group, int, float], ...] = (
+        ('data', plan.replicas, weights.dense),
+        ('expert_data', plan.expert_replicas, weights.experts),
+    )
+    return tuple(
+        Call(kind, model.element_bytes * count / parts, parts, group)
+        for group, members, count in groups
+        if members > 1 and count
+    )
+
+
+def _context_calls(
+    model: Architecture, plan: ParallelPlan, layers: int, backward: bool
+) -> tuple[Call, ...]:
+    """Return the collectives that pass keys and values, and their gradients, around the ring."""
+    width = sum(kind.layers * kind.kv_size for kind in model.attentions) / model.num_layers
+    size = model.element_bytes * plan.micro_batch_size * model.seq_length * width / plan.tensor
+    gathers = 1 + (backward and plan.recompute != 'none')
+    gather = Call('all_gather', size, gathers * layers, 'context')
+    return (gather, Call('reduce_scatter', size, layers, 'context')) if backward else (gather,)
 
 
 def _soft_max(first: float, second: float) -> float:
     result: float = (first**4 + second**4) ** 0.25
     return result
-
-
-def _gemm_seconds(profile: DeviceProfile, tokens: int, inputs: float, outputs: float) -> float:
-    ideal = 2 * tokens * inputs * outputs / (profile.peak_flops * profile.gemm_efficiency)
-    return ideal * (1 + profile.gemm_knee * (1 / tokens + 1 / inputs + 1 / outputs))
-
-
-def _dense_seconds(model: Architecture, plan: ParallelPlan, profile: DeviceProfile) -> float:
-    """Return the forward time of a layer's matrix products and elementwise operations."""
-    tokens, hidden, tensor = _tokens(model, plan), model.hidden_size, plan.tensor
-    shapes = (
-        (hidden, (hidden + 2 * model.kv_size) / tensor),
-        (hidden / tensor, hidden),
-        (hidden, (1 + model.gated) * model.ffn_size / tensor),
-        (model.ffn_size / tensor, hidden),
-    )
-    fraction = 0.5 / tensor + 0.5 / (tensor if plan.sequence_parallel else 1)
-    elementwise = profile.elementwise_bytes * tokens * hidden * fraction / profile.memory_bandwidth
-    return elementwise + sum(_gemm_seconds(profile, tokens, *shape) for shape in shapes)
-
-
-def _attention_seconds(model: Architecture, plan: ParallelPlan, profile: DeviceProfile) -> float:
-    """Return the forward-pass time of one layer's scaled dot-product attention."""
-    pairs = _tokens(model, plan) * model.seq_length / plan.tensor
-    flops = 4 * pairs * model.hidden_size
-    if plan.flash_attention:  # a causal kernel skips half of the scores
-        return flops / 2 / (profile.peak_flops * profile.attention_efficiency)
-    softmax = 6 * pairs * model.num_heads / profile.memory_bandwidth / profile.softmax_efficiency
-    return flops / (profile.peak_flops * profile.gemm_efficiency) + softmax
-
-
-def _logits_seconds(model: Architecture, plan: ParallelPlan, profile: DeviceProfile) -> float:
-    """Return the forward time of the output layer and the loss."""
-    tokens = _tokens(model, plan)
-    columns = plan.padded_vocabulary(model.vocab_size) / plan.tensor
-    loss = 8 * tokens * columns / profile.memory_bandwidth
-    return _gemm_seconds(profile, tokens, model.hidden_size, columns) + loss

@@ -20,6 +20,7 @@ from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.network import Network
 from simulator.learning.profiles.architecture import Architecture
 from simulator.training.plans.plan import ParallelPlan
+from simulator.training.plans.stripes import Stripes, find_stripes
 
 if TYPE_CHECKING:
     from simulator.training.plans.layout import Layout
@@ -29,8 +30,6 @@ if TYPE_CHECKING:
 __all__ = ['Deployment', 'Floats']
 
 Floats = NDArray[np.float64]
-
-ROUTED_SHARDS = 128  # per pair of workers; the other shards are assumed to take similar routes
 
 
 @dataclass(frozen=True, eq=False)
@@ -50,6 +49,8 @@ class Deployment:
         Whether every step of a GPU has the same slowdown.
     faulty : bool
         Whether faults other than crashes may change the step time during the run.
+    checks_memory : bool
+        Whether a plan must fit in memory.
     """
 
     model: Architecture
@@ -63,6 +64,7 @@ class Deployment:
     timing_only: bool = False
     steady: bool = True
     faulty: bool = False
+    checks_memory: bool = True
     _layouts: dict[int, Layout] = field(default_factory=dict, init=False)
 
     def worker_gpus(self, worker: int) -> range:
@@ -74,12 +76,15 @@ class Deployment:
         """Each host's slowdown factor relative to the speed in the device profile."""
         return self.profile.sustained_flops / self.devices.speed
 
+    @cached_property
+    def stripes(self) -> Stripes:
+        """The links that the shards of a message between workers use."""
+        return find_stripes(self.network, self.settings, self.workers, self.plan.gpus, self.servers)
+
     def layout(self, worker: int) -> Layout:
         """Return a worker's communication groups on the fault-free network."""
-        from simulator.training.plans.layout import Layout
-
         if worker not in self._layouts:
-            self._layouts[worker] = Layout(self._gpus, self.plan, self.worker_gpus(worker).start)
+            self._layouts[worker] = self._layout(self._gpus, worker)
         return self._layouts[worker]
 
     def simulate(
@@ -90,13 +95,12 @@ class Deployment:
         *slowdown* is an additional factor on the compute time of each host. *network* replaces the
         fault-free network.
         """
-        from simulator.training.plans.layout import Layout
         from simulator.training.plans.step import simulate_layout
 
         if network is None:
             layout = self.layout(worker)
         else:
-            layout = Layout(self._achieved(network), self.plan, self.worker_gpus(worker).start)
+            layout = self._layout(self._achieved(network), worker)
         factors = self.slowdown if slowdown is None else self.slowdown * slowdown
         return simulate_layout(self.model, self.plan, self.profile, layout, slowdown=factors)
 
@@ -114,48 +118,20 @@ class Deployment:
             return rates
 
         speed, reduce = pooled(self.devices.speed), pooled(self.devices.reduce)
-        network = replace(self.network, bandwidth=self._striped_bandwidth())
+        bandwidth = self.stripes.bandwidth(self.network.bandwidth, self.network.loss)
+        network = replace(self.network, bandwidth=bandwidth)
         return graph, network, replace(self.devices, speed=speed, reduce=reduce)
 
     @cached_property
     def _gpus(self) -> GpuNetwork:
         return self._achieved(self.network)
 
+    def _layout(self, gpus: GpuNetwork, worker: int) -> Layout:
+        from simulator.training.plans.layout import Layout
+
+        return Layout(gpus, self.plan, self.worker_gpus(worker).start, self.model.top_k)
+
     def _achieved(self, network: Network) -> GpuNetwork:
         from simulator.training.plans.patterns import GpuNetwork
 
         return GpuNetwork(network, self.profile, self.settings, streams=self.plan.pipeline)
-
-    def _striped_bandwidth(self) -> Floats:
-        """Return the effective link bandwidths for transfers striped across a worker's GPUs.
-
-        With these bandwidths, a single message takes as long as all its shards would. Each GPU
-        sends its shard to the corresponding GPU of the other worker. Each hop on the route between
-        the workers' first GPUs gets the rate of the slowest shard at that hop, multiplied by the
-        number of shards.
-        """
-        from simulator.cluster.routes import RouteTable
-        from simulator.training.plans.patterns import padded_routes
-
-        size, bandwidth = self.plan.gpus, self.network.bandwidth
-        routed = min(size, ROUTED_SHARDS)
-        members = [np.array(self.worker_gpus(worker)[:routed]) for worker in range(self.workers)]
-        # Peers at these distances use every kind of route that a worker has.
-        distances = [1 << power for power in range((self.workers - 1).bit_length())]
-        pairs = [
-            (members[worker], members[(worker + distance) % self.workers])
-            for worker in range(self.workers)
-            for distance in distances
-        ]
-        pairs += [(gpus, np.full(routed, server)) for gpus in members for server in self.servers]
-        table = RouteTable(self.network, self.settings.routing)
-        striped = np.full(len(bandwidth), np.inf)
-        for source, target in [*pairs, *(pair[::-1] for pair in pairs)] if size > 1 else ():
-            links, _ = padded_routes(table, source, target)
-            _, link, shards = np.unique(links.ravel(), return_inverse=True, return_counts=True)
-            shards[shards == routed] = size  # a link on all sampled routes is on all routes
-            sharing = 1 if self.settings.sharing == 'none' else shards[link].reshape(links.shape)
-            rates = np.where(links >= 0, size * bandwidth[links] / sharing, np.inf).min(axis=0)
-            used = links[0] >= 0
-            np.minimum.at(striped, links[0, used], rates[used])
-        return np.where(np.isfinite(striped), striped, bandwidth)

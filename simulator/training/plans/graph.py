@@ -1,27 +1,34 @@
 """One training step of a parallel plan as a graph of computations and transfers.
 
 The GPUs of a tensor-parallel group synchronize in every layer, so they share one computation per
-pass, at the speed of the slowest.
+pass, at the speed of the slowest. The collectives of all other groups
+synchronize the whole stage.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
 from simulator.cluster.device_profile import DeviceProfile
+from simulator.cluster.graph import TaskGraph
 from simulator.learning.arrays import Floats, Integers
 from simulator.learning.profiles.architecture import Architecture
 from simulator.training.plans.builder import GraphBuilder
+from simulator.training.plans.chunks import Chunk, model_chunks
 from simulator.training.plans.costs import (
     Call,
     PassCost,
     activation_bytes,
+    overlaps_tensor,
     pass_cost,
+    tensor_exposed,
     update_cost,
 )
+from simulator.training.plans.exchange import Exchanges
 from simulator.training.plans.layout import Layout, distinct_flows
 from simulator.training.plans.patterns import Flows, Rings
 from simulator.training.plans.plan import ParallelPlan
@@ -37,10 +44,12 @@ class StageTasks(NamedTuple):
     ----------
     ready, computed, done : int arrays, shape (replicas, passes)
         Per pass: when it can start, when its computation and tensor-parallel collectives end, and
-        when its data-parallel collectives have also ended.
+        when all its other collectives have also ended.
     finished : int array, shape (replicas,)
         The tasks that mark the end of the parameter update.
     compute_seconds, optimizer_seconds : float arrays, shape (replicas,)
+    attended, exchanged : int arrays, shape (replicas, passes)
+        Per pass: when the context-parallel and then the expert-parallel collectives have ended.
     """
 
     ready: Integers
@@ -49,6 +58,8 @@ class StageTasks(NamedTuple):
     finished: Integers
     compute_seconds: Floats
     optimizer_seconds: Floats
+    attended: Integers | None = None
+    exchanged: Integers | None = None
 
 
 def stage_costs(
@@ -57,14 +68,17 @@ def stage_costs(
     """Return the forward and backward pass costs of each model chunk on a pipeline stage."""
 
     def tensor_seconds(call: Call) -> float:
-        rings = layout.tensor[stage]
-        return rings.seconds(rings.volume([call], plan.algorithm))
+        return layout.idle_seconds(stage, [call], plan.algorithm)
 
-    return [
-        pass_cost(model, plan, profile, chunk, backward, tensor_seconds)
-        for chunk in range(stage, plan.chunks, plan.pipeline)
-        for backward in (False, True)
-    ]
+    chunks = model_chunks(model, plan)
+    distinct: dict[Chunk, list[PassCost]] = {}
+    for number in range(stage, plan.chunks, plan.pipeline):
+        if chunks[number] not in distinct:
+            distinct[chunks[number]] = [
+                pass_cost(model, plan, profile, number, backward, tensor_seconds)
+                for backward in (False, True)
+            ]
+    return [cost for chunk in chunks[stage :: plan.pipeline] for cost in distinct[chunk]]
 
 
 class StepGraph:
@@ -72,7 +86,7 @@ class StepGraph:
 
     Parameters
     ----------
-    slowdown : float array, shape (data, pipeline)
+    slowdown : float array, shape (replicas, pipeline)
         Factor on the compute time of each tensor-parallel group.
     symmetry : bool
         Simulate only one representative of each class of equivalent replicas and flows.
@@ -100,15 +114,37 @@ class StepGraph:
     ):
         self._model, self._plan, self._profile, self._layout = model, plan, profile, layout
         self._symmetry = symmetry
-        self._replicas = layout.distinct_replicas(slowdown) if symmetry else np.arange(plan.data)
+        self._replicas: Integers = np.arange(plan.replicas)
+        if symmetry:
+            self._replicas = layout.distinct_replicas(slowdown)
         self._slowdown = slowdown[self._replicas]
         self._builder = GraphBuilder()
+        self._transfer_tasks: list[tuple[Flows, Integers, Integers]] = []
         self.passes = pipeline_passes(plan)
         self.simulated: list[tuple[Flows, Integers, float]] = []
         self.bytes = dict.fromkeys(('tensor', 'pipeline', 'data'), 0.0)
+        if plan.context > 1:
+            self.bytes['context'] = 0.0
+        if plan.expert_gpus > 1:
+            self.bytes['expert'] = 0.0
         self.stages = [self._add_stage(stage) for stage in range(plan.pipeline)]
         self._add_sends()
         self.tasks = self._builder.graph()
+
+    def tasks_on(self, bandwidth: Floats) -> TaskGraph:
+        """Return the tasks for links whose *bandwidth* is reduced for the flows that are left out.
+
+        Sets of flows that share a link may leave out different fractions of their flows. The sizes
+        make up for that, so that each set takes its true time on an idle network.
+        """
+        size = self.tasks.size.copy()
+        for flows, chosen, tasks in self._transfer_tasks:
+            links = flows.links[chosen]
+            _, link = np.unique(links.ravel(), return_inverse=True)
+            load = np.bincount(link, np.repeat(flows.weight[chosen], links.shape[1]))[link]
+            seconds = np.where(links >= 0, load.reshape(links.shape) / bandwidth[links], 0.0)
+            size[tasks] *= (flows.byte_seconds[chosen] / seconds.max(axis=1))[:, None]
+        return replace(self.tasks, size=size)
 
     def _add_stage(self, stage: int) -> StageTasks:
         builder, plan, layout = self._builder, self._plan, self._layout
@@ -118,43 +154,69 @@ class StepGraph:
         device = layout.grid[self._replicas, stage, :1]
         slowdown = self._slowdown[:, stage, None]
         seconds = slowdown * np.array([cost.seconds for cost in costs])[cost_index]
+        attention = slowdown * np.array([cost.attention_seconds for cost in costs])[cost_index]
 
         ready = builder.compute(device, np.zeros_like(seconds))
-        if layout.tensor:
-            rings = layout.tensor[stage]
-            calls = [cost.tensor for cost in costs]
-            chosen, row = self._replica_flows(rings.flows)
-            sizes, delay = self._traffic('tensor', rings, chosen, calls, cost_index)
-            work = builder.compute(device, seconds + delay)
-            flows = self._transfers(rings.flows, chosen, sizes)
-            computed = builder.compute(device, np.zeros_like(seconds))
-            builder.link(work[row], flows)
-            builder.link(flows, computed[row])
-        else:
-            work = computed = builder.compute(device, seconds)
-        builder.link(ready, work)
-
-        done = computed
-        if any(cost.data for cost in costs):
-            calls = [cost.data for cost in costs]
-            exposed = self._profile.sharded_exposed
-            done = self._synchronize(stage, calls, cost_index, ready, computed, exposed)
+        computed = attended = self._compute(stage, costs, cost_index, ready, seconds - attention)
+        if plan.context > 1:
+            started, computed = computed, builder.compute(device, attention)
+            builder.link(started, computed)
+            calls, exposed = [cost.context for cost in costs], self._profile.context_exposed
+            attended = self._synchronize(stage, calls, cost_index, started, computed, exposed)
+        calls = [cost.expert for cost in costs]
+        exchanged = self._synchronize(stage, calls, cost_index, attended, attended, 1.0)
+        calls, exposed = [cost.data for cost in costs], self._profile.sharded_exposed
+        done = self._synchronize(stage, calls, cost_index, ready, exchanged, exposed)
         builder.link(done[:, :-1], ready[:, 1:])
 
         update = update_cost(self._model, plan, self._profile, stage)
         once = np.zeros(1, np.int64)
-        last = done[:, -1:]
-        if update.gradients:
-            exposed = self._profile.gradient_exposed
-            last = self._synchronize(stage, [update.gradients], once, ready[:, -1:], last, exposed)
+        calls, exposed = [update.gradients], self._profile.gradient_exposed
+        last = self._synchronize(stage, calls, once, ready[:, -1:], done[:, -1:], exposed)
         finished = builder.compute(device, slowdown * update.seconds)
         builder.link(last, finished)
-        if update.parameters:
-            finished = self._synchronize(stage, [update.parameters], once, finished, finished, 1.0)
-        optimizer_seconds = update.seconds * slowdown[:, 0]
+        finished = self._synchronize(stage, [update.parameters], once, finished, finished, 1.0)
         return StageTasks(
-            ready, computed, done, finished[:, 0], seconds.sum(axis=1), optimizer_seconds
+            ready=ready,
+            computed=computed,
+            done=done,
+            finished=finished[:, 0],
+            compute_seconds=seconds.sum(axis=1),
+            optimizer_seconds=update.seconds * slowdown[:, 0],
+            attended=attended,
+            exchanged=exchanged,
         )
+
+    def _compute(
+        self,
+        stage: int,
+        costs: Sequence[PassCost],
+        index: Integers,
+        ready: Integers,
+        seconds: Floats,
+    ) -> Integers:
+        """Add each pass's computation and tensor-parallel collectives; return their final tasks."""
+        builder, layout = self._builder, self._layout
+        device = layout.grid[self._replicas, stage, :1]
+        if not layout.tensor:
+            work = builder.compute(device, seconds)
+            builder.link(ready, work)
+            return work
+        rings, exposed = layout.tensor[stage], tensor_exposed(self._plan, self._profile)
+        chosen, row = self._replica_flows(rings.flows)
+        calls = [cost.tensor for cost in costs]
+        sizes, delay = self._traffic('tensor', rings, chosen, calls, index)
+        work = builder.compute(device, seconds + exposed * delay)
+        flows = self._transfers(rings.flows, chosen, exposed * sizes)
+        computed = builder.compute(device, np.zeros_like(seconds))
+        builder.link(ready, work)
+        builder.link(work[row], flows)
+        builder.link(flows, computed[row])
+        if overlaps_tensor(self._plan, self._profile):
+            hidden = self._transfers(rings.flows, chosen, (1 - exposed) * sizes)
+            builder.link(ready[row], hidden)
+            builder.link(hidden, flows)
+        return computed
 
     def _synchronize(
         self,
@@ -165,21 +227,28 @@ class StepGraph:
         ended: Integers,
         exposed: float,
     ) -> Integers:
-        """Add a stage's data-parallel collectives to the graph, and return their final tasks.
+        """Add collectives that span the replicas of a stage, and return their final tasks.
 
         The collectives are ``calls[index]``. The fraction *exposed* of each collective runs after
         the *ended* tasks of all replicas. The rest overlaps with computation, and starts after the
-        *started* tasks.
+        *started* tasks. Without collectives, the result is *ended*.
         """
-        builder, rings = self._builder, self._layout.data[stage]
-        stream = self._layout.gpus.first_stream + stage
-        chosen: Integers = np.arange(len(rings.flows.source))
-        if self._symmetry:
-            chosen = distinct_flows(rings.flows, chosen)
-        sizes, delay = self._traffic('data', rings, chosen, calls, index)
+        builder, stream = self._builder, self._layout.gpus.first_stream + stage
+        traffic = []
+        for group in dict.fromkeys(call.group for sequence in calls for call in sequence):
+            rings = self._layout.groups[group][stage]
+            chosen: Integers = np.arange(len(rings.flows.source))
+            if self._symmetry:
+                chosen = distinct_flows(rings.flows, chosen)
+            own = [[call for call in sequence if call.group == group] for sequence in calls]
+            dimension = 'data' if group == 'expert_data' else group
+            traffic.append((rings, chosen, *self._traffic(dimension, rings, chosen, own, index)))
+        if not traffic:
+            return ended
         flows: Integers = np.empty((0, len(index)), np.int64)
-        for fraction, after in ((1 - exposed, started), (exposed, ended)):
-            if fraction > 0 or after is ended:
+        parts = [(1 - exposed, started)] if exposed < 1 else []
+        for fraction, after in (*parts, (exposed, ended)):
+            for rings, chosen, sizes, delay in traffic:
                 wait = builder.compute(stream, fraction * delay)
                 builder.link(np.vstack([after, flows]), wait)
                 flows = self._transfers(rings.flows, chosen, fraction * sizes)
@@ -217,7 +286,7 @@ class StepGraph:
     def _traffic(
         self,
         dimension: str,
-        rings: Rings,
+        rings: Rings | Exchanges,
         chosen: Integers,
         calls: Sequence[Sequence[Call]],
         index: Integers,
@@ -237,4 +306,6 @@ class StepGraph:
 
     def _transfers(self, flows: Flows, chosen: Integers, sizes: Floats) -> Integers:
         source, target = flows.source[chosen, None], flows.target[chosen, None]
-        return self._builder.transfer(source, target, sizes)
+        tasks = self._builder.transfer(source, target, sizes)
+        self._transfer_tasks.append((flows, chosen, tasks))
+        return tasks

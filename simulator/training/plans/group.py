@@ -12,6 +12,7 @@ from simulator.cluster.cluster import Cluster
 from simulator.cluster.outages import Outage
 from simulator.learning.arrays import Integers
 from simulator.training.plans.deployment import Deployment, Floats
+from simulator.training.plans.stripes import StripedLinks
 
 if TYPE_CHECKING:
     from simulator.training.plans.step import StepResult
@@ -34,6 +35,8 @@ class GpuGroup:
     ----------
     steps : int
         Steps charged so far.
+    has_saved : bool
+        Whether the current round includes saving a checkpoint.
     totals : float array
         The sum of the `Breakdown` of those steps.
     undisturbed_seconds, undisturbed_steps
@@ -41,8 +44,16 @@ class GpuGroup:
         between workers but excluding checkpoints.
     """
 
-    def __init__(self, cluster: Cluster, deployment: Deployment, worker: int):
+    def __init__(
+        self,
+        cluster: Cluster,
+        deployment: Deployment,
+        worker: int,
+        links: StripedLinks | None = None,
+    ):
         self._cluster, self._deployment, self._worker = cluster, deployment, worker
+        self._striped = links or StripedLinks(cluster, deployment.network, deployment.stripes)
+        self.has_saved = False
         self.gpus = deployment.worker_gpus(worker)
         self.leader = self.gpus.start
         self.steps = 0
@@ -97,9 +108,14 @@ class GpuGroup:
         )
         due = int(self._checkpoint_progress + 1e-9)
         self._checkpoint_progress -= due
+        self.has_saved |= due > 0
         saving = min(due, steps) * settings.save
         self._cycle_start += saving
         return saving
+
+    def restart_checkpoint_interval(self) -> None:
+        """Count the time until the next checkpoint from now, because one has just been loaded."""
+        self._checkpoint_progress, self.has_saved = 0.0, False
 
     @property
     def steady_seconds(self) -> float:
@@ -143,7 +159,9 @@ class GpuGroup:
 
     def _crashed(self, device: int) -> None:
         self._cycle_steps = 0
-        if device in self.gpus[1:]:
+        if device == self.leader:
+            self.has_saved = False
+        elif device in self.gpus:
             self._outage.begin()
 
     def _returned(self, device: int) -> None:
@@ -182,7 +200,7 @@ class GpuGroup:
 
     def _degraded_rate(self) -> float:
         cluster, real, used = self._cluster, self._deployment.network, self._links
-        factor = cluster.fabric.links['bandwidth'][used] / cluster.network.bandwidth[used]
+        factor = self._striped.factor[used]
         loss = cluster.fabric.links['loss'][used]
         links_are_healthy = (factor == 1).all() and (loss == real.loss[used]).all()
         if links_are_healthy and (self._rates == 1).all():

@@ -5,38 +5,60 @@ Equivalent replicas and flows are detected, so that only one of each has to be s
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
 
 from simulator.learning.arrays import Floats, Integers
+from simulator.training.plans.costs import Call, Group
+from simulator.training.plans.exchange import Exchanges
 from simulator.training.plans.patterns import Flows, GpuNetwork, Rings
-from simulator.training.plans.plan import ParallelPlan
+from simulator.training.plans.plan import Algorithm, ParallelPlan
 
 __all__ = ['Layout', 'distinct_flows', 'remaining_bandwidth']
 
 
 class Layout:
-    """The tensor-, pipeline- and data-parallel communication groups of a multi-GPU worker.
+    """The communication groups of a multi-GPU worker.
+
+    *top_k* is the model's number of experts per token, or 0 for a dense model.
 
     Attributes
     ----------
-    grid : int array, shape (data, pipeline, tensor)
+    grid : int array, shape (replicas, pipeline, tensor)
         The GPU of each rank.
     tensor, data : list of Rings
         The groups of each stage; empty if that degree is 1.
+    groups : dict of str to list
+        Those two, and likewise the groups `context`, `expert` and `expert_data`.
     sends : dict of (int, int) to Flows
         The transfers from one stage to another.
     """
 
-    def __init__(self, gpus: GpuNetwork, plan: ParallelPlan, first_gpu: int = 0):
+    def __init__(self, gpus: GpuNetwork, plan: ParallelPlan, first_gpu: int = 0, top_k: int = 0):
         self.gpus = gpus
         self.grid = grid = first_gpu + plan.ranks()
         stages = range(plan.pipeline)
         self.tensor = [Rings(gpus, grid[:, stage]) for stage in stages if plan.tensor > 1]
-        self.data = [Rings(gpus, grid[:, stage].T) for stage in stages if plan.data > 1]
+        self.data = [Rings(gpus, grid[:, stage].T) for stage in stages if plan.replicas > 1]
+        self.groups: dict[Group, Sequence[Rings | Exchanges]] = {
+            'tensor': self.tensor,
+            'data': self.data,
+            'context': [
+                Rings(gpus, grid[:, stage].T.reshape(-1, plan.context))
+                for stage in stages
+                if plan.context > 1
+            ],
+        }
+        sets = [grid[:, stage].reshape(-1, plan.expert_gpus) for stage in stages if top_k]
+        self.groups['expert'] = [
+            Exchanges(gpus, members, plan, top_k) for members in sets if plan.expert_gpus > 1
+        ]
+        self.groups['expert_data'] = [
+            Rings(gpus, members.T) for members in sets if plan.expert_replicas > 1
+        ]
         pairs = {
             ((chunk + back) % plan.pipeline, (chunk + 1 - back) % plan.pipeline)
             for chunk in range(plan.chunks - 1)
@@ -47,9 +69,9 @@ class Layout:
             for source, target in sorted(pairs)
             if source != target
         }
-        kinds = [np.zeros((plan.data, 1), np.bool_)]
+        kinds = [np.zeros((plan.replicas, 1), np.bool_)]
         for flows in self._replica_flows():
-            kinds.append(np.zeros((plan.data, flows.kind.max() + 1), np.bool_))
+            kinds.append(np.zeros((plan.replicas, flows.kind.max() + 1), np.bool_))
             kinds[-1][flows.group, flows.kind] = True
         self._replica_kind = np.unique(np.hstack(kinds), axis=0, return_inverse=True)[1].ravel()
 
@@ -61,8 +83,8 @@ class Layout:
     def distinct_replicas(self, slowdown: Floats) -> Integers:
         """Return the indices of the replicas to simulate, omitting equivalent replicas.
 
-        *slowdown* has shape (data, pipeline). Replicas that differ do not stay in lockstep, so if
-        they also share links, all replicas are returned.
+        *slowdown* has shape (replicas, pipeline). Replicas that differ do not stay in lockstep,
+        so if they also share links, all replicas are returned.
         """
         features = np.column_stack([self._replica_kind, slowdown])
         distinct = np.sort(np.unique(features, axis=0, return_index=True)[1])
@@ -79,9 +101,18 @@ class Layout:
         links = np.unique(np.concatenate([[-1], *uses])) // replicas
         return bool((links[1:] == links[:-1]).any())
 
+    def idle_seconds(self, stage: int, calls: Iterable[Call], algorithm: Algorithm) -> float:
+        """Return the time of a stage's collective *calls*, one after another on an idle network."""
+        seconds = 0.0
+        for call in calls:
+            rings = self.groups[call.group][stage]
+            seconds += rings.seconds(rings.volume([call], algorithm))
+        return seconds
+
     def links(self) -> Integers:
         """Return the indices of all network links that a training step uses."""
-        flows = [*self._replica_flows(), *(rings.flows for rings in self.data)]
+        flows = [rings.flows for stages in self.groups.values() for rings in stages]
+        flows += self.sends.values()
         links = np.unique(np.concatenate([[-1], *(flow_set.links.ravel() for flow_set in flows)]))
         return links[1:]
 

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import NamedTuple
 
 import numpy as np
 
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.learning.profiles.architecture import Architecture
-from simulator.training.plans.costs import stage_parameters
-from simulator.training.plans.plan import ParallelPlan
+from simulator.training.plans.chunks import Chunk, model_chunks, parameters_of, stage_weights
+from simulator.training.plans.plan import ParallelPlan, ScheduleName
 from simulator.training.plans.schedules import stage_order
 
 __all__ = ['GpuMemory', 'peak_memory', 'stage_memory']
@@ -41,21 +42,28 @@ def stage_memory(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, stage: int
 ) -> GpuMemory:
     """Return the peak memory usage of a GPU in the given pipeline stage."""
-    parameters = stage_parameters(model, plan, stage)
-    element = model.element_bytes
+    weights, element = stage_weights(model, plan, stage), model.element_bytes
 
-    def shards(level: int) -> int:
-        return plan.data if plan.zero >= level else 1
+    def held(level: int) -> float:
+        """Return the parameters for which a GPU holds the state that ZeRO *level* shards."""
+        if plan.zero < level:
+            return sum(weights)
+        return weights.dense / plan.replicas + weights.experts / plan.expert_replicas
 
-    gathered = 2 * model.layer_parameters / plan.tensor if shards(3) > 1 else 0.0
-    tokens = plan.micro_batch_size * model.seq_length
+    gathered = 0.0
+    if plan.zero == 3:  # the current layer and the next
+        layer = parameters_of(model, plan, Chunk(not model.experts, bool(model.experts), 0, 0))
+        gathered = 2 * (plan.replicas > 1) * layer.dense
+        gathered += 2 * (plan.expert_replicas > 1) * layer.experts
     logits = 0.0
     if stage == plan.pipeline - 1:  # in the model's precision, and as float32 for the loss
-        logits = (element + 4) * tokens * plan.padded_vocabulary(model.vocab_size) / plan.tensor
+        columns = plan.padded_vocabulary(model.vocab_size) / plan.tensor
+        logits = (element + 4) * plan.tokens(model.seq_length) * columns
+    trained = not plan.lora
     return GpuMemory(
-        parameters=profile.state_factor * element * (parameters / shards(3) + gathered),
-        gradients=profile.gradient_factor * element * parameters / shards(2),
-        optimizer=profile.state_factor * (12 if element < 4 else 8) * parameters / shards(1),
+        parameters=profile.state_factor * element * (held(3) + gathered),
+        gradients=profile.gradient_factor * element * held(2) * trained,
+        optimizer=profile.state_factor * (12 if element < 4 else 8) * held(1) * trained,
         activations=_activation_bytes(model, plan, profile, stage),
         logits=profile.logits_factor * logits,
         reserve=profile.reserved_bytes,
@@ -66,23 +74,56 @@ def _activation_bytes(
     model: Architecture, plan: ParallelPlan, profile: DeviceProfile, stage: int
 ) -> float:
     """Return the peak bytes of stored activations, following Korthikanti et al. (2022)."""
-    backward, chunk, _ = stage_order(plan, stage)
-    layers = np.array(plan.chunk_layers(model.num_layers))[chunk]
-    layers_in_flight = int(np.cumsum(np.where(backward, -layers, layers)).max())
-
-    hidden = model.hidden_size
-    token_bytes = model.element_bytes * plan.micro_batch_size * model.seq_length
+    chunks = model_chunks(model, plan)[stage :: plan.pipeline]
+    dense_layers, expert_layers = _layers_in_flight(
+        plan.schedule, plan.pipeline, plan.micro_batches, stage, chunks
+    )
+    hidden, tensor = model.hidden_size, plan.tensor
+    token_bytes = model.element_bytes * plan.tokens(model.seq_length)
+    if plan.precision != 'bf16' and plan.recompute != 'full':
+        token_bytes *= profile.low_precision_activations
     counted = profile.activation_factor * token_bytes
-    residual = counted * hidden / (plan.tensor if plan.sequence_parallel else 1)
-    inner = 2 * hidden + 2 * model.kv_size + (2 + model.gated) * model.ffn_size
-    copies = profile.gated_copies * model.gated * model.ffn_size / plan.tensor
-    copies += profile.gathered_copies * hidden * (plan.sequence_parallel and plan.tensor > 1)
-    layer = 5 * residual + counted * inner / plan.tensor + token_bytes * copies
+    residual = counted * hidden / (tensor if plan.sequence_parallel else 1)
+    heads = sum(
+        kind.layers * (kind.query_size + kind.kv_size + kind.output_size)
+        for kind in model.attentions
+    )
+    gathered = profile.gathered_copies * hidden * (plan.sequence_parallel and tensor > 1)
+    attention = 5 * residual + counted * heads / model.num_layers / tensor + token_bytes * gathered
+    per_unit = counted * (2 + model.gated) + token_bytes * profile.gated_copies * model.gated
+    dense_layer = attention + per_unit * model.ffn_size / tensor
+    # Each routed copy of a token stores the expert's input and its inner activations.
+    routed = model.top_k * plan.expert_imbalance
+    experts = (routed + model.shared_experts) * per_unit * model.expert_size
+    experts += routed * plan.expert_tensor * counted * hidden
+    expert_layer = attention + profile.expert_activations * experts / tensor
     scores = 0.0
     if not plan.flash_attention:
-        scores = 2.5 * counted * model.num_heads * model.seq_length / plan.tensor
+        scores = 2.5 * counted * model.num_heads * model.seq_length / tensor
+    layers = dense_layers + expert_layers
     if plan.recompute == 'full':
-        return layers_in_flight * residual + layer + scores
+        return layers * residual + (expert_layer if expert_layers else dense_layer) + scores
+    stored = dense_layers * dense_layer + expert_layers * expert_layer
     if plan.recompute == 'selective':
-        return layers_in_flight * layer + scores
-    return layers_in_flight * (layer + scores)
+        return profile.selective_activations * stored + scores
+    return stored + layers * scores
+
+
+@lru_cache(maxsize=65_536)  # a search tries many plans with the same schedule
+def _layers_in_flight(
+    schedule: ScheduleName, stages: int, micro_batches: int, stage: int, chunks: tuple[Chunk, ...]
+) -> tuple[int, int]:
+    """Return the dense and the expert layers whose activations a stage stores at its peak."""
+    if schedule == '1f1b':  # the steady state repeats after this many
+        micro_batches = min(micro_batches, 4 * stages)
+    plan = ParallelPlan(
+        pipeline=stages,
+        global_batch_size=micro_batches,
+        schedule=schedule,
+        virtual_stages=len(chunks),
+    )
+    backward, chunk, _ = stage_order(plan, stage)
+    layers = np.array([(part.dense_layers, part.expert_layers) for part in chunks])[chunk // stages]
+    stored = np.cumsum(np.where(backward[:, None], -layers, layers), axis=0)
+    dense_layers, expert_layers = stored[stored.sum(axis=1).argmax()].tolist()
+    return dense_layers, expert_layers

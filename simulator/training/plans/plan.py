@@ -1,4 +1,4 @@
-"""Parallel plans: the tensor, pipeline and data parallelism configuration of a training run."""
+"""Parallel plans: how a training run is split across the GPUs of a worker."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ import numpy as np
 
 from simulator.learning.arrays import Integers
 
-__all__ = ['Algorithm', 'ParallelPlan', 'RankOrder', 'Recompute', 'ScheduleName']
+__all__ = ['Algorithm', 'MatrixPrecision', 'ParallelPlan', 'RankOrder', 'Recompute', 'ScheduleName']
 
 Algorithm = Literal['auto', 'ring', 'tree']
+MatrixPrecision = Literal['bf16', 'fp8', 'fp4']
 RankOrder = Literal['tp-dp-pp', 'tp-pp-dp']
 Recompute = Literal['none', 'selective', 'full']
 ScheduleName = Literal['1f1b', 'gpipe']
@@ -19,10 +20,11 @@ ScheduleName = Literal['1f1b', 'gpipe']
 
 @dataclass(frozen=True)
 class ParallelPlan:
-    """The tensor, pipeline and data parallelism settings of one worker.
+    """The parallelism settings of one worker.
 
     The fields are the keys of the scenario section `parallelism`. A *chunk* is a run of
-    consecutive layers; chunk ``c`` is on stage ``c % pipeline``.
+    consecutive layers; chunk ``c`` is on stage ``c % pipeline``. A *replica* is one pipeline
+    of tensor-parallel groups, with a copy of the dense weights.
 
     Examples
     --------
@@ -45,11 +47,33 @@ class ParallelPlan:
     algorithm: Algorithm = 'auto'
     order: RankOrder = 'tp-dp-pp'
     layers: tuple[int, ...] = ()
+    context: int = 1
+    expert: int = 1
+    expert_tensor: int = 1
+    expert_imbalance: float = 1.0
+    precision: MatrixPrecision = 'bf16'
+    tensor_overlap: bool | None = None
+    lora: bool = False
 
     @property
     def gpus(self) -> int:
         """The number of GPUs per worker."""
-        return self.tensor * self.pipeline * self.data
+        return self.tensor * self.pipeline * self.replicas
+
+    @property
+    def replicas(self) -> int:
+        """The number of copies of the dense weights, which is `data` times `context`."""
+        return self.data * self.context
+
+    @property
+    def expert_gpus(self) -> int:
+        """The number of GPUs that together hold one copy of a layer's experts."""
+        return self.expert * self.expert_tensor
+
+    @property
+    def expert_replicas(self) -> int:
+        """The number of copies of each expert."""
+        return self.tensor * self.replicas // self.expert_gpus
 
     @property
     def chunks(self) -> int:
@@ -61,18 +85,27 @@ class ParallelPlan:
         """The number of micro-batches that each pipeline processes per step."""
         return self.global_batch_size // (self.data * self.micro_batch_size)
 
+    def tokens(self, seq_length: int) -> float:
+        """Return the number of tokens that one replica processes per pass."""
+        return self.micro_batch_size * seq_length / self.context
+
     def ranks(self) -> Integers:
-        """Return the global GPU ranks as an array of shape (data, pipeline, tensor)."""
+        """Return the global GPU ranks as an array of shape (replicas, pipeline, tensor).
+
+        The replicas that share a sequence are consecutive.
+        """
         ranks = np.arange(self.gpus)
         if self.order == 'tp-pp-dp':
-            return ranks.reshape(self.data, self.pipeline, self.tensor)
-        return ranks.reshape(self.pipeline, self.data, self.tensor).swapaxes(0, 1)
+            grid = ranks.reshape(self.data, self.pipeline, self.context, self.tensor)
+            return grid.swapaxes(1, 2).reshape(self.replicas, self.pipeline, self.tensor)
+        return ranks.reshape(self.pipeline, self.replicas, self.tensor).swapaxes(0, 1)
 
     def chunk_layers(self, num_layers: int) -> tuple[int, ...]:
         """Return the number of layers in each chunk.
 
         Unless `layers` is given, leftover layers go to the chunks before the last one, which
-        also computes the logits.
+        also computes the logits. With more chunks than layers, the last chunk and then the first
+        have no layer.
 
         Examples
         --------

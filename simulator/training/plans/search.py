@@ -7,27 +7,33 @@ ranking is therefore exact.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from heapq import heapify, heappop, heappush
-from itertools import product
-from math import inf
-from typing import Any, NamedTuple
+from itertools import chain, product
+from math import gcd, inf
+from typing import Any, NamedTuple, get_args
 
-from simulator.training.plans.costs import update_cost
+from simulator.cluster.device_profile import DeviceProfile
+from simulator.learning.profiles.architecture import Architecture
+from simulator.training.plans.chunks import model_chunks
+from simulator.training.plans.costs import Call, PassCost, tensor_exposed, update_cost
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.graph import stage_costs
+from simulator.training.plans.kernels import Kernels
 from simulator.training.plans.layout import Layout
-from simulator.training.plans.memory import peak_memory
+from simulator.training.plans.memory import peak_memory, stage_memory
 from simulator.training.plans.patterns import GpuNetwork
-from simulator.training.plans.plan import ParallelPlan
+from simulator.training.plans.plan import ParallelPlan, Recompute
 from simulator.training.plans.step import StepResult, simulate_layout
-from simulator.training.plans.validity import divisors, plan_errors
+from simulator.training.plans.validity import divisors, plan_errors, precision_errors
 
 __all__ = ['Ranked', 'SearchResult', 'candidates', 'lower_bound', 'search']
 
 MAX_VIRTUAL_STAGES = 8
 MAX_MICRO_BATCH = 64
+MIN_CONTEXT_TOKENS = 4096  # per sequence and GPU
 
 
 class Ranked(NamedTuple):
@@ -59,32 +65,40 @@ class SearchResult:
     rejection: str = ''
 
 
-def candidates(num_layers: int, gpus: int, given: Mapping[str, Any]) -> Iterator[ParallelPlan]:
+def candidates(
+    num_layers: int, gpus: int, given: Mapping[str, Any], model: Architecture | None = None
+) -> Iterator[ParallelPlan]:
     """Yield candidate parallel plans for *gpus* GPUs, keeping user-specified settings fixed.
 
-    Settings that never help are not tried: GPipe, unfused attention, and tensor parallelism without
-    sequence parallelism. Some of the plans may be invalid for the model.
+    Settings that never help are not tried: GPipe, unfused attention, tensor parallelism without
+    sequence parallelism, and selective recomputation with FlashAttention. Context and expert
+    parallelism are tried only if *model* is given. Some of the plans may be invalid for the model.
     """
 
     def values(key: str, *options: Any) -> tuple[Any, ...]:
         return (given[key],) if key in given else options
 
-    batch = given['global_batch_size']
-    for tensor, pipeline in product(divisors(gpus), repeat=2):
-        data, rest = divmod(gpus, tensor * pipeline)
-        degrees = {'tensor': tensor, 'pipeline': pipeline, 'data': data}
+    batch, experts = given['global_batch_size'], model.experts if model else 0
+    longest = max(model.seq_length // MIN_CONTEXT_TOKENS, 1) if model else 1
+    contexts = values('context', *(degree for degree in divisors(gpus) if degree <= longest))
+    recomputes = ['none', 'full'] if given.get('flash_attention', True) else get_args(Recompute)
+    for tensor, pipeline, context in product(divisors(gpus), divisors(gpus), contexts):
+        data, rest = divmod(gpus, tensor * pipeline * context)
+        degrees = {'tensor': tensor, 'pipeline': pipeline, 'data': data, 'context': context}
         if rest or any(given.get(key, degree) != degree for key, degree in degrees.items()):
             continue
         sizes = [size for size in divisors(max(batch // data, 1)) if size <= MAX_MICRO_BATCH]
         most = min(MAX_VIRTUAL_STAGES, num_layers // pipeline) if pipeline > 1 else 1
         orders = ['tp-dp-pp', 'tp-pp-dp'] if min(pipeline, data) > 1 else ['tp-dp-pp']
+        zeros = (1, 3) if experts else range(4)
         options = {
             'order': values('order', *orders),
             'virtual_stages': values('virtual_stages', *range(1, max(most, 1) + 1)),
             'micro_batch_size': values('micro_batch_size', *sizes),
-            'zero': values('zero', *range(4 if data > 1 else 1)),
-            'recompute': values('recompute', 'none', 'selective', 'full'),
+            'zero': values('zero', *(zeros if data * context > 1 else [0])),
+            'recompute': values('recompute', *recomputes),
             'sequence_parallel': values('sequence_parallel', tensor > 1),
+            'expert': values('expert', *divisors(gcd(experts or 1, gpus // pipeline))),
         }
         for chosen in product(*options.values()):
             yield ParallelPlan(**{**given, **degrees, **dict(zip(options, chosen, strict=True))})
@@ -103,28 +117,53 @@ def lower_bound(
     slowdown = deployment.slowdown[layout.grid].max(axis=2).min(axis=0).tolist()
     bound = fill = 0.0
     for stage in range(stages or plan.pipeline):
-        seconds = []
-        for cost in stage_costs(model, plan, profile, layout, stage):
-            busy = slowdown[stage] * cost.seconds
-            if cost.tensor and layout.is_uniform:
-                rings = layout.tensor[stage]
-                busy += rings.seconds(rings.volume(cost.tensor, plan.algorithm))
-            if cost.data:
-                rings = layout.data[stage]
-                traffic = rings.seconds(rings.volume(cost.data, plan.algorithm))
-                busy = max(busy + profile.sharded_exposed * traffic, traffic)
-            seconds.append(busy)
+        traffic = partial(layout.idle_seconds, stage, algorithm=plan.algorithm)
+        costs = stage_costs(model, plan, profile, layout, stage)
+        distinct = {
+            cost: _pass_bound(cost, plan, profile, layout, slowdown[stage], traffic)
+            for cost in set(costs)
+        }
+        seconds = [distinct[cost] for cost in costs]
         if stage == 0:
             update = update_cost(model, plan, profile, stage)
-            ending = slowdown[stage] * update.seconds
-            if layout.data:
-                rings = layout.data[stage]
-                gradients = rings.seconds(rings.volume(update.gradients, plan.algorithm))
-                ending += profile.gradient_exposed * gradients
-                ending += rings.seconds(rings.volume(update.parameters, plan.algorithm))
+            ending = slowdown[stage] * update.seconds + traffic(update.parameters)
+            ending += profile.gradient_exposed * traffic(update.gradients)
         bound = max(bound, fill + plan.micro_batches * sum(seconds))
         fill += seconds[0] + seconds[1]
     return float(bound + ending)
+
+
+def _pass_bound(
+    cost: PassCost,
+    plan: ParallelPlan,
+    profile: DeviceProfile,
+    layout: Layout,
+    slowdown: float,
+    traffic: Callable[[Iterable[Call]], float],
+) -> float:
+    """Return a lower bound on the time of one pass, given the idle-network time of collectives."""
+    busy = slowdown * cost.seconds
+    if layout.is_uniform:
+        busy += tensor_exposed(plan, profile) * traffic(cost.tensor)
+    busy += profile.context_exposed * traffic(cost.context) + traffic(cost.expert)
+    sharded = traffic(cost.data)
+    return max(busy + profile.sharded_exposed * sharded, sharded)
+
+
+def _compute_bound(deployment: Deployment, plan: ParallelPlan) -> float:
+    """Return a weaker bound that needs no layout: the compute time of a busy stage."""
+    kernels = Kernels(deployment.model, plan, deployment.profile)
+    chunks = model_chunks(deployment.model, plan)
+    common = kernels.projections() + kernels.attention() + kernels.elementwise()
+    dense = common + kernels.feed_forward()
+    sparse = common + kernels.experts() if deployment.model.experts else 0.0
+    seconds = [chunk.dense_layers * dense + chunk.expert_layers * sparse for chunk in chunks]
+    busiest = max(
+        sum(seconds[:stage]) + plan.micro_batches * sum(seconds[stage :: plan.pipeline])
+        for stage in {0, max(plan.pipeline - 2, 0)}
+    )
+    passes = 3 + (plan.recompute == 'full') - plan.lora
+    return float(passes * busiest * deployment.slowdown.min())
 
 
 def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int) -> SearchResult:
@@ -134,33 +173,38 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
     settings in *given* are fixed. ``deployment.plan`` is ignored.
     """
     model, profile = deployment.model, deployment.profile
-    capacity = float(deployment.devices.memory[:gpus].min())
+    capacity = float(deployment.devices.memory[:gpus].min()) if deployment.checks_memory else inf
     network = GpuNetwork(deployment.network, profile, deployment.settings, streams=gpus)
     layouts: dict[tuple[Any, ...], Layout] = {}
     result, bounded = SearchResult(), []
-    for plan in candidates(model.num_layers, gpus, given):
-        if error := next(plan_errors(model, plan), None):
+    for plan in candidates(model.num_layers, gpus, given, model):
+        if error := next(
+            chain(plan_errors(model, plan), precision_errors(model, plan, profile)), None
+        ):
             result.rejection = result.rejection or f'{error[0]}: {error[1]}'
             continue
-        if _is_redundant(plan, given):
-            continue
         result.possible += 1
+        smallest = inf if result.smallest is None else result.smallest[0]
+        if stage_memory(model, plan, profile, 0).total > max(capacity, smallest):
+            continue
         needed = peak_memory(model, plan, profile).total
-        if result.smallest is None or needed < result.smallest[0]:
+        if needed < smallest:
             result.smallest = needed, plan
         if needed <= capacity:
-            key = plan.tensor, plan.pipeline, plan.order, plan.virtual_stages > 1
-            if key not in layouts:
-                layouts[key] = Layout(network, plan)
-            bound = lower_bound(deployment, plan, layouts[key], stages=1)
-            bounded.append((bound, result.possible, False, plan, layouts[key]))
+            bounded.append((_compute_bound(deployment, plan), result.possible, 0, plan))
     result.fitting = len(bounded)
     slowest = inf
     heapify(bounded)
     while bounded and bounded[0][0] <= slowest:
-        _, number, is_refined, plan, layout = heappop(bounded)
-        if not is_refined:
-            heappush(bounded, (lower_bound(deployment, plan, layout), number, True, plan, layout))
+        bound, number, refinements, plan = heappop(bounded)
+        degrees = plan.tensor, plan.pipeline, plan.context, plan.expert
+        key = *degrees, plan.order, plan.virtual_stages > 1
+        if key not in layouts:
+            layouts[key] = Layout(network, plan, top_k=model.top_k)
+        layout = layouts[key]
+        if refinements < 2:  # with the first stage, then with all stages
+            refined = lower_bound(deployment, plan, layout, None if refinements else 1)
+            heappush(bounded, (max(bound, refined), number, refinements + 1, plan))
             continue
         step = simulate_layout(model, plan, profile, layout, slowdown=deployment.slowdown)
         result.simulated += 1
@@ -169,15 +213,6 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
         if len(ranking) >= top:
             slowest = result.ranking[-1].step.seconds
     return result
-
-
-def _is_redundant(plan: ParallelPlan, given: Mapping[str, Any]) -> bool:
-    """Return whether a plan uses activation recomputation that has no benefit.
-
-    Selective recomputation has no benefit with FlashAttention, so the search skips it unless the
-    user has set `recompute`.
-    """
-    return 'recompute' not in given and plan.flash_attention and plan.recompute == 'selective'
 
 
 def _rank(ranked: Ranked) -> tuple[float, float]:

@@ -34,7 +34,7 @@ class Breakdown(NamedTuple):
     ----------
     compute, optimizer : float
         Forward and backward passes, including recomputation; the parameter update.
-    tensor, pipeline, data : float
+    tensor, pipeline, data, context, expert : float
         Exposed communication of each dimension.
     bubble : float
         Waiting for other stages.
@@ -46,6 +46,8 @@ class Breakdown(NamedTuple):
     pipeline: float
     data: float
     bubble: float
+    context: float = 0.0
+    expert: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -57,7 +59,8 @@ class StepResult:
     memory : GpuMemory
         Peak memory of the GPU that needs the most.
     bytes : dict of str to float
-        Traffic of all GPUs, for the dimensions tensor, pipeline and data.
+        Traffic of all GPUs, for the dimensions tensor, pipeline and data, and for context and
+        expert if the plan has them.
     """
 
     seconds: float
@@ -101,7 +104,7 @@ def simulate_step(
     True
     """
     gpus = GpuNetwork(network, profile, settings or LinkSettings(), streams=plan.pipeline)
-    layout = Layout(gpus, plan)
+    layout = Layout(gpus, plan, top_k=model.top_k)
     return simulate_layout(model, plan, profile, layout, slowdown=slowdown, symmetry=symmetry)
 
 
@@ -122,14 +125,16 @@ def simulate_layout(
     factors = np.ones(layout.grid.shape) if slowdown is None else slowdown[layout.grid]
     graph = StepGraph(model, plan, profile, layout, factors.max(axis=2), symmetry=symmetry)
     network, settings = layout.gpus.network, layout.gpus.settings
+    tasks = graph.tasks
     if symmetry and settings.sharing != 'none':
         bandwidth = remaining_bandwidth(network.bandwidth, graph.simulated)
         network = replace(network, bandwidth=bandwidth)
+        tasks = graph.tasks_on(bandwidth)
     fabric = Fabric(
         network, sharing=settings.sharing, routing=settings.routing, tolerance=settings.tolerance
     )
     rows = Rows(fabric)
-    launched = fabric.launch_graph(graph.tasks)
+    launched = fabric.launch_graph(tasks)
     fabric.open(0.0, launched.entry)
     while fabric.advance(np.inf):
         pass
@@ -155,17 +160,20 @@ def _breakdown(graph: StepGraph, ends: Floats) -> Breakdown:
     replica = int(np.argmax(sum(stage.compute_seconds for stage in stages)))
     ready = ends[np.array([stage.ready[replica] for stage in stages])]
     computed = ends[np.array([stage.computed[replica] for stage in stages])]
+    attended = ends[np.array([stage.attended for stage in stages])[:, replica]]
+    exchanged = ends[np.array([stage.exchanged for stage in stages])[:, replica]]
     done = ends[np.array([stage.done[replica] for stage in stages])]
     finished = ends[[stage.finished[replica] for stage in stages]]
     compute = sum(stage.compute_seconds[replica] for stage in stages)
     optimizer = sum(stage.optimizer_seconds[replica] for stage in stages)
     tensor = (computed - ready).sum() - compute
-    data = (done - computed).sum() + (finished - done[:, -1]).sum() - optimizer
+    context, expert = (attended - computed).sum(), (exchanged - attended).sum()
+    data = (done - exchanged).sum() + (finished - done[:, -1]).sum() - optimizer
     # An idle stage waits for communication once its input has been sent.
     idle_since = np.pad(done[:, :-1], ((0, 0), (1, 0))).ravel()[passes.receiver]
     sent = done.ravel()[passes.sender]
     pipeline = (ready.ravel()[passes.receiver] - np.maximum(idle_since, sent)).sum()
     seconds = ends.max()
-    parts = np.array([compute, optimizer, tensor, pipeline, data]) / len(stages)
-    parts = np.append(parts, seconds - parts.sum())
+    parts = np.array([compute, optimizer, tensor, pipeline, data, context, expert]) / len(stages)
+    parts = np.insert(parts, Breakdown._fields.index('bubble'), seconds - parts.sum())
     return Breakdown(*np.where(parts > 1e-9 * seconds, parts, 0.0).tolist())

@@ -28,7 +28,7 @@ def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
     """Return a run's step time, throughput, MFU and memory usage.
 
     *fullest* is the memory requirement of the GPU with the highest usage. Only steps applied to the
-    model are counted, and the time is that of the last finished round.
+    model are counted, up to the last finished round or to the end of an outage.
     """
     deployment, board, groups = experiment.deployment, experiment.scoreboard, experiment.groups
     assert deployment is not None  # noqa: S101 - callers have `parallelism`
@@ -39,12 +39,14 @@ def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
         'micro_batches': plan.micro_batches,
         'memory': dict(fullest.bytes),
         'capacity': float(deployment.devices.memory[list(fullest.devices)].min()),
+        'stack': deployment.profile.stack,
+        'calibration': deployment.profile.calibration,
         'step_bytes': groups[0].nominal.bytes,
     }
     summary: dict[str, Any] = dict.fromkeys(('step_seconds', 'tokens_per_second', 'mfu'))
     charged = sum(group.steps for group in groups)
     if board.steps and board.last_round_at and charged:
-        step_seconds = board.last_round_at / board.steps
+        step_seconds = _elapsed(experiment) / board.steps
         tokens = plan.global_batch_size * model.seq_length / step_seconds
         summary = {
             'step_seconds': step_seconds,
@@ -59,6 +61,8 @@ def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
         if cluster.mortal or cluster.checkpointing:
             summary['goodput'] = _goodput(experiment, sum(parts))
         details['step'] = {**parts._asdict(), 'outside': outside * (outside > 1e-9 * step_seconds)}
+    elif experiment.cluster.mortal:  # every step was lost
+        summary['goodput'] = 0.0
     return {**summary, 'peak_memory_bytes': fullest.total, 'parallelism': details}
 
 
@@ -71,4 +75,10 @@ def _goodput(experiment: Experiment, worker_step_seconds: float) -> float:
     seconds = worker_step_seconds
     if steps := sum(group.undisturbed_steps for group in groups):
         seconds = sum(group.undisturbed_seconds for group in groups) / steps
-    return min(board.steps * seconds / board.last_round_at, 1.0)
+    return min(board.steps * seconds / _elapsed(experiment), 1.0)
+
+
+def _elapsed(experiment: Experiment) -> float:
+    """Return the time of the last finished round, or of the run's end if a device is down then."""
+    board = experiment.scoreboard
+    return board.now if experiment.cluster.down else board.last_round_at

@@ -12,7 +12,7 @@ from simulator.training.plans.memory import peak_memory
 from simulator.training.plans.plan import ParallelPlan
 from simulator.units import format_bytes
 
-__all__ = ['MAX_PASSES', 'divisors', 'memory_remedy', 'plan_errors']
+__all__ = ['MAX_PASSES', 'divisors', 'memory_remedy', 'plan_errors', 'precision_errors']
 
 MAX_PASSES = 2_000_000  # per pipeline and step
 
@@ -43,6 +43,10 @@ def plan_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, 
             ),
         )
     yield from _layer_errors(model, plan)
+    yield from _context_errors(model, plan)
+    yield from _expert_errors(model, plan)
+    if plan.tensor_overlap and plan.tensor > 1 and not plan.sequence_parallel:
+        yield 'tensor_overlap', 'Overlap requires `sequence_parallel: true`. Set it as well.'
     batch, unit = plan.global_batch_size, plan.data * plan.micro_batch_size
     if batch % unit:
         message = (
@@ -55,6 +59,68 @@ def plan_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, 
         yield from _schedule_errors(plan)
 
 
+def precision_errors(
+    model: Architecture, plan: ParallelPlan, profile: DeviceProfile
+) -> Iterator[tuple[str, str]]:
+    """Yield a (key, error message) pair if the GPU or the model rules out the plan's precision."""
+    speeds = {'bf16': 1.0, 'fp8': profile.fp8_speed, 'fp4': profile.fp4_speed}
+    if not speeds[plan.precision]:
+        supported = ' or '.join(name for name, speed in speeds.items() if speed)
+        yield 'precision', f'{profile.name} does not support {plan.precision}. Use {supported}.'
+    elif plan.precision != 'bf16' and model.element_bytes == 4:
+        message = (
+            f'{plan.precision} requires a half-precision model, found float32. Set `precision: '
+            'bfloat16` in `learning.simulate_as`.'
+        )
+        yield 'precision', message
+
+
+def _context_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, str]]:
+    if plan.context == 1:
+        return
+    if model.seq_length % (2 * plan.context):
+        message = (
+            f'The sequence length ({model.seq_length}) must be a multiple of 2 x `context` = '
+            f'{2 * plan.context}, so that all GPUs get equal work. Change one of them.'
+        )
+        yield 'context', message
+    if not plan.flash_attention:
+        yield 'context', 'Context parallelism requires `flash_attention: true`. Set it as well.'
+
+
+def _expert_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, str]]:
+    if not model.experts:
+        for key in ('expert', 'expert_tensor', 'expert_imbalance'):
+            if getattr(plan, key) != 1:
+                yield key, f'`{key}` requires a mixture of experts, found a dense model. Remove it.'
+        return
+    stage_gpus = plan.tensor * plan.replicas
+    if model.experts % plan.expert:
+        message = (
+            f"The model's {model.experts} experts cannot be split evenly across {plan.expert} "
+            f'GPUs. Use one of {", ".join(map(str, divisors(model.experts)))}.'
+        )
+        yield 'expert', message
+    elif stage_gpus % plan.expert_gpus:
+        message = (
+            f'`expert` x `expert_tensor` = {plan.expert_gpus} must divide the GPUs of a stage, '
+            f'`tensor` x `context` x `data` = {stage_gpus}. Change the degrees.'
+        )
+        yield 'expert', message
+    if model.expert_size % plan.expert_tensor:
+        message = (
+            f'The width of an expert ({model.expert_size}) must be a multiple of `expert_tensor`, '
+            f'found {plan.expert_tensor}.'
+        )
+        yield 'expert_tensor', message
+    if plan.expert_imbalance > plan.expert:
+        message = (
+            f'A GPU can receive at most `expert` = {plan.expert} times the mean load, found '
+            f'{plan.expert_imbalance:g}. Use a smaller value.'
+        )
+        yield 'expert_imbalance', message
+
+
 def _splits_kv(model: Architecture, degree: int) -> bool:
     """Return whether the key-value heads can be evenly split or replicated across *degree* GPUs."""
     return model.num_kv_heads % degree == 0 or degree % model.num_kv_heads == 0
@@ -65,8 +131,11 @@ def _layer_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str
         f'`pipeline` x `virtual_stages` = {plan.pipeline} x {plan.virtual_stages} = {plan.chunks}'
     )
     if not plan.layers:
-        if plan.chunks > model.num_layers:
-            message = f"{chunks} exceeds the model's {model.num_layers} layers. Use fewer stages."
+        if plan.chunks > model.num_layers + 2:
+            message = (
+                f"{chunks} exceeds the model's {model.num_layers} layers, its embedding and its "
+                'output layer. Use fewer stages.'
+            )
             yield 'pipeline', message
     elif len(plan.layers) != plan.chunks:
         yield 'layers', f'Expected one layer count per chunk ({chunks}), found {len(plan.layers)}.'
@@ -130,10 +199,10 @@ def memory_remedy(
             if changed != plan and needed <= capacity:
                 changes.append(f'`{key}: {str(value).lower()}` ({format_bytes(needed)})')
                 break
-    remedy = 'Increase `tensor` or `pipeline`'
+    remedy = f'Increase `{"expert" if model.experts else "tensor"}` or `pipeline`'
     if changes:
         remedy = f'The model fits with {" or ".join(changes)}'
     return (
         f'{remedy}. Run `bosphorus plan` to search for the best values of the settings that '
-        'you leave unset.'
+        'you leave unset, or set `parallelism.check_memory: false` to run the plan anyway.'
     )

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from itertools import chain, count
 from typing import Any
 from weakref import WeakKeyDictionary, ref
@@ -63,7 +63,7 @@ class Training(Batched):
         rows.clear()  # the values may be large
         pool = self.pool
         is_stateful = has_state(self.optimizer)
-        results = compute_batch(pool.model, pool.samples, contributions)
+        results = self._results(contributions)
         for contribution, result in zip(contributions, results, strict=True):
             value, loss, state, statistics, remains = result
             contribution.parameters = EMPTY
@@ -76,9 +76,28 @@ class Training(Batched):
                 pool.take_in(contribution.worker, statistics, remains)
             yield Stepped(value, state) if is_stateful else value
 
+    def _results(self, contributions: list[Contribution]) -> Iterable[Any]:
+        return compute_batch(self.pool.model, self.pool.samples, contributions)
+
     def _state(self, start: Floats, previous: Any, *extras: Floats) -> Any:
         state = previous.state if isinstance(previous, Stepped) else self.optimizer.init(start)
         return type(state)(*extras, *state[len(extras) :]) if extras else state
+
+
+class NoTraining(Training):
+    """Replaces `Training` in a timing-only run: each worker's update is a fixed random vector."""
+
+    def _results(self, contributions: list[Contribution]) -> Iterator[Any]:
+        for contribution in contributions:
+            start = contribution.parameters
+            update = _fixed_update(contribution.worker, len(start))
+            value = update if self.optimizer is GRADIENT else start - update
+            yield value, 0.0, contribution.state, EMPTY, 1.0
+
+
+@lru_cache(maxsize=1024)
+def _fixed_update(worker: int, length: int) -> Floats:
+    return freeze_array(np.random.default_rng(worker).normal(0, 1e-3, length).astype(np.float32))
 
 
 class Graph:
@@ -89,13 +108,17 @@ class Graph:
     learning : Learning
     has_adversary : bool
         Whether the run has attacks, whose vectors are deferred until they are used (see `later`).
+    timing_only : bool
+        Whether the model is only a placeholder, which is not trained.
     """
 
-    def __init__(self, learning: Learning, *, has_adversary: bool = False):
+    def __init__(
+        self, learning: Learning, *, has_adversary: bool = False, timing_only: bool = False
+    ):
         self._numbers = count()
         self._has_adversary = has_adversary
         self._learning = learning
-        self._training = cache(partial(Training, learning.pool))
+        self._training = cache(partial(NoTraining if timing_only else Training, learning.pool))
         self._initial_statistics: Statistics | None = None
         self._empty = self.constant(EMPTY)
         if learning.pool.statistics.size:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.evaluation import Evaluator
@@ -13,7 +13,16 @@ from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.vectors import Contribution, samples_of
 from simulator.training.usage import Usage
 
-__all__ = ['Rounds']
+__all__ = ['Rounds', 'Tally']
+
+
+class Tally(NamedTuple):
+    """The progress of a run at the end of a round."""
+
+    rounds: int
+    steps: float
+    samples: int
+    credited_unsent: int
 
 
 class Rounds:
@@ -122,6 +131,25 @@ class Rounds:
             del self._used[later]
             self._unsent_steps.pop(later, None)
         self.advance()
+
+    def tally(self) -> Tally:
+        """Return the progress so far, for `roll_back`."""
+        board = self._board
+        return Tally(board.rounds, board.steps, board.samples, self._credited_unsent)
+
+    def roll_back(self, tally: Tally) -> None:
+        """Discard all progress since *tally*, including rounds that have been reported.
+
+        The nodes must hold their earlier models again.
+        """
+        board = self._board
+        board.rounds, board.steps, board.samples, self._credited_unsent = tally
+        board.parameters = self._evaluator.center_of(self._evaluator.models())
+        self._finished.update(dict.fromkeys(self._finished, tally.rounds))
+        self._unfinished = len(self._finished)
+        self._updates = dict.fromkeys(self._updates, tally.rounds * self._updates_per_round)
+        self._used.clear()
+        self._unsent_steps.clear()
 
     def exclude(self, node: NodeState) -> None:
         """Stop waiting for *node* to complete rounds, unless it is the last node being tracked."""

@@ -89,7 +89,11 @@ class Runtime:
         self.costs = costs(experiment)
         self.usage = Usage(programs.calls, experiment.findings)
         self.summary = Summary()
-        self.graph = Graph(experiment.learning, has_adversary=bool(experiment.adversary))
+        self.graph = Graph(
+            experiment.learning,
+            has_adversary=bool(experiment.adversary),
+            timing_only=self.board.timing_only,
+        )
         self.initial = self.graph.constant(experiment.learning.initial, weight=1.0)
         self.roster = create_roster(
             experiment, programs, settings, self.graph, self.initial, self.usage

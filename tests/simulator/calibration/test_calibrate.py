@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from simulator.calibration.calibrate import calibrate, read_file
 from simulator.calibration.closed_form import estimate_step_seconds
+from simulator.calibration.fit import fit_step_times
 from simulator.calibration.measurements import CollectiveRow, TrainingRow
 from simulator.calibration.predict import predict_collective, predict_training
 from simulator.calibration.tables import Overrides
@@ -22,6 +23,7 @@ from simulator.scenario.sections.profile_file import read_profile
 from simulator.training.plans.plan import ParallelPlan
 
 MEGATRON = Path(__file__).with_name('megatron_a100.csv')
+RECIPES = Path(__file__).with_name('megatron_recipes.csv')
 ALL_REDUCE = Path(__file__).with_name('all_reduce_gh200.csv')
 A100, H100 = GPUS['a100_80gb'], GPUS['h100_80gb']
 MODEL = Architecture(16, 2048, 32, 32, 8192, 131_072, 4096, gated=True, tied_embeddings=True)
@@ -109,6 +111,27 @@ def test_the_command_writes_a_profile_and_predicts_rows_in_order(tmp_path):
     assert 'cross-validated' in read_profile(out).calibration
 
 
+def test_copies_of_a_run_do_not_test_each_other():
+    """One model is 1.5 times as slow as any constants predict, which only its own rows reveal."""
+    rows = []
+    for hidden, data in product((1024, 2048, 3072), (1, 2, 4, 8)):
+        model = replace(MODEL, hidden_size=hidden, num_layers=2)
+        row = row_of(model, data=data, global_batch_size=8 * data)
+        seconds = estimate_step_seconds(row, H100) * (1.5 if hidden == 3072 else 1)
+        rows.append(replace(row, step_seconds=seconds, fits=True))
+    held_out = fit_step_times(rows, H100).held_out
+    np.testing.assert_allclose(held_out[-4:], 1 / 1.5, rtol=0.05)
+
+
+def test_the_presets_predict_published_runs_without_measurements():
+    result = CliRunner().invoke(main, ['calibrate', '--predict', str(RECIPES), '--json'])
+    assert (result.exit_code, result.stderr) == (0, '')
+    predicted = json.loads(result.stdout)['rows']
+    measured = [row.step_seconds for row in read_file(str(RECIPES), Overrides())]
+    np.testing.assert_allclose([row['step_seconds'] for row in predicted], measured, rtol=0.15)
+    assert all(row['fits'] for row in predicted)
+
+
 def test_the_output_never_replaces_an_input():
     result = CliRunner().invoke(main, ['calibrate', str(MEGATRON), '--out', str(MEGATRON)])
     assert (result.exit_code, 'is one of the input' in result.stderr) == (2, True)
@@ -153,6 +176,7 @@ RANKS = '# Using devices\n' + ''.join(
         ('', '1000000 250000 float sum 100.0 10.0 15.0 2e-07 99 10 15 2e-07', 'all_reduce'),
         ('', '[1,0]<stdout>: 1000000 9 half sum -1 100 10 15 N/A 99 10 15 N/A', 'all_reduce'),
         ('', '1000000 62500 float sum -1 100.0 10.0 7.5 0 99.0 10.1 7.6 0', 'reduce_scatter'),
+        ('', '1000000 250000 float sum -1 100.0 10.0 10.0 0 99 10 10 N/A', 'sendrecv or reduce'),
         (
             '# Collective test starting: all_gather_perf\n',
             '1000000 62500 float none -1 100.0 10.0 7.5 0 99.0 10.1 7.6 0',

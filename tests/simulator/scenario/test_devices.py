@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from simulator.cluster.device_presets import GPUS, preset_name
+from simulator.cluster.device_presets import GPUS, preset_name, stack_profile
 from simulator.errors import ScenarioError
 from simulator.scenario.build.cluster import build_devices, build_graph, device_profile_of
 from simulator.scenario.load import load_text
@@ -58,8 +58,20 @@ def test_a_preset_supplies_speed_and_memory():
 
 def test_setting_one_key_keeps_the_preset():
     cluster = spec_with('H100', 'cluster.device.memory=32 GiB').scenario.cluster
-    assert device_profile_of(cluster) == replace(GPUS['h100_80gb'], memory=32 * GIB)
+    assert device_profile_of(cluster) == replace(
+        stack_profile('h100_80gb', 'megatron'), memory=32 * GIB
+    )
     assert cluster.device.speed == GPUS['h100_80gb'].sustained_flops
+
+
+def test_the_stack_selects_the_constants_and_an_assumed_one_is_named():
+    mixed = spec_with('{preset: H100, stack: mixed}').scenario.cluster
+    assert device_profile_of(mixed) == GPUS['h100_80gb']
+    (note,) = spec_with('H100').scenario.cluster.device.notes(has_plan=True)
+    assert 'stack megatron assumed' in note
+    assert 'median error' in note
+    with pytest.raises(ScenarioError, match='`stack` selects the constants of a preset'):
+        spec_with('{stack: fsdp}')
 
 
 def test_an_override_takes_a_preset():
@@ -75,8 +87,8 @@ def test_data_sheet_presets_are_marked(name):
 
 
 def test_unknown_devices_and_kinds_point_to_the_presets():
-    with pytest.raises(ScenarioError, match=r"Unknown device 'B300'.*a100_80gb"):
-        spec_with('B300')
+    with pytest.raises(ScenarioError, match=r"Unknown device 'MI300'.*a100_80gb"):
+        spec_with('MI300')
     (warning,) = spec_with('{kind: H100}').warnings
     assert warning.endswith('`device: H100`.')
 

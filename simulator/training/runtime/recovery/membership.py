@@ -13,6 +13,7 @@ from simulator.training.runtime.messages import Sent
 from simulator.training.runtime.recovery.copy_from_peer import CopyFromPeer
 from simulator.training.runtime.recovery.failover import Failover
 from simulator.training.runtime.recovery.redelivery import Redelivery
+from simulator.training.runtime.recovery.reload import Reload
 from simulator.training.runtime.recovery.restart_round import RestartRound
 from simulator.training.runtime.rounds import Rounds
 from simulator.training.runtime.state import NodeState, Roster
@@ -54,6 +55,7 @@ class Membership:
         self._restart_round = restart_round
         self._copy_from_peer = copy_from_peer
         self._failover = failover
+        self._reload = Reload(experiment, roster, rounds, lifecycle, restart_round)
         self._has_replicas = has_replicas
         self._skipped_snapshots = False
         self._first_saved_round = 1  # every node has snapshots from this round on
@@ -68,6 +70,7 @@ class Membership:
 
     def entered_round(self, node: NodeState) -> None:
         """Save a node's state at the start of its new round."""
+        self._reload.entered_round(node)
         if self._has_replicas:
             self._failover.replicate(node)
         if 'collectives' in self._usage.features:
@@ -78,7 +81,7 @@ class Membership:
     def crashed(self, device: int) -> None:
         """Stop the nodes on a crashed device, and erase their volatile state."""
         self._failover.drop_copies_on(device)
-        for node in self._roster.on_device(device):
+        for node in () if self._reload.is_pending else self._roster.on_device(device):
             restarts_round = self._restarts_rounds()
             self._redelivery.crashed(node, self._peers_to_notify(node))
             self._lifecycle.stop(node)
@@ -92,6 +95,7 @@ class Membership:
             if node in self._failover.servers:
                 self._failover.crashed(node)
             self._tasks.lose_tasks_of(node)
+        self._reload.crashed()
         self._rounds.advance()
 
     def returned(self, device: int) -> None:
@@ -102,7 +106,9 @@ class Membership:
             node.life += 1
             if node in self._failover.servers:  # a replica takes over instead
                 continue
-            if self._restarts_rounds():
+            if self._reload.is_pending:
+                self._cluster.clock.timeout(0).callbacks.append(self._load_checkpoint)
+            elif self._restarts_rounds():
                 self._restart_round.recover(node)
             elif node.returns == 'nothing':
                 self._lifecycle.start(node)
@@ -149,6 +155,10 @@ class Membership:
         )
         if restarts_round:
             self._cluster.clock.timeout(0).callbacks.append(lambda _: self._restart_without(node))
+
+    def _load_checkpoint(self, _: object) -> None:
+        """Resume from the checkpoint, after all devices that return at this instant have."""
+        self._reload.resume(has_collectives=self._usage.has('collectives'))
 
     def _peers_to_notify(self, node: NodeState) -> Iterable[int]:
         """Return the ids of the nodes to notify when *node* crashes.

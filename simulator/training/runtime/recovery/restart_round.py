@@ -108,6 +108,18 @@ class RestartRound:
         else:
             self._send_round_start(node)
 
+    @property
+    def has_timeout(self) -> bool:
+        """Whether the members continue without a crashed one after some time."""
+        return self._timeout is not None
+
+    def forget(self, round_: int) -> None:
+        """Discard all snapshots and pending recoveries, because the run restarts at *round_*."""
+        self._snapshots.clear()
+        self._latest_round = round_
+        self._roster.waiting = []
+        self._roster.missing = {}
+
     def is_awaited(self, node: NodeState) -> bool:
         """Return whether any group member is still waiting for the departed *node*."""
         members = [self._roster.nodes[member] for member in self._roster.members]

@@ -28,6 +28,11 @@ def test_report_ranks_by_throughput_and_breaks_down_time_and_memory(tmp_path):
     assert '**Data** had the highest throughput in tokens per second' in text
     assert 'timing-only' in text
     assert 'proxy' not in text
+    assert '| MFU |' in text
+    assert 'Traffic within a worker' in text
+    assert 'Software stack megatron' in text
+    assert 'Time breakdown' not in text
+    assert '| 0 B' not in text
     assert 'pipeline bubble' in (tmp_path / 'report-data' / 'plan-step.svg').read_text()
     assert 'optimizer state' in (tmp_path / 'report-data' / 'plan-memory.svg').read_text()
     assert ',tokens_per_second,mfu,' in (runs / 'plans' / 'summary.csv').read_text()

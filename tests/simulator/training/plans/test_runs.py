@@ -11,7 +11,7 @@ from simulator.runner import execute
 from simulator.scenario import RunSpec
 from simulator.scenario.load import load_text
 from simulator.scenario.sections.parallelism import Parallelism
-from simulator.training.plans import deployment, single_worker
+from simulator.training.plans import single_worker
 
 ONE_WORKER = """
 stop: {steps: 4}
@@ -136,7 +136,7 @@ def test_every_key_changes_time_or_memory(run, key):
         ({'parallelism.pipeline': 3}, "2 x 3 = 6 does not divide the cluster's 16 GPUs"),
         ({'parallelism.global_batch_size': 30}, '4 x 1 = 4, found 30. Use 32'),
         ({'parallelism.layers': [10, 10]}, "model's 24 layers, found 20"),
-        ({'parallelism.virtual_stages': 13}, "26 exceeds the model's 24 layers"),
+        ({'parallelism.virtual_stages': 14}, "28 exceeds the model's 24 layers"),
         ({'parallelism.virtual_stages': 2, 'parallelism.global_batch_size': 12}, 'multiple of 8'),
         (
             {'parallelism.virtual_stages': 2, 'parallelism.schedule': 'gpipe'},
@@ -149,7 +149,7 @@ def test_every_key_changes_time_or_memory(run, key):
         ({'learning.simulate_as': 'resnet50'}, 'decoder-only transformer'),
         ({'learning.simulate_as': 'gpt3_175b'}, 'Increase `tensor` or `pipeline`'),
         ({'parallelism.data': 2}, '2 workers of 8 GPUs'),
-        ({'parallelism.expert': 2}, 'Expert parallelism is not supported'),
+        ({'parallelism.expert': 2}, 'requires a mixture of experts'),
         ({'stop.accuracy': 0.9}, 'requires a trained model'),
         ({'training': {'pipeline': {'stages': 2}}}, 'cannot be combined'),
         (
@@ -224,10 +224,26 @@ def test_sites_exchange_gradients_over_the_wide_area_links(run):
     assert summary['tokens_per_second'] == pytest.approx(4 * 16 * 2048 / summary['step_seconds'])
 
 
+def test_a_plan_can_run_despite_the_memory_estimate():
+    settings = {'learning.simulate_as': 'gpt3_175b', 'parallelism.check_memory': False}
+    (warning,) = spec_of(ONE_WORKER, settings).warnings
+    assert 'Not enough memory' in warning
+
+
+@pytest.mark.parametrize(('gpus', 'domain'), [(8, 72), (144, 72), (128, 64)])
+def test_a_gb200_node_is_its_nvlink_domain(gpus, domain):
+    settings = {'cluster.device': 'GB200', 'cluster.topology.gpu_nodes.workers': gpus}
+    spec = spec_of(ONE_WORKER, settings | {'parallelism.global_batch_size': gpus})
+    assert spec.scenario.cluster.topology.options['gpus_per_node'] == domain
+
+
+def test_a_timing_only_run_computes_no_gradient(run, monkeypatch):
+    monkeypatch.setattr('simulator.training.runtime.graph.compute_batch', None)
+    assert run(SITES, {'training': {'diloco': {'inner_steps': 2}}})['rounds'] == 2
+
+
 @pytest.mark.parametrize(('nic', 'links'), [('per_gpu', 8), ('per_node', 1)])
-@pytest.mark.parametrize('routed', [128, 4])
-def test_each_gpu_sends_its_own_shard(run, nic, links, routed, monkeypatch):
-    monkeypatch.setattr(deployment, 'ROUTED_SHARDS', routed)
+def test_each_gpu_sends_its_own_shard(run, nic, links):
     topology = {'gpu_nodes': {'workers': 32, 'nic': nic}}
     summary = run(SITES, {'cluster.topology': topology, 'parallelism.data': 2})
     expected = RING_BYTES / (links * 25e9)

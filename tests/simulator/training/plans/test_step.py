@@ -160,3 +160,26 @@ def test_symmetry_sees_one_slow_link(sharing):
     )
     assert reduced.seconds == pytest.approx(full.seconds)
     assert reduced.breakdown.data == pytest.approx(10 * usual.breakdown.data, rel=0.01)
+
+
+@pytest.mark.parametrize('slow_link', [False, True])
+@pytest.mark.parametrize(
+    'plan',
+    [
+        ParallelPlan(data=32, expert=32, global_batch_size=64, zero=1),
+        ParallelPlan(2, 2, 4, 16, context=2, expert=8, expert_tensor=2, zero=3),
+        ParallelPlan(2, 2, 8, 16, sequence_parallel=True, tensor_overlap=True, expert=4),
+    ],
+)
+def test_symmetry_agrees_with_experts_on_an_oversubscribed_network(plan, slow_link):
+    model = replace(MODEL, num_layers=4, experts=32, top_k=4, expert_ffn_size=1024)
+    graph = gpu_nodes(workers=32, gpus_per_node=4, nodes_per_leaf=2, oversubscription=4)
+    network = network_of(graph)
+    network.bandwidth[(network.source == 13) & (network.target > 40)] /= 10 if slow_link else 1
+    reduced, full = (
+        simulate_step(model, plan, PROFILE, network, symmetry=symmetry)
+        for symmetry in (True, False)
+    )
+    assert reduced.seconds == pytest.approx(full.seconds, rel=0.02)
+    assert reduced.bytes == pytest.approx(full.bytes)
+    assert sum(reduced.breakdown) == pytest.approx(reduced.seconds)
