@@ -49,7 +49,8 @@ def test_each_entry_has_an_example_that_a_scenario_may_hold(kind):
 def test_nothing_is_imported_before_it_is_asked_for():
     found = subprocess.run([sys.executable, '-c', LAZY], capture_output=True, text=True, check=True)
     small = (
-        'simulator simulator.aliases simulator.compatibility simulator.compatibility.imports '
+        'simulator simulator._diagnostics simulator.aliases simulator.compatibility '
+        'simulator.compatibility.imports '
         'simulator.compatibility.moved_names simulator.errors simulator.notices '
         'simulator.numba_cache simulator.shadowing '
         'simulator.tracebacks simulator.units'
