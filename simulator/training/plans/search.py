@@ -151,19 +151,22 @@ def _pass_bound(
 
 
 def _compute_bound(deployment: Deployment, plan: ParallelPlan) -> float:
-    """Return a weaker bound that needs no layout: the compute time of a busy stage."""
-    kernels = Kernels(deployment.model, plan, deployment.profile)
-    chunks = model_chunks(deployment.model, plan)
+    """Return a weaker bound that needs no layout, because it ignores all communication."""
+    model, profile = deployment.model, deployment.profile
+    kernels, chunks = Kernels(model, plan, profile), model_chunks(model, plan)
+    passes = 3 + (plan.recompute == 'full') - plan.lora
     common = kernels.projections() + kernels.attention() + kernels.elementwise()
-    dense = common + kernels.feed_forward()
-    sparse = common + kernels.experts() if deployment.model.experts else 0.0
+    dense, sparse = passes * (common + kernels.feed_forward()), 0.0
+    if model.experts:
+        routing = kernels.permutation() + profile.routing_seconds
+        sparse = passes * (common + kernels.experts() + routing)
     seconds = [chunk.dense_layers * dense + chunk.expert_layers * sparse for chunk in chunks]
+    seconds[-1] += (3 - plan.lora) * kernels.logits()
     busiest = max(
         sum(seconds[:stage]) + plan.micro_batches * sum(seconds[stage :: plan.pipeline])
-        for stage in {0, max(plan.pipeline - 2, 0)}
+        for stage in {0, max(plan.pipeline - 2, 0), plan.pipeline - 1}
     )
-    passes = 3 + (plan.recompute == 'full') - plan.lora
-    return float(passes * busiest * deployment.slowdown.min())
+    return float(busiest * deployment.slowdown.min())
 
 
 def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int) -> SearchResult:

@@ -74,6 +74,7 @@ CHANGES = {
     'cluster.link.jitter': ({'uniform': {'low': '1 ms', 'high': '2 ms'}}, {}),
     'cluster.link.loss': (0.2, {}),
     'cluster.device.preset': ('A100', {}),
+    'cluster.device.stack': ('fsdp', {'cluster.device.preset': 'A100'}),
     'cluster.device.profile': ('TRAINED/device.yaml', {}),
     'cluster.overrides.devices.*.preset': ('A100', {}),
     'cluster.device.speed': ('1 Mflop/s', {}),

@@ -54,6 +54,19 @@ def test_pruning_keeps_the_ranking_of_the_exhaustive_search(file):
         assert lower_bound(deployment, candidate, layout) <= step.seconds * (1 + 1e-6)
 
 
+def test_the_search_tries_experts_and_context_and_stays_exact(file):
+    model = {'num_layers': 2, 'hidden_size': 1024, 'num_heads': 8, 'vocab_size': 1024}
+    model |= {'seq_length': 8192, 'experts': 4, 'top_k': 2}
+    fixed = {'global_batch_size': 8, 'tensor': 1, 'micro_batch_size': 1, 'recompute': 'none'}
+    sets = [f'learning.simulate_as={json.dumps({"transformer": model})}']
+    scenario = load_open_scenario(file, [*sets, f'parallelism={json.dumps(fixed)}'])
+    pruned, exhaustive = (best_plans(scenario, top)[0] for top in (3, 10**6))
+    assert pruned.ranking == exhaustive.ranking[:3]
+    assert pruned.simulated < exhaustive.simulated
+    degrees = {(entry.plan.context, entry.plan.expert) for entry in exhaustive.ranking}
+    assert degrees == {(context, expert) for context in (1, 2) for expert in (1, 2, 4)}
+
+
 def test_given_keys_stay_fixed_and_the_best_plan_runs_as_ranked(file):
     result = plan(file, 'parallelism.tensor=2', 'parallelism.micro_batch_size=1')
     plans = json.loads(result.stdout)['plans']
