@@ -31,7 +31,16 @@ CHANGED_RESULTS: dict[str, set[str]] = {
     name: {f'training.{name}.sparse_average'} for name in ('demo', 'gauntlet', 'sparse_loco')
 }
 """By stored run, the keys whose new default changes its result."""
-CORRECTED_RESULTS: dict[str, set[str]] = {'fedavg': {'bytes'}}
+FLOAT32_STEP = {
+    *('step_seconds', 'predicted.step_seconds', 'simulated_seconds', 'tokens_per_second', 'mfu'),
+    'parallelism.step.compute',
+}
+CORRECTED_RESULTS: dict[str, set[str]] = {
+    'calibrated': FLOAT32_STEP,
+    'checkpoint': FLOAT32_STEP - {'simulated_seconds'},
+    'parallelism': FLOAT32_STEP | {'parallelism.step.bubble', 'parallelism.step.data'},
+    'fedavg': {'bytes'},
+}
 """By stored run of the last release, the keys of its summary that were wrong."""
 NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}
 """The summary keys that measure the simulator itself."""
