@@ -10,8 +10,9 @@ from itertools import pairwise
 from typing import Annotated
 
 from simulator.catalogue import Choice
+from simulator.learning.profiles.blocks import Shape
 from simulator.learning.profiles.profile import LayerProfile, Operator, Precision, Profile
-from simulator.learning.profiles.transformers import Shape, Size
+from simulator.learning.profiles.transformers import Size
 from simulator.registry import PROFILES
 from simulator.units import Count, FlopCount
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from simulator.cluster.cluster import Cluster, LinkSettings
 from simulator.cluster.network import Network
@@ -34,7 +35,7 @@ class Stripes(NamedTuple):
     link: Integers
     gain: Floats
 
-    def bandwidth(self, bandwidth: Floats, loss: Floats) -> Floats:
+    def bandwidth(self, bandwidth: Floats, loss: Floats) -> NDArray[np.float64]:
         """Return bandwidths at which one message takes as long as its slowest shard would.
 
         A link that loses more than its carrier is slower by the additional retransmissions.
