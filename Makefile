@@ -104,9 +104,10 @@ $(BIN)/uv: $(READY)
 mutants: $(READY)
 	$(BIN)/python tests/mutants.py $(only)
 
-# Compare simulated collectives with measurements on real sockets.
+# Compare simulated collectives with measurements on real sockets, and TCP with ns-3, Linux and clouds.
 validate: $(READY)
 	$(BIN)/python tests/validation/collectives.py
+	$(BIN)/python tests/validation/wide_area.py
 
 # Reproduce published experiments on Fashion-MNIST. This takes hours and reuses finished cells.
 # only='niid_bench/fedavg' runs one cell.

@@ -21,6 +21,7 @@ nav:
       - guides/*
   - Simulation model:
       - model/network.md
+      - model/tcp.md
       - model/compute.md
       - model/large-models.md
       - model/*

@@ -40,6 +40,8 @@ NAMES: Final = {
     **{f'{role}.fraction': 'Byzantine fraction' for role in ('workers', 'peers', 'ranks')},
     'servers.count': 'number of Byzantine servers',
     'link.loss': 'message loss',
+    'link.message_loss': 'message loss',
+    'link.packet_loss': 'packet loss',
     'resilience.byzantine': 'number of Byzantine workers',
     'quorum.workers': 'quorum',
     'quorum.servers': 'quorum',

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from simulator.catalogue import Choice
 from simulator.catalogue.calls import collected_doubts
+from simulator.cluster.tcp_summary import measured_slowdown, tcp_limits
 from simulator.compression import Sparse, compose_stages
 from simulator.compression.floats import counted_overflows
 from simulator.learning import Learning
@@ -32,6 +33,11 @@ from simulator.scenario.build.predictions import memory_requirements, predict_me
 from simulator.scenario.build.setup import build_setup
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
 from simulator.scenario.checks.limitations import warn_of_diluted_detection, warn_of_limitations
+from simulator.scenario.checks.transport import (
+    plan_slowdown,
+    warn_of_heavy_loss,
+    warn_of_ideal_transport,
+)
 from simulator.scenario.schema import Scenario
 from simulator.seeds import WatchedSeeds
 from simulator.traces import TABLES
@@ -121,6 +127,7 @@ def _attempt(
             algorithm_metrics = dict(scenario.training(experiment) or {})
         # Message losses are sampled inside the kernel, and some faults cause them.
         is_random = seeds.drawn or bool(cluster.network.loss.any() or scenario.cluster.faults)
+        is_random = is_random or _samples_losses(experiment)
         is_timing_random = is_random or (
             learning is not None and timing_depends_on_values(scenario, learning)
         )
@@ -138,6 +145,7 @@ def _attempt(
         _warn_about_training(scenario, experiment.scoreboard)
         if 'detection_recall' in algorithm_metrics:
             warn_of_diluted_detection(scenario)
+        summary |= _transport_summary(scenario, experiment)
     if experiment.scoreboard.parameters is not None and not scenario.timing_only:
         save_model(folder, **experiment.scoreboard.model())
     rounds = experiment.scoreboard.rounds
@@ -153,6 +161,23 @@ def _attempt(
         summary['overflows'] = dict(overflows)
     summary |= summarize_warnings(warnings)
     return {**summary, **predict(scenario, experiment, rounds)}
+
+
+def _samples_losses(experiment: Experiment) -> bool:
+    """Return whether TCP's packet losses depend on the seed."""
+    tcp = experiment.cluster.network.tcp
+    return tcp is not None and bool(tcp.hosts['samples_losses'].any() and tcp.packet_loss.any())
+
+
+def _transport_summary(scenario: Scenario, experiment: Experiment) -> dict[str, Any]:
+    """Return what limited a run's TCP connections, or warn if TCP would be much slower."""
+    fabric = experiment.cluster.fabric
+    if scenario.cluster.transport is None:
+        factor = max(measured_slowdown(fabric), plan_slowdown(experiment.info))
+        return {'tcp_slowdown': factor} if warn_of_ideal_transport(factor) else {}
+    warn_of_heavy_loss(experiment.info)
+    limits = tcp_limits(fabric)
+    return {'tcp_limits': limits} if limits else {}
 
 
 def _with_parallelism_metrics(

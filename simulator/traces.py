@@ -331,6 +331,8 @@ FIGURES: Final[dict[str, str]] = {
     'compression_ratio': 'uncompressed (float32) size of the vectors / their size as sent',
     'compression_down_ratio': 'compression ratio of the vectors that servers send',
     'overflows': 'finite values that overflowed when sent in half precision, by format',
+    'tcp_limits': "fraction of the busiest TCP connections' time at each limit, such as window",
+    'tcp_slowdown': 'how many times slower TCP would be on long routes, if that drew a warning',
     'diverged': 'round of the first evaluation at which the model was not finite',
     'doubts': 'warnings about the run, such as a plug-in that returned NaN',
     'doubt_kinds': 'the kind of each warning in `doubts`, such as no_effect',

@@ -34,8 +34,7 @@ def gpu_nodes(
     """Multi-GPU nodes, each with a fast internal switch, connected by a slower network.
 
     Each worker is one GPU, and nodes are filled in order. Servers are separate hosts on the
-    network. `cluster.link` describes the inter-node network. Its latency should exceed the
-    intra-node latency, or traffic within a node is routed over the network.
+    network. `cluster.link` describes the inter-node network.
 
     Parameters
     ----------

@@ -93,7 +93,9 @@ def wide_area(
     for host in range(hosts):
         city = host * len(chosen) // workers if host < workers else home
         graph.nodes[host].update(city=names[city], group=city)
-        graph.add_edge(host, hosts + city, bandwidth=local_bandwidth, latency=local_latency)
+        graph.add_edge(
+            host, hosts + city, bandwidth=local_bandwidth, latency=local_latency, lossless=True
+        )
     for (i, one), (j, two) in combinations(enumerate(names), 2):
         meters = route_factor * great_circle(places[one], places[two])
         graph.add_edge(hosts + i, hosts + j, latency=meters / LIGHT_IN_FIBRE)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Any, Literal
 
 import numpy as np
 
@@ -30,8 +30,8 @@ def latency_matrix(
     r"""Build a topology from a CSV matrix of measured latencies between hosts.
 
     The first row and the first column name the hosts; either or both may be absent. Each host has
-    one link with the scenario's bandwidth. A message takes the latency in the table, even where a
-    detour would be faster. The diagonal is ignored, and a triangular matrix is mirrored.
+    one link with the scenario's bandwidth and loss. A message takes the latency in the table, even
+    where a detour would be faster. The diagonal is ignored, and a triangular matrix is mirrored.
 
     Parameters
     ----------
@@ -46,7 +46,8 @@ def latency_matrix(
         If the two directions differ, ``keep`` both values or use their ``average``.
     missing : str
         How to handle empty cells: ``refuse`` the file, or ``estimate`` them from the opposite
-        direction or, failing that, from the fastest path through other hosts.
+        direction or, failing that, from the fastest path through other hosts. This also admits
+        hosts that have only a row or only a column.
     zeros : str
         How to handle zeros off the diagonal: ``estimate`` them as unmeasured, or ``keep`` them.
     workers : int, optional
@@ -74,9 +75,9 @@ def latency_matrix(
     ...     _ = csv.write_text(',a,b\na,0.1,30\nb,34,0.1\n')
     ...     graph = latency_matrix(path=str(csv), measured='round_trip', unit='ms')
     >>> graph.edges[2, 3]
-    {'latency': 0.015, 'back': {'latency': 0.017}}
+    {'latency': 0.015, 'lossless': True, 'back': {'latency': 0.017}}
     """
-    matrix = read_matrix(path)
+    matrix = read_matrix(path, estimate_missing=missing == 'estimate')
     names = matrix.names
     hosts = (workers or max(len(names) - servers, 1)) + servers
     if hosts > len(names):
@@ -101,8 +102,9 @@ def latency_matrix(
         graph.add_edge(host, hosts + host, latency=0.0)
     for one, other in zip(*np.triu_indices(hosts, 1), strict=True):
         forward, back = float(seconds[one, other]), float(seconds[other, one])
-        reverse = {'back': {'latency': back}} if back != forward else {}
-        graph.add_edge(int(hosts + one), int(hosts + other), latency=forward, **reverse)
+        reverse: dict[str, Any] = {'back': {'latency': back}} if back != forward else {}
+        start, end = int(hosts + one), int(hosts + other)
+        graph.add_edge(start, end, latency=forward, lossless=True, **reverse)
     on_circle(graph, range(hosts), radius=2.0)
     on_circle(graph, range(hosts, 2 * hosts))
     graph.graph['sources'] = {'latency': 'the matrix'}

@@ -19,6 +19,8 @@ __all__ = ['Matrix', 'read_matrix']
 
 Floats = NDArray[np.float64]
 
+ABSENT = -1
+
 _UNITS = {'s': 1.0, 'ms': 1e-3, 'us': 1e-6}
 
 
@@ -32,7 +34,7 @@ class Matrix:
     names : list of str
         The hosts.
     rows, columns : list of int
-        Each host's row and column in the table.
+        Each host's row and column in the table, or `ABSENT`.
     """
 
     table: Table
@@ -82,10 +84,11 @@ class Matrix:
             )
 
     def _cell(self, source: int, target: int) -> str:
-        return self.table.rows[self.rows[source]][self.columns[target]]
+        row, column = self.rows[source], self.columns[target]
+        return '' if ABSENT in (row, column) else self.table.rows[row][column]
 
     def _place(self, source: int, target: int) -> str:
-        line = self.table.lines[self.rows[source]]
+        line = self.table.lines[max(self.rows[source], 0)]
         return f'{self.table.path}:{line}: column {self.names[target]!r}'
 
     def _value(self, source: int, target: int, unit: str | None) -> float:
@@ -117,8 +120,10 @@ class Matrix:
         return value
 
 
-def read_matrix(path: str) -> Matrix:
+def read_matrix(path: str, *, estimate_missing: bool = False) -> Matrix:
     """Read a latency matrix from a file, matching its rows to its columns by host name.
+
+    With *estimate_missing*, a host may lack its row or its column.
 
     Raises
     ------
@@ -142,7 +147,7 @@ def read_matrix(path: str) -> Matrix:
         )
         hosts = list(range(width))
         return Matrix(table, [str(host) for host in hosts], hosts, hosts)
-    return _check_matrix(_match_names(table))
+    return _check_matrix(_match_names(table, estimate_missing))
 
 
 def _has_names(cells: list[str]) -> bool:
@@ -176,7 +181,7 @@ def _name_column(table: Table) -> int:
     return best if _has_names([row[best] for row in table.rows[1:]]) and not matches[0] else 0
 
 
-def _match_names(table: Table) -> Matrix:
+def _match_names(table: Table, estimate_missing: bool) -> Matrix:
     """Match each row of the table to the column with the same host name.
 
     Columns without a matching row, such as comments, are ignored.
@@ -190,24 +195,39 @@ def _match_names(table: Table) -> Matrix:
     _check_names(
         table, [name for index, name in enumerate(column_names) if name and index != name_column]
     )
-    columns = [exact.get(name, similar.get(name_key(name), -1)) for name in names]
+    columns = [exact.get(name, similar.get(name_key(name), ABSENT)) for name in names]
     unmatched = sorted(set(exact.values()) - set(columns))
     extra = [column_names[index] for index in unmatched if column_names[index]]
     without_column = [name for name, column in zip(names, columns, strict=True) if column < 0]
-    if without_column or not names or len(set(columns)) < len(columns):
+    matched = [column for column in columns if column != ABSENT]
+    is_valid = bool(matched) and len(set(matched)) == len(matched)
+    if not is_valid or (without_column and not estimate_missing):
+        remedy = ' Correct the names, or set `missing: estimate`.' if is_valid else ''
         raise TopologyError(
             f'{table.path}: Rows and columns must have the same names. Only in rows: '
             f'{preview(without_column) or "none"}. Only in columns: '
-            f'{preview(extra) or "none"}.'
+            f'{preview(extra) or "none"}.{remedy}'
         )
+    rows = list(range(1, len(table)))
+    if without_column:
+        hosts = [name for name in extra if not _has_names([r[exact[name]] for r in table.rows[1:]])]
+        warn(
+            f'{table.name}: Some hosts have only a row ({preview(without_column)}) or only a '
+            f'column ({preview(hosts) or "none"}). Each is a host of its own.',
+            kind='assumed_format',
+        )
+        names += hosts
+        rows += [ABSENT] * len(hosts)
+        columns += [exact[name] for name in hosts]
+        extra = [name for name in extra if name not in hosts]
     if extra:
         warn(f'{table.name}: Ignored columns that have no matching row ({preview(extra)}).')
-    if respelled := [name for name in names if name not in exact]:
+    if respelled := [name for name in names if name not in exact and name not in without_column]:
         warn(
             f'{table.name}: Matched rows to columns whose names differ in case, spacing or '
             f'trailing punctuation ({preview(respelled)}).'
         )
-    return Matrix(table, names, list(range(1, len(table))), columns)
+    return Matrix(table, names, rows, columns)
 
 
 def _check_names(table: Table, names: list[str]) -> None:

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from simulator.aliases import accepts_aliases
 from simulator.units import BytesPerSecond, FlopsPerSecond
 from topologies.graphs import Graph, Servers, Workers
+from topologies.properties import declares
 from topologies.switched import star
 
 __all__ = ['phones']
@@ -49,6 +50,7 @@ MEDIAN_SPEED = 1.75e9
 """Median flop/s, from FLASH: 588 ms per FEMNIST CNN batch of 10 samples (1.03 GFLOP)."""
 
 
+@declares(link_latency='20 ms')
 @accepts_aliases
 def phones(
     rng: np.random.Generator,
@@ -64,7 +66,8 @@ def phones(
     Each phone samples its speed, download and upload bandwidth independently. Speed is assumed to
     be proportional to the AI Benchmark score: the 90th percentile is 39 times the 10th.
     `cluster.device.speed` and `cluster.link.bandwidth` apply to the servers only, and
-    `cluster.link.latency` to every link.
+    `cluster.link.latency` to every link. Its default here is 20 ms, which gives a round trip of
+    80 ms between a phone and a server.
 
     Parameters
     ----------

@@ -27,6 +27,7 @@ from simulator.files import (
     read_table,
     read_text,
 )
+from simulator.files.header_units import UNIT_IN_HEADER
 from simulator.files.numbers import is_number
 from simulator.files.table import EDGE_COLUMNS
 from simulator.files.text import check_size, open_binary
@@ -39,8 +40,6 @@ from topologies.attributes import EDGE
 __all__ = ['RawEdge', 'RawGraph', 'RawProfile', 'read']
 
 MAX_BYTES = 200_000_000
-
-_UNIT_IN_HEADER = re.compile(r'(?P<name>.+?)\s*[(\[](?P<unit>[^()\[\]]+)[)\]]')
 
 
 class RawEdge(NamedTuple):
@@ -278,7 +277,7 @@ def _quantity_columns(table: Table, records: list[dict[str, str]]) -> dict[str, 
     """
     columns = {}
     for column in list(records[0] if records else ()):
-        match = _UNIT_IN_HEADER.fullmatch(column)
+        match = UNIT_IN_HEADER.fullmatch(column)
         if column in EDGE:
             columns[column] = (column, '')
         elif match and column_key(match['name']) in EDGE:

@@ -15,6 +15,7 @@ from analysis.metrics.clients import deltas
 from analysis.metrics.robustness import attacks, configured_f, promises, voting_byzantine
 from analysis.metrics.scaling import simulated_model
 from analysis.report.study import Study
+from analysis.report.transport import transport_notes
 from analysis.report.words import bold, message, say, series, shortlist
 from analysis.revisions import mixed_versions_warning
 from analysis.statistics import SAME
@@ -32,7 +33,8 @@ MAX_ITEMS: Final = 6
 def notes(study: Study) -> list[Markup]:
     """Return a study's caveats, followed by the warnings that its runs recorded."""
     caveats = [note for check in NOTES if (note := check(study)) is not None]
-    return [*caveats, *_warnings(study)]
+    transport = transport_notes(study, lambda groups: _variant_names(study, groups))
+    return [*caveats, *transport, *_warnings(study)]
 
 
 def _warnings(study: Study) -> list[Markup]:
@@ -44,7 +46,8 @@ def _warnings(study: Study) -> list[Markup]:
     for group in study.groups:
         for run in group.runs:
             for text in stored_warnings(run.summary):
-                by_text[as_sentence(text)][group] = None
+                if text.kind != 'ideal_transport':  # `transport_notes` merges these
+                    by_text[as_sentence(text)][group] = None
     return [
         say('{}', message(text))
         if len(groups) == len(study.groups)

@@ -9,6 +9,7 @@ from itertools import pairwise
 from simulator.cluster.outages import Window
 from simulator.errors import DataError, QuantityError
 from simulator.files import is_missing, number_of, read_table
+from simulator.files.header_units import take_header_units, with_unit
 from simulator.notices import preview, warn
 from simulator.units import Seconds, parse_quantity
 
@@ -22,8 +23,9 @@ _COLUMNS = {'device': (), 'from': (), 'to': ()}
 def read_trace(file: str, *, failures: bool = False) -> Trace:
     """Read an availability trace, and return the time windows listed for each device.
 
-    The table must have the columns `device`, `from` and `to`. If *failures* is true, windows may be
-    empty or overlap, and each of them counts as a crash.
+    The table must have the columns `device`, `from` and `to`. The header may give a unit, as in
+    `from (h)`. If *failures* is true, windows may be empty or overlap, and each of them counts as a
+    crash.
 
     Raises
     ------
@@ -31,6 +33,7 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
         If the file is invalid; the message names the file and the line.
     """
     table = read_table(file, DataError, expected=_COLUMNS, prefer_point=True)
+    units = take_header_units(table, ('from', 'to'))
     records = table.records(_COLUMNS)
     if not records:
         raise DataError(
@@ -47,10 +50,10 @@ def read_trace(file: str, *, failures: bool = False) -> Trace:
             raise DataError(
                 f'{place}: `device` must be a non-negative integer, found {record["device"]!r:.40}.'
             )
-        start = _time(f'{place}: from', table.plain(record['from']))
+        start = _time(f'{place}: from', with_unit(table.plain(record['from']), units.get('from')))
         end = math.inf
         if not is_missing(record['to']):
-            end = _time(f'{place}: to', table.plain(record['to']))
+            end = _time(f'{place}: to', with_unit(table.plain(record['to']), units.get('to')))
         if not 0 <= start <= end or (start == end and not failures):
             raise DataError(
                 f'{place}: Expected 0 <= `from` < `to`, found `from` {record["from"]} and '

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
+from itertools import count
 from typing import Literal
 
 from simulator.cluster.availability import read_trace
@@ -36,6 +37,7 @@ def check_churn(
     down: float | None = None,
     trace: str | None = None,
     listed: str = 'absences',
+    period: float | None = None,
 ) -> None:
     """Check that the `churn` options are consistent and that the trace file can be read."""
     by_time = (at, until, up, down)
@@ -44,6 +46,8 @@ def check_churn(
             raise ValueError('Either `devices` or `trace` is required.')
         if listed != 'absences':
             raise ValueError('`listed` requires `trace`. Set `trace` or remove `listed`.')
+        if period is not None:
+            raise ValueError('`period` requires `trace`. Set `trace` or remove `period`.')
         check_times(at=at, until=until, up=up, down=down)
         return
     if devices is not None or any(value is not None for value in by_time):
@@ -51,7 +55,13 @@ def check_churn(
             '`trace` cannot be combined with `devices`, `at`, `until`, `up` or `down`. '
             'Remove these options or remove `trace`.'
         )
-    read_trace(trace)
+    for device, times in read_trace(trace).items():
+        start, end = times[-1]
+        if period is not None and (start >= period or period < end < math.inf):
+            raise ValueError(
+                f'Expected all windows of the trace within the `period` of {period:g} s, found '
+                f'one from {start:g} s to {end:g} s for device {device}. Increase `period`.'
+            )
 
 
 @FaultProperties(
@@ -71,6 +81,7 @@ def churn(
     down: Span | None = None,
     trace: InputFile | None = None,
     listed: Literal['absences', 'sessions'] = 'absences',
+    period: Span | None = None,
 ) -> None:
     """Device churn: crash and restart devices, or let them join late or leave early.
 
@@ -96,9 +107,12 @@ def churn(
     listed : {'absences', 'sessions'}
         Whether the rows of the trace list when a device is absent or when it is present. Devices
         without a row are always present, with a warning if the rows are sessions.
+    period : time, optional
+        Repeat the trace with this period, such as 24 h. An empty *to* then means the end of the
+        period. By default, the trace is played once.
     """
     for device, times in _absences_by_device(
-        cluster, seeds, devices, at, until, up, down, trace, listed
+        cluster, seeds, devices, at, until, up, down, trace, listed, period
     ):
         cluster.mortal.add(device)
         outage = Outage(cluster, device, crashes=True)
@@ -115,6 +129,7 @@ def _absences_by_device(
     down: float | None,
     trace: str | None,
     listed: str,
+    period: float | None,
 ) -> Iterator[tuple[int, Iterator[Window]]]:
     """Yield each affected device and the time windows in which it is absent."""
     if trace is None:
@@ -125,7 +140,24 @@ def _absences_by_device(
     _warn_of_unmatched_devices(listings.keys(), len(cluster.workers), listed)
     for number, device in enumerate(cluster.workers):
         if times := listings.get(number):
-            yield device, iter(times if listed == 'absences' else _gaps(times))
+            absences = times if listed == 'absences' else _gaps(times)
+            yield device, iter(absences) if period is None else _repeated(absences, period)
+
+
+def _repeated(absences: Iterable[Window], period: float) -> Iterator[Window]:
+    """Yield the absences of every period, joining those that meet at the end of a period."""
+    once = [(start, min(end, period)) for start, end in absences if start < period]
+    if once == [(0.0, period)]:
+        yield 0.0, math.inf
+        return
+    if not once:
+        return
+    if once[0][0] == 0.0 and once[-1][1] == period:
+        yield once[0]
+        once = [*once[1:-1], (once[-1][0], period + once[0][1])]
+    for cycle in count():
+        for start, end in once:
+            yield cycle * period + start, cycle * period + end
 
 
 def _warn_of_unmatched_devices(devices: Collection[int], workers: int, listed: str) -> None:

@@ -18,6 +18,7 @@ from simulator.cluster.network import Network, Routing, Sharing
 from simulator.cluster.stragglers import Straggler, none
 from simulator.cluster.tasks import COMPUTATION, WATCH
 from simulator.cluster.tracing import Tags, Tracer
+from simulator.notices import plural
 from simulator.recording import Recorder
 from simulator.seeds import Seeds
 
@@ -286,12 +287,26 @@ class Cluster:
             down[1:] = [f'{len(down) - 1:,} other devices are down']
         down += [f'link {link} is down' for link in self._failed_links()[:MAX_WAITS_SHOWN]]
         details = (
-            '; '.join([*_most_informative(waits), *more, *down])
+            '; '.join([*_most_informative(waits), *more, *self._dropped_messages(), *down])
             or 'no node is waiting for a message'
         )
         if causes := [text for ask in self.causes for text in ask()]:
             details = f'{" ".join(causes)} Details: {details}'
         return f'The simulation stalled at {self.clock.now:.6g} s: {details}.'
+
+    def _dropped_messages(self) -> list[str]:
+        """Describe the first messages that were given up, and count the others."""
+        count, rows = self.fabric.dropped
+        routes, tags = self.fabric.table.routes[rows['route']], self.tags.all
+        texts = [
+            f'the message {tags[row["tag"]].name!r} from device {route["source"]} to device '
+            f'{route["target"]} was dropped at {row["delivered"]:.6g} s after '
+            f'{plural(int(row["attempt"]) + 1, "transmission")}'
+            for row, route in zip(rows, routes, strict=True)
+        ]
+        if count > len(rows):
+            texts.append(f'{count - len(rows):,} more were dropped')
+        return texts
 
     def _failed_links(self) -> list[str]:
         """Return the names of the failed links whose endpoints are both up."""

@@ -30,6 +30,7 @@ from simulator.cluster.tasks import (
     WATCH,
     Woken,
 )
+from simulator.cluster.tcp import TcpModel
 
 __all__ = ['Fabric', 'Launched', 'LaunchedGraph']
 
@@ -59,10 +60,10 @@ class Fabric:
         The time from sending a reliable message until it is retransmitted after a loss, in seconds.
         It doubles with each further attempt.
     max_resend : float
-        Cap on that timeout, in seconds; a cap below *resend* keeps the timeout at *resend*. A
-        message whose timeout has reached the cap waits for a failed route without using attempts.
+        Cap on that timeout, in seconds; a cap below *resend* keeps the timeout at *resend*.
     attempts : int
-        Maximum number of transmissions of a message, after which it is dropped.
+        Maximum number of transmissions of a message, after which it is dropped. Those that meet a
+        temporary outage do not count, unless the maximum is 1.
     jitter : array, optional
         A sorted sample of the distribution of each message's extra latency, in seconds.
     on_messages, on_spans : callable, optional
@@ -170,6 +171,27 @@ class Fabric:
         """A view of the per-device records (``state.DEVICE``), which must not be modified."""
         return self._store.arrays['devices']
 
+    @property
+    def connections(self) -> Records:
+        """A view of the TCP connections by route (``state.CONNECTION``); empty without any."""
+        return self._store.arrays['connections'][: self.table.count]
+
+    @property
+    def dropped(self) -> tuple[int, Records]:
+        """The number of messages that were given up, and the first of them.
+
+        The records are ``state.MESSAGE_ROW``, with the time of the drop as `delivered`.
+        """
+        count = int(self._world['dropped'][0])
+        return count, self._store.arrays['dropped'][:count]
+
+    def compare_with_tcp(self) -> None:
+        """Estimate in `connections` how long default TCP would take on long routes.
+
+        Call this before the first message of an ideal network.
+        """
+        self._store.compare_with(TcpModel.of(self.network))
+
     def send(
         self,
         now: float,
@@ -251,7 +273,7 @@ class Fabric:
         return list(zip(pairs[-2::-2], pairs[::-2], strict=True))
 
     def rewind(self) -> None:
-        """Reset the time to 0, and clear the usage counters of all links and devices.
+        """Reset the time to 0, and clear the usage counters and the TCP connections.
 
         Raises
         ------
@@ -272,6 +294,7 @@ class Fabric:
         ):
             for name in names:
                 records[name] = 0
+        self._store.arrays['connections'].view(np.uint8)[:] = 0
 
     def tap(self, **takers: Callable[[Records], None]) -> None:
         """Register callbacks that receive the records of the `messages` or `spans` trace."""
@@ -394,7 +417,8 @@ class Fabric:
     def fail(self, now: float, link: int) -> None:
         """Take a link down.
 
-        Messages in flight on the link are lost, and so are new ones until it is restored.
+        Messages in flight on the link are cut, and new ones fail until it is restored. Reliable
+        messages then continue where they stopped.
         """
         self._change('fail', now, link)
         self._link_changed(link)

@@ -1,9 +1,9 @@
 """Fault injection: slow, lossy, failed or partitioned links and devices.
 
 A fault is active either from *at* until *until*, or repeatedly, with exponentially distributed
-uptimes of mean *up* and downtimes of mean *down*. A failed link drops the messages in flight and
-new ones; reliable messages are retransmitted. A device that is down pauses its work, resumes it
-later, and takes its links down with it. A device that crashes restarts instead.
+uptimes of mean *up* and downtimes of mean *down*. A failed link cuts the messages in flight and
+stops new ones; reliable messages continue when it returns. A device that is down pauses its work,
+resumes it later, and takes its links down with it. A device that crashes restarts instead.
 """
 
 from __future__ import annotations

@@ -11,9 +11,10 @@ import networkx as nx
 import numpy as np
 from numpy.typing import NDArray
 
+from simulator.cluster.tcp import TcpModel
 from simulator.errors import TopologyError
 
-__all__ = ['FixedRoutes', 'Network', 'Routing', 'Sharing']
+__all__ = ['FixedRoutes', 'Network', 'Routing', 'Sharing', 'is_lossless']
 
 Routing = Literal['shortest', 'ecmp']
 Sharing = Literal['fair', 'fifo', 'none']
@@ -59,6 +60,8 @@ class Network:
         The topology's own routes, if it has any.
     attributes : mapping
         The graph's attributes of each edge that has any, by edge number.
+    tcp : TcpModel, optional
+        The TCP connections that carry the messages. By default, the transport is ideal.
 
     Examples
     --------
@@ -79,6 +82,7 @@ class Network:
     links_by_source: NDArray[np.int64]
     fixed: FixedRoutes | None = None
     attributes: Mapping[int, Mapping[str, Any]] = field(default_factory=dict)
+    tcp: TcpModel | None = None
 
     @classmethod
     def of(
@@ -95,7 +99,8 @@ class Network:
         Each of *bandwidth*, *latency* and *loss* is a scalar or has one value per edge, in sorted
         order. An edge's ``bandwidth`` and ``latency`` attributes override these values, and its
         ``scale`` multiplies the bandwidth. Its ``back`` attribute holds the values that differ in
-        the direction from the higher to the lower node.
+        the direction from the higher to the lower node. *loss* does not apply to an edge that is
+        ``lossless`` or ``intra_node``.
 
         Raises
         ------
@@ -109,6 +114,8 @@ class Network:
         )
         back = dict[int, tuple[float, float]]()
         for k, data in attributes.items():
+            if is_lossless(data):
+                losses[k] = 0.0
             if 'back' in data:
                 back[2 * k + 1] = _edge_values(data['back'], rates[k], delays[k])
             rates[k], delays[k] = _edge_values(data, rates[k], delays[k])
@@ -157,6 +164,11 @@ def edge_table(graph: nx.Graph[int]) -> tuple[Integers, dict[int, Mapping[str, A
     described = np.flatnonzero(np.fromiter(map(bool, data), np.bool_)[once])
     rows = zip(described.tolist(), pairs[described].tolist(), strict=True)
     return pairs, {edge: adjacency[u][v] for edge, (u, v) in rows}
+
+
+def is_lossless(attributes: Mapping[str, Any]) -> bool:
+    """Return whether the loss rates in `cluster.link` do not apply to an edge."""
+    return bool(attributes.get('lossless') or attributes.get('intra_node'))
 
 
 def _edge_values(data: Mapping[str, Any], rate: float, delay: float) -> tuple[float, float]:

@@ -1,8 +1,9 @@
 """Deterministic shortest-path routing between the devices of a network.
 
-Routes minimize latency and then hop count, unless the topology specifies its own routes. Among
-equal-cost routes, `shortest` prefers lower node numbers, looking back from the target. `ecmp`
-(equal-cost multipath) picks one uniformly by a hash of source and target.
+Routes minimize latency and then hop count, unless the topology specifies its own routes or both
+devices are in one GPU node, whose internal switch they then use. Among equal-cost routes,
+`shortest` prefers lower node numbers, looking back from the target. `ecmp` (equal-cost multipath)
+picks one uniformly by a hash of source and target.
 """
 
 from __future__ import annotations
@@ -73,6 +74,10 @@ class RouteTable:
         leaves = np.flatnonzero(np.diff(network.first) == 1)
         self._root = np.arange(network.nodes)
         self._root[leaves] = self._arcs['node'][network.first[leaves]]
+        inside = [2 * edge for edge, data in network.attributes.items() if data.get('intra_node')]
+        self._node_link = np.full(network.nodes, NONE)  # from each GPU to the switch of its node
+        self._node_link[network.source[inside]] = inside
+        self._has_gpu_nodes = bool(inside)
 
     def of(self, source: int, target: int) -> int:
         """Return the ID of the route from device *source* to device *target*."""
@@ -203,6 +208,8 @@ class RouteTable:
         asked = numbers
         if network.fixed is not None:
             numbers = self._fill_fixed_routes(network.fixed, numbers)
+        if self._has_gpu_nodes and len((inside := self._routes_within_nodes(numbers)).pairs):
+            numbers = self._fill_fixed_routes(inside, numbers)
         source = self._pairs[numbers] // network.nodes
         order = numbers[np.argsort(self._root[source], kind='stable')]
         roots = self._root[self._pairs[order] // network.nodes]
@@ -218,6 +225,15 @@ class RouteTable:
                 )
             order, roots = order[done:], roots[done:]
         self.hops = max(self.hops, int(self.routes['hops'][asked].max()))
+
+    def _routes_within_nodes(self, numbers: NDArray[np.int64]) -> FixedRoutes:
+        """Return those of the routes *numbers* that join two GPUs of one node."""
+        pairs = np.sort(self._pairs[numbers])
+        up, down = (self._node_link[end] for end in np.divmod(pairs, self.network.nodes))
+        switch = self.network.target
+        inside = (up != NONE) & (down != NONE) & (up != down) & (switch[up] == switch[down])
+        links = np.column_stack([up[inside], down[inside] ^ 1]).ravel()
+        return FixedRoutes(pairs[inside], np.arange(0, len(links) + 1, 2), links)
 
     def _trace(
         self,

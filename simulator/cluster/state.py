@@ -22,7 +22,9 @@ __all__ = [
     'BOTTLENECK',
     'BUCKET',
     'CARGO',
+    'CONNECTION',
     'DEVICE',
+    'ENDPOINT',
     'GATE',
     'LINE',
     'LINK',
@@ -87,8 +89,12 @@ SLOT = _padded_record(
     path='i4',  # its route: the offset into the links of all routes, and the length
     hops='i4',
     phase='i4',
+    route='i4',
+    spent='i2',  # transmissions that count toward the limit on attempts
+    failures='i2',  # transmissions since the last one that delivered anything
 )
-CARGO = _padded_record(**_TASK_FIELDS, attempt='i4', sent='f8', started='f8')
+# `unsent` is the part of the size that has not arrived in earlier transmissions.
+CARGO = _padded_record(**_TASK_FIELDS, attempt='i4', sent='f8', started='f8', unsent='f8')
 
 # FIFO state at the link of the message's head: its arrival time, the start of its service, and the
 # time at which the link is free of earlier messages.
@@ -111,10 +117,72 @@ LINK = _padded_record(
     latency='f8',
     loss='f8',
     free='f8',  # fifo: when its last message will have left
+    efficiency='f8',  # the fraction of the bandwidth that headers leave for payload
+    packet_loss='f8',
+    weight='f8',  # fair, with TCP: the sum of the weights of its connections
+    is_tcp='i1',  # routes over this link use TCP
+)
+
+# The TCP settings of a host.
+ENDPOINT = _record(
+    window='f8',  # bytes
+    streams='f8',
+    shards='f8',  # GPUs that the host stands for, each with its own streams
+    overhead='f8',
+    overhead_per_byte='f8',
+    is_bbr='i1',
+    restarts='i1',
+    samples_losses='i1',
+)
+
+# The TCP connection of a route. Windows and `sent` are in segments per stream.
+CONNECTION = _padded_record(
+    # Under fair sharing:
+    cap='f8',  # bytes per second that TCP would reach alone
+    weight='f8',
+    rate='f8',
+    backlog='f8',  # bytes of all its flows left at `since`
+    since='f8',
+    stamp='i8',  # the last filling pass that gave it a rate
+    flows='i4',
+    is_capped='i1',  # its rate is the cap
+    limit='i1',  # what determines the cap, such as `words.BY_WINDOW`
+    is_open='i1',
+    is_tcp='i1',
+    # Constants:
+    rtt='f8',
+    loss='f8',
+    streams='f8',
+    window='f8',
+    buffer='f8',  # the part of the window that carries new data
+    pacing='f8',
+    steady='f8',  # the long-run window under loss
+    first_loss='f8',  # segments before the window starts to fall,
+    peak='f8',  # and its value then
+    restarts='i8',
+    # The state after all planned data:
+    cwnd='f8',
+    sent='f8',
+    opening='f8',  # `cwnd` - `sent` when the connection last became busy
+    flight='f8',  # the last flight: its segments, its window and its start
+    flight_window='f8',
+    flight_start='f8',
+    horizon='f8',  # when the last flight will have been sent
+    repair='f8',  # expected further seconds to repair a loss in it
+    used='f8',  # when a flow last ended
+    # Statistics: the time under each limit or, without TCP, the time that TCP would have taken.
+    link_seconds='f8',
+    window_seconds='f8',
+    loss_seconds='f8',
+    slow_start_seconds='f8',
+    ideal_seconds='f8',
+    tcp_seconds='f8',
+    burst_ideal='f8',  # the part of those two from the current burst
+    burst_tcp='f8',
 )
 
 # Fair sharing, during progressive filling: a link's unassigned bandwidth and its flows that have no
-# rate yet.
+# rate yet (with TCP, the sum of their weights).
 RESIDUAL = _record(bandwidth='f8', flows='f8')
 
 # Fair sharing, during progressive filling: an entry of the heap of links, keyed by a lower bound on
@@ -192,6 +260,9 @@ ARRAYS: dict[str, np.dtype[Any]] = {
     'residuals': RESIDUAL,
     'bottlenecks': BOTTLENECK,
     'routes': ROUTE,
+    'connections': CONNECTION,
+    'endpoints': ENDPOINT,
+    'dropped': MESSAGE_ROW,
     'path': np.dtype('i4'),
     'quantiles': np.dtype('f8'),
     'devices': DEVICE,
@@ -241,6 +312,8 @@ _COUNTERS = (
     'trace_spans',
     'lossy',
     'jitter',
+    'tcp',
+    'dropped',  # messages that were given up
 )
 
 # The kernel's only argument: the counters, and the address and length of each array.
@@ -250,6 +323,7 @@ WORLD = _record(
     timeout='f8',  # retransmission timeout, doubled after each attempt
     max_timeout='f8',  # cap on that backoff
     tolerance='f8',  # fair: flows start and end at multiples of this, unless it is 0
+    far='f8',  # ideal transfers are compared with TCP on routes of at least this latency
     bytes='f8',
     seed='u8',
     **dict.fromkeys(_COUNTERS, 'i8'),

@@ -15,6 +15,7 @@ from simulator.cluster import state
 from simulator.cluster.kernel import crashes, engine, words
 from simulator.cluster.network import Network
 from simulator.cluster.routes import RouteTable
+from simulator.cluster.tcp import FAR_LATENCY, PAYLOAD_FRACTION, TcpModel
 from simulator.memory import refuse_above
 
 __all__ = ['CALLS', 'Records', 'Store', 'entry_point']
@@ -36,6 +37,8 @@ CALLS: dict[str, list[Any]] = {
 
 # Arrays with one entry per slot; `positions` and `leaves` have one per slot and hop.
 _BY_SLOT = ('slots', 'cargo', 'buckets', 'heap', 'work', 'ready')
+
+MAX_DROPPED = 8  # dropped messages that are kept for a stall report
 
 
 class Store:
@@ -69,8 +72,24 @@ class Store:
         self._calls: dict[str, Callable[..., Any]] = {}
         self._add_slots(64)
         self._grow_arrays({'woken': 64})
+        self._compares = False
+        if network.tcp is not None:
+            self._load_tcp(network.tcp)
+            self.world['tcp'] = 1
+            self.arrays['links']['efficiency'][np.flatnonzero(network.tcp.links)] = PAYLOAD_FRACTION
         for name in self.arrays:
             self._bind(name)
+
+    def compare_with(self, tcp: TcpModel) -> None:
+        """Estimate, next to the ideal transfers on long routes, the time that *tcp* would take."""
+        self._load_tcp(tcp)
+        self._compares = True
+        self.take_routes()
+
+    def _load_tcp(self, tcp: TcpModel) -> None:
+        links = self.arrays['links'][: len(tcp.links)]
+        links['is_tcp'], links['packet_loss'] = tcp.links, tcp.packet_loss
+        self.set('endpoints', tcp.hosts)
 
     def trace(self, name: str) -> None:
         """Start recording the trace *name* ('messages' or 'spans')."""
@@ -137,7 +156,14 @@ class Store:
 
         The per-hop arrays are widened if a new route is longer than all previous ones.
         """
-        self._routes = self.table.count
+        known, self._routes = self._routes, self.table.count
+        if (
+            self._compares
+            and (self.table.routes['latency'][known : self._routes] >= FAR_LATENCY).any()
+        ):
+            self.world['far'] = FAR_LATENCY
+        if self.world['tcp'][0] or self.world['far'][0] < np.inf:
+            self._add_connections()
         old, bits = int(self.world['hop_bits'][0]), (self.table.hops - 1).bit_length()
         if bits > old:
             self.world['hop_bits'] = bits
@@ -146,6 +172,13 @@ class Store:
             if self.arrays[name] is not array:
                 self.arrays[name] = array
                 self._bind(name)
+
+    def _add_connections(self) -> None:
+        """Give every route a connection record. The kernel opens it on first use."""
+        old = len(self.arrays['connections'])
+        if old < self._routes:
+            self._grow_arrays({'connections': len(self.table.routes)})
+            self.arrays['connections'][old:].view(np.uint8)[:] = 0
 
     def set(self, name: str, array: Records) -> None:
         """Replace the kernel's array *name* with *array*."""
@@ -279,19 +312,20 @@ def _zeros(size: int, kind: np.dtype[Any]) -> Records:
 
 def _counters() -> Records:
     world = _zeros(1, state.WORLD)
-    world['next'] = np.inf
+    world['next'] = world['far'] = np.inf
     for list_ in ('free_slot', 'free_bucket', 'choosing', 'first_spilled'):
         world[list_] = words.NONE
     return world
 
 
 def _initial_arrays(network: Network) -> dict[str, Records]:
-    sizes = {'devices': network.hosts, 'recent': 256}
+    sizes = {'devices': network.hosts, 'recent': 256, 'dropped': MAX_DROPPED}
     sizes |= dict.fromkeys(('links', 'residuals', 'bottlenecks'), max(len(network.source), 1))
     sizes |= dict.fromkeys(('tasks', 'gates', 'opens'), 64)
     sizes |= dict.fromkeys(('routes', 'path', 'quantiles'), 1)
     arrays = {name: _zeros(sizes.get(name, 0), kind) for name, kind in state.ARRAYS.items()}
     arrays['recent'][:] = words.NONE
+    arrays['links']['efficiency'] = 1.0
     if len(network.source):
         for column in ('bandwidth', 'latency', 'loss'):
             arrays['links'][column] = getattr(network, column)

@@ -35,5 +35,10 @@ OLD_BEHAVIOR: dict[str, Any] = {
     'profiles:transformer.window_layers': None,
     'topologies:gpu_nodes|multi_site.nodes_per_leaf': None,
     'topologies:gpu_nodes|multi_site.oversubscription': 1.0,
+    'cluster.transport': None,
+    'cluster.link.packet_loss': None,
+    'cluster.overrides.links.packet_loss': None,
+    'cluster.overrides.devices.transport': None,
+    'faults:churn.period': None,
     'training:fedavg|fedprox|scaffold|fednova|ditto|hierarchical_fedavg.min_clients': 1,
 }

@@ -33,9 +33,12 @@ class TopologyProperties(Properties):
     has_nvlink : bool
         Whether its option `intra_node_bandwidth` defaults to the NVLink bandwidth of the scenario's
         GPU.
+    link_latency : str, optional
+        Its default for `cluster.link.latency`, such as ``'20 ms'``.
     """
 
     has_nvlink: bool = False
+    link_latency: str | None = None
 
 
 TOPOLOGIES = Catalogue(
@@ -61,6 +64,7 @@ TOPOLOGIES = Catalogue(
         'expander': 'topologies.randomized:expander',
         'wide_area': 'topologies.geographic:wide_area',
         'phones': 'topologies.phones:phones',
+        'device_table': 'topologies.device_table:device_table',
         'file': 'topologies.files:file',
         'latency_matrix': 'topologies.latencies:latency_matrix',
     },

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from simulator._diagnostics import Diagnostic
 from simulator.errors import Problem, ScenarioError
 from simulator.scenario.checks import check
 from simulator.scenario.document import Mark, Node, parse, read_text
@@ -19,6 +21,7 @@ from simulator.shipped import locate_scenario, question_of
 __all__ = ['load', 'load_text']
 
 _SAME_VARIANT_KEYS = ('seed', 'vary.seed', 'name', 'question')
+_OLD_LOSS_KEY = re.compile(r'cluster\.(link|overrides\.links\..+)\.loss(\.|$)')
 
 
 def load(
@@ -106,7 +109,22 @@ def load_text(
     is_rerun = all(item.key in _SAME_VARIANT_KEYS for item in assigned)
     if is_rerun and (default_f := stored_default_f(Path(file))):
         specs = [replace(spec, default_f=spec.default_f or default_f) for spec in specs]
+    specs = [_with_loss_warning(spec) for spec in specs]
     return [_with_path_warnings(spec, path_warnings) for spec in specs] if path_warnings else specs
+
+
+def _with_loss_warning(spec: RunSpec) -> RunSpec:
+    """Explain the old key `loss` if the run loses messages under it: it reads as packet loss."""
+    if not any(link.loss for link in spec.scenario.cluster.link_sections):
+        return spec
+    if not any(map(_OLD_LOSS_KEY.match, (*spec.written, *spec.vary))):
+        return spec
+    message = (
+        '`loss` is the probability that a link loses a whole message, which costs far less than '
+        'the same packet loss. Write `message_loss` for that, or `packet_loss` with '
+        '`cluster.transport: tcp`.'
+    )
+    return replace(spec, warnings=(*spec.warnings, Diagnostic(message, 'ambiguous_key')))
 
 
 def _with_path_warnings(spec: RunSpec, warnings: Mapping[Path, str]) -> RunSpec:

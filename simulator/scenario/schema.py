@@ -24,6 +24,7 @@ from simulator.cluster.laws import (
 )
 from simulator.cluster.network import Routing
 from simulator.cluster.outages import Names
+from simulator.cluster.tcp import TcpSettings
 from simulator.errors import did_you_mean
 from simulator.learning.augmentation import Copies, Degrees, Pixels, Stretch
 from simulator.learning.probe import Measure
@@ -53,9 +54,10 @@ from simulator.scenario.sections.checkpoint import Checkpoint
 from simulator.scenario.sections.devices import Device
 from simulator.scenario.sections.interval import Interval
 from simulator.scenario.sections.one_or_more import OneOrMore
-from simulator.scenario.sections.overrides import Overrides
+from simulator.scenario.sections.overrides import LinkOverride, Overrides
 from simulator.scenario.sections.parallelism import PLACEHOLDER, Parallelism, with_defaults
 from simulator.scenario.sections.search import Search
+from simulator.scenario.sections.transport import TRANSPORTS
 from simulator.training import Every, Stop
 from simulator.units import FileName, Seconds
 
@@ -129,8 +131,13 @@ class Link(Section):
     """One-way link latency: a value, or a distribution that is sampled once per link."""
     jitter: Annotated[Choice, TIME_LAWS] | None = None
     """Distribution of an extra delay that is added to each message. By default there is none."""
-    loss: ChanceOrLaw = 0.0
-    """Probability that a message is lost on the link. Lost messages are retransmitted."""
+    loss: Annotated[ChanceOrLaw, Alias('message_loss')] = 0.0
+    """Probability that a whole message is lost on the link. Write it as `message_loss`.
+
+    Lost messages are retransmitted.
+    """
+    packet_loss: ChanceOrLaw | None = None
+    """Fraction of packets that the link loses, which slows down TCP. Requires `transport: tcp`."""
 
 
 class Retransmit(Section):
@@ -144,7 +151,7 @@ class Retransmit(Section):
     If it is less than `timeout`, then `timeout` is used.
     """
     attempts: Annotated[int, Ge(1), Le(64)] = 16
-    """Maximum transmissions per message. Retries at `max_timeout` during an outage do not count."""
+    """Maximum transmissions per message. Those that meet a temporary outage do not count."""
 
 
 class Cluster(Section):
@@ -154,6 +161,11 @@ class Cluster(Section):
     """Network topology, including the number of workers and servers."""
     link: Link = Link()
     """Bandwidth, latency and loss of every link."""
+    transport: Annotated[Choice, TRANSPORTS] | None = None
+    """`tcp`, or `ideal` for the full link rate at any distance.
+
+    The default is `ideal`, with a warning if TCP would be much slower.
+    """
     device: Device = Device()
     """Compute speed and memory of every host, or the name of a preset such as A100."""
     stragglers: Annotated[Choice, STRAGGLERS] = STRAGGLERS.choice('none')
@@ -170,6 +182,29 @@ class Cluster(Section):
     """Failures of links and devices, and when they occur."""
     overrides: Overrides = Overrides()
     """Properties of individual links and devices that differ from the rest."""
+
+    @model_validator(mode='before')
+    @classmethod
+    def _default_latency(cls, data: Any) -> Any:
+        """Default to the topology's link latency, if it declares one."""
+        if not isinstance(data, Mapping):
+            return data
+        chosen, link = data.get('topology'), data.get('link', {})
+        name = str(next(iter(chosen), '') if isinstance(chosen, Mapping) else chosen)
+        latency = TOPOLOGIES.entry(name).properties.link_latency if name in TOPOLOGIES else None
+        if latency is None or not isinstance(link, Mapping):
+            return data
+        return {**data, 'link': {'latency': latency, **link}}
+
+    @property
+    def link_sections(self) -> list[Link | LinkOverride]:
+        """The general link settings, followed by their overrides."""
+        return [self.link, *self.overrides.links.values()]
+
+    @property
+    def tcp(self) -> TcpSettings | None:
+        """The TCP settings, or None if the transport is ideal."""
+        return None if self.transport is None else cast('TcpSettings | None', self.transport())
 
 
 class Regularization(Section):

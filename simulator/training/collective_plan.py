@@ -22,17 +22,20 @@ from simulator.collectives import (
     chunk_sizes,
     own_chunk_sizes,
 )
+from simulator.collectives.pipelined import PipelinedAllReduce
 from simulator.collectives.schedule import repeated_steps
 from simulator.learning.arrays import Floats, Integers
 from simulator.training.collective_time import Pattern, Step, Timing
 from simulator.training.run_info import RunInfo
+from simulator.training.tcp_time import Traffic
 from topologies.order import ring_order
 
-__all__ = ['LARGE', 'Collective', 'predict_collectives']
+__all__ = ['LARGE', 'Collective', 'flow_traffic', 'predict_collectives']
 
 LARGE = 2**23  # transfers submitted to the fabric at once, about a gigabyte
 MAX_ROWS = 2**28  # schedule rows scanned to find the communication pattern
 MAX_ROUTES = 2**18  # routes looked up for a prediction
+MAX_CALLS = 16  # enough for TCP connections to leave slow start
 
 
 class Collective:
@@ -119,6 +122,14 @@ class Collective:
             distinct[key] = Step(last.repeats + unread / last.rows.shape[1], last.rows)
         return Pattern(list(distinct.values()), chained and not unread)
 
+    def traffic(self, size: float, calls: int = 1) -> list[Traffic]:
+        """Return the transfers of up to `MAX_CALLS` consecutive *calls* on *size* bytes."""
+        if self.algorithm.properties.simulated_as_flows:
+            steps, _ = flow_traffic(self.info, self.devices, size)
+        else:
+            steps = Timing(self.info, [self.pattern]).traffic(size / self.streamed.chunks)
+        return steps * min(calls, MAX_CALLS)
+
     def sizes(self, numbers: Sequence[int], bytes_: float) -> Floats:
         """Return the size in bytes of each chunk of the schedule.
 
@@ -149,6 +160,21 @@ def predict_collectives(groups: Sequence[Collective], size: float) -> tuple[floa
     if first.algorithm.properties.simulated_as_flows:  # simulated as flows, not per schedule row
         return nan, prediction.total_bytes
     return timing.seconds(size / first.streamed.chunks, prediction.seconds), prediction.total_bytes
+
+
+def flow_traffic(info: RunInfo, devices: list[int], size: float) -> tuple[list[Traffic], float]:
+    """Return the two phases of an `auto` all-reduce, and its further delay in seconds."""
+    assert info.graph is not None  # noqa: S101  # callers have a cluster
+    profile = info.devices.profile if info.devices else None
+    flows = PipelinedAllReduce(
+        info.graph, info.routes, info.link_settings.sharing, profile, devices
+    )
+    sizes, delay, _ = flows.transmission(size)
+    phase = slice(len(sizes) // 2)
+    source, target = (
+        np.array(devices)[ranks[phase]] for ranks in (flows.schedule.source, flows.schedule.target)
+    )
+    return [Traffic(2, source, target, sizes[phase])], delay
 
 
 def _nics(graph: nx.Graph[int], workers: Sequence[int]) -> int:

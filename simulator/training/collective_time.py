@@ -3,7 +3,7 @@
 There are two estimates. One is the algorithm's closed form, evaluated for the longest and the
 slowest route that it uses. The other sums the step times, each determined by the step's most loaded
 link. Both tend to overestimate when steps differ, so the smaller one is used. It is marked as exact
-only if its assumptions provably hold.
+only if its assumptions provably hold. Under TCP, the steps are timed by `tcp_time` instead.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from simulator.learning.arrays import Floats, Integers
 from simulator.notices import warn
 from simulator.training.approximate import Approximate
 from simulator.training.run_info import RunInfo
+from simulator.training.tcp_time import Traffic, tcp_seconds
 
 __all__ = ['Pattern', 'Step', 'Timing']
 
@@ -107,6 +108,8 @@ class Timing:
                 kind='not_predicted',
             )
             return nan
+        if self._info.network is not None and self._info.network.tcp is not None:
+            return self._tcp_seconds(chunk)
         estimates = []  # (estimate, is exact) pairs
         if closed_form is not None:
             estimates.append((closed_form, self._closed_form_holds()))
@@ -123,6 +126,26 @@ class Timing:
         shortest = min(seconds for seconds, _ in estimates)
         exact = any(holds and isclose(seconds, shortest) for seconds, holds in estimates)
         return shortest if exact and self._reduce_rates_are_equal() else Approximate(shortest)
+
+    def traffic(self, chunk: float) -> list[Traffic]:
+        """Return the transfers of each distinct step, or an empty list if they are unknown."""
+        if self._costs is None:
+            return []
+        traffic = []
+        for together in zip_longest(*(pattern.steps for pattern in self._patterns)):
+            steps = list(filter(None, together))
+            source, target, chunks, _ = np.concatenate([step.rows for step in steps], axis=1)
+            repeats = max(step.repeats for step in steps)
+            traffic.append(Traffic(repeats, source, target, chunks * chunk))
+        return traffic
+
+    def _tcp_seconds(self, chunk: float) -> float:
+        """Predict the duration on new TCP connections, or return NaN if the steps are unknown."""
+        if self._costs is None:
+            return nan
+        reduced = chunk * sum(cost.repeats * cost.reduced for cost in self._costs)
+        sending = tcp_seconds(self._info, self.traffic(chunk))
+        return Approximate(sending + reduced / self._info.reduce)
 
     def _closed_form_holds(self) -> bool:
         """Return whether the cluster satisfies the assumptions of the closed-form prediction.

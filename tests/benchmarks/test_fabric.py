@@ -1,6 +1,7 @@
 """Messages a second in the fabric's kernel, against simpy's bare timeouts in the same run."""
 
 import time
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -8,6 +9,7 @@ import simpy
 
 from simulator.cluster.fabric import Fabric
 from simulator.cluster.network import Network
+from simulator.cluster.tcp import TcpModel
 from simulator.collectives import Ranks, chunk_sizes
 from simulator.registry import COLLECTIVES, TOPOLOGIES
 
@@ -27,9 +29,11 @@ def bare_timeouts():
     return 200_000 / (time.process_time() - begun)
 
 
-def star(ranks, sharing):
+def star(ranks, sharing, *, tcp=False):
     graph = TOPOLOGIES['star'](workers=ranks)
     network = Network.of(graph, hosts=ranks, bandwidth=1.25e9, latency=50e-6)
+    if tcp:
+        network = replace(network, tcp=TcpModel.of(network))
     return Fabric(network, sharing=sharing)
 
 
@@ -95,3 +99,21 @@ def test_flows_of_random_sizes(benchmark):
     reached = benchmark.pedantic(rate, args=(fabric, 'all_to_all', 3, draw), rounds=3)
     ratio = reached / bare_timeouts()
     print(f'\n992 flows of random sizes: {reached:,.0f} messages/s, {ratio:.2f} a timeout')
+
+
+@pytest.mark.parametrize(
+    ('ranks', 'name', 'is_random'),
+    [(256, 'ring', False), (256, 'all_to_all', False), (32, 'all_to_all', True)],
+)
+def test_tcp_against_the_ideal_transport(benchmark, ranks, name, is_random):
+    """Target: at most twice the processor time."""
+
+    def reached(fabric):
+        rng = np.random.default_rng(1)
+        draw = (lambda count: 10 ** rng.uniform(3, 9, count)) if is_random else None
+        return rate(fabric, name, 5, draw)
+
+    with_tcp = benchmark.pedantic(reached, args=(star(ranks, 'fair', tcp=True),), rounds=1)
+    ratio = reached(star(ranks, 'fair')) / with_tcp
+    print(f'\n{name} of {ranks} with TCP: {ratio:.2f} times the time of ideal (target 2)')
+    assert ratio <= 2

@@ -29,7 +29,7 @@ from tests.compatibility.conftest import FORMAT1_RELEASES, LAST_RELEASE, RELEASE
 
 CHANGED_RESULTS: dict[str, set[str]] = {
     name: {f'training.{name}.sparse_average'} for name in ('demo', 'gauntlet', 'sparse_loco')
-}
+} | {'fedavg': {'cluster.link.latency'}}  # on `phones`
 """By stored run, the keys whose new default changes its result."""
 FLOAT32_STEP = {
     *('step_seconds', 'predicted.step_seconds', 'simulated_seconds', 'tokens_per_second', 'mfu'),

@@ -28,6 +28,7 @@ from simulator.cluster.kernel.arrays import (
     world_at,
 )
 from simulator.cluster.kernel.computations import change_rate, choose, enqueue, leave, record_span
+from simulator.cluster.kernel.connections import recompute_caps
 from simulator.cluster.kernel.events import (
     cancel,
     collect,
@@ -37,7 +38,7 @@ from simulator.cluster.kernel.events import (
     schedule,
 )
 from simulator.cluster.kernel.fair import drain, refill, remove_flow, touch
-from simulator.cluster.kernel.fifo import reschedule_queue, serve
+from simulator.cluster.kernel.fifo import release_links, reschedule_queue, serve
 from simulator.cluster.kernel.order import arrange
 from simulator.cluster.kernel.tasks import (
     finish,
@@ -52,8 +53,8 @@ from simulator.cluster.kernel.transfers import (
     account,
     arrive,
     begin,
+    cut_off,
     interrupt,
-    lose,
     must_defer_retry,
 )
 from simulator.cluster.kernel.words import (
@@ -115,7 +116,7 @@ def process_event(w, s):
     if phase == FLYING:
         drain(w, s)
     elif phase == DRAINING:
-        remove_flow(w, s, cargo_of(w)[s].size)
+        remove_flow(w, s, cargo_of(w)[s].unsent)
         arrive(w, s)
     elif phase == HOPPING:
         queued_of(w)[s].hop += 1
@@ -129,7 +130,7 @@ def process_event(w, s):
         else:
             begin(w, s)
     elif phase == DROPPED:
-        lose(w, s)
+        cut_off(w, s)
     elif phase == REDUCING:
         target = np.int64(routes_of(w)[cargo_of(w)[s].place].target)
         record_span(w, s, target, ONE, slot.since)
@@ -232,7 +233,7 @@ def submit(world, now, kind, place, size, tag, step, priority, flags):
         return FULL
     s = take_slot(w, w.tasks)
     cargo = cargo_of(w)[s]
-    cargo.size = size
+    cargo.size = cargo.unsent = size
     cargo.gate = NONE
     cargo.other_gate = NONE
     cargo.place = place
@@ -300,6 +301,8 @@ def set_bandwidth(world, now, link, bandwidth):
     if w.sharing == FIFO:
         reschedule_queue(w, link)
     elif links[link].flows > 0:
+        if w.tcp:
+            recompute_caps(w, link)
         touch(w, link)
     look_ahead(w)
     return 0
@@ -319,7 +322,8 @@ def fail(world, now, link):
         w.now = now
         w.failed += 1
         record.down = DOWN
-        drop(w, link)
+        if drop(w, link) and w.sharing == FIFO:
+            release_links(w)
         record.free = min(record.free, now)
         look_ahead(w)
     return 0
@@ -347,7 +351,8 @@ def resume(world, now):
 
 @inner
 def drop(w, link):
-    """Drop the transfers in flight on *link*."""
+    """Drop the transfers in flight on *link*, and return whether there were any."""
+    dropped = False
     slots = slots_of(w)
     path = path_of(w)
     for s in range(w.fresh_slot):
@@ -360,7 +365,9 @@ def drop(w, link):
                 cancel(w, s)
                 slot.phase = DROPPED
                 schedule(w, s, w.now)
+                dropped = True
                 break
+    return dropped
 
 
 @inner

@@ -7,6 +7,9 @@ triggers the next recomputation, which would cancel the events of the others any
 When one component holds most of the traffic, searching for it costs as much as recomputing its
 rates by progressive filling. The next `DENSE_REFILLS` recomputations then skip the search and cover
 the whole network, which gives the same rates.
+
+With TCP, links are shared among connections in proportion to their weights, and no connection gets
+more than its cap. The flows of a connection divide its rate equally.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ import numpy as np
 from simulator.cluster.kernel.arrays import (
     bottlenecks_of,
     cargo_of,
+    connections_of,
     links_of,
     members_of,
     path_of,
@@ -26,9 +30,20 @@ from simulator.cluster.kernel.arrays import (
     stamps_of,
     work_of,
 )
+from simulator.cluster.kernel.connections import catch_up, join, part
 from simulator.cluster.kernel.events import cancel, round_up, schedule
 from simulator.cluster.kernel.members import add_member, remove_member
-from simulator.cluster.kernel.words import DRAINING, INFINITY, NONE, ONE, SAME, ZERO, inner, piece
+from simulator.cluster.kernel.words import (
+    DRAINING,
+    INFINITY,
+    NONE,
+    ONE,
+    SAME,
+    ZERO,
+    inlined,
+    inner,
+    piece,
+)
 
 DENSE_REFILLS = 64
 DENSE_FLOWS = 64  # with fewer flows, always search for components
@@ -71,6 +86,8 @@ def drain(w, s):
         rate = 0.0
         for h in range(slot.hops):
             touch(w, np.int64(path[slot.path + h]))
+    if w.tcp:
+        rate = join(w, s, rate)
     slot.phase = DRAINING
     slot.since = w.now
     slot.rate = rate
@@ -83,6 +100,8 @@ def remove_flow(w, s, carried):
     slot = slots_of(w)[s]
     links = links_of(w)
     path = path_of(w)
+    if w.tcp:
+        part(w, s)
     for h in range(slot.hops):
         link = links[path[slot.path + h]]
         remove_member(w, link, s, h)
@@ -100,7 +119,7 @@ def transferred_bytes(w, s):
     """Return the number of bytes that flow *s* has transferred so far."""
     slot = slots_of(w)[s]
     left = slot.remaining - slot.rate * (w.now - slot.since)
-    return cargo_of(w)[s].size - max(left, 0.0)
+    return cargo_of(w)[s].unsent - max(left, 0.0)
 
 
 @inner
@@ -187,9 +206,14 @@ def start_filling(w, count):
     for k in range(count):
         link = links[heap[k].link]
         residual = residuals[heap[k].link]
-        residual.bandwidth = link.bandwidth
-        residual.flows = link.flows
-        heap[k].share = link.bandwidth / max(link.flows, 1)
+        if w.tcp:
+            residual.bandwidth = link.bandwidth * link.efficiency
+            residual.flows = link.weight
+            heap[k].share = residual.bandwidth / link.weight
+        else:
+            residual.bandwidth = link.bandwidth
+            residual.flows = link.flows
+            heap[k].share = link.bandwidth / max(link.flows, 1)
     for k in range(count // 2 - 1, -1, -1):
         sift_down(heap, k, count, heap[k].link, heap[k].share)
 
@@ -220,12 +244,86 @@ def freeze(w, link, rate, earliest, finishing, connected):
             residual = residuals[np.uint32(path[np.uint64(h)])]
             residual.bandwidth -= rate
             residual.flows -= 1.0
-        if abs(rate - slot.rate) > SAME * slot.rate:  # otherwise keep its exact end time
-            if slot.bucket != NONE:
-                cancel(w, s)
-            slot.remaining = max(slot.remaining - slot.rate * (now - slot.since), 0.0)
-            slot.since = now
-            slot.rate = rate
+        set_rate(w, s, slot, rate, now)
+        end = end_of(slot, tolerance)
+        if connected and end < earliest:
+            earliest, finishing = end, ZERO
+        if end <= earliest:
+            pending[finishing].what = s
+            finishing += 1
+    return earliest, finishing
+
+
+@inlined
+def set_rate(w, s, slot, rate, now):
+    """Change the rate of the flow in *slot*, whose index is *s*, and cancel its event."""
+    if abs(rate - slot.rate) > SAME * slot.rate:  # otherwise keep its exact end time
+        if slot.bucket != NONE:
+            cancel(w, s)
+        slot.remaining = max(slot.remaining - slot.rate * (now - slot.since), 0.0)
+        slot.since = now
+        slot.rate = rate
+
+
+@inner
+def collect_bottlenecked_flows(w, link, level):
+    """Collect the flows on *link* whose rates are final once shares reach *level* per weight.
+
+    These are the flows whose caps are lower if there are any, because they leave more to the
+    others, and otherwise all flows without a rate. Returns their count, and stores them in `work`.
+    """
+    slots = slots_of(w)
+    flows = work_of(w)
+    connections = connections_of(w)
+    count = collect_unvisited_flows(w, link, -w.epoch)
+    for k in range(count):
+        prefetch(slots, flows[k].what)
+    for k in range(count):
+        prefetch(connections, slots[np.uint64(flows[k].what)].route)
+    capped = ZERO
+    for k in range(count):
+        s = flows[k].what
+        c = connections[np.uint32(slots[np.uint64(s)].route)]
+        if c.cap < level * c.weight * (1.0 - SAME):
+            flows[k].what, flows[capped].what = flows[capped].what, s
+            capped += 1
+    if capped == 0:
+        return count
+    for k in range(capped, count):
+        stamps_of(w)[flows[k].what] = 0
+    return capped
+
+
+@inner
+def freeze_connections(w, count, level, earliest, finishing, connected):
+    """Assign *level* per weight, or the cap, to the connections of the flows in `work`.
+
+    *count* is the number of flows. See `freeze` for the other arguments and the result.
+    """
+    slots = slots_of(w)
+    flows = work_of(w)
+    connections = connections_of(w)
+    residuals = residuals_of(w)
+    path = path_of(w)
+    pending = spare_of(w)
+    now, tolerance = w.now, w.tolerance
+    for k in range(count):
+        s = flows[k].what
+        slot = slots[np.uint64(s)]
+        c = connections[np.uint32(slot.route)]
+        if c.stamp != w.epoch:
+            c.stamp = w.epoch
+            rate = level * c.weight
+            is_capped = c.cap < rate * (1.0 - SAME)
+            rate = c.cap if is_capped else rate
+            if rate != c.rate or is_capped != c.is_capped:
+                catch_up(c, now)
+                c.rate, c.is_capped = rate, is_capped
+            for h in range(slot.path, slot.path + slot.hops):
+                residual = residuals[np.uint32(path[np.uint64(h)])]
+                residual.bandwidth -= rate
+                residual.flows -= c.weight
+        set_rate(w, s, slot, c.rate / c.flows, now)
         end = end_of(slot, tolerance)
         if connected and end < earliest:
             earliest, finishing = end, ZERO
@@ -262,6 +360,13 @@ def fill(w, count, connected):
                 continue
             # Shares that differ only by rounding must be equal, or lockstep rounds drift apart.
             level = share if share > level * (1.0 + SAME) else level
+            if w.tcp:
+                frozen = collect_bottlenecked_flows(w, link, level)
+                flows += frozen
+                earliest, finishing = freeze_connections(
+                    w, frozen, level, earliest, finishing, connected
+                )
+                continue  # the link may still have flows without a rate
             flows += np.int64(residuals[link].flows)
             earliest, finishing = freeze(w, link, level, earliest, finishing, connected)
         count -= 1

@@ -12,6 +12,7 @@ from simulator.cluster.kernel.arrays import (
     slots_of,
     work_of,
 )
+from simulator.cluster.kernel.connections import software_delay
 from simulator.cluster.kernel.events import cancel, schedule
 from simulator.cluster.kernel.order import arrange
 from simulator.cluster.kernel.tasks import jitter
@@ -38,7 +39,7 @@ def serve(w, s, arrived):
     queued.head = arrived
     queued.before = link.free
     queued.start = max(arrived, link.free)
-    leave = queued.start + slot.remaining / link.bandwidth
+    leave = queued.start + slot.remaining / (link.bandwidth * link.efficiency)
     place = (s << w.hop_bits) + h
     if h > 0:  # the tail cannot leave before it has arrived
         leave = max(leave, leaves[place - 1] + links[path[slot.path + h - 1]].latency)
@@ -52,6 +53,8 @@ def serve(w, s, arrived):
     else:
         slot.phase = ARRIVING
         due = leave + link.latency
+        if w.tcp:
+            due = max(due + software_delay(w, s), slot.since)
         if w.jitter:
             due += jitter(w, s)
     schedule(w, s, due)
@@ -85,3 +88,19 @@ def reschedule_queue(w, link):
         s = work[k].what
         cancel(w, s)
         serve(w, s, queued[s].head)
+
+
+@inner
+def release_links(w):
+    """Free the links that dropped messages had reserved, up to the last message that remains."""
+    slots = slots_of(w)
+    links = links_of(w)
+    path = path_of(w)
+    for k in range(len(links)):
+        links[k].free = min(links[k].free, w.now)
+    for s in range(w.fresh_slot):
+        slot = slots[s]
+        if slot.phase == HOPPING or (slot.phase == ARRIVING and slot.hops > 0):
+            for h in range(queued_of(w)[s].hop + 1):
+                link = links[path[slot.path + h]]
+                link.free = max(link.free, leaves_of(w)[(s << w.hop_bits) + h])

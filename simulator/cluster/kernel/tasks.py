@@ -44,6 +44,7 @@ def take_slot(w, task):
     slots[s].task = task
     slots[s].bucket = NONE
     slots[s].phase = READY
+    slots[s].spent = slots[s].failures = 0
     return s
 
 
@@ -56,7 +57,7 @@ def load(w, place):
     task = tasks_of(w)[place]
     s = take_slot(w, task.number)
     cargo = cargo_of(w)[s]
-    cargo.size = task.size
+    cargo.size = cargo.unsent = task.size
     cargo.gate = task.gate
     cargo.other_gate = task.other_gate
     cargo.place = task.place

@@ -8,6 +8,7 @@ from simulator.cluster.kernel.arrays import (
     buckets_of,
     cargo_of,
     devices_of,
+    dropped_of,
     links_of,
     messages_of,
     path_of,
@@ -15,13 +16,24 @@ from simulator.cluster.kernel.arrays import (
     routes_of,
     slots_of,
 )
+from simulator.cluster.kernel.connections import (
+    blame,
+    bottleneck_bandwidth,
+    compare_with_tcp,
+    connection_of,
+    reserve,
+    software_delay,
+    time_out,
+)
 from simulator.cluster.kernel.events import round_up, schedule
 from simulator.cluster.kernel.fair import remove_flow, transferred_bytes
 from simulator.cluster.kernel.fifo import serve
 from simulator.cluster.kernel.tasks import finish, hash_uniform, jitter
 from simulator.cluster.kernel.words import (
     ARRIVING,
+    BY_LINK,
     DOWN,
+    DOWN_FOREVER,
     DRAINING,
     DROPPED,
     FAIR,
@@ -29,6 +41,7 @@ from simulator.cluster.kernel.words import (
     FLYING,
     INFINITY,
     NONE,
+    ONE,
     REDUCING,
     RESENDING,
     TASK_DONE,
@@ -38,38 +51,18 @@ from simulator.cluster.kernel.words import (
     inner,
 )
 
-
-@inner
-def is_cut(w, slot):
-    """Return whether any link on the transfer's route is down."""
-    links = links_of(w)
-    path = path_of(w)
-    cut = False
-    for h in range(slot.path, slot.path + slot.hops):
-        cut = cut or links[path[h]].down != 0
-    return cut
+MAX_FAILURES = np.int64(2048)  # in a row; a route that is never up for long enough is given up
 
 
 @inner
-def must_wait(w, slot):
-    """Return whether the transfer's route is down but will be restored."""
+def route_state(w, slot):
+    """Return the worst state of a link on the transfer's route: 0, `DOWN` or `DOWN_FOREVER`."""
     links = links_of(w)
     path = path_of(w)
     worst = ZERO
     for h in range(slot.path, slot.path + slot.hops):
         worst = max(worst, links[path[h]].down)
-    return worst == DOWN
-
-
-@inner
-def bottleneck_bandwidth(w, slot):
-    """Return the bottleneck bandwidth of the transfer's route."""
-    links = links_of(w)
-    path = path_of(w)
-    bandwidth = INFINITY
-    for h in range(slot.path, slot.path + slot.hops):
-        bandwidth = min(bandwidth, links[path[h]].bandwidth)
-    return bandwidth
+    return worst
 
 
 @inner
@@ -80,25 +73,34 @@ def begin(w, s):
     route = routes_of(w)[cargo.place]
     cargo.sent = w.now
     cargo.started = w.now
-    slot.remaining = cargo.size
+    slot.remaining = cargo.unsent
+    slot.route = cargo.place
     slot.path = route.first
     slot.hops = route.hops
-    if w.failed > 0 and is_cut(w, slot):
+    if w.failed > 0 and route_state(w, slot) != 0:
         slot.phase = DROPPED
         schedule(w, s, w.now)
     elif w.sharing == FIFO and slot.hops > 0:
+        if w.tcp:
+            reserve(w, s, w.now + route.latency + software_delay(w, s))
         queued_of(w)[s].hop = 0
         serve(w, s, w.now)
     else:
         due = w.now + route.latency
         if w.jitter and slot.hops > 0:
             due += jitter(w, s)
+        if w.tcp:
+            due += software_delay(w, s)
         flows = w.sharing == FAIR and slot.remaining > 0.0 and slot.hops > 0
         slot.phase = FLYING if flows else ARRIVING
         if flows:
             due = round_up(due, w.tolerance)
         elif w.sharing == UNSHARED:
+            start = due
             due += slot.remaining / bottleneck_bandwidth(w, slot)
+            if w.tcp:
+                reserve(w, s, start)
+                due = max(due, slot.since)
         schedule(w, s, due)
 
 
@@ -115,48 +117,75 @@ def account(w, s):
         link = links[path[h]]
         link.bytes += slot.remaining
         link.messages += 1
-        link.busy += slot.remaining / link.bandwidth
+        link.busy += slot.remaining / (link.bandwidth * link.efficiency)
+    if w.tcp and w.sharing == FIFO and slot.hops > 0:  # the time in the queues of links
+        blame(connection_of(w, s), BY_LINK, max(w.now - slot.since, 0.0))
 
 
 @inner
 def interrupt(w, s):
-    """Count the bytes that the transfer in slot *s* delivered before a crash or outage cut it."""
+    """Count the bytes that the transfer in slot *s* delivered before a crash or outage cut it.
+
+    A retransmission continues after these bytes.
+    """
     slot = slots_of(w)[s]
+    if not DRAINING <= slot.phase <= ARRIVING or slot.hops == 0:
+        return
+    carried = 0.0
     if slot.phase == DRAINING:
         carried = transferred_bytes(w, s)
         remove_flow(w, s, carried)
-        w.bytes += carried
-    elif slot.phase == ARRIVING and slot.hops > 0 and slot.bucket != NONE:
+    elif slot.phase == ARRIVING and slot.bucket != NONE and slot.remaining > 0.0:
+        rate = min(bottleneck_bandwidth(w, slot), slot.rate if w.tcp else INFINITY)
         seconds_left = buckets_of(w)[slot.bucket].time - w.now
-        carried = slot.remaining - seconds_left * bottleneck_bandwidth(w, slot)
+        carried = max(slot.remaining - seconds_left * rate, 0.0)
         if carried > 0.0:
             slot.remaining = carried
             account(w, s)
-            w.bytes += carried
+    cargo = cargo_of(w)[s]
+    if carried > 0.0:
+        w.bytes += carried
+        cargo.unsent -= carried
+        slot.failures = 0
+    if w.tcp:
+        time_out(w, s, cargo.unsent)
+
+
+@inner
+def describe(w, s, row, delivered):
+    """Write the current transmission of the transfer in slot *s* to the trace record *row*."""
+    cargo = cargo_of(w)[s]
+    row.task = slots_of(w)[s].task
+    row.sent = cargo.sent
+    row.started = cargo.started
+    row.delivered = delivered
+    row.size = cargo.size
+    row.route = cargo.place
+    row.tag = cargo.tag
+    row.step = cargo.step
+    row.attempt = cargo.attempt
 
 
 @inner
 def note(w, s, delivered):
     """Count a transmission attempt, and append it to the message trace if tracing is enabled."""
     if w.trace_messages:
-        cargo = cargo_of(w)[s]
-        row = messages_of(w)[w.message_rows]
-        row.task = slots_of(w)[s].task
-        row.sent = cargo.sent
-        row.started = cargo.started
-        row.delivered = delivered
-        row.size = cargo.size
-        row.route = cargo.place
-        row.tag = cargo.tag
-        row.step = cargo.step
-        row.attempt = cargo.attempt
+        describe(w, s, messages_of(w)[w.message_rows], delivered)
         w.message_rows += 1
     w.messages += 1
 
 
 @inner
-def lose(w, s):
-    """Handle the loss of a transmission attempt of the transfer in slot *s*.
+def cut_off(w, s):
+    """Handle a transmission that met a failed link. It uses an attempt only if that is final."""
+    if w.tcp:
+        time_out(w, s, 0.0)
+    lose(w, s, np.int64(route_state(w, slots_of(w)[s]) == DOWN_FOREVER))
+
+
+@inner
+def lose(w, s, attempts):
+    """Handle the loss of a transmission of the transfer in slot *s*, which uses *attempts*.
 
     A reliable transfer is retransmitted until it reaches the maximum number of attempts.
     """
@@ -164,18 +193,23 @@ def lose(w, s):
     cargo = cargo_of(w)[s]
     note(w, s, -1.0)
     w.lost += 1
-    cargo.attempt += 1
-    if cargo.reliable and cargo.attempt < w.attempts:
+    slot.spent += attempts
+    slot.failures += 1
+    if cargo.reliable and max(slot.spent, 1) < w.attempts and slot.failures < MAX_FAILURES:
+        cargo.attempt += 1
         slot.phase = RESENDING
-        schedule(w, s, max(w.now, cargo.sent + backoff(w, cargo)))
-    else:
-        finish(w, s, TASK_LOST)
+        schedule(w, s, max(w.now, cargo.sent + backoff(w, slot)))
+        return
+    if w.dropped < len(dropped_of(w)):
+        describe(w, s, dropped_of(w)[w.dropped], w.now)
+    w.dropped += 1
+    finish(w, s, TASK_LOST)
 
 
 @inner
-def backoff(w, cargo):
-    """Return the retransmission timeout, which doubles after each lost attempt up to a maximum."""
-    return min(w.timeout * 2.0 ** (cargo.attempt - 1), w.max_timeout)
+def backoff(w, slot):
+    """Return the retransmission timeout, which doubles after each failure up to a maximum."""
+    return min(w.timeout * 2.0 ** (slot.failures - 1), w.max_timeout)
 
 
 @inner
@@ -185,8 +219,8 @@ def must_defer_retry(w, s):
     Once the timeout has reached its cap, the sender probes a failed route at that interval. Probes
     use no attempts and are not simulated: the slot has no event until `engine.resume` gives it one.
     """
-    capped = backoff(w, cargo_of(w)[s]) == w.max_timeout
-    return w.failed > 0 and capped and must_wait(w, slots_of(w)[s])
+    slot = slots_of(w)[s]
+    return w.failed > 0 and backoff(w, slot) == w.max_timeout and route_state(w, slot) == DOWN
 
 
 @inner
@@ -211,9 +245,12 @@ def arrive(w, s):
     """
     slot = slots_of(w)[s]
     cargo = cargo_of(w)[s]
-    w.bytes += cargo.size  # includes attempts that are lost and resent
+    w.bytes += cargo.unsent  # includes attempts that are lost and resent
+    if w.far < INFINITY and routes_of(w)[cargo.place].latency >= w.far:
+        compare_with_tcp(w, s)
     if not survives_loss(w, s):
-        lose(w, s)
+        cargo.unsent = cargo.size
+        lose(w, s, ONE)
         return
     note(w, s, w.now)
     if cargo.reduce:

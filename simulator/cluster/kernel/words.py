@@ -19,6 +19,7 @@ FAIR, FIFO, UNSHARED = np.arange(3)
 (
     FLYING, DRAINING, HOPPING, ARRIVING, REDUCING, RUNNING, WAITING, RESENDING, DROPPED, READY,
 ) = np.arange(10)  # fmt: skip
+BY_LINK, BY_WINDOW, BY_LOSS, BY_SLOW_START = np.arange(4)  # what limits a TCP connection
 DOWN, DOWN_FOREVER = np.arange(1, 3)  # states of a failed link
 IDLE, GROW, DRAIN = np.arange(3) - (1 << 62)  # why `advance` returns
 FULL, EARLY, WRONG = np.int64(-1), np.int64(-2), np.int64(-3)  # error codes of entry points
@@ -32,6 +33,7 @@ _BARE: dict[str, Any] = {'no_cpython_wrapper': True, 'no_cfunc_wrapper': True}
 # the kernel allocates nothing, so references to its arrays need not be counted
 _PLAIN: dict[str, Any] = {'error_model': 'numpy', '_nrt': False}
 inner = njit(**_PLAIN, **_BARE)
+inlined = njit(**_PLAIN, **_BARE, inline='always')
 
 
 def entry(function: Callable[..., Any], *, nogil: bool = True, **options: Any) -> Any:

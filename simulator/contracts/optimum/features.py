@@ -250,8 +250,15 @@ def deadline(setup: Setup) -> None:
 @feature('loss')
 def message_loss(setup: Setup) -> None:
     """Lose 5% of the messages."""
-    setup.cluster['link']['loss'] = 0.05
+    setup.cluster['link']['message_loss'] = 0.05
     setup.add_fault()
+
+
+@feature('transport')
+def tcp(setup: Setup) -> None:
+    """Send over TCP, with two streams and 1% packet loss."""
+    setup.cluster['transport'] = {'tcp': {'streams': 2}}
+    setup.cluster['link']['packet_loss'] = 0.01
 
 
 @feature('faults')

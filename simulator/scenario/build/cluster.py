@@ -17,7 +17,8 @@ from simulator.cluster.cluster import Devices, LinkSettings
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.laws import drawn_kinds, sample_values
 from simulator.cluster.naming import links_named, nodes_named
-from simulator.cluster.network import Network
+from simulator.cluster.network import Network, is_lossless
+from simulator.cluster.tcp import TcpModel
 from simulator.errors import TopologyError
 from simulator.scenario.schema import Cluster
 from simulator.seeds import Seeds
@@ -158,12 +159,39 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
         uplinks = uplinks_of(network)
         rates = sample_values(link.upload, seeds.stream('upload'), len(uplinks))
         network.bandwidth[uplinks] = rates
+    columns = {'bandwidth': network.bandwidth, 'latency': network.latency, 'loss': network.loss}
+    if (tcp := _build_tcp(cluster, network, seeds)) is not None:
+        columns['packet_loss'] = tcp.packet_loss
     for name, override in cluster.overrides.links.items():
         chosen = links_named(name, network)
         for quantity, value in _explicit_values(override).items():
-            rng = seeds.stream('override', link=name, quantity=quantity)
-            getattr(network, quantity)[chosen] = sample_values(value, rng, len(chosen))
-    return network
+            if quantity in columns and value is not None:
+                rng = seeds.stream('override', link=name, quantity=quantity)
+                columns[quantity][chosen] = sample_values(value, rng, len(chosen))
+    return replace(network, tcp=tcp)
+
+
+def _build_tcp(cluster: Cluster, network: Network, seeds: Seeds) -> TcpModel | None:
+    """Build the TCP settings of all hosts and links, before the overrides of links."""
+    if (settings := cluster.tcp) is None:
+        return None
+    edges = len(network.source) // 2
+    loss = sample_values(cluster.link.packet_loss or 0.0, seeds.stream('packet_loss'), edges)
+    loss[[edge for edge, data in network.attributes.items() if is_lossless(data)]] = 0.0
+    tcp = TcpModel.of(network, settings, np.repeat(loss, 2))
+    tcp.packet_loss[~tcp.links] = 0.0
+    distinct, index = [settings], np.zeros(network.hosts, np.int64)
+    for name, override in cluster.overrides.devices.items():
+        if override.transport is None:
+            continue
+        changes = {key: value for key, value in override.transport.tcp if value is not None}
+        chosen = np.asarray(nodes_named(name, network.hosts, 'device'))
+        for earlier in np.unique(index[chosen]):
+            hosts = chosen[index[chosen] == earlier]
+            index[hosts] = len(distinct)
+            distinct.append(distinct[earlier]._replace(**changes))
+            tcp.configure(hosts, distinct[-1])
+    return tcp
 
 
 def link_settings_of(cluster: Cluster, jitter: Floats | None = None) -> LinkSettings:

@@ -81,6 +81,8 @@ def build_cluster(setup: RunSetup, recorder: Recorder) -> Cluster:
         straggler=section.stragglers(seeds, network.hosts),
         seeds=seeds,
     )
+    if section.transport is None:
+        cluster.fabric.compare_with_tcp()
     if scenario.checkpoint is not None:
         cluster.checkpointing = scenario.checkpoint.settings()
         cluster.spare_nodes = scenario.checkpoint.spare_nodes

@@ -44,14 +44,15 @@ def predict_metrics(scenario: Scenario, info: RunInfo | None = None) -> dict[str
 def _inexact_predictions(scenario: Scenario, info: RunInfo) -> set[str]:
     """Return the names of the metrics whose closed-form predictions are only approximate.
 
-    Faults, packet loss, stragglers and jitter make predictions approximate.
+    Faults, message loss, TCP, stragglers and jitter make predictions approximate.
     """
     cluster = scenario.cluster
     if cluster.faults or (info.network is not None and info.network.loss.any()):
         return {*_TRAFFIC, *_TIMES, 'busy_seconds'}
     if not cluster.stragglers.properties.is_nominal:
         return {*_TIMES, 'busy_seconds'}
-    return set(_TIMES) if cluster.link.jitter is not None or cluster.sharing_tolerance else set()
+    is_inexact = cluster.link.jitter is not None or cluster.sharing_tolerance or cluster.tcp
+    return set(_TIMES) if is_inexact else set()
 
 
 def _attack_changes_traffic(scenario: Scenario) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -162,7 +163,11 @@ def group_gpus(scenario: Scenario, world: ClusterSetup) -> ClusterSetup:
     deployment = deployment_of(scenario, world.graph, world.network, world.devices)
     if deployment is None:
         return world
-    return ClusterSetup(*deployment.grouped(world.graph), deployment.workers, {}, deployment)
+    graph, network, devices = deployment.grouped(world.graph)
+    if network.tcp is not None:  # every GPU of a worker sends its shard on streams of its own
+        leaders = [deployment.worker_gpus(worker).start for worker in range(deployment.workers)]
+        network = replace(network, tcp=network.tcp.sharded(leaders, deployment.plan.gpus))
+    return ClusterSetup(graph, network, devices, deployment.workers, {}, deployment)
 
 
 def count_shards(scenario: Scenario, workers: int) -> int:

@@ -43,6 +43,12 @@ from simulator.scenario.checks.limitations import warn_of_limitations
 from simulator.scenario.checks.limits import limit_errors
 from simulator.scenario.checks.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.rules import check_rule_inputs
+from simulator.scenario.checks.transport import (
+    check_transport,
+    estimate_slowdown,
+    warn_of_heavy_loss,
+    warn_of_ideal_transport,
+)
 from simulator.scenario.schema import Cluster, Learning, Overrides, Scenario
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.batches import batch_sizes
@@ -68,6 +74,7 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     """
     yield from _check_sections(scenario)
     yield from check_checkpoint(scenario)
+    yield from check_transport(scenario.cluster)
     setup = yield from _check_cluster(scenario)
     if setup is None:
         return
@@ -425,7 +432,11 @@ def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
         # The closed form also rejects settings that its algorithm does not support.
         predictions = yield from _try_build(place, lambda: closed_forms(scenario, info))
         for message in limit_errors(scenario, info, predictions or {}, memory):
+            failed = True
             yield Violation(place, message, at_key=True)
+        if predictions is not None and not failed:
+            warn_of_heavy_loss(info)
+            warn_of_ideal_transport(estimate_slowdown(scenario, info, predictions))
 
 
 def _try_build(

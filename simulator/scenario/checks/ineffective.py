@@ -72,12 +72,26 @@ def _links(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Finding]:
     if not is_lossy and not has_outages:
         for key in type(cluster.retransmit).model_fields:
             if _is_set(cluster.retransmit, key):
-                reason = 'no messages are lost without `cluster.link.loss` or `cluster.faults`'
+                reason = (
+                    'no messages are lost without `cluster.link.message_loss` or `cluster.faults`'
+                )
                 yield f'cluster.retransmit.{key}', reason
+    yield from _transport(scenario)
     if cluster.sharing_tolerance and cluster.sharing != 'fair':
         yield 'cluster.sharing_tolerance', 'it applies only to `sharing: fair`'
     if _is_set(cluster, 'routing') and graph.number_of_edges() < len(graph):
         yield 'cluster.routing', f'the topology {topology} has only one path between any two nodes'
+
+
+def _transport(scenario: Scenario) -> Iterator[Finding]:
+    cluster, tcp = scenario.cluster, scenario.cluster.tcp
+    if tcp is None or any(device.transport for device in cluster.overrides.devices.values()):
+        return
+    is_lossy = any(link.packet_loss for link in cluster.link_sections)
+    if tcp.congestion == 'bbr' and not tcp.restart_after_idle:
+        yield 'cluster.transport.tcp.restart_after_idle', 'BBR never restarts after a pause'
+    if tcp.sample_losses and (tcp.congestion == 'bbr' or not is_lossy):
+        yield 'cluster.transport.tcp.sample_losses', 'it applies only to CUBIC with `packet_loss`'
 
 
 def _device_keys(scenario: Scenario, key: str) -> Iterator[str]:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from pydantic import Field
 
+from simulator.aliases import Alias
 from simulator.cluster.laws import (
     ChanceOrLaw,
     KindOrLaw,
@@ -14,6 +17,7 @@ from simulator.cluster.laws import (
 )
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.devices import WithPreset
+from simulator.scenario.sections.transport import TransportOverride
 
 __all__ = ['DeviceOverride', 'LinkOverride', 'Overrides']
 
@@ -25,8 +29,10 @@ class LinkOverride(Section):
     """Link bandwidth."""
     latency: TimeOrLaw | None = None
     """One-way link latency."""
-    loss: ChanceOrLaw | None = None
-    """Probability that a message is lost on the link."""
+    loss: Annotated[ChanceOrLaw | None, Alias('message_loss')] = None
+    """Probability that a whole message is lost on the link. Write it as `message_loss`."""
+    packet_loss: ChanceOrLaw | None = None
+    """Fraction of packets that the link loses. Requires `cluster.transport: tcp`."""
 
 
 class DeviceOverride(WithPreset):
@@ -40,6 +46,8 @@ class DeviceOverride(WithPreset):
     """Memory capacity."""
     kind: KindOrLaw | None = None
     """Device type, for operations that require one."""
+    transport: TransportOverride | None = None
+    """TCP settings of the host, as in `{tcp: {streams: 8}}`."""
 
 
 class Overrides(Section):

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from simulator.cluster.churn import read_trace
 from simulator.cluster.naming import links_named, nodes_named
+from simulator.cluster.network import Network
 from simulator.learning import Dataset
 from simulator.learning.data.text import unknown
 from simulator.scenario.build.cluster import ClusterSetup, build_graph, uplinks_of
@@ -21,6 +22,7 @@ from simulator.scenario.inputs import input_files
 from simulator.scenario.schema import Cluster
 from simulator.scenario.spec import RunSpec
 from simulator.seeds import Seeds
+from simulator.units import BytesPerSecond, Seconds, format_quantity
 
 __all__ = ['cluster_reading', 'data_reading', 'half_read']
 
@@ -66,6 +68,7 @@ def cluster_reading(cluster: Cluster, world: ClusterSetup) -> dict[str, Any]:
     notes = [graph.graph['merged']] if 'merged' in graph.graph else []
     notes += _ignored_trace_devices(cluster, world.workers)
     notes += cluster.device.notes(has_plan=world.deployment is not None)
+    notes += _links_between_sites(network)
     return {
         'nodes': dict(Counter(_role(node) for _, node in graph.nodes(data=True))),
         'links': len(ends),
@@ -120,6 +123,17 @@ def _ignored_trace_devices(cluster: Cluster, workers: int) -> Iterator[str]:
                 f"{trace}: {ignored} of the trace's devices are ignored because the run has "
                 f'only {workers} workers.'
             )
+
+
+def _links_between_sites(network: Network) -> Iterator[str]:
+    """Yield a note on which links `cluster.link` sets, if the topology has several sites."""
+    if between := [data for data in network.attributes.values() if data.get('wide_area')]:
+        bandwidth = format_quantity(between[0]['bandwidth'], BytesPerSecond, 3)
+        latency = format_quantity(between[0]['latency'], Seconds, 3)
+        yield (
+            f'`cluster.link` sets the links inside each site. The sites are joined by {bandwidth} '
+            f"and {latency}, which are the topology's `wan_bandwidth` and `wan_latency`."
+        )
 
 
 def _unused_attributes(graph: nx.Graph[int]) -> list[str]:

@@ -18,9 +18,10 @@ from simulator.collectives.formulas import traffic_formulas
 from simulator.collectives.pipelined import PipelinedAllReduce
 from simulator.registry import COLLECTIVES, TrainingProperties
 from simulator.training.approximate import Approximate
-from simulator.training.collective_plan import LARGE, Collective, predict_collectives
+from simulator.training.collective_plan import LARGE, Collective, flow_traffic, predict_collectives
 from simulator.training.experiment import Experiment
 from simulator.training.run_info import RunInfo
+from simulator.training.tcp_time import tcp_seconds
 from simulator.training.workloads.repeated import Executions, Program
 from simulator.units import Bytes, FlopCount
 
@@ -48,7 +49,11 @@ def _predict_auto(info: RunInfo, size: float) -> tuple[float, float]:
     sharing, profile = info.link_settings.sharing, info.devices.profile
     flows = PipelinedAllReduce(info.graph, info.routes, sharing, profile, info.hosts)
     call = flows.transmission(size)
-    return Approximate(call.seconds), float(call.sizes.sum())
+    seconds = call.seconds
+    if info.routes.network.tcp is not None:
+        steps, delay = flow_traffic(info, info.hosts, size)
+        seconds = tcp_seconds(info, steps) + delay
+    return Approximate(seconds), float(call.sizes.sum())
 
 
 def unused_settings(*, algorithm: Choice, work: float, **_: Any) -> dict[str, str]:

@@ -58,7 +58,7 @@ def test_a_waiting_message_is_dropped_once_its_route_is_down_for_good():
     fabric.send(0.0, 0, 1, 100.0, watch=True)
     fabric.advance(100.0)
     fabric.never_restore(100.0, [0])
-    assert outcomes(fabric) == [('lost', 111.0)]
+    assert outcomes(fabric) == [('lost', 103.0 + 5 * 4.0)]  # all six attempts are left
     assert fabric.active == 0
 
 

@@ -37,7 +37,7 @@ def unchanged(fabric):
 
 @pytest.mark.parametrize('sharing', SHARING)
 @pytest.mark.parametrize('when', [0.0, 0.5, 1.0, 2.0, 3.0 - 1e-9])
-def test_a_message_is_lost_in_flight_and_sent_again(pair, sharing, when):
+def test_a_message_that_is_cut_continues_where_it_stopped(pair, sharing, when):
     rows = []
     fabric = Fabric(pair, sharing=sharing, resend=10.0, on_messages=rows.append)
     fabric.send(0.0, 0, 1, 200.0, watch=True)
@@ -45,10 +45,13 @@ def test_a_message_is_lost_in_flight_and_sent_again(pair, sharing, when):
     fabric.fail(when, 0)
     assert not fabric.advance(5.0)
     fabric.restore(0)
-    assert run(fabric) == [('done', 0, 13.0)]
+    end = pytest.approx(13.0 - max(when - 1.0, 0.0))  # bytes arrive from 1 s on
+    assert run(fabric) == [('done', 0, end)]
+    assert fabric.totals['bytes'] == pytest.approx(200.0)
+    assert fabric.links['bytes'][0] == pytest.approx(200.0)
     fabric.flush()
     rows = np.concatenate(rows)
-    assert rows['delivered'].tolist() == [-1.0, 13.0]
+    assert rows['delivered'].tolist() == [-1.0, end]
     assert rows['sent'].tolist() == [0.0, 10.0]
     assert rows['attempt'].tolist() == [0, 1]
     assert unchanged(fabric)
@@ -67,6 +70,7 @@ def test_what_has_arrived_is_not_lost(pair, sharing):
 def test_patience_doubles_and_ends(pair, sharing):
     fabric = Fabric(pair, sharing=sharing, resend=1.0, attempts=4)
     fabric.fail(0.0, 0)
+    fabric.never_restore(0.0, [0])
     fabric.send(0.0, 0, 1, 200.0, watch=True)
     assert run(fabric) == [('lost', 0, 7.0)]
     assert fabric.totals == {'messages': 4, 'lost': 4, 'bytes': 0.0}

@@ -34,9 +34,9 @@ def took(tmp_path):
         ({'slow_device': {'devices': 0, 'factor': 4, 'at': '0.5 s', 'until': '1.5 s'}}, 2.75),
         ({'slow_link': {'links': '0-1', 'factor': 4, 'at': '1.5 s', 'until': '2.5 s'}}, 2.75),
         ({'device_down': {'devices': 0, 'at': '0.5 s', 'until': '1.5 s'}}, 3.0),
-        # lost at 1.5 s and again at once, then sent at 1.5 s + 2 x 200 ms
-        ({'link_down': {'links': '0>1', 'at': '1.5 s', 'until': '1.6 s'}}, 2.9),
-        ({'partition': {'nodes': 1, 'at': '1.5 s', 'until': '1.6 s'}}, 2.9),
+        # cut at 1.5 s, retried at once, and the second half is sent at 1.5 s + 2 x 200 ms
+        ({'link_down': {'links': '0>1', 'at': '1.5 s', 'until': '1.6 s'}}, 2.4),
+        ({'partition': {'nodes': 1, 'at': '1.5 s', 'until': '1.6 s'}}, 2.4),
     ],
 )
 def test_a_fault_costs_what_it_should(took, fault, seconds):
@@ -56,7 +56,7 @@ def test_a_fault_costs_what_it_should(took, fault, seconds):
 def test_what_a_link_was_like_before_a_fault_it_is_afterwards(took, fault):
     [(name, options)] = fault.items()
     over = {name: {**options, 'at': '0.1 s', 'until': '0.2 s'}}
-    lossy = {'loss': 0.9}
+    lossy = {'message_loss': 0.9}
 
     healthy, healed = took(**lossy), took(over, **lossy)
 

@@ -105,7 +105,7 @@ def test_a_link_that_fails_loses_what_is_on_it_and_serves_the_rest_anew(make):
     assert fabric.advance(3.5) == [('lost', 1)]
     send(fabric, 3.5, 0, 1, 20.0)
     assert run(fabric) == {2: 6.5}
-    assert fabric.totals == {'messages': 3, 'lost': 1, 'bytes': 40.0}
+    assert fabric.totals == {'messages': 3, 'lost': 1, 'bytes': 45.0}  # 5 of the lost one
 
 
 def test_what_has_left_a_link_is_not_lost_with_it(make):

@@ -81,7 +81,9 @@ def test_a_run_that_ends_early_says_so_and_is_redone(folder, error, status):
     ('error', 'is_bug'), [(StalledError('worker 3 waits'), False), (ValueError('odd'), True)]
 )
 def test_only_a_bug_leaves_the_traceback_of_the_project(folder, monkeypatch, error, is_bug):
-    monkeypatch.setattr('simulator.tracebacks.is_user_file', lambda file: False)  # no plug-in's frames
+    monkeypatch.setattr(
+        'simulator.tracebacks.is_user_file', lambda file: False
+    )  # no plug-in's frames
     with pytest.raises(type(error)), folder.writing(WHICH):
         raise error
     assert ('traceback' in read_manifest(folder.path)) is is_bug

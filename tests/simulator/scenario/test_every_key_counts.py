@@ -44,6 +44,7 @@ NOT_SIMULATED = ('name', 'question', 'record.')
 # `training` and `topology` define the bases, the other roles share the fields of `workers`,
 # and the two backends must agree.
 COVERED_ELSEWHERE = (
+    'cluster.overrides.devices.*.transport',
     'training',
     'cluster.topology',
     'adversary.servers.',
@@ -73,6 +74,9 @@ CHANGES = {
     'cluster.link.latency': ('70 ms', {}),
     'cluster.link.jitter': ({'uniform': {'low': '1 ms', 'high': '2 ms'}}, {}),
     'cluster.link.loss': (0.2, {}),
+    'cluster.link.packet_loss': (0.02, {'cluster.transport': 'tcp'}),
+    'cluster.overrides.links.*-*.packet_loss': (0.02, {'cluster.transport': 'tcp'}),
+    'cluster.transport': ('tcp', {}),
     'cluster.device.preset': ('A100', {}),
     'cluster.device.stack': ('fsdp', {'cluster.device.preset': 'A100'}),
     'cluster.device.profile': ('TRAINED/device.yaml', {}),

@@ -16,7 +16,7 @@ class Fair(Plain):
 
     def set_out(self, task):
         flight = sum(self.latency[link] for link in task.links) + self.delay(task)
-        self.at(self.now + flight, 'flying' if task.size else 'arriving', task)
+        self.at(self.now + flight, 'flying' if task.unsent else 'arriving', task)
 
     def move(self, task):
         if task.phase == 'flying':
@@ -33,7 +33,11 @@ class Fair(Plain):
         if self.flows.pop(task.number, None):
             self.stale = True
             for link in task.links:
-                self.carried[link] += task.size - task.remaining
+                self.carried[link] += task.unsent - task.remaining
+
+    def cut(self, task, due):
+        self.stop(task)
+        return task.unsent - task.remaining if task.phase == 'draining' else 0.0
 
     def set_bandwidth(self, now, link, bandwidth):
         super().set_bandwidth(now, link, bandwidth)

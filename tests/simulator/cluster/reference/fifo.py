@@ -28,7 +28,7 @@ class Fifo(Plain):
             return
         task.head, task.before = head, self.free[link]
         task.start = max(head, self.free[link])
-        leave = task.start + task.size / self.bandwidth[link]
+        leave = task.start + task.unsent / self.bandwidth[link]
         if hop:
             leave = max(leave, task.leaves[-1] + self.latency[task.links[hop - 1]])
         else:
@@ -48,8 +48,18 @@ class Fifo(Plain):
         return task.leaves[reached.index(link)] + self.latency[link] > self.now
 
     def fail(self, now, link):
+        moving = self.moving()
         super().fail(now, link)
+        if len(self.moving()) < len(moving):  # the links are free of what was cut
+            self.free = [min(time, now) for time in self.free]
+            for task in self.moving():
+                for other, leave in zip(task.links, task.leaves, strict=False):
+                    self.free[other] = max(self.free[other], leave)
         self.free[link] = min(self.free[link], now)
+
+    def moving(self):
+        tasks = (task for _, task in self.due.values())
+        return [task for task in tasks if task.links and task.phase in ('hopping', 'arriving')]
 
     def set_bandwidth(self, now, link, bandwidth):
         super().set_bandwidth(now, link, bandwidth)

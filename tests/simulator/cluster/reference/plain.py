@@ -28,6 +28,9 @@ class Task:
     opens: list[Task] = field(default_factory=list)
     phase: str = 'new'
     attempt: int = 0
+    spent: int = 0  # attempts used: an outage uses none
+    failures: int = 0  # transmissions since the last one that delivered anything
+    arrived: float = 0.0  # bytes, in transmissions that were cut
     remaining: float = 0.0
     sent: float = nan
     started: float = nan
@@ -36,6 +39,10 @@ class Task:
     head: float = nan  # fifo: at the last of them, when the head arrived there,
     start: float = nan  # its service starts, and
     before: float = nan  # the link becomes free of what came before
+
+    @property
+    def unsent(self):
+        return self.size - self.arrived
 
 
 class Plain:
@@ -95,9 +102,11 @@ class Plain:
     def fail(self, now, link):
         self.pass_time(now)
         self.down[link] = True
-        for _, task in list(self.due.values()):
+        for due, task in list(self.due.values()):
             if task.links and task.phase not in ('reducing', 'resending') and self.on(task, link):
-                self.stop(task)
+                if (carried := self.cut(task, due)) > 0:
+                    task.arrived += carried
+                    task.failures = 0
                 self.at(now, 'dropped', task)
 
     def restore(self, now, link):
@@ -180,7 +189,7 @@ class Plain:
 
     def start(self, task):
         task.sent = task.started = self.now
-        task.remaining = task.size
+        task.remaining = task.unsent
         if task.links is None:
             self.waiting[task.device].append(task)
         elif any(self.down[link] for link in task.links):
@@ -195,6 +204,8 @@ class Plain:
         for link in task.links:
             kept *= 1.0 - self.loss[link]
         if any(self.loss) and self.chance(task, 0) >= kept:
+            task.spent += 1
+            task.arrived = 0.0
             self.lose(task)
             return
         self.note(task, self.now)
@@ -209,8 +220,9 @@ class Plain:
     def lose(self, task):
         self.note(task, -1.0)
         task.attempt += 1
-        if task.reliable and task.attempt < self.limit:
-            patience = self.resend * 2.0 ** (task.attempt - 1)
+        task.failures += 1
+        if task.reliable and self.limit > 1 and task.spent < self.limit:
+            patience = self.resend * 2.0 ** (task.failures - 1)
             self.at(max(self.now, task.sent + patience), 'resending', task)
         else:
             task.phase = 'lost'
@@ -236,17 +248,24 @@ class Plain:
     def set_out(self, task):
         flight = sum(self.latency[link] for link in task.links) + self.delay(task)
         slowest = min(self.bandwidth[link] for link in task.links)
-        self.at(self.now + flight + task.size / slowest, 'arriving', task)
+        self.at(self.now + flight + task.unsent / slowest, 'arriving', task)
 
     def account(self, task):
         for link in task.links:
-            self.carried[link] += task.size
+            self.carried[link] += task.unsent
 
     def on(self, task, link):
         return link in task.links
 
-    def stop(self, task):
-        pass
+    def cut(self, task, due):
+        """Stop a transfer whose next event was at *due*, and return the bytes that arrived."""
+        if task.phase != 'arriving':
+            return 0.0
+        slowest = min(self.bandwidth[link] for link in task.links)
+        carried = max(task.unsent - (due - self.now) * slowest, 0.0)
+        for link in task.links:
+            self.carried[link] += carried
+        return carried
 
     def move(self, task):
         raise AssertionError(task)

@@ -1,0 +1,166 @@
+"""TCP's congestion window: the time that a connection needs for its data when it is alone.
+
+The argument ``c`` is a ``state.CONNECTION``. Windows and amounts of data are in segments per
+stream. A *flight* is the data that is sent in one round trip.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from simulator.cluster.kernel.words import (
+    BY_LINK,
+    BY_LOSS,
+    BY_SLOW_START,
+    BY_WINDOW,
+    INFINITY,
+    inner,
+)
+
+SEGMENT = 1448.0  # payload bytes in a packet of 1500 bytes
+INITIAL_WINDOW = 10.0  # RFC 6928
+CUBIC_DECREASE = 0.7  # factor on the window at each loss (RFC 9438)
+MIN_TIMEOUT = 0.2  # seconds that Linux adds to the round trip for its retransmission timeout
+CUBIC_PACING = 2.0  # windows per round trip
+BBR_PACING = 1.25
+
+
+@inner
+def segments_in(c, size):
+    """Return the number of segments that each stream carries of *size* bytes."""
+    return size / SEGMENT / c.streams
+
+
+@inner
+def usable_window(window, loss):
+    """Return the part of a socket buffer of *window* segments that carries new data.
+
+    A lost segment holds the buffer for one more round trip, or for two if it is lost again.
+    """
+    return window / (3.0 - np.exp(-loss * window) - np.exp(-loss * loss * window))
+
+
+@inner
+def steady_window(rtt, loss):
+    """Return CUBIC's mean window under random loss, which is at least Reno's (RFC 9438)."""
+    return max(1.054 * (rtt / loss) ** 0.75, np.sqrt(1.5 / loss))
+
+
+@inner
+def loss_ceiling(c):
+    """Return the window that packet loss allows after the segments sent so far.
+
+    A message waits for its unluckiest stream, so the first loss on any stream ends slow start.
+    From there, the window falls with each expected loss until it reaches its steady value.
+    """
+    if c.steady == INFINITY or c.sent < c.first_loss:
+        return INFINITY
+    return max(c.steady, c.peak * CUBIC_DECREASE ** ((c.sent - c.first_loss) * c.loss))
+
+
+@inner
+def restart_after_idle(c, idle):
+    """Halve the window for each retransmission timeout in *idle* seconds of silence (RFC 2861)."""
+    if c.restarts and idle > 0.0:
+        halvings = np.floor(idle / (c.rtt + MIN_TIMEOUT))
+        c.cwnd = max(INITIAL_WINDOW, c.cwnd * 0.5**halvings)
+
+
+@inner
+def pipe_of(c, bandwidth):
+    """Return the segments per stream and round trip that a payload rate of *bandwidth* delivers."""
+    return segments_in(c, bandwidth * (1.0 - c.loss) * c.rtt)
+
+
+@inner
+def send_flights(c, left, pipe):
+    """Advance the connection by *left* segments over a route that carries *pipe* per round trip.
+
+    Sets `limit` to the cause of most of the time.
+
+    Returns
+    -------
+    tuple of float
+        Seconds until the last flight starts, and until it has been sent.
+    """
+    rounds = by_window = by_loss = by_slow_start = 0.0
+    while True:
+        ceiling = loss_ceiling(c)
+        limit = min(c.buffer, ceiling)
+        window = min(c.cwnd, limit)
+        is_last = left <= window * (1.0 + 1e-6)
+        count = speed = window
+        if is_last:  # it does not wait for its acknowledgments
+            count = left
+            speed = c.pacing * window if window > INITIAL_WINDOW else INFINITY
+            if window == limit:
+                speed = max(speed, CUBIC_PACING * window)
+        elif window == limit:  # skip ahead, by half a loss while the window still falls
+            is_falling = ceiling > c.steady
+            count = min(left - window, max(window, 0.5 / c.loss) if is_falling else INFINITY)
+        duration = count / min(speed, pipe)
+        if speed < pipe:
+            if window < limit:
+                by_slow_start += duration
+            elif limit < c.window / 1.5:
+                by_loss += duration
+            else:
+                by_window += duration
+        c.sent += count
+        if is_last:
+            break
+        rounds += duration
+        left = window if window == limit and count == left - window else left - count
+        c.cwnd = min(2.0 * window, limit)
+    c.flight, c.flight_window = left, window
+    c.cwnd = min(max(window, 2.0 * left), limit)
+    c.limit = main_limit(rounds + duration, by_window, by_loss, by_slow_start)
+    return rounds * c.rtt, (rounds + duration) * c.rtt
+
+
+@inner
+def main_limit(total, by_window, by_loss, by_slow_start):
+    """Return the limit that accounts for most of *total*. The link accounts for the rest."""
+    by_link = total - by_window - by_loss - by_slow_start
+    longest = max(by_link, by_window, by_loss, by_slow_start)
+    if longest == by_link:
+        return BY_LINK
+    if longest == by_window:
+        return BY_WINDOW
+    return BY_LOSS if longest == by_loss else BY_SLOW_START
+
+
+@inner
+def extend(c, now, size, bandwidth):
+    """Append *size* bytes to the connection's data, and return the seconds until they are sent.
+
+    The data joins the last flight if that is not yet acknowledged, so many small messages take as
+    long as one large message.
+    """
+    own, pipe = segments_in(c, size), pipe_of(c, bandwidth)
+    busy = max(c.horizon - now, 0.0)
+    left, start = own, busy
+    if now < c.flight_start + c.rtt:
+        left, start = own + c.flight, c.flight_start - now
+        c.sent -= c.flight
+        c.cwnd = c.flight_window
+    elif c.flows == 0:
+        restart_after_idle(c, now - max(c.used, c.horizon) - c.rtt / 2)
+    if c.flows == 0:
+        c.opening = c.cwnd - c.sent
+    last_start, seconds = send_flights(c, left, pipe)
+    seconds = max(start + seconds, busy + own / pipe * c.rtt)
+    c.flight_start = now + start + last_start
+    c.horizon = now + seconds
+    exposed = min(c.flight, pipe + INITIAL_WINDOW) * c.streams
+    c.repair = c.rtt * (1.0 - np.exp(-c.loss * exposed))  # for a loss in the last flight
+    return seconds + c.repair
+
+
+@inner
+def withdraw(c, now, size):
+    """Take back *size* bytes that were planned but not sent, and the window growth from them."""
+    c.sent = max(c.sent - segments_in(c, size), 0.0)
+    c.cwnd = max(INITIAL_WINDOW, min(c.cwnd, c.opening + c.sent))
+    c.flight_start = -INFINITY
+    c.horizon = now

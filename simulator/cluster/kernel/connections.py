@@ -1,0 +1,264 @@
+"""TCP connections: one per route, shared by all messages on that route.
+
+When a message starts, `congestion.extend` gives the time that the connection would need alone.
+Under `fair` sharing, that becomes a cap on the connection's rate. Under `fifo` and `none`, it is
+the earliest time of arrival. A route without TCP links has a connection without limits.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from simulator.cluster.kernel.arrays import (
+    cargo_of,
+    connections_of,
+    endpoints_of,
+    links_of,
+    path_of,
+    routes_of,
+    slots_of,
+)
+from simulator.cluster.kernel.congestion import (
+    BBR_PACING,
+    CUBIC_DECREASE,
+    CUBIC_PACING,
+    INITIAL_WINDOW,
+    SEGMENT,
+    extend,
+    pipe_of,
+    restart_after_idle,
+    segments_in,
+    send_flights,
+    steady_window,
+    usable_window,
+    withdraw,
+)
+from simulator.cluster.kernel.tasks import hash_uniform
+from simulator.cluster.kernel.words import (
+    BY_LINK,
+    BY_LOSS,
+    BY_WINDOW,
+    DRAINING,
+    INFINITY,
+    ZERO,
+    inner,
+)
+
+MIN_RTT = 1e-9  # seconds; keeps windows per round trip finite
+LOCAL_RTT = 1e-3  # shorter round trips are dominated by queueing, and all get the same weight
+UNIT_RTT = 0.05  # the round trip at which a CUBIC stream has the weight of a BBR stream
+WEIGHT_STEP = 2.0**-16  # weights are multiples of this, so that their sums are exact
+LOSS_SALT = np.int64(2)
+
+
+@inner
+def bottleneck_bandwidth(w, slot):
+    """Return the payload rate of the slowest link on the transfer's route."""
+    links = links_of(w)
+    path = path_of(w)
+    bandwidth = INFINITY
+    for h in range(slot.path, slot.path + slot.hops):
+        bandwidth = min(bandwidth, links[path[h]].bandwidth * links[path[h]].efficiency)
+    return bandwidth
+
+
+@inner
+def open_connection(w, number):
+    """Initialize the connection of the route *number* from its links and its two hosts."""
+    c, route = connections_of(w)[number], routes_of(w)[number]
+    links = links_of(w)
+    path = path_of(w)
+    rtt, kept = 0.0, 1.0
+    for h in range(route.first, route.first + route.hops):
+        link = links[path[h]]
+        rtt += link.latency + links[path[h] ^ 1].latency
+        kept *= 1.0 - link.packet_loss
+        c.is_tcp |= link.is_tcp
+    c.is_open = 1
+    c.cap = INFINITY
+    if not c.is_tcp:
+        return
+    sender, receiver = endpoints_of(w)[route.source], endpoints_of(w)[route.target]
+    c.rtt, c.loss = max(rtt, MIN_RTT), 1.0 - kept
+    c.streams = sender.streams * max(sender.shards, receiver.shards)
+    c.window = min(sender.window, receiver.window) / SEGMENT
+    c.buffer = usable_window(c.window, c.loss)
+    c.restarts = sender.restarts
+    c.pacing = BBR_PACING if sender.is_bbr else CUBIC_PACING
+    c.cwnd = INITIAL_WINDOW
+    c.flight_start = -INFINITY
+    bias = 1.0 if sender.is_bbr else UNIT_RTT / max(rtt, LOCAL_RTT)
+    c.weight = np.ceil(c.streams * bias / WEIGHT_STEP) * WEIGHT_STEP
+    c.steady = INFINITY
+    if c.loss > 0.0 and not sender.is_bbr:
+        c.steady = steady_window(c.rtt, c.loss)
+        c.peak = 1.0 / (c.loss * c.streams)  # the mean number of segments before the first loss
+        if sender.samples_losses:
+            pair = (np.int64(route.source) << 32) + route.target
+            c.first_loss = -c.peak * np.log1p(-hash_uniform(w, pair, ZERO, LOSS_SALT))
+            c.peak = CUBIC_DECREASE * 2.0 * (INITIAL_WINDOW + c.first_loss)
+
+
+@inner
+def connection_of(w, s):
+    """Return the connection of the transfer in slot *s*, opening it on first use."""
+    number = np.int64(slots_of(w)[s].route)
+    if not connections_of(w)[number].is_open:
+        open_connection(w, number)
+    return connections_of(w)[number]
+
+
+@inner
+def software_delay(w, s):
+    """Return the sender's software cost of the transfer in slot *s*, in seconds."""
+    cargo = cargo_of(w)[s]
+    if not connection_of(w, s).is_tcp or cargo.unsent < cargo.size:  # paid before it was cut
+        return 0.0
+    sender = endpoints_of(w)[routes_of(w)[cargo.place].source]
+    return sender.overhead + cargo.size * sender.overhead_per_byte / sender.shards
+
+
+@inner
+def blame(c, limit, seconds):
+    """Add *seconds* to the time during which *limit* determined the connection's rate."""
+    if limit == BY_LINK:
+        c.link_seconds += seconds
+    elif limit == BY_WINDOW:
+        c.window_seconds += seconds
+    elif limit == BY_LOSS:
+        c.loss_seconds += seconds
+    else:
+        c.slow_start_seconds += seconds
+
+
+@inner
+def reserve(w, s, start):
+    """Queue the transfer in slot *s* on its connection, under `fifo` or `none` sharing.
+
+    Its first byte can arrive at *start*. Sets the slot's `since` to the earliest arrival of its
+    last byte, and its `rate` to the mean rate until then.
+    """
+    slot, c = slots_of(w)[s], connection_of(w, s)
+    slot.since, slot.rate = start, INFINITY
+    if c.is_tcp and slot.remaining > 0.0:
+        busy = max(c.horizon - start, 0.0)
+        seconds = extend(c, start, slot.remaining, bottleneck_bandwidth(w, slot))
+        slot.since, slot.rate = start + seconds, slot.remaining / (seconds - busy)
+        blame(c, np.int64(c.limit), seconds - busy)
+
+
+@inner
+def catch_up(c, now):
+    """Account for the bytes that the connection has carried since its rate last changed."""
+    if c.flows > 0:
+        c.backlog = max(c.backlog - c.rate * (now - c.since), 0.0)
+        blame(c, np.int64(c.limit) if c.is_capped else BY_LINK, now - c.since)
+    c.since = now
+
+
+@inner
+def add_weight(w, slot, weight):
+    """Add *weight* to every link on the transfer's route."""
+    links = links_of(w)
+    path = path_of(w)
+    for h in range(slot.path, slot.path + slot.hops):
+        links[path[h]].weight += weight
+
+
+@inner
+def join(w, s, rate):
+    """Add flow *s* to its connection, and return its rate, which is *rate* unless TCP is slower.
+
+    A *rate* of 0 means that the flow shares a link, and gets its rate later in this instant.
+    """
+    slot, c = slots_of(w)[s], connection_of(w, s)
+    catch_up(c, w.now)
+    if c.is_tcp:
+        if c.flows > 0:  # competition may have delayed the earlier messages
+            delay = max(w.now + c.backlog / c.cap - c.repair - c.horizon, 0.0)
+            c.flight_start += delay
+            c.horizon += delay
+        else:
+            add_weight(w, slot, c.weight)
+        c.backlog += slot.remaining
+        c.cap = c.backlog / extend(c, w.now, slot.remaining, bottleneck_bandwidth(w, slot))
+    else:
+        c.weight += 1.0
+        add_weight(w, slot, 1.0)
+    c.flows += 1
+    if rate > 0.0:
+        rate = bottleneck_bandwidth(w, slot)
+        c.is_capped = c.cap < rate
+        rate = c.rate = min(rate, c.cap)
+    return rate
+
+
+@inner
+def part(w, s):
+    """Remove flow *s* from its connection."""
+    slot = slots_of(w)[s]
+    c = connections_of(w)[slot.route]
+    catch_up(c, w.now)
+    c.flows -= 1
+    c.used = w.now
+    if not c.is_tcp:
+        c.weight -= 1.0
+        add_weight(w, slot, -1.0)
+    elif c.flows == 0:
+        c.backlog = c.rate = 0.0
+        add_weight(w, slot, -c.weight)
+
+
+@inner
+def time_out(w, s, unsent):
+    """Restart slow start on the connection of slot *s*, whose *unsent* bytes are given up."""
+    c = connection_of(w, s)
+    if c.is_tcp:
+        withdraw(c, w.now, unsent)
+        c.backlog = max(c.backlog - unsent, 0.0)
+        c.cwnd = INITIAL_WINDOW
+
+
+@inner
+def recompute_caps(w, link):
+    """Recompute the caps of the connections that use *link*, after its bandwidth has changed."""
+    slots = slots_of(w)
+    path = path_of(w)
+    w.epoch += 1
+    for s in range(w.fresh_slot):
+        slot = slots[s]
+        if slot.phase != DRAINING:
+            continue
+        c = connections_of(w)[slot.route]
+        for h in range(slot.path, slot.path + slot.hops):
+            if path[h] == link and c.is_tcp and c.stamp != w.epoch:
+                c.stamp = w.epoch
+                catch_up(c, w.now)
+                if c.backlog > 0.0:
+                    withdraw(c, w.now, c.backlog)
+                    c.cap = c.backlog / extend(c, w.now, c.backlog, bottleneck_bandwidth(w, slot))
+
+
+@inner
+def compare_with_tcp(w, s):
+    """Estimate the time that TCP would have needed for the ideal transfer that has just arrived.
+
+    Messages that overlap on one route form a *burst*, which is timed as one message.
+    """
+    slot, cargo, c = slots_of(w)[s], cargo_of(w)[s], connection_of(w, s)
+    if not c.is_tcp:
+        return
+    if cargo.sent >= c.used:
+        restart_after_idle(c, cargo.sent - c.used)
+        c.opening, c.since = c.cwnd, cargo.sent
+        c.backlog = c.burst_ideal = c.burst_tcp = 0.0
+    c.since = min(c.since, cargo.sent)
+    c.backlog += cargo.unsent
+    c.cwnd, c.used = c.opening, w.now
+    pipe = pipe_of(c, bottleneck_bandwidth(w, slot))
+    _, sending = send_flights(c, segments_in(c, c.backlog), pipe)
+    ideal = w.now - c.since
+    tcp = max(ideal, routes_of(w)[cargo.place].latency + sending)
+    c.ideal_seconds += ideal - c.burst_ideal
+    c.tcp_seconds += tcp - c.burst_tcp
+    c.burst_ideal, c.burst_tcp = ideal, tcp

@@ -1,0 +1,162 @@
+"""A star of clients whose speeds, bandwidths and latencies come from a table."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from math import isfinite
+from typing import Any
+
+from simulator.aliases import accepts_aliases
+from simulator.errors import QuantityError, TopologyError
+from simulator.files import Table, is_missing, read_table
+from simulator.files.header_units import take_header_units, with_unit
+from simulator.notices import preview, warn
+from simulator.units import (
+    Bytes,
+    BytesPerSecond,
+    FlopsPerSecond,
+    InputFile,
+    Seconds,
+    parse_quantity,
+)
+from topologies.attributes import refuse_typos
+from topologies.graphs import Graph, Servers, Workers
+from topologies.switched import star
+
+__all__ = ['device_table']
+
+_QUANTITIES: dict[str, Any] = {
+    'speed': FlopsPerSecond,
+    'memory': Bytes,
+    'bandwidth': BytesPerSecond,
+    'download': BytesPerSecond,
+    'upload': BytesPerSecond,
+    'latency': Seconds,
+}
+_ID_COLUMNS = ('device', 'client', 'client_id', 'id')
+
+
+@accepts_aliases
+def device_table(*, path: InputFile, workers: Workers | None = None, servers: Servers = 1) -> Graph:
+    r"""Star of clients from a CSV table with one row per device.
+
+    The columns are any of `speed`, `memory`, `download`, `upload`, `bandwidth` (both directions)
+    and `latency` (one way, from the client to the switch). Each cell has a unit, or its column
+    has one, as in `upload (Mb/s)`. Row k is worker k, counted from 0. `cluster.device` and
+    `cluster.link` apply to the servers, and to any column that the table lacks.
+
+    Parameters
+    ----------
+    path : str
+        Path of the CSV file.
+    workers : int, optional
+        Number of clients, taken from the first rows. By default, all rows.
+    servers : int
+        Number of servers, numbered after the clients.
+
+    Returns
+    -------
+    networkx.Graph
+        The switch is the last node.
+
+    Raises
+    ------
+    TopologyError
+        If a cell is invalid; the message names the line and the column.
+
+    Examples
+    --------
+    >>> from pathlib import Path
+    >>> from tempfile import TemporaryDirectory
+    >>> with TemporaryDirectory() as folder:
+    ...     csv = Path(folder) / 'phones.csv'
+    ...     _ = csv.write_text('speed,upload (Mb/s),latency (ms)\n2 GFLOPS,8,30\n')
+    ...     graph = device_table(path=str(csv))
+    >>> graph.edges[0, 2]
+    {'latency': 0.03, 'bandwidth': 1000000.0, 'back': {'latency': 0.03}}
+    """
+    table = read_table(path, TopologyError, header=True, prefer_point=True)
+    units = take_header_units(table, _QUANTITIES)
+    columns = _find_columns(table)
+    workers = workers or len(table)
+    if not 0 < workers <= len(table):
+        remedy = 'Reduce `workers`.' if len(table) else 'Add one row per device.'
+        raise TopologyError(
+            f'{path}: The table has {len(table):,} devices, but {max(workers, 1):,} are '
+            f'required. {remedy}'
+        )
+    graph = star(workers=workers, servers=servers)
+    graph.name = 'device_table'
+    values = {
+        name: _read_column(table, name, index, units.get(name), workers)
+        for name, index in columns.items()
+    }
+    for client in range(workers):
+        row = {name: column[client] for name, column in values.items()}
+        graph.nodes[client].update({key: row[key] for key in ('speed', 'memory') if key in row})
+        graph.edges[client, workers + servers].update(_link_attributes(row))
+    graph.graph['sources'] = dict.fromkeys(('speed', 'bandwidth', 'latency'), table.name)
+    return graph
+
+
+def _find_columns(table: Table) -> dict[str, int]:
+    """Return the index of each quantity's column, and report the other columns."""
+    place = f'{table.path}:{table.header_line}'
+    columns = {name: index for name in _QUANTITIES if (index := table.find(name)) is not None}
+    identifier = table.find(*_ID_COLUMNS)
+    used = {*columns.values(), identifier}
+    others = [name for index, name in enumerate(table.header) if index not in used]
+    refuse_typos(place, others, _QUANTITIES)
+    if not columns:
+        raise TopologyError(
+            f'{place}: Expected a header with any of the columns {", ".join(_QUANTITIES)}, found '
+            f'{preview(table.header)}.'
+        )
+    if {'bandwidth', 'download', 'upload'} <= columns.keys():
+        raise TopologyError(
+            f'{place}: `download` and `upload` both replace `bandwidth`. Remove that column.'
+        )
+    if others:
+        warn(f'{table.name}: Ignored the unknown columns {preview(others)}.', kind='skipped_input')
+    labels = [] if identifier is None else table.cells(identifier).to_pylist()
+    if all(map(str.isdecimal, labels)) and labels != [*map(str, range(len(labels)))]:
+        warn(
+            f'{table.name}: The devices are not numbered 0, 1, 2 and so on. Row k is worker k, '
+            'which is the number that availability traces and overrides refer to.',
+            kind='assumed_format',
+        )
+    return columns
+
+
+def _read_column(table: Table, name: str, index: int, unit: str | None, rows: int) -> list[float]:
+    """Parse the first *rows* cells of a column into SI units."""
+    cells = table.cells(index).to_pylist()[:rows]
+    parsed: dict[str, float] = {}
+    for row, cell in enumerate(cells):
+        if cell in parsed:
+            continue
+        try:
+            parsed[cell] = _parse_cell(name, table.plain(cell), unit)
+        except QuantityError as error:
+            raise TopologyError(f'{table.path}:{table.lines[row]}: {name}: {error}') from None
+    return [parsed[cell] for cell in cells]
+
+
+def _parse_cell(name: str, cell: str, unit: str | None) -> float:
+    if is_missing(cell):
+        raise QuantityError(f'Expected a value, found {cell!r}. Fill in the cell.')
+    value = float(parse_quantity(with_unit(cell, unit), _QUANTITIES[name]))
+    if not isfinite(value) or value < 0 or (value == 0 and name != 'latency'):
+        bound = 'at least 0' if name == 'latency' else 'greater than 0'
+        raise QuantityError(f'Expected a value {bound}, found {cell!r}.')
+    return value
+
+
+def _link_attributes(row: Mapping[str, float]) -> dict[str, Any]:
+    """Return the attributes of a client's edge, whose forward direction is the upload."""
+    up = {'latency': row['latency']} if 'latency' in row else {}
+    down = dict(up)
+    for attributes, direction in ((up, 'upload'), (down, 'download')):
+        if rate := row.get(direction, row.get('bandwidth')):
+            attributes['bandwidth'] = rate
+    return up if up == down else {**up, 'back': down}
