@@ -53,7 +53,8 @@ def test_the_fewer_bytes_the_slower_the_link(tmp_path):
     slow = ['Streaming DiLoCo', 'SparseLoCo', 'DiLoCo', 'data parallel']
     assert sorted(slow, key=lambda name: seconds[name, '100 Mb/s']) == slow
     assert seconds['data parallel', '100 Mb/s'] > 10 * seconds['Streaming DiLoCo', '100 Mb/s']
-    assert seconds['data parallel', '100 Gb/s'] < seconds['SparseLoCo', '100 Gb/s'] / 2
+    fast = ['Streaming DiLoCo', 'DiLoCo', 'data parallel', 'SparseLoCo']  # TCP is the limit
+    assert sorted(fast, key=lambda name: seconds[name, '100 Gb/s']) == fast
 
 
 def test_one_byzantine_node_ruins_diloco_and_no_defence_of_it(tmp_path):
