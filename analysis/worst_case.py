@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from analysis.design import Design, arrange, name_values
 from analysis.groups import Group, find_changed_keys
 from analysis.load import Run
+from analysis.metrics.robustness import byzantine
 from simulator.measures import is_attack_key
 
 __all__ = ['Pooled', 'pool_attacks']
@@ -24,7 +25,7 @@ class Pooled(NamedTuple):
         Its conditions do not include the attack. A cell has one run per attack and seed, of which
         `Criterion.values` takes the worst for each seed.
     attacks : mapping of Run to str
-        The name of each run's attack; '' if its variant has no adversary.
+        The name of each run's attack; '' if the run has no Byzantine nodes.
     """
 
     design: Design
@@ -53,7 +54,8 @@ def pool_attacks(groups: Sequence[Group], baseline: Any = None) -> Pooled | None
     attack_keys = [
         key for key in keys if any(is_attack_key(run.standard_key(key)) for run in firsts)
     ]
-    names = _attack_names(firsts, attack_keys)
+    labels = zip(firsts, _attack_names(firsts, attack_keys), strict=True)
+    names = [name if byzantine(run) else '' for run, name in labels]
     if len(set(names) - {''}) < 2:
         return None
     cells: dict[str, list[Group]] = {}

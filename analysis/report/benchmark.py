@@ -10,6 +10,7 @@ from analysis.design import Design
 from analysis.figures import heat_map
 from analysis.groups import Group, plain
 from analysis.report.figures import Figure, Panel
+from analysis.report.protocol import describe_protocol
 from analysis.report.study import WorstCase
 from analysis.report.tables import Cell, Row, Table, metric_cells
 from analysis.statistics import SEEDS
@@ -36,7 +37,8 @@ def worst_case_table(study: WorstCase) -> Table:
         for variant in range(len(design.variants))
     ]
     note = _note(study, [cell for row in rows for cell in row.cells])
-    return Table(study.criterion.heading, 'rule', _headings(design), rows, note)
+    protocol = describe_protocol([run for group in study.groups for run in group.runs])
+    return Table(study.criterion.heading, 'rule', _headings(design), rows, note, protocol)
 
 
 def _column(study: WorstCase, groups: list[Group], verdict: Verdict) -> dict[int, Cell]:
@@ -48,7 +50,9 @@ def _column(study: WorstCase, groups: list[Group], verdict: Verdict) -> dict[int
         worst = min(by_attack, key=lambda attack: criterion.mean(by_attack[attack]))
         is_leader = group in verdict.leaders
         mark = HIGHEST_MEAN if criterion.mean(group) == highest and not is_leader else ''
-        column[group.index] = cell._replace(text=cell.text + mark, best=is_leader, detail=worst)
+        column[group.index] = cell._replace(
+            text=cell.text + mark, best=is_leader, detail=worst or 'no attack'
+        )
     return column
 
 
@@ -58,7 +62,7 @@ def _note(study: WorstCase, cells: list[Cell]) -> str:
     counts = sorted({len(study.criterion.values(group)) for group in study.groups})
     seeds = ' to '.join(dict.fromkeys(map(str, (counts[0], counts[-1]))))
     sentences = [
-        f'Lowest final test accuracy under {names}.',
+        f'Lowest test accuracy under {names}.',
         'One seed.' if seeds == '1' else f'Mean ± standard deviation over {seeds} seeds.',
         'Each cell names the attack with the lowest mean.',
     ]

@@ -164,7 +164,7 @@ def _table(pdf: FPDF, table: Table) -> None:
                     best = column > 0 and source.cells[column - 1].best
                     row.cell(texts[column], style=FontFace(emphasis='B') if best else None)
         pdf.ln(TABLE_FONT_SIZE)
-    _note(pdf, table.note)
+    _note(pdf, f'{table.note} {table.protocol}'.strip())
 
 
 def _column_width(pdf: FPDF, column: Sequence[str]) -> float:

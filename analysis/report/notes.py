@@ -14,6 +14,7 @@ from analysis.measures import Criterion, even
 from analysis.metrics.clients import deltas
 from analysis.metrics.robustness import attacks, configured_f, promises, voting_byzantine
 from analysis.metrics.scaling import simulated_model
+from analysis.report.stability import is_unstable
 from analysis.report.study import Study
 from analysis.report.transport import transport_notes
 from analysis.report.words import bold, message, say, series, shortlist
@@ -262,12 +263,23 @@ def _note_tuning(study: Study) -> Markup | None:
         return None
     subject = say('Only {} {}', _names(searches), 'was' if len(searches) == 1 else 'were')
     counts = sorted({int(search['trials']) for search in searches.values()})
+    seeds = min(int(search.get('seeds', 1)) for search in searches.values())
     return say(
-        '{} tuned for {} before the comparison (random search, {} trials, separate seed).',
+        '{} tuned for {} before the comparison (random search, {} trials, {}).',
         'Each variant was' if len(searches) == len(study.groups) else subject,
         series([*dict.fromkeys(str(search.get('by', 'loss')) for search in searches.values())]),
         ' to '.join(dict.fromkeys(map(str, (counts[0], counts[-1])))),
+        'separate seed' if seeds == 1 else f'{seeds} separate seeds',
     )
+
+
+def _unstable_tuning(study: Study) -> Markup | None:
+    unstable = [group for group in (study.worst_case or study).groups if is_unstable(group)]
+    template = (
+        'The tuned setting is unstable for {}: its result varies widely over the final seeds, and '
+        'another setting may be better. Increase `search.seeds`.'
+    )
+    return say(template, _variant_names(study.worst_case or study, unstable)) if unstable else None
 
 
 def _tuned_per_attack(study: Study) -> Markup | None:
@@ -338,6 +350,7 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _unequal_deltas,
     _default_f,
     _note_tuning,
+    _unstable_tuning,
     _tuned_per_attack,
     _tuned_to_boundary,
     _note_omissions,

@@ -26,6 +26,7 @@ from analysis.report.details import answer, details
 from analysis.report.figures import Figure, sample
 from analysis.report.headline import headline
 from analysis.report.notes import notes, proxy_notice
+from analysis.report.protocol import describe_protocol
 from analysis.report.study import Study
 from analysis.report.tables import (
     Table,
@@ -120,7 +121,9 @@ def _first_table(study: Study) -> Table:
     if worst_case := study.worst_case:
         return with_costs(worst_case_table(worst_case), worst_case.design)
     table = answers(study)
-    return with_costs(table, study.design) if study.criterion.by == 'worst_accuracy' else table
+    if study.criterion.by != 'worst_accuracy':
+        return table
+    return with_costs(table, study.design)._replace(protocol=describe_protocol(study.runs))
 
 
 def _attack_tables(study: Study) -> list[Table]:

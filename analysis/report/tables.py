@@ -122,7 +122,8 @@ class Row(NamedTuple):
 class Table(NamedTuple):
     """A report table.
 
-    `first` is the heading of the first column, and `head` holds the other headings.
+    `first` is the heading of the first column, and `head` holds the other headings. `protocol`
+    describes the experiment, and is part of an exported table's caption.
     """
 
     title: str
@@ -130,6 +131,7 @@ class Table(NamedTuple):
     head: Sequence[str]
     rows: Sequence[Row]
     note: str = ''
+    protocol: str = ''
 
 
 Column = dict[int, Cell]

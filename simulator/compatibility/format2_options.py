@@ -40,5 +40,17 @@ OLD_BEHAVIOR: dict[str, Any] = {
     'cluster.overrides.links.packet_loss': None,
     'cluster.overrides.devices.transport': None,
     'faults:churn.period': None,
+    'aggregation:flame.cluster': 'updates',
+    'aggregation:lasa.clip': False,
+    'aggregation:lasa.sparsify': 'all',
+    'attacks:backdoor|dba|model_replacement|neurotoxin.features': 4,
+    'attacks:backdoor|dba|model_replacement|neurotoxin.patch': None,
+    'attacks:label_flip.fraction': 1.0,
+    **{
+        f'adversary.{role}.{key}': None
+        for role in ('workers', 'servers', 'peers', 'ranks')
+        for key in ('lr', 'local_epochs', 'assumed_count')
+    },
+    'learning.validation.by': 'loss',
     'training:fedavg|fedprox|scaffold|fednova|ditto|hierarchical_fedavg.min_clients': 1,
 }

@@ -32,6 +32,11 @@ _WIRE: dict[str, np.dtype[Any]] = {
     'bfloat16': np.dtype('<u2'),
 }
 _INFINITE = {'float16': np.uint16(0x7C00), 'bfloat16': np.uint16(0x7F80)}  # the bits of inf
+_LARGEST = {
+    'float32': (2 - 2**-23) * 2.0**127,
+    'float16': (2 - 2**-10) * 2.0**15,
+    'bfloat16': (2 - 2**-7) * 2.0**127,
+}
 _OVERFLOWS: ContextVar[Counter[str] | None] = ContextVar('overflows', default=None)
 
 
@@ -74,6 +79,11 @@ class Floats:
     def itemsize(self) -> int:
         """Bytes per value."""
         return _WIRE[self.kind].itemsize
+
+    @property
+    def largest(self) -> float:
+        """The largest finite value."""
+        return _LARGEST[self.kind]
 
     def size(self, d: int, kept: int) -> int:
         """Return the encoded size in bytes."""

@@ -184,6 +184,9 @@ class AttackProperties(Properties):
         Whether it calls `view.rule`.
     needs_receiver : bool
         Whether it requires a receiver that has a vector of its own.
+    needs_whole_vector : bool
+        Whether it refers to positions in the model. Otherwise, an attack that queries the rule gets
+        each shard or fragment separately, as the rule does.
     needs_model : bool
         Whether it reads `view.model`.
     per_receiver : bool
@@ -208,6 +211,7 @@ class AttackProperties(Properties):
     tries_rule: bool = False
     needs_receiver: bool = False
     needs_model: bool = False
+    needs_whole_vector: bool = False
     per_receiver: bool = False
     poisons: Callable[..., Shard] | None = None
     measures: Callable[..., Shard | None] = lambda samples, **_: None

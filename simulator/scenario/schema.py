@@ -244,9 +244,11 @@ class Validation(Section):
     fraction: Annotated[float, Gt(0), Le(0.9), Alias(was='share')]
     """Fraction of the training samples of each class that is held out."""
     patience: Annotated[int, Gt(0)] | None = None
-    """Stop after this many evaluations without a lower validation loss. Disabled by default."""
+    """Stop after this many evaluations without a better validation score. Disabled by default."""
     keep: Literal['best', 'last'] = 'best'
-    """Final parameters of the run: those with the lowest validation loss, or the most recent."""
+    """Final parameters of the run: those with the best validation score, or the most recent."""
+    by: Literal['loss', 'accuracy'] = 'loss'
+    """Validation score for `keep` and `patience`. Attacks can inflate the loss of a good model."""
 
 
 class Distillation(Section):
@@ -373,6 +375,12 @@ class Byzantine(Section):
     """Names of the vectors to attack, if the algorithm sends several. By default, all."""
     devices: Annotated[int, Ge(1)] | None = None
     """Number of devices that the Sybil identities share. By default, each has its own."""
+    lr: Annotated[float, Gt(0), Le(1e6)] | None = None
+    """Constant learning rate of the attackers' local steps. By default, that of honest workers."""
+    local_epochs: Annotated[float, Gt(0), Le(10_000)] | None = None
+    """Epochs of the attackers' local training per round. By default, as long as honest workers."""
+    assumed_count: Annotated[int, Ge(0)] | None = None
+    """The default `f` of aggregation rules, to test a wrong guess of the number of attackers."""
 
     @property
     def attacks(self) -> tuple[Choice[AttackProperties], ...]:

@@ -83,7 +83,7 @@ def _identity(spec: RunSpec, order: int, variant: str, fingerprint: Sequence[str
         if plugin_files := content_digests(map(Path, notes['plugins'])):
             notes['plugin_files'] = plugin_files
     if spec.search is not None and spec.tuned:
-        about = {'by': spec.search.by, 'trials': spec.search.count}
+        about = {'by': spec.search.by, 'trials': spec.search.count, 'seeds': spec.search.seeds}
         ends = spec.search.at_an_end(spec.tuned)
         notes['tuned'] = {**about, 'values': dict(spec.tuned), 'at_an_end': ends}
     vary = dict(spec.vary)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import ceil, inf, isfinite
 from pathlib import Path
+from statistics import mean
 from typing import Any
 
 from simulator.measures import is_attack_key
@@ -53,12 +54,15 @@ class Trial:
     values : mapping
         The value of each searched key.
     figure : float, optional
-        The value of the search objective, or None if the run has none.
+        The mean of the search objective over the seeds that have a finite value, if any.
     summary : mapping
+        That of the worst run.
     kept : bool
         Whether the trial advanced to the next rung or, in the last rung, was chosen.
     attacks : sequence of RunSpec
         The runs that share the setting, one per attack; only for `worst_accuracy`.
+    per_seed : sequence of Trial
+        The measured trial for each seed, under its worst attack.
     """
 
     spec: RunSpec
@@ -70,15 +74,20 @@ class Trial:
     summary: Mapping[str, Any] | None = None
     kept: bool = False
     attacks: Sequence[RunSpec] = ()
+    per_seed: Sequence[Trial] = ()
 
     @property
-    def rank(self) -> tuple[float, float, int]:
-        """A sort key that orders trials from best to worst, by objective and then by loss."""
+    def rank(self) -> tuple[int, float, float, int]:
+        """A sort key that orders trials from best to worst.
+
+        It compares the number of seeds without a result, then the objective, and then the loss.
+        """
+        failed = sum(not _is_finite(trial.figure) for trial in self.per_seed)
         loss = self.loss
         figure = inf if self.figure is None or not isfinite(self.figure) else self.figure
         if _search(self.spec).by in ('final_accuracy', 'worst_accuracy'):
             figure = -figure if figure < inf else inf
-        return figure, inf if loss is None else loss, self.number
+        return failed, figure, inf if loss is None else loss, self.number
 
     @property
     def loss(self) -> float | None:
@@ -86,6 +95,9 @@ class Trial:
 
         It is the validation loss if the objective is `worst_accuracy`, and the test loss otherwise.
         """
+        if self.per_seed:
+            losses = [trial.loss for trial in self.per_seed]
+            return None if None in losses else mean(loss or 0.0 for loss in losses)
         loss: float | None = (self.summary or {}).get('val_loss' if self.attacks else 'test_loss')
         return loss
 
@@ -95,7 +107,7 @@ def run_searches(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[
 
     Runs that differ only in their seed are tuned together, and with `worst_accuracy` also those
     that differ in their attack. All runs try the same values for the keys they share, and trials
-    use the search's own seed.
+    use the search's own seeds.
 
     Parameters
     ----------
@@ -125,13 +137,14 @@ def run_searches(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[
 def rungs_of(specs: Sequence[RunSpec]) -> list[tuple[int, float]]:
     """Return the hyperparameter search budget (trial counts and lengths) for the given runs.
 
-    Each item describes one rung of successive halving, as a tuple (number of trials, trial length
+    Each item describes one rung of successive halving, as a tuple (number of runs, trial length
     as a fraction of a full run).
     """
     rungs = []
     for members in _groups(specs).values():
         attacks = len(_one_per_attack([specs[k] for k in members]))
-        rungs += [(attacks * count, share) for count, share in _rungs(specs[members[0]])]
+        runs = attacks * _search(specs[members[0]]).seeds
+        rungs += [(runs * count, share) for count, share in _rungs(specs[members[0]])]
     return rungs
 
 
@@ -201,15 +214,39 @@ def _rungs(spec: RunSpec) -> list[tuple[int, float]]:
 
 def _evaluate_rung(groups: list[list[Trial]], do: Do) -> Iterator[list[Trial]]:
     """Run one successive-halving rung for every search, and yield each search's ranked trials."""
-    everything = [case for trials in groups for trial in trials for case in _per_attack(trial)]
-    outcomes = iter(do([_trial_spec(trial) for trial in everything]))
+    runs = [
+        _trial_spec(case, seed)
+        for trials in groups
+        for trial in trials
+        for seed in _search(trial.spec).trial_seeds()
+        for case in _per_attack(trial)
+    ]
+    outcomes = iter(do(runs))
     for trials in groups:
-        measured = [
-            [_record_outcome(case, next(outcomes)) for case in _per_attack(trial)]
-            for trial in trials
-        ]
-        worst = [max(cases, key=lambda case: case.rank) for cases in measured]
-        yield sorted(worst, key=lambda trial: trial.rank)
+        yield sorted((_measure(trial, outcomes) for trial in trials), key=_rank_of)
+
+
+def _measure(trial: Trial, outcomes: Iterator[Outcome]) -> Trial:
+    """Read a trial's outcomes, and average the result of each seed's worst attack."""
+    unmeasured = replace(trial, per_seed=())
+    per_seed = [
+        max(
+            (_record_outcome(case, next(outcomes)) for case in _per_attack(unmeasured)),
+            key=_rank_of,
+        )
+        for _ in range(_search(trial.spec).seeds)
+    ]
+    figures = [run.figure for run in per_seed if _is_finite(run.figure)]
+    figure = mean(figure or 0.0 for figure in figures) if figures else None
+    return replace(max(per_seed, key=_rank_of), figure=figure, per_seed=per_seed)
+
+
+def _rank_of(trial: Trial) -> tuple[int, float, float, int]:
+    return trial.rank
+
+
+def _is_finite(figure: float | None) -> bool:
+    return figure is not None and isfinite(figure)
 
 
 def _per_attack(trial: Trial) -> list[Trial]:
@@ -225,14 +262,13 @@ def _record_outcome(trial: Trial, outcome: Outcome) -> Trial:
     return replace(trial, figure=outcome.summary.get(name), summary=outcome.summary)
 
 
-def _trial_spec(trial: Trial) -> RunSpec:
-    """Build the shortened run that evaluates a trial's hyperparameters."""
+def _trial_spec(trial: Trial, seed: int) -> RunSpec:
+    """Build the shortened run that evaluates a trial's hyperparameters with one seed."""
     values = {tuple(split_key(key)): value for key, value in trial.values.items()}
-    search = _search(trial.spec)
     if trial.attacks and 'validation' not in trial.spec.resolved['learning']:
         values = {('learning', 'validation'): dict(VALIDATION), **values}
-    spec = trial.spec.with_values({**values, ('seed',): search.seed})
-    varied = {**trial.spec.vary, **trial.values, 'seed': search.seed}
+    spec = trial.spec.with_values({**values, ('seed',): seed})
+    varied = {**trial.spec.vary, **trial.values, 'seed': seed}
     return replace(shorten_run(spec, trial.share), vary=varied)
 
 
@@ -263,7 +299,7 @@ def _with(spec: RunSpec, setting: Mapping[str, Any]) -> RunSpec:
 def write_trials(path: Path, log: Sequence[Trial]) -> None:
     """Write `search.csv`: one row per trial and rung, in ranked order.
 
-    With `worst_accuracy`, a row describes the trial's worst attack.
+    With `worst_accuracy`, a row names the attack of the trial's worst run.
     """
     rows = [_row(trial) for trial in log]
     names = list(dict.fromkeys(name for row in rows for name in row))
@@ -284,6 +320,7 @@ def _row(trial: Trial) -> dict[str, Any]:
         'loss': trial.loss,
         'status': summary.get('status'),
         'kept': json.dumps(trial.kept),
+        'per_seed': json.dumps([run.figure for run in trial.per_seed]),
     }
 
 

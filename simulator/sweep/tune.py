@@ -63,7 +63,7 @@ def tune(
     def run_trials(runs: list[RunSpec]) -> list[Outcome]:
         jobs = [planner([run], home / FOLDER, plugins)[0] for run in runs]
         unique = {job.folder: job for job in jobs}
-        log(f'search: {len(unique)} trials')
+        log(f'search: {len(unique)} trial runs')
         outcomes = {outcome.job.folder: outcome for outcome in _invalid_trials(unique.values())}
         for outcome in outcomes.values():
             log(outcome.error)

@@ -119,10 +119,18 @@ class Attackers(NamedTuple):
     knowledge: Knowledge = 'all'  # whether they see all honest vectors, or only their own
     vectors: frozenset[str] = frozenset()  # names of the vectors to attack; empty for all
     machines: int | None = None  # number of physical devices that they share; by default one each
+    lr: float | None = None  # of their local steps; by default that of honest workers
+    local_epochs: float | None = None  # per round; by default they train as long as honest workers
 
     def on(self, what: ActsOn) -> tuple[Choice, ...]:
         """Return the configured attacks of the given type (values, data or time)."""
         return tuple(attack for attack in self.attacks if attack.properties.changes(what))
+
+    @property
+    def plans_for_receiver(self) -> bool:
+        """Whether an attack depends on the other inputs of the aggregation that it enters."""
+        attacks = [attack.properties for attack in self.on('values')]
+        return any(attack.knows == 'all' or attack.needs_model for attack in attacks)
 
     def acting(self, what: ActsOn, done: int, now: float) -> tuple[Choice, ...]:
         """Return the currently active attacks of the given type.
@@ -157,6 +165,7 @@ class Adversary:
             for party in attackers
             for number, device in enumerate(party.devices)
         }
+        self.trained_locally: set[str] = set()  # roles whose `lr` or `local_epochs` were used
         self._memories: defaultdict[Hashable, dict[str, Any]] = defaultdict(dict)
 
     def __bool__(self) -> bool:

@@ -76,6 +76,14 @@ def attack_warnings(
             for problem in roles[name].problems(attack, name, algorithm):
                 message = f'adversary.{name}: The attack may have been ineffective. {problem}'
                 yield Diagnostic(message, 'ineffective_attack')
+        for key in ('lr', 'local_epochs'):
+            if getattr(party, key) is not None and name not in adversary.trained_locally:
+                yield Diagnostic(
+                    f'`adversary.{name}.{key}` has no effect because the Byzantine {name} took no '
+                    'local steps during the attack. Use an algorithm with local training, such as '
+                    'fedavg.',
+                    'no_effect',
+                )
         if names_sent and (unsent := party.vectors.difference(names_sent)):
             sent = ', '.join(sorted(filter(str.isidentifier, names_sent)))
             yield Diagnostic(

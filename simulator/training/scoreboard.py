@@ -16,6 +16,7 @@ from simulator.learning import Evaluation, Learning, Samples
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.layout import checkpoint
 from simulator.measures import Target, target_of
+from simulator.notices import warn
 from simulator.recording import Progress
 from simulator.training.divergence import DivergedUpdates
 from simulator.training.stopping import Every, Stop
@@ -28,13 +29,14 @@ ROUNDING = 1e-6  # tolerance for the sum of fractional steps
 
 
 class Best(NamedTuple):
-    """The model with the lowest validation loss so far, and its test metrics."""
+    """The model with the best validation score so far, and its test metrics."""
 
     loss: float
     round: int
     parameters: Floats
     statistics: Floats
     tested: dict[str, float]
+    accuracy: float = math.nan
 
 
 @dataclass(eq=False)
@@ -48,13 +50,15 @@ class Scoreboard:
     target : Target, optional
         The target at which time and traffic are recorded; by default the one in *stop*.
     patience : int, optional
-        Stop after this many evaluations without a lower validation loss (Prechelt, "Early Stopping
-        - But When?", Neural Networks: Tricks of the Trade, 1998). By default there is no early
-        stopping.
+        Stop after this many evaluations without a better validation score (Prechelt, "Early
+        Stopping - But When?", Neural Networks: Tricks of the Trade, 1998). By default there is no
+        early stopping.
     keep : {'best', 'last'}
         Which parameters the run ends with, if there is a validation set.
     timing_only : bool
         Whether the model is only a placeholder, which is neither evaluated nor reported.
+    select_by : {'loss', 'accuracy'}
+        The validation score for *keep* and *patience*.
     last_round_at : float
         Simulated time at which the last round ended.
     over : Event
@@ -84,6 +88,7 @@ class Scoreboard:
     patience: int | None = None
     keep: Literal['best', 'last'] = 'last'
     timing_only: bool = False
+    select_by: Literal['loss', 'accuracy'] = 'loss'
 
     def __post_init__(self) -> None:
         self.over = simpy.Event(self.cluster.clock)
@@ -256,9 +261,12 @@ class Scoreboard:
         if not math.isnan(accuracy := float(evaluation.accuracy)):
             self.figure('val_accuracy', accuracy)
         self._evaluations_since_best += 1
-        if self.best is None or loss < self.best.loss:
-            statistics, tested = learning.statistics(), dict(self.tested)
-            self.best = Best(loss, self.rounds, parameters, statistics, tested)
+        best = self.best
+        by_accuracy = self.select_by == 'accuracy'
+        if best is None or (accuracy > best.accuracy if by_accuracy else loss < best.loss):
+            # `tested` is not copied, so that it also gets the observers' metrics of this model.
+            statistics = learning.statistics()
+            self.best = Best(loss, self.rounds, parameters, statistics, self.tested, accuracy)
             self._evaluations_since_best = 0
         self.metric('val_loss', loss)
 
@@ -275,7 +283,9 @@ class Scoreboard:
             self.figures |= {'val_loss': best.loss, 'best_round': best.round}
             if self.keep == 'best':
                 self.parameters = best.parameters
-                self.tested |= best.tested
+                self.tested = self.tested | best.tested
+                if not best.round and self.rounds:
+                    warn(_initial_model_kept(self.select_by), kind='initial_model_kept')
         return {
             **self.figures,
             **self.tested,
@@ -291,7 +301,7 @@ class Scoreboard:
     def model(self) -> dict[str, NDArray[Any]]:
         """Return the trained model as a dictionary of arrays for saving in a checkpoint.
 
-        With ``keep='best'``, this is the model with the lowest validation loss.
+        With ``keep='best'``, this is the model with the best validation score.
         """
         if self.parameters is None or self.learning is None:
             return {}
@@ -336,3 +346,11 @@ class Scoreboard:
                 share=share and min(1.0, share),
             )
         )
+
+
+def _initial_model_kept(score: str) -> str:
+    other = 'Set `learning.validation.by: accuracy`' if score == 'loss' else 'Evaluate more often'
+    return (
+        f'The results are those of the initial model, because no later evaluation had a better '
+        f'validation {score}. {other}, or set `learning.validation.keep: last`.'
+    )

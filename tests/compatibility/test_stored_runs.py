@@ -29,7 +29,10 @@ from tests.compatibility.conftest import FORMAT1_RELEASES, LAST_RELEASE, RELEASE
 
 CHANGED_RESULTS: dict[str, set[str]] = {
     name: {f'training.{name}.sparse_average'} for name in ('demo', 'gauntlet', 'sparse_loco')
-} | {'fedavg': {'cluster.link.latency'}}  # on `phones`
+} | {
+    'fedavg': {'cluster.link.latency'},  # on `phones`
+    'hierarchical': {'adversary.workers.attack.model_replacement.features'},
+}
 """By stored run, the keys whose new default changes its result."""
 FLOAT32_STEP = {
     *('step_seconds', 'predicted.step_seconds', 'simulated_seconds', 'tokens_per_second', 'mfu'),
@@ -40,6 +43,8 @@ CORRECTED_RESULTS: dict[str, set[str]] = {
     'checkpoint': FLOAT32_STEP - {'simulated_seconds'},
     'parallelism': FLOAT32_STEP | {'parallelism.step.bubble', 'parallelism.step.data'},
     'fedavg': {'bytes'},
+    'hierarchical': {'train_loss', 'aggregate_distance', 'aggregate_angle', 'variance_to_norm'},
+    'worst_case_search': {'train_loss'},
 }
 """By stored run of the last release, the keys of its summary that were wrong."""
 NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}

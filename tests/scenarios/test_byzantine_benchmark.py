@@ -42,7 +42,7 @@ variants:
   NNM+TrMean:
     training: {parameter_server: {aggregation: {nearest_neighbour_mixing: {rule: trimmed_mean}}}}
   ours: {training: {parameter_server: {aggregation: my_rule}}}
-search: {by: worst_accuracy, over: {learning.optimizer.sgd.rate: [0.2, 1.0, 3.0]}}
+search: {by: worst_accuracy, over: {learning.optimizer.sgd.rate: [0.2, 1.0, 3.0]}, seeds: 1}
 vary:
   adversary.workers.count: [1, 3]
   learning.partition.gamma_similarity.gamma: [1.0, 0.0]
@@ -57,7 +57,7 @@ learning:
   optimizer: {sgd: {rate: 0.5}}
 variants:
   Krum: {training: {parameter_server: {aggregation: {krum: {f: 3}}}}}
-search: {by: final_accuracy, over: {learning.optimizer.sgd.rate: [0.3, 1, 3, 10, 30]}}
+search: {by: final_accuracy, over: {learning.optimizer.sgd.rate: [0.3, 1, 3, 10, 30]}, seeds: 1}
 vary:
   adversary.workers.count: [3]
   adversary.workers.attack: [sign_flip, {little_is_enough: {z: 1.5}}, inner_product, mimic]
@@ -69,7 +69,7 @@ evaluate: {every: 10 rounds}
 cluster: {topology: {star: {workers: 10, servers: 1}}}
 learning: {data: digits, model: {mlp: {hidden: [32]}}, optimizer: {sgd: {rate: 0.3}}}
 training: parameter_server
-adversary: {workers: {count: 2, attack: {backdoor: {target: 0}}}}
+adversary: {workers: {count: 2, attack: {backdoor: {target: 0, features: 4}}}}
 variants:
   mean: {}
   median: {training: {parameter_server: {aggregation: median}}}
@@ -170,7 +170,7 @@ def test_the_shipped_benchmark_adds_the_rules_of_a_plugin(plugin):
     with use_plugins([plugin]):
         specs = load_scenario('byzantine/benchmark', seed=1, checks=lambda scenario: ())
     ours = [spec.resolved for spec in specs if spec.variant == 'my_rule']
-    assert len(ours) == 18
+    assert len(ours) == 27
     for run in ours:
         count = run['adversary']['workers']['count']
         assert run['training']['parameter_server']['aggregation'] == {'my_rule': {'f': count}}

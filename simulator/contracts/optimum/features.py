@@ -379,3 +379,11 @@ def attacker(setup: Setup) -> None:
     attack = {'constant': {'value': 30000}}
     setup.sections['adversary'] = {'workers': {'nodes': [0], 'attack': attack}}
     setup.absent.add(0)
+
+
+@feature('rule', option='local_epochs', warns=('rule_bypassed', 'tolerance_exceeded'))
+def attacker_training(setup: Setup) -> None:
+    """Give the attacker its own learning rate and epochs, and the rule its f from the adversary."""
+    attacker(setup)
+    setup.options['aggregation'] = 'cge'
+    setup.sections['adversary']['workers'] |= {'lr': 0.01, 'local_epochs': 1, 'assumed_count': 1}

@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 from importlib.util import find_spec
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import numpy as np
 from annotated_types import Ge
 
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
+from simulator.robust.aggregation.distances import squared_distances
 from simulator.robust.aggregation.krum import pair_flops
+from simulator.robust.aggregation.received import clean_vectors
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.aggregation.similarity import clipped_mean, cosines, norms_of
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
@@ -38,6 +40,20 @@ def _cosine_distances(vectors: Vectors) -> Matrix:
     return distances
 
 
+def _model_distances(model: Vector, updates: Vectors, scale: float) -> Matrix:
+    """Return the cosine distances between the local models ``model + scale * update``.
+
+    The models are almost parallel, so 1 - cos would lose its digits. It equals half the squared
+    distance between the unit vectors, which keeps them.
+    """
+    models = np.multiply(updates, scale, dtype=np.float64)
+    models += model
+    models = clean_vectors(models)  # the global model may have diverged
+    norms = norms_of(models)
+    models /= np.where(norms > 0, norms, 1.0)[:, None]
+    return squared_distances(models) / 2
+
+
 @rule(
     needs=Needs(2, 1),
     flops=_flops,
@@ -45,17 +61,29 @@ def _cosine_distances(vectors: Vectors) -> Matrix:
     problems=partial(_needs_sklearn, 'flame'),
     on_updates=True,
 )
-def flame(vectors: Vectors, context: Context, *, noise: Annotated[float, Ge(0)] = 0.001) -> Outcome:
-    """FLAME: keep the majority cluster of the updates, clip and average it, and add noise.
+def flame(
+    vectors: Vectors,
+    context: Context,
+    *,
+    noise: Annotated[float, Ge(0)] = 0.001,
+    cluster: Literal['models', 'updates'] = 'models',
+) -> Outcome:
+    """FLAME: keep the majority cluster of the local models, clip and average it, and add noise.
 
-    HDBSCAN clusters the updates by cosine distance, with a minimum cluster size of n // 2 + 1. The
-    members of that cluster are clipped to the median norm S of all updates and averaged. The paper
-    measures the cosine distance between local models instead of updates. Requires scikit-learn.
+    HDBSCAN clusters the local models by cosine distance, with a minimum cluster size of n // 2 + 1.
+    The updates of that cluster are clipped to the median norm S of all updates and averaged.
+    Requires scikit-learn.
+
+    The paper covers only FedAvg. If workers send gradients, a local model is the result of one SGD
+    step at the optimizer's `lr`. Batch-norm statistics are not part of the clustered models.
 
     Parameters
     ----------
     noise : float
         Standard deviation of the Gaussian noise per coordinate, relative to S (lambda).
+    cluster : {'models', 'updates'}
+        Cluster the local models, as in the paper, or their differences from the global model. In a
+        call from Python without `Context.model`, the global model is 0 and the two are the same.
 
     References
     ----------
@@ -68,7 +96,11 @@ def flame(vectors: Vectors, context: Context, *, noise: Annotated[float, Ge(0)] 
     """
     norms = norms_of(vectors)
     radius = float(np.median(norms))
-    chosen = _majority_cluster(_cosine_distances(vectors))
+    if cluster == 'models' and context.model is not None:
+        distances = _model_distances(context.model, vectors, context.update_scale)
+    else:
+        distances = _cosine_distances(vectors)
+    chosen = _majority_cluster(distances)
     mean = clipped_mean(vectors, norms, radius, chosen)
     if noise:
         gaussian = context.draws('flame').standard_normal(len(mean), np.float32)

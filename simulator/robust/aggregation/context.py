@@ -55,6 +55,12 @@ class Context:
         The current model of the node that aggregates.
     server_update : array, shape (d,), optional
         The update that the server computes on its root data at `model`, as a worker would.
+    update_scale : float
+        The factor with which a sender's vector changes `model` into its local model: 1 for the
+        change from local steps, and minus the optimizer's learning rate for a gradient.
+    partial_matrices : frozenset of str
+        The weight matrices and kernels that have a flat shape in `layers`, because the vectors
+        cover only part of them.
     """
 
     previous: Vector | None = None
@@ -67,6 +73,8 @@ class Context:
     layers: Sequence[Tensor] | None = None
     model: Vector | None = None
     server_update: Vector | None = None
+    update_scale: float = 1.0
+    partial_matrices: frozenset[str] = frozenset()
 
     def draws(self, who: str) -> np.random.Generator:
         """Return the random generator, or raise an error if there is none.

@@ -147,6 +147,9 @@ def multi_krum(
 ) -> Vector:
     """Multi-Krum: average the vectors with the lowest Krum scores.
 
+    By default it averages n - f - 2 vectors, where other tools, such as ByzFL, average n - f. Set
+    `keep` to n - f to compare with them.
+
     Parameters
     ----------
     vectors : array, shape (n, d)

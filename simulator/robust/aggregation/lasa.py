@@ -1,8 +1,8 @@
-"""LASA: sparsify the updates, then filter and average them layer by layer."""
+"""LASA: clip and sparsify the updates, then filter and average them layer by layer."""
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge, Gt, Lt
@@ -12,7 +12,7 @@ from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
 from simulator.robust.aggregation.mean import average
 from simulator.robust.aggregation.rule import Outcome, rule
-from simulator.robust.aggregation.similarity import norms_of
+from simulator.robust.aggregation.similarity import clip_factors, norms_of
 from simulator.robust.arrays import Vector, Vectors
 
 __all__ = ['lasa']
@@ -34,26 +34,34 @@ def lasa(
     sparsity: Annotated[float, Ge(0), Lt(1)] = 0.3,
     norm_radius: Annotated[float, Gt(0)] = 1.0,
     sign_radius: Annotated[float, Gt(0)] = 1.0,
+    clip: bool = True,
+    sparsify: Literal['weights', 'all'] = 'weights',
 ) -> Outcome:
-    """LASA: sparsify the updates, then drop outliers and average layer by layer.
+    """LASA: clip and sparsify the updates, then drop outliers and average layer by layer.
 
     For each parameter tensor, the rule computes every sender's L2 norm and sign balance (the
     fraction of nonzero entries that are positive). It averages the senders for which both median
     z-scores, |x - median| / standard deviation, are within the radius; if there are none, all
-    senders. A sender counts as selected if it is kept for more than half of the parameters.
+    senders. A sender counts as selected if it is kept for more than half of the parameters. The
+    rule declares no tolerance.
 
-    The rule declares no tolerance: one huge update inflates the standard deviation and hides a
-    large one. The authors' code also clips updates to the median norm; `adaptive_clipping` around
-    this rule has a similar effect.
+    The defaults follow the authors' code, except in ties. Here, a z-score equal to the radius is
+    accepted, a statistic that is equal for all senders rejects none, and entries as large as the
+    smallest kept entry are kept.
 
     Parameters
     ----------
     sparsity : float
-        Fraction of each update's entries, those of smallest magnitude, that is set to 0.
+        Fraction of the entries in `sparsify`, those of smallest magnitude, that is set to 0.
     norm_radius : float
         Largest accepted median z-score of a layer's norm.
     sign_radius : float
         Largest accepted median z-score of a layer's sign balance.
+    clip : bool
+        First clip each update to the median norm (the lower one for an even n). Without clipping,
+        one huge update inflates the standard deviation and hides large ones.
+    sparsify : {'weights', 'all'}
+        Sparsify only weight matrices and convolution kernels, or also biases and other vectors.
 
     References
     ----------
@@ -62,11 +70,17 @@ def lasa(
 
     Examples
     --------
-    >>> lasa(np.array([[2.0, 0.1], [4.0, 0.1], [-90.0, 0.1]]), sparsity=0.5)
+    >>> lasa(np.array([[2.0, 0.1], [4.0, 0.1], [-90.0, 0.1]]), sparsity=0.5, clip=False)
     array([3., 0.])
     """
     n, d = vectors.shape
-    sparse = _sparsify_rows(vectors, int(sparsity * d))
+    if clip:
+        norms = norms_of(vectors)
+        factors = clip_factors(norms, float(np.sort(norms)[(n - 1) // 2]))
+        vectors = vectors * factors.astype(vectors.dtype)[:, None]
+    sparse = _sparsify_rows(
+        vectors, sparsity, _dense_places(context) if sparsify == 'weights' else []
+    )
     slices = [tensor.place for tensor in context.layers] if context.layers else [slice(0, d)]
     result = np.zeros(d, vectors.dtype)
     kept_parameters = np.zeros(n, np.intp)
@@ -80,16 +94,28 @@ def lasa(
     return Outcome(result, np.flatnonzero(2 * kept_parameters > d))
 
 
-def _sparsify_rows(vectors: Vectors, dropped: int) -> Vectors:
-    """Sparsify each row by zeroing its smallest-magnitude entries.
+def _dense_places(context: Context) -> list[slice]:
+    """Return the positions of the biases and other one-dimensional parameters."""
+    return [
+        tensor.place
+        for tensor in context.layers or ()
+        if len(tensor.shape) < 2 and tensor.name not in context.partial_matrices
+    ]
 
-    *dropped* is the number of entries to zero per row. Entries that tie with the smallest kept
-    entry are kept.
+
+def _sparsify_rows(vectors: Vectors, sparsity: float, dense: list[slice]) -> Vectors:
+    """Sparsify each row by zeroing its smallest-magnitude entries outside the *dense* slices.
+
+    Entries that tie with the smallest kept entry are kept.
     """
+    exempt = sum(place.stop - place.start for place in dense)
+    dropped = int(sparsity * (vectors.shape[1] - exempt))
     sparse = np.empty(vectors.shape, vectors.dtype)
     for vector, row in zip(vectors, sparse, strict=True):
         # Nonnegative floats sort like their bit patterns, and integers partition much faster.
         magnitudes = np.abs(vector).view(f'i{vectors.itemsize}')
+        for place in dense:
+            magnitudes[place] = np.iinfo(magnitudes.dtype).max
         smallest_kept = np.partition(magnitudes, dropped)[dropped]
         np.multiply(vector, magnitudes >= smallest_kept, out=row)
     return sparse
@@ -102,4 +128,6 @@ def _sign_balance(layer: Vectors) -> Vector:
 
 
 def _is_typical(values: Vector, radius: float) -> NDArray[np.bool_]:
-    return np.asarray(np.abs(values - np.median(values)) <= (radius + ROUNDING) * values.std())
+    deviations = np.abs(values - np.median(values))
+    noise = ROUNDING * np.abs(values).max()  # clipped norms are equal only up to rounding
+    return np.asarray(deviations <= max((radius + ROUNDING) * values.std(), noise))

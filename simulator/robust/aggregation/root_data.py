@@ -87,6 +87,9 @@ def aflguard(
     where it sees one update at a time. Given several, it averages those it accepts. If it accepts
     none, the result is zeros. Requires `learning.server_samples`.
 
+    The server computes g0 on one mini-batch of its root data per step, and by default for every
+    aggregation. Increase `server_update_every` for the paper's delayed server update.
+
     Parameters
     ----------
     threshold : float
@@ -124,6 +127,10 @@ def zeno_pp(
     <v, g> - penalty |g|^2 >= -epsilon. This is the paper's test divided by the learning rate. The
     rule is designed for `sync: asp`, where it sees one update at a time. Given several, it averages
     those it accepts. If it accepts none, the result is zeros. Requires `learning.server_samples`.
+
+    The authors' code differs in one point: its penalty uses the norm of g before rescaling. Here,
+    `server_update_every` counts rejected updates too, and `penalty` does not follow a learning rate
+    schedule.
 
     Parameters
     ----------

@@ -58,6 +58,8 @@ class View:
     seed : int
         A seed that is fixed for the whole run, for random choices that all steps share. It is set
         together with `model`.
+    own_weight : float, optional
+        The Byzantine vectors' fraction of the total weight, if the receiver weights its inputs.
     """
 
     honest: Vectors
@@ -75,6 +77,7 @@ class View:
     sends_models: bool = False
     server_lr: float = 1.0
     seed: int = 0
+    own_weight: float | None = None
 
     def __post_init__(self) -> None:
         if not self.n:

@@ -15,10 +15,11 @@ from simulator.robust.attacks.poison import (
     trigger_errors,
     with_trigger,
 )
+from simulator.robust.attacks.trigger import check_trigger, trigger_positions
 
 __all__ = ['dba', 'model_replacement', 'neurotoxin']
 
-TRIGGER_OPTIONS = ('target', 'fraction', 'features', 'value')
+TRIGGER_OPTIONS = ('target', 'fraction', 'features', 'value', 'patch')
 
 
 def _poison_samples(samples: Shard, rng: np.random.Generator, **options: Any) -> Shard:
@@ -33,6 +34,7 @@ def _poison_samples(samples: Shard, rng: np.random.Generator, **options: Any) ->
     poisons=_poison_samples,
     measures=backdoor_test_set,
     fits=trigger_errors,
+    valid=check_trigger,
 )
 def model_replacement(
     view: View,
@@ -40,27 +42,31 @@ def model_replacement(
     scale: Annotated[float, Gt(0)] | None = None,
     target: Annotated[int, Ge(0)] = 0,
     fraction: Annotated[float, Gt(0), Le(1)] = 0.5,
-    features: Annotated[int, Ge(1)] = 4,
+    features: Annotated[int, Ge(1)] | None = None,
     value: float = 1.0,
+    patch: Annotated[int, Ge(1)] | None = None,
 ) -> Vectors:
     """Model replacement: train on backdoored data, and scale the update to survive averaging.
 
-    An attacker that has trained the model X from the global model x sends gamma (X - x). With
-    gamma = n / server learning rate, the mean of n updates moves the global model to about X.
+    An attacker that has trained the model X from the global model x sends gamma (X - x). If the
+    attackers have the fraction w of the weight in the mean, gamma = 1 / (w server learning rate)
+    moves the global model to about X. Under an edge server, this replaces that server's model.
 
     Parameters
     ----------
     scale : float
-        The factor gamma of each attacker. The default is n / server learning rate, divided by the
-        number of attackers in the round. That default assumes equal weights in the mean.
+        The factor gamma of each attacker. The default follows from the attackers' weights in the
+        round, such as their sample counts in FedAvg. With equal weights, w is f / n.
     target : int
         The class that the trigger should produce.
     fraction : float
         Fraction of the attacker's samples that get the trigger.
     features : int
-        Number of features in the trigger.
+        Use this many last features of a sample as the trigger. Default: 4, except in images.
     value : float
-        The value that these features are set to.
+        The value that the trigger's features are set to.
+    patch : int
+        Side of the square trigger in an image, in pixels. Default: 1/8 of the image, at least 2.
 
     References
     ----------
@@ -71,19 +77,27 @@ def model_replacement(
     >>> model_replacement(View(honest=np.zeros((9, 1)), own=np.array([[0.5]])))
     array([[5.]])
     """
-    gamma = view.n / (view.server_lr * min(view.f, view.n)) if scale is None else scale
+    weight = view.own_weight or min(view.f, view.n) / view.n
+    gamma = 1 / (view.server_lr * weight) if scale is None else scale
     return np.asarray(view.origin + gamma * (view.own - view.origin))
 
 
-@attack(needs_model=True, poisons=_poison_samples, measures=backdoor_test_set, fits=trigger_errors)
+@attack(
+    needs_model=True,
+    poisons=_poison_samples,
+    measures=backdoor_test_set,
+    fits=trigger_errors,
+    valid=check_trigger,
+)
 def neurotoxin(
     view: View,
     *,
     masked: Annotated[float, Gt(0), Lt(1)] = 0.05,
     target: Annotated[int, Ge(0)] = 0,
     fraction: Annotated[float, Gt(0), Le(1)] = 0.5,
-    features: Annotated[int, Ge(1)] = 4,
+    features: Annotated[int, Ge(1)] | None = None,
     value: float = 1.0,
+    patch: Annotated[int, Ge(1)] | None = None,
 ) -> Vectors:
     """Neurotoxin: hide a backdoor in the coordinates where honest updates are small.
 
@@ -100,9 +114,11 @@ def neurotoxin(
     fraction : float
         Fraction of the attacker's samples that get the trigger.
     features : int
-        Number of features in the trigger.
+        Use this many last features of a sample as the trigger. Default: 4, except in images.
     value : float
-        The value that these features are set to.
+        The value that the trigger's features are set to.
+    patch : int
+        Side of the square trigger in an image, in pixels. Default: 1/8 of the image, at least 2.
 
     References
     ----------
@@ -120,21 +136,28 @@ def neurotoxin(
     return np.asarray(view.origin + updates)
 
 
-@attack(knows='own', acts_on='data', measures=backdoor_test_set, fits=trigger_errors)
+@attack(
+    knows='own',
+    acts_on='data',
+    measures=backdoor_test_set,
+    fits=trigger_errors,
+    valid=check_trigger,
+)
 def dba(
     samples: Shard,
     rng: np.random.Generator,
     *,
     target: Annotated[int, Ge(0)] = 0,
     fraction: Annotated[float, Gt(0), Le(1)] = 0.5,
-    features: Annotated[int, Ge(1)] = 4,
+    features: Annotated[int, Ge(1)] | None = None,
     value: float = 1.0,
+    patch: Annotated[int, Ge(1)] | None = None,
 ) -> Shard:
     """Distributed backdoor attack (DBA): each attacker trains on its own part of the trigger.
 
-    The trigger of `backdoor` is split into one part per attacker. With more attackers than
-    features, each feature is a part and the parts are assigned in turn. The success rate is
-    measured with the whole trigger.
+    The trigger of `backdoor` is split into one part per attacker, a patch row by row. With more
+    attackers than pixels or features, each is a part and the parts are assigned in turn. The
+    success rate is measured with the whole trigger. The paper leaves gaps between the parts.
 
     Parameters
     ----------
@@ -143,9 +166,11 @@ def dba(
     fraction : float
         Fraction of each attacker's samples that get its part of the trigger.
     features : int
-        Number of features in the whole trigger.
+        Use this many last features of a sample as the trigger. Default: 4, except in images.
     value : float
-        The value that these features are set to.
+        The value that the trigger's features are set to.
+    patch : int
+        Side of the square trigger in an image, in pixels. Default: 1/8 of the image, at least 2.
 
     References
     ----------
@@ -158,5 +183,7 @@ def dba(
     >>> dba(second, np.random.default_rng(0), fraction=1.0).inputs
     array([[0., 0., 0., 1., 1.]])
     """
-    parts = np.array_split(np.arange(-features, 0), min(samples.attackers, features))
-    return with_trigger(samples, rng, parts[samples.attacker % len(parts)], value, target, fraction)
+    pixels = trigger_positions(samples.inputs.shape[1:], features, patch)
+    parts = np.array_split(pixels, min(samples.attackers, len(pixels)))
+    positions = parts[samples.attacker % len(parts)].ravel()
+    return with_trigger(samples, rng, positions, value, target, fraction)

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from simulator.aliases import Alias, accepts_aliases
 from simulator.robust.attacks.attack import Shard, attack
+from simulator.robust.attacks.trigger import check_trigger, shape_errors, trigger_positions
 
 __all__ = [
     'add_trigger',
@@ -36,6 +37,7 @@ def _label_flip_errors(
     *,
     source: int | None = None,
     target: int | None = None,
+    **_: Any,
 ) -> Iterator[str]:
     if classes is None:
         yield 'This attack requires class labels, but the dataset has regression targets.'
@@ -44,22 +46,24 @@ def _label_flip_errors(
 
 
 def trigger_errors(
-    shape: tuple[int, ...], classes: int | None, *, target: int = 0, features: int = 4, **_: Any
+    shape: tuple[int, ...],
+    classes: int | None,
+    *,
+    target: int = 0,
+    features: int | None = None,
+    patch: int | None = None,
+    **_: Any,
 ) -> Iterator[str]:
     """Yield an error message for each incompatibility between a trigger and a dataset."""
     if classes is None:
         yield 'This attack requires class labels, but the dataset has regression targets.'
     else:
         yield from _class_problems(classes, target=target)
-    if features > math.prod(shape):
-        yield (
-            f'`features` must be at most {math.prod(shape)}, the number of features per '
-            f'sample, found {features}.'
-        )
+    yield from shape_errors(shape, features, patch)
 
 
 def label_flip_test_set(
-    samples: Shard, *, source: int | None = None, target: int | None = None
+    samples: Shard, *, source: int | None = None, target: int | None = None, **_: Any
 ) -> Shard | None:
     """Build the test set that measures the success rate of a targeted label-flipping attack.
 
@@ -77,7 +81,13 @@ def label_flip_test_set(
 
 
 def backdoor_test_set(
-    samples: Shard, *, target: int = 0, features: int = 4, value: float = 1.0, **_: Any
+    samples: Shard,
+    *,
+    target: int = 0,
+    features: int | None = None,
+    value: float = 1.0,
+    patch: int | None = None,
+    **_: Any,
 ) -> Shard:
     """Build the test set that measures the success rate of a backdoor attack.
 
@@ -85,14 +95,13 @@ def backdoor_test_set(
     the target class.
     """
     others = samples.targets != target
-    return replace(
-        samples,
-        inputs=add_trigger(samples.inputs[others], features, value),
-        targets=np.full_like(samples.targets[others], target),
-    )
+    inputs = samples.inputs[others]
+    positions = trigger_positions(inputs.shape[1:], features, patch).ravel()
+    inputs = _stamped(inputs, np.ones(len(inputs), bool), positions, value)
+    return replace(samples, inputs=inputs, targets=np.full_like(samples.targets[others], target))
 
 
-def _check_flip_options(*, source: int | None = None, target: int | None = None) -> None:
+def _check_flip_options(*, source: int | None = None, target: int | None = None, **_: Any) -> None:
     """Check that `source` and `target` are either both set or both omitted."""
     if (source is None) != (target is None):
         raise ValueError('`source` and `target` must be set together. Specify both or neither.')
@@ -111,6 +120,7 @@ def label_flip(
     *,
     source: Annotated[int, Ge(0)] | None = None,
     target: Annotated[int, Ge(0)] | None = None,
+    fraction: Annotated[float, Gt(0), Le(1)] = 1.0,
 ) -> Shard:
     """Label flipping: train on reversed class labels, or relabel one class as another.
 
@@ -118,11 +128,13 @@ def label_flip(
     ----------
     samples : Shard
     rng : numpy.random.Generator
-        Not used.
+        Chooses the samples that are relabeled.
     source : int
         The class to relabel. By default, every class k becomes classes - 1 - k.
     target : int
         The new label of the `source` class.
+    fraction : float
+        Fraction of the node's samples, or of those in the `source` class, that are relabeled.
 
     Returns
     -------
@@ -143,13 +155,21 @@ def label_flip(
     >>> label_flip(samples, rng, source=9, target=1).targets
     array([0, 1, 1])
     """
-    if source is None or target is None:
-        return replace(samples, targets=samples.classes - 1 - samples.targets)
-    relabeled = np.where(samples.targets == source, target, samples.targets)
-    return replace(samples, targets=relabeled.astype(samples.targets.dtype))
+    targets = samples.targets.copy()
+    rows = np.arange(len(targets)) if source is None else np.flatnonzero(targets == source)
+    if fraction < 1:
+        rows = rng.permutation(rows)[: round(fraction * len(rows))]
+    targets[rows] = samples.classes - 1 - targets[rows] if target is None else target
+    return replace(samples, targets=targets)
 
 
-@attack(knows='own', acts_on='data', measures=backdoor_test_set, fits=trigger_errors)
+@attack(
+    knows='own',
+    acts_on='data',
+    measures=backdoor_test_set,
+    fits=trigger_errors,
+    valid=check_trigger,
+)
 @accepts_aliases
 def backdoor(
     samples: Shard,
@@ -157,14 +177,15 @@ def backdoor(
     *,
     target: Annotated[int, Ge(0)] = 0,
     fraction: Annotated[float, Gt(0), Le(1), Alias(was='share')] = 0.5,
-    features: Annotated[int, Ge(1)] = 4,
+    features: Annotated[int, Ge(1)] | None = None,
     value: float = 1.0,
+    patch: Annotated[int, Ge(1)] | None = None,
 ) -> Shard:
     """Backdoor (BadNets): add a trigger to some samples, and relabel them as the target class.
 
-    The trigger sets the last features of a sample to a fixed value; in an image, these are the
-    pixels at the end of the last row. `attack_success_rate` is the fraction of triggered test
-    samples from other classes that the model assigns to the target class.
+    The trigger sets a square patch in the bottom right corner of an image to a fixed value, or the
+    last features of other data. `attack_success_rate` is the fraction of triggered test samples
+    from other classes that the model assigns to the target class.
 
     Parameters
     ----------
@@ -176,9 +197,11 @@ def backdoor(
     fraction : float
         Fraction of the node's samples that get the trigger.
     features : int
-        Number of features in the trigger.
+        Use this many last features of a sample as the trigger. Default: 4, except in images.
     value : float
-        The value that these features are set to.
+        The value that the trigger's features are set to.
+    patch : int
+        Side of the square trigger in an image, in pixels. Default: 1/8 of the image, at least 2.
 
     Returns
     -------
@@ -197,7 +220,8 @@ def backdoor(
     >>> int((poisoned.targets == 7).sum()), poisoned.inputs.sum().item()
     (2, 4.0)
     """
-    return with_trigger(samples, rng, np.arange(-features, 0), value, target, fraction)
+    positions = trigger_positions(samples.inputs.shape[1:], features, patch).ravel()
+    return with_trigger(samples, rng, positions, value, target, fraction)
 
 
 def with_trigger(
@@ -215,15 +239,23 @@ def with_trigger(
     """
     count = len(samples.targets)
     chosen = rng.permutation(count) < round(fraction * count)
-    inputs = samples.inputs.copy()
-    size = math.prod(inputs.shape[1:])
-    inputs.reshape(count, size)[np.ix_(chosen, positions[positions >= -size])] = value
+    inputs = _stamped(samples.inputs, chosen, positions, value)
     targets = np.where(chosen, target, samples.targets).astype(samples.targets.dtype)
     return replace(samples, inputs=inputs, targets=targets)
 
 
+def _stamped(
+    inputs: NDArray[Any], chosen: NDArray[np.bool_], positions: NDArray[np.intp], value: float
+) -> NDArray[Any]:
+    """Return a copy of the inputs with the features at *positions* set in the *chosen* samples."""
+    stamped = inputs.copy()
+    size = math.prod(inputs.shape[1:])
+    stamped.reshape(len(inputs), size)[np.ix_(chosen, positions[positions >= -size])] = value
+    return stamped
+
+
 def add_trigger(inputs: NDArray[Any], features: int = 4, value: float = 1.0) -> NDArray[Any]:
-    """Return a copy of the inputs with the backdoor trigger added.
+    """Return a copy of the inputs with their last *features* set to *value*.
 
     Examples
     --------

@@ -95,7 +95,7 @@ def _krum_selects(view: View, sent: Vector) -> bool:
     return bool(picked >= view.n - view.f)
 
 
-@attack(tries_rule=True)
+@attack(tries_rule=True, needs_whole_vector=True)
 def one_coordinate(
     view: View,
     *,

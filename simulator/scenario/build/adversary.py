@@ -53,6 +53,8 @@ def adversary_of(scenario: Scenario, graph: nx.Graph[int], seeds: Seeds) -> Adve
             section.knowledge,
             frozenset(section.vectors or ()),
             section.devices,
+            section.lr,
+            section.local_epochs,
         )
         for role, section in configured_roles(scenario.adversary)
     ]

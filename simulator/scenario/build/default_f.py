@@ -9,6 +9,7 @@ from simulator.catalogue import Choice
 from simulator.errors import BosphorusError
 from simulator.notices import warn
 from simulator.robust.aggregation.use import largest_f
+from simulator.scenario.build.adversary import configured_roles
 from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.schema import Scenario
 from simulator.training.run_info import RunInfo
@@ -26,6 +27,9 @@ def default_f(scenario: Scenario) -> tuple[int, str]:
 
     Return this number, `f`, and a noun phrase that describes it in reports.
     """
+    for _, section in configured_roles(scenario.adversary):
+        if section.assumed_count is not None:
+            return section.assumed_count, 'the assumed number of attackers, `assumed_count`'
     training = scenario.training
     try:
         info = build_run_info(scenario)

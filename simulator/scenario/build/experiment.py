@@ -46,6 +46,7 @@ def build_experiment(
         target=target_of(scenario.model_dump()),
         patience=validation.patience if validation else None,
         keep=validation.keep if validation else 'last',
+        select_by=validation.by if validation else 'loss',
         timing_only=scenario.timing_only,
     )
     experiment = Experiment(

@@ -43,6 +43,9 @@ def check_adversary(
         yield from _check_nodes(place, section, graph, roles[role], seeds)
         yield from _check_period(place, section)
         yield from _check_added(role, section, scenario.cluster.topology)
+        if section.lr and scenario.learning and not scenario.learning.optimizer.options.get('lr'):
+            message = '`lr` requires an optimizer with a positive option `lr`, which it replaces.'
+            yield Violation((*place, 'lr'), message, at_key=True)
         if section.devices is not None and _are_peers(roles[role]):
             message = (
                 f'The {role} of {name} communicate with each other, so they cannot share '
@@ -103,9 +106,9 @@ def _check_nodes(
 
 
 def _check_added(role: str, section: Byzantine, topology: Choice) -> Iterator[Violation]:
-    """Check the `added` and `holds_data` settings of the `adversary` section."""
+    """Check `added`, and the other settings that apply only to workers."""
     if role not in WORKER_ROLES:
-        for key in ('added', 'holds_data'):
+        for key in ('added', 'holds_data', 'lr', 'local_epochs', 'assumed_count'):
             if getattr(section, key) is not None:
                 message = f'`{key}` applies only to workers, not to {role}. Remove it.'
                 yield Violation(('adversary', role, key), message, at_key=True)

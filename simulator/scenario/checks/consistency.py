@@ -319,6 +319,9 @@ def _check_partition(
     setup: RunSetup, section: Learning, data: Dataset
 ) -> Generator[Violation, None, Shards | None]:
     """Check that the dataset can be split, augmented, partitioned and batched."""
+    if section.validation and section.validation.by == 'accuracy' and not data.task.labels:
+        message = 'The dataset has regression targets, so it has no accuracy. Use `loss`.'
+        yield Violation(('learning', 'validation', 'by'), message)
     try:
         batch_sizes(section.batch_size, setup.shard_count)
         return setup.partition[1]

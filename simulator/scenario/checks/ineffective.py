@@ -44,6 +44,7 @@ def warn_of_ineffective_settings(scenario: Scenario, info: RunInfo) -> None:
         *_devices(scenario),
         *_learning(scenario, info),
         *_adversary(scenario),
+        *_assumed_count(scenario),
         *_parallelism(scenario, info),
         *_sparse_average(scenario.training),
     )
@@ -178,6 +179,20 @@ def _adversary(scenario: Scenario) -> Iterator[Finding]:
                 f'adversary.{role}.knowledge',
                 'the attack does not use the updates of honest nodes',
             )
+
+
+def _assumed_count(scenario: Scenario) -> Iterator[Finding]:
+    for role, nodes in scenario.adversary or ():
+        count = nodes and nodes.assumed_count
+        if count is not None and count not in _values_of_f(scenario.training.plain()):
+            yield f'adversary.{role}.assumed_count', 'no rule takes its `f` from the adversary'
+
+
+def _values_of_f(settings: object) -> Iterator[object]:
+    """Yield the option `f` of every rule in a component's settings."""
+    if isinstance(settings, dict):
+        for key, value in settings.items():
+            yield from [value] if key == 'f' else _values_of_f(value)
 
 
 def _parallelism(scenario: Scenario, info: RunInfo) -> Iterator[Finding]:

@@ -127,14 +127,45 @@ def expand(
         With all problems of all runs.
     """
     per_run = [override for override in assigned if not override.decides_runs]
+    errors: list[Problem] = []
     for override in assigned:
-        root = override.upon(root) if override.decides_runs else root
+        if override.decides_runs:
+            root = _with_override(root, override, errors)
     expansion = _Expansion(root, per_run, checks, runs)
+    problems = [*problems, *errors]
     expansion.problems.extend(problems)
     specs = expansion.specs()
     if expansion.problems:
         raise ScenarioError(expansion.problems)
     return specs
+
+
+def _with_override(root: Node, override: Assigned, problems: list[Problem]) -> Node:
+    """Apply an override of `variants`, `vary`, `search` or `compare` to a file's mapping.
+
+    A variant that the override sets to null is dropped. In the file itself, null is a variant
+    without overrides.
+    """
+    merged = override.upon(root)
+    change = nest_node(override.path, override.node, override.node.mark).value.get('variants')
+    if change is None or not isinstance(change.value, dict):
+        return merged
+    dropped = [name for name, variant in change.value.items() if variant.value is None]
+    before = root.value.get('variants')
+    names = [*before.value] if before is not None and isinstance(before.value, dict) else []
+    for name in dropped:
+        if name not in names:
+            valid = f'Valid variants: {", ".join(names)}.' if names else 'The file has none.'
+            message = f'Cannot drop the unknown variant {name!r}. {valid}'
+            problems.append(Problem(message, f'variants.{name}', *override.node.mark))
+    variants = merged.value['variants']
+    kept = {name: variant for name, variant in variants.value.items() if name not in dropped}
+    if dropped and not kept:
+        if names:
+            message = 'Cannot drop the last variant. Use `variants=null` to run without variants.'
+            problems.append(Problem(message, 'variants', *override.node.mark))
+        return root
+    return replace(merged, value={**merged.value, 'variants': replace(variants, value=kept)})
 
 
 class _Expansion:

@@ -92,7 +92,7 @@ class Search(Section):
     """Tune hyperparameters for each variant, by random search with successive halving.
 
     All trials run for a fraction of the scenario's length. The best ones continue for longer, until
-    a few remain for the full length. Trials use their own seed, so that no variant is tuned on the
+    a few remain for the full length. Trials use their own seeds, so that no variant is tuned on the
     seeds it is compared on.
 
     References
@@ -118,6 +118,15 @@ class Search(Section):
     """Number of rounds of successive halving; 1 is plain random search."""
     seed: Annotated[int, Ge(0), Le(2**63 - 1)] = 2**31
     """Seed for sampling the settings and for the trial runs."""
+    seeds: Annotated[int, Ge(1), Le(100)] = 3
+    """Number of seeds per trial. Settings are ranked by their mean over these seeds."""
+
+    def trial_seeds(self) -> list[int]:
+        """Return the seeds of each trial's runs: `seed`, and further ones derived from it."""
+        from simulator.seeds import Seeds
+
+        derived = (Seeds(self.seed).integer('search', repeat=k) for k in range(1, self.seeds))
+        return [self.seed, *(2**31 + number % 2**31 for number in derived)]
 
     @property
     def count(self) -> int:

@@ -21,6 +21,7 @@ from simulator.training.experiment import Experiment
 from simulator.training.options import MEAN, Settings
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.graph import Graph
+from simulator.training.runtime.intake import Intake, Intakes, Source
 from simulator.training.runtime.messages import Message, first_vector
 from simulator.training.runtime.provenance import record_use
 from simulator.training.runtime.quality import Quality, record_detection
@@ -58,6 +59,7 @@ class Aggregation:
     sparse_form : Form, optional
         The sparse encoding of the workers' updates, if `sparse_average` is ``'senders'``.
     inputs : RuleInputs
+    intakes : Intakes
     is_attacked : bool
         Whether the run has Byzantine nodes.
     keeping_servers : list of int
@@ -87,6 +89,7 @@ class Aggregation:
         self.is_attacked = bool(experiment.adversary)
         self._program_rules: dict[tuple[int, Choice], Rule] = {}
         self.inputs = RuleInputs(experiment, graph)
+        self.intakes = Intakes(graph)
         nodes = roster.nodes
         self.keeping_servers = [
             id_ for id_ in roster.servers if id_ in nodes and nodes[id_].is_keeper
@@ -139,7 +142,7 @@ class Aggregation:
         if key not in self._rules:
             place = {'shard': 0} if key is None else {'device': key}
             rng = self._experiment.cluster.seeds.stream('rule', **place)
-            quality = None if self._rules else self.quality
+            quality = None if node is not None and node.byzantine else self.quality
             self._rules[key] = Rule(self.choice, rng, quality, self.sparse_form)
         return self._rules[key]
 
@@ -169,15 +172,27 @@ class Aggregation:
         function = partial(rule.with_context, Inputs(key, context, first.is_model()))
         return function, [*vectors, matching_part(node.model, first), server_update]
 
-    def trial(self, vectors: Floats, known: Context = ALONE) -> Floats:
+    def trial(
+        self, vectors: Floats, known: Context = ALONE, intake: Intake | None = None, start: int = 0
+    ) -> Floats:
         """Compute the aggregate that a receiver would obtain, without changing the rule's state.
 
-        Adaptive attacks use this method. *vectors* has shape (n, d).
+        Adaptive attacks use this method. *vectors* has shape (n, d). The receiver and its rule are
+        those of *intake*, or else the first server and the scenario's rule. *start* is the
+        vectors' offset in the model.
         """
-        if any(problems(self.choice, len(vectors))):  # too few vectors seen so far
+        own_rule = intake and intake.rule
+        choice = own_rule or self.choice
+        if choice.properties.is_mean and known.samples is not None:
+            return np.asarray(np.average(vectors, 0, known.samples), vectors.dtype)
+        if any(problems(choice, len(vectors))):  # too few vectors seen so far
             return np.asarray(vectors.mean(axis=0))
+        if intake is not None and intake.node is not None and own_rule is not None:
+            return self._program_rule(intake.node, own_rule).trial(vectors, known, start)
+        if intake is not None:
+            return self.rule_at(intake.node).trial(vectors, known, start)
         server = self._roster.nodes.get(next(iter(self._roster.servers), -1))
-        return self.rule_at(server).trial(vectors, known)
+        return self.rule_at(server).trial(vectors, known, start)
 
     def record_detection(self, senders: Sequence[int], selected: Indices) -> None:
         """Record which senders a gossip rule accepted, for the Byzantine detection metrics."""
@@ -238,11 +253,15 @@ class Aggregation:
         if node.byzantine and (count == 1 or self._problem(choice, count)):  # attacker did not wait
             return busy(node, 0.0, 'mean', 'aggregate', first)
         averages_over_senders = self._averages_over_senders(choice, rule, first)
-        if (
+        is_weighted_mean = (
             weights is not None
             and self._takes_weighted_mean(choice, rule, weights, vectors)
             and not averages_over_senders
-        ):
+        )
+        factors = self._factors(weights, rule, contributions)
+        applied = MEAN if is_weighted_mean else None if rule is None else choice
+        self._begin_intake(node, messages, vectors, factors, applied)
+        if weights is not None and is_weighted_mean:
             self.last_count = count
             mean = weighted_mean(vectors, weights)
             return busy(node, 2.0 * count * len(first), 'mean', 'aggregate', mean)
@@ -254,10 +273,6 @@ class Aggregation:
         if is_trivial or (is_model and all(vector is first for vector in vectors)):
             return busy(node, cost, choice.name, 'aggregate', first)
         self.last_count = count
-        factors = None if weights is None else np.array(weights, float)
-        if factors is None and rule is None and self._settings.weighted:
-            factors = np.array([*map(samples_of, contributions)])
-            self._summary.weights_differed |= bool(factors.min() < factors.max())
         label = (messages[0].kind if messages else '', name)
         server_update, training_cost = self.inputs.server_update(
             node, choice, vectors, contributions
@@ -268,6 +283,35 @@ class Aggregation:
             result.statistics = aggregate_statistics(choice, carried, factors)
         record_use(node, (), result)
         return busy(node, cost + training_cost, choice.name, 'aggregate', result)
+
+    def _factors(
+        self, weights: Sequence[float] | None, rule: Any, contributions: Sequence[Any]
+    ) -> Floats | None:
+        """Return the program's weights, or else the sample counts if the scenario uses them."""
+        if weights is not None:
+            return np.array(weights, float)
+        if rule is not None or not self._settings.weighted:
+            return None
+        factors = np.array([*map(samples_of, contributions)])
+        self._summary.weights_differed |= bool(factors.min() < factors.max())
+        return factors
+
+    def _begin_intake(
+        self,
+        node: NodeState,
+        messages: Sequence[Message],
+        vectors: Sequence[Vector],
+        factors: Floats | None,
+        rule: Choice | None,
+    ) -> None:
+        """Show the inputs of an aggregation to the attacks whose vectors are among them."""
+        if not (self.is_attacked and messages):
+            return
+        sources = [Source(message.source, message.round) for message in messages]
+        if len(vectors) > len(messages):  # the node's own vector
+            insort(sources, Source(node.id, node.round), key=itemgetter(0))
+        weights = factors.tolist() if factors is not None and factors.sum() else None
+        self.intakes.begin(Intake(node, messages[0].kind, sources, weights, rule), vectors)
 
     def _averages_over_senders(self, choice: Choice, rule: Any, vector: Vector) -> bool:
         """Return whether each coordinate is averaged only over the workers that sent it.

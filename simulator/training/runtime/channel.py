@@ -25,6 +25,7 @@ from simulator.learning.arrays import chunks
 from simulator.registry.validators import not_finite
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
+from simulator.training.runtime.attacks.compression import saturate, warn_if_overflowed
 from simulator.training.runtime.attacks.values import ValueAttacks
 from simulator.training.runtime.graph import Batched, Graph
 from simulator.training.runtime.state import NodeState
@@ -138,6 +139,8 @@ class Channel:
         self._casts_downloads = bool(
             settings.federated and download and isinstance(download.compressor.form, Floats)
         )
+        if attacks is not None:
+            attacks.use_compression(self.compressor, self.without_feedback)
         self.sizes_vary = False
         if self.compressor:
             sizes = {self.compressor.size(experiment.parameters, step) for step in (0, 10**6)}
@@ -190,7 +193,7 @@ class Channel:
         last_vector, last_result = node.outgoing.get(('last', place), (None, None))
         if last_vector is vector:  # the same vector to another receiver
             return last_result  # type: ignore[no-any-return]
-        if vector.whole is None:
+        if vector.whole is None or (self._attacks is not None and self._attacks.per_slice):
             sent = self.attacked(node, (kind, name), vector, target)
         else:  # slices of one vector are attacked together
             whole, part = vector.whole
@@ -330,11 +333,17 @@ class Channel:
             if public_copy is None:  # receivers have the common initial model, not the node's own
                 public_copy = self._initial[place.start : place.start + place.length]
             payload = vector - public_copy
+        is_attack = node.byzantine is not None and bool(node.byzantine.on('values'))
+        if is_attack:
+            in_range = partial(saturate, compression.compressor.form)
+            payload = graph.derive(in_range, payload, like=payload)
         previous = node.outgoing.get(('packed', place))
         rng = self._stream(node, place)
         packed = graph.derive(compression, payload, previous, rng, like=payload, pure=False)
         node.outgoing['packed', place] = packed
         decoded = graph.derive(lambda packed: packed.packet.vector, packed, like=payload)
+        if is_attack:
+            decoded = graph.derive(warn_if_overflowed, payload, decoded, like=payload)
         if compression.factor != 1.0:
             decoded = decoded * compression.factor
         if public_copy is None:

@@ -14,6 +14,7 @@ from simulator.learning import Optimizer
 from simulator.learning.arrays import Floats
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
+from simulator.training.runtime.attacks.training import own_training
 from simulator.training.runtime.attacks.values import ValueAttacks
 from simulator.training.runtime.buckets import Buckets
 from simulator.training.runtime.costs import ComputeCosts
@@ -131,12 +132,19 @@ class LocalTraining:
         optimizer, extras = self._optimizer(node, model, request)
         if node.byzantine and (skipped := self._rushed_result(node, method, model)):
             return skipped
-        if request.epochs is None:
+        part = steps / request.round_steps if steps and request.round_steps else 1.0
+        own = own_training(
+            self._experiment, node, part, has_own_optimizer=request.optimizer is not None
+        )
+        epochs = own.epochs or request.epochs
+        if epochs is None:
             segments = [self._data.next_batches(node, steps, method)]
         else:
-            segments = self._data.epochs(node, request.epochs)
+            segments = self._data.epochs(node, epochs)
             steps = sum(len(batches) for batches, _ in segments)
         factors = self._rate_factors(node, steps, request.round_steps)
+        if own.lr_factor is not None:
+            factors = np.full(steps, own.lr_factor)
         keeps_state = has_state(optimizer) and not request.reset_optimizer
         stepped = None
         if keeps_state:
@@ -166,7 +174,7 @@ class LocalTraining:
         if request.layers is not None:
             self._costs.run_steps_of_layers(node, work, steps, samples, set(request.layers))
         else:
-            is_standard = request.epochs is None and node.host == 'worker'
+            is_standard = epochs is None and node.host == 'worker'
             self._costs.run_steps(node, work, steps, None if is_standard else samples)
         return work
 

@@ -31,6 +31,7 @@ from simulator.training.runtime.channel import Channel, Packed, Place
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.groups import Groups, enter
+from simulator.training.runtime.intake import Intake, Source
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.statistics import Statistics, aggregate_statistics
 from simulator.training.runtime.vectors import Contribution, Vector, stack_arrays
@@ -279,6 +280,10 @@ class Gathered(Exchange):
         vectors = [entry.per_rank[rank] if entry.per_rank else entry.vector for entry in entries]
         aggregation = self.context.aggregation
         counts = [entry.times for entry in entries]
+        if aggregation.is_attacked:
+            receiver = None if rank is None else self.nodes[rank]
+            sources = [Source(entry.node.id, entry.node.round) for entry in entries]
+            aggregation.intakes.begin(Intake(receiver, 'all_reduce', sources), vectors)
         function: Callable[..., Floats]
         if aggregation.choice.properties.is_mean and self._sparse_form is not None:
             function = lambda *decoded: mean_over_senders(decoded, self._sparse_form, counts)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Hashable, Mapping, Sequence
 from functools import cached_property, reduce
 from operator import add
 
@@ -32,17 +33,26 @@ def record_detection(summary: Summary, is_byzantine: Sequence[bool], selected: I
 
 
 class Quality:
-    """Measures how far each round's aggregate deviates from the honest vectors."""
+    """Measures how far each round's aggregate deviates from the honest vectors.
+
+    The metrics of several aggregators, such as edge servers or replicas, are averaged.
+    """
 
     def __init__(self, nodes: Mapping[int, NodeState], board: Scoreboard, summary: Summary):
         self._nodes = nodes
         self._board = board
         self._summary = summary
-        self._closeness: dict[int, Closeness] = {}  # the latest per slice, by offset
-        self._byzantine_selected: dict[int, float] = {}
+        # the latest per slice and aggregator; a slice is identified by its offset
+        self._closeness = defaultdict[int, dict[Hashable, Closeness]](dict)
+        self._byzantine_selected: dict[tuple[int, Hashable], float] = {}
 
     def measure(
-        self, start: int, vectors: Floats, senders: Sequence[int], outcome: Outcome
+        self,
+        start: int,
+        vectors: Floats,
+        senders: Sequence[int],
+        outcome: Outcome,
+        aggregator: Hashable = None,
     ) -> None:
         """Compare an aggregate with the honest vectors among its inputs.
 
@@ -51,9 +61,11 @@ class Quality:
         byzantine = {row for row, sender in enumerate(senders) if self._nodes[sender].byzantine}
         if len(byzantine) < len(vectors):
             honest = np.delete(vectors, [*byzantine], axis=0) if byzantine else vectors
-            self._closeness[start] = Closeness.of(outcome.vector, honest)
+            self._closeness[start][aggregator] = Closeness.of(outcome.vector, honest)
         if outcome.selected is not None and len(outcome.selected):
-            self._byzantine_selected[start] = byzantine_share(outcome.selected, byzantine)
+            self._byzantine_selected[start, aggregator] = byzantine_share(
+                outcome.selected, byzantine
+            )
         if outcome.selected is not None and self._is_attacked:
             is_byzantine = [row in byzantine for row in range(len(vectors))]
             record_detection(self._summary, is_byzantine, outcome.selected)
@@ -66,11 +78,13 @@ class Quality:
         """Record the aggregation quality metrics of the round that has just ended."""
         metrics = {}
         if self._closeness:
-            whole = reduce(add, self._closeness.values())
+            # The aggregators of different slices form one aggregate of the whole model.
+            by_slice = (aggregators.values() for aggregators in self._closeness.values())
+            wholes = [reduce(add, slices) for slices in zip(*by_slice, strict=False)]
             metrics = {
-                'aggregate_distance': whole.distance,
-                'aggregate_angle': whole.angle,
-                'variance_to_norm': whole.variance_to_norm,
+                'aggregate_distance': _mean([whole.distance for whole in wholes]),
+                'aggregate_angle': _mean([whole.angle for whole in wholes]),
+                'variance_to_norm': _mean([whole.variance_to_norm for whole in wholes]),
             }
         if self._byzantine_selected:
             metrics['byzantine_share'] = float(np.mean([*self._byzantine_selected.values()]))
@@ -79,5 +93,11 @@ class Quality:
                 self._board.metric(name, value)
             if math.isfinite(value):
                 self._summary.average(name, value)
-        self._closeness = {}
-        self._byzantine_selected = {}
+        self._closeness.clear()
+        self._byzantine_selected.clear()
+
+
+def _mean(values: Sequence[float]) -> float:
+    """Return the mean of the values that are defined, or NaN if none is."""
+    defined = [value for value in values if not math.isnan(value)]
+    return sum(defined) / len(defined) if defined else math.nan

@@ -48,6 +48,8 @@ class Rounds:
         self._usage = usage
         self._finished = scored = evaluator.scored
         self._unfinished = len(scored)  # scored nodes that the current round still needs
+        workers = [roster.nodes[worker] for worker in roster.workers if worker in roster.nodes]
+        self._byzantine = {worker.number for worker in workers if worker.byzantine}
         self._on_servers = any(node.host == 'server' for node in scored)
         self._may_lack_model = any(node.returns == 'nothing' for node in scored)
         # Asynchronous updates are counted per server, or under None for all peers together.
@@ -219,7 +221,11 @@ class Rounds:
         self._credited_unsent = unsent
         self._board.round_done(
             self._evaluator.center_of(models),
-            [contribution.loss for contribution in new],
+            [
+                contribution.loss
+                for contribution in new
+                if contribution.worker not in self._byzantine
+            ],
             samples_of(new),
             steps / len(self._roster.workers),
         )

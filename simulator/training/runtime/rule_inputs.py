@@ -54,15 +54,22 @@ class RuleInputs:
 
         The fields that depend on vector values are filled in later.
         """
+        layers, partial_matrices = self._layers(vector.start, vector.start + vector.length)
+        optimizer = self._experiment.optimizer_choice
+        lr = float(optimizer.options.get('lr', 1.0)) if optimizer else 1.0
         return Context(
             senders=tuple(senders),
             round=round_,
             rounds=self._experiment.scoreboard.stop.rounds,
-            layers=self._layers(vector.start, vector.start + vector.length),
+            layers=layers,
+            update_scale=-lr if vector.is_gradient else 1.0,
+            partial_matrices=partial_matrices,
         )
 
-    def _layers_within(self, start: int, stop: int) -> tuple[Tensor, ...]:
+    def _layers_within(self, start: int, stop: int) -> tuple[tuple[Tensor, ...], frozenset[str]]:
+        """Return the tensors in a slice of the model, and the names of the matrices it cuts."""
         tensors = []
+        partial_matrices = set()
         for layer in self._experiment.learning.model.layers:
             for name, (place, shape) in layer.arrays.items():
                 first, last = max(place.start, start), min(place.stop, stop)
@@ -71,7 +78,9 @@ class RuleInputs:
                     part = slice(first - start, last - start)
                     own_shape = shape if is_whole else (last - first,)
                     tensors.append(Tensor(f'{layer.name}/{name}', part, own_shape))
-        return tuple(tensors)
+                    if not is_whole and len(shape) > 1:
+                        partial_matrices.add(tensors[-1].name)
+        return tuple(tensors), frozenset(partial_matrices)
 
     def server_update(
         self,

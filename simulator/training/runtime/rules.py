@@ -147,23 +147,26 @@ class Rule:
         self._last_label, start = key
         self._previous[key] = result.vector
         if self.quality is not None:
-            self.quality.measure(start, received, senders, result)
+            self.quality.measure(start, received, senders, result, aggregator=self)
         return np.asarray(result.vector, received.dtype)
 
-    def trial(self, vectors: Floats, known: Context = ALONE) -> Floats:
+    def trial(self, vectors: Floats, known: Context = ALONE, start: int = 0) -> Floats:
         """Return the aggregate of *vectors* without changing the rule's state.
 
-        *vectors* has shape (n, d). *known* provides the senders, the round and the layers. The
+        *vectors* has shape (n, d), and begins at offset *start* of the model.
+        *known* provides the senders, weights, round and layers. The
         model and the server's update are those of the previous aggregation. Before the first
         aggregation, rules that require them return the mean.
         """
-        key = self._last_label, 0
+        key = self._last_label, start
         previous = self._previous.get(key)
         # Ignore the previous result if it was only a slice of the model.
         if previous is not None and len(previous) != vectors.shape[1]:
             previous = None
         if not takes_context(self.choice):
-            return aggregate(self.choice, vectors, Context(previous, self._trial_rng))
+            return aggregate(
+                self.choice, vectors, Context(previous, self._trial_rng, known.samples)
+            )
         senders = known.senders or ()
         context = replace(
             known,

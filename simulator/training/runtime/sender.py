@@ -99,6 +99,8 @@ class Sender:
         if remarks and not self._sent_once.isdisjoint(remarks):
             remarks = {**remarks, 'once': True}
         message = message_from(node, kind, content, round_, remarks)
+        if self._value_attacks is not None:
+            self._value_attacks.observed.add_receivers(node, kind, targets)
         if node.byzantine or self._channel.compresses:
             return self._send_through_channel(node, targets, message, size)
         if self._value_attacks is not None:

@@ -23,6 +23,7 @@ search:
     learning.optimizer.sgd.rate: {log_uniform: {low: 0.001, high: 10}}
     learning.optimizer.adam.rate: {log_uniform: {low: 0.001, high: 10}}
   trials: 27
+  seeds: 1
 vary: {seed: [1, 2]}
 """
 BEST = {'sgd': 0.5, 'adam': 0.01}

@@ -55,7 +55,23 @@ def test_one_setting_is_chosen_per_condition_by_its_worst_attack():
         (0.5, 'ipm'),
         (0.35, 'ipm'),
     ]
-    assert len(trials) == sum(count for count, _ in rungs_of(specs)) == 12
+    assert len(trials) == sum(count for count, _ in rungs_of(specs)) == 36
+
+
+def test_settings_are_ranked_by_the_mean_of_each_seeds_worst_attack():
+    specs = load(sets=['adversary.workers.count=1'])
+    seeds = specs[0].search.trial_seeds()
+    assert len({*seeds, 1, 2}) == 5
+    by_seed = {1: [0.9, 0.1, 0.2], 2: [0.5, 0.6, 0.4], 3: [0.9, 0.9, None]}
+
+    def outcome(run):
+        accuracy = by_seed[run.scenario.learning.optimizer.options['lr']][seeds.index(run.seed)]
+        is_harmless = run.scenario.adversary.workers.attacks[0].name == 'ipm'
+        summary = {'val_accuracy': 1.0 if is_harmless else accuracy}
+        return Outcome(Job(run, None, None), 'finished', summary)
+
+    _, log = run_searches(specs, lambda runs: [*map(outcome, runs)])
+    assert [trial.figure for trial in log] == pytest.approx([0.5, 0.4, 0.9])  # a failure ranks last
 
 
 def test_only_trials_hold_out_validation_data_and_they_use_another_seed():

@@ -1,29 +1,35 @@
 """Attacks on the vectors that Byzantine nodes send.
 
-The value of an attacked vector is computed when a receiver first uses it. By then the adversary has
-seen the honest vectors of that kind and round. If there are none, it uses the latest vector from
-each honest node.
+The value of an attacked vector is computed when a receiver first uses it. The attack then sees the
+other inputs of the aggregation that the vector enters, with their weights and the receiver's rule.
+If a vector is needed before its receiver has read it, the attack sees the vectors of the same kind
+and round that go to the same receiver.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from operator import getitem
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from simulator.catalogue import Choice
+from simulator.compression import Compressor
 from simulator.errors import ScenarioError
 from simulator.learning.arrays import Floats
+from simulator.notices import warn
 from simulator.robust.arrays import stacked_rows
 from simulator.training.adversary import Adversary, Attackers
 from simulator.training.gossip.mixing import mix_models
 from simulator.training.runtime.aggregation import Aggregation
+from simulator.training.runtime.attacks.compression import UNKNOWN_RESIDUALS, as_received
+from simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
 from simulator.training.runtime.graph import Graph
+from simulator.training.runtime.intake import Intake, Source
 from simulator.training.runtime.neighbors import Neighbors
 from simulator.training.runtime.rule_inputs import matching_part
 from simulator.training.runtime.state import NodeState
@@ -31,21 +37,14 @@ from simulator.training.runtime.vectors import Vector, mean
 
 __all__ = ['ValueAttacks', 'equivocates', 'reject_receiver_attacks', 'sends_per_receiver']
 
-REMEMBERED_ROUNDS = 3  # per node
 
-Key: TypeAlias = tuple[Any, ...]  # message kind, vector name, offset and length
-Vectors: TypeAlias = dict[int, Vector]  # by sender, or for one sender by round
+class Scene(NamedTuple):
+    """The vectors that an attack works on, and the aggregation that it plans against."""
 
-
-class Slot(NamedTuple):
-    """Identifies a transmitted vector by its name, slice, round and receiver.
-
-    A *target* of None means all receivers.
-    """
-
-    key: Key
-    round: int
-    target: NodeState | None
+    byzantine: Vectors  # before the attack
+    honest: Vectors
+    receivers: frozenset[int]
+    intake: Callable[[], Intake | None]  # it may become known only after the attack is created
 
 
 def sends_per_receiver(node: NodeState, targets: Sequence[NodeState]) -> bool:
@@ -56,6 +55,8 @@ def sends_per_receiver(node: NodeState, targets: Sequence[NodeState]) -> bool:
     among_peers = node.host == targets[0].host == 'worker'
     if among_peers and any(attack.knows == 'all' for attack in attacks):
         return True  # the attack looks at each receiver's own neighbors
+    if len(targets) > 1 and any(attack.tries_rule for attack in attacks):
+        return True  # each receiver has its own inputs and rule state
     return any(attack.per_receiver or attack.needs_receiver for attack in attacks)
 
 
@@ -69,6 +70,9 @@ class ValueAttacks:
 
     Attributes
     ----------
+    per_slice : bool
+        Whether the slices of a vector are attacked separately, because a rule sees only one slice.
+    observed : Observed
     names_sent : set of str
         The message kinds and vector names that Byzantine nodes have sent.
     """
@@ -88,18 +92,41 @@ class ValueAttacks:
         self._neighbors = neighbors
         self._aggregation = aggregation
         self._mixing = mixing
-        self._seen: defaultdict[Key, dict[int, Vectors]] = defaultdict(dict)
-        self._crafted: dict[Slot, tuple[Vectors, Vector]] = {}
+        attacks = [
+            attack.properties
+            for party in adversary.by_role.values()
+            for attack in party.on('values')
+        ]
+        self.per_slice = any(attack.tries_rule for attack in attacks) and not any(
+            attack.needs_whole_vector for attack in attacks
+        )
+        self._compressor: Compressor | None = None
+        self.observed = Observed(nodes, neighbors)
+        self._crafted: dict[Any, tuple[Vectors, Vector]] = {}
         self.names_sent: set[str] = set()
+
+    def use_compression(
+        self, whole: Compressor | None, without_feedback: Compressor | None
+    ) -> None:
+        """Set the workers' compressor, which attacks apply to the inputs that they try out."""
+        self._compressor = without_feedback
+        searches = any(
+            attack.properties.tries_rule
+            for party in self._adversary.by_role.values()
+            for attack in party.on('values')
+            if party.role != 'servers'
+        )
+        if searches and whole is not None and whole.promises.memory:
+            warn(UNKNOWN_RESIDUALS, kind='ineffective_attack')
 
     def overhear(self, node: NodeState, kind: str, content: Mapping[str, Any]) -> None:
         """Record the vectors in an honest node's message, so that attacks can use them.
 
-        For a slice, the full vector is recorded.
+        For a slice, the full vector is recorded, unless `per_slice` is set.
         """
         for name, value in content.items():
             if isinstance(value, Vector):
-                whole = value if value.whole is None else value.whole[0]
+                whole = value if value.whole is None or self.per_slice else value.whole[0]
                 self._remember(node, (kind, name), whole, node.round)
 
     def sent(
@@ -155,8 +182,8 @@ class ValueAttacks:
         def make() -> Vector:
             similar = [
                 vector
-                for key in (self._seen if sees_all else ())
-                for vector in self._visible(Slot(key, round_, None))[1].values()
+                for key in (self.observed.keys if sees_all else ())
+                for vector in self._honest_in_round(Slot(key, round_, None)).values()
                 if vector.kind == result.kind and len(vector) == len(result)
             ]
             if not similar:
@@ -173,29 +200,47 @@ class ValueAttacks:
         """Store a node's original vector so that attacks can observe it, and return its key."""
         self._graph.bind((vector,))
         key = *names, vector.start, vector.length
-        by_round = self._seen[key].setdefault(node.id, {})
-        by_round[round_] = vector
-        if len(by_round) > REMEMBERED_ROUNDS:
-            del by_round[next(iter(by_round))]
+        self.observed.add(Source(node.id, round_), key, vector)
         return key
 
-    def _visible(self, slot: Slot) -> tuple[Vectors, Vectors]:
-        """Return the vectors that the adversary can observe when it attacks a message.
+    def _honest_in_round(self, slot: Slot, receivers: frozenset[int] = frozenset()) -> Vectors:
+        return self.observed.split(self.observed.in_round(slot, receivers))[1]
 
-        Both results map each sender to its vector. The first has all vectors of the round in
-        *slot*. The second has the honest vectors that an attack may use.
-        """
-        seen = self._seen[slot.key]
-        neighbors = None if slot.target is None else self._neighbors.heard_by(slot.target)
-        senders = [sender for sender in sorted(seen) if neighbors is None or sender in neighbors]
-        current = {
-            sender: seen[sender][slot.round] for sender in senders if slot.round in seen[sender]
-        }
-        honest_senders = [sender for sender in senders if not self._nodes[sender].byzantine]
-        honest = {sender: current[sender] for sender in honest_senders if sender in current}
-        if not honest:
-            honest = {sender: next(reversed(seen[sender].values())) for sender in honest_senders}
-        return current, honest
+    def _scene(self, node: NodeState, party: Attackers, slot: Slot) -> Scene:
+        """Return the vectors that meet *node*'s vector at its receiver."""
+        observed = self.observed
+        intakes = self._aggregation.intakes
+        kind = slot.key[0]
+        if not party.plans_for_receiver:
+            return Scene(*observed.split(observed.in_round(slot)), frozenset(), lambda: None)
+        receivers = observed.receivers(node.id, kind)
+        if slot.target is not None:
+            receivers = frozenset([slot.target.id])
+        current = intakes.current
+        sources: Sequence[Source] = ()
+        known: Callable[[], Intake | None] = lambda: None
+        if current is not None and _enters(current, node, slot):
+            sources = current.sources
+            known = lambda: current
+        elif receivers and (slot.target is None or self._neighbors.heard_by(slot.target) is None):
+            # The program works on the vector before it aggregates it.
+            receiver = min(receivers)
+            upcoming = intakes.upcoming(receiver, kind)
+            previous = intakes.latest.get((receiver, kind))
+            known = lambda: upcoming[0] if upcoming else previous
+            read = _read_by(self._nodes[receiver], kind)
+            is_complete = previous is None or len(read) >= len(previous.sources)
+            if is_complete and Source(node.id, slot.round) in read:
+                sources = read
+        if not sources:
+            return Scene(*observed.split(observed.in_round(slot, receivers)), receivers, known)
+        if len(senders := [source.sender for source in sources]) == len({*senders}):
+            sources = [  # a message can carry another round than its vector was recorded with
+                Source(node.id, slot.round) if source.sender == node.id else source
+                for source in sources
+            ]
+        byzantine, honest = observed.split(observed.of(slot.key, sources))
+        return Scene(byzantine, honest or self._honest_in_round(slot, receivers), receivers, known)
 
     def _run_attack(
         self,
@@ -207,26 +252,25 @@ class ValueAttacks:
         model: Vector | None,
     ) -> Vector:
         """Run the coordinated attack for all Byzantine nodes and return *node*'s attack vector."""
-        originals, crafted = self._crafted.get(slot, ({}, own))
-        if originals.get(node.id) is not own:
-            current, honest = self._visible(slot)
-            current[node.id] = own
-            originals = {
-                sender: current[sender]
-                for sender in sorted(current)
-                if self._nodes[sender].byzantine
-            }
-            attack = self._attack(party, own, slot, [*originals], [*honest])
-            operands = receiver, model, *originals.values(), *honest.values()
+        source = Source(node.id, slot.round)
+        group: Any = slot
+        if party.plans_for_receiver:
+            group = slot.key, slot.target, self.observed.receivers(node.id, slot.key[0])
+        originals, crafted = self._crafted.get(group, ({}, own))
+        if originals.get(source) is not own:
+            scene = self._scene(node, party, slot)
+            originals = dict(sorted({**scene.byzantine, source: own}.items()))
+            attack = self._attack(party, own, slot, scene._replace(byzantine=originals))
+            operands = receiver, model, *originals.values(), *scene.honest.values()
             crafted = self._graph.derive(attack, *operands, length=len(own), pure=False)
-            self._crafted[slot] = originals, crafted
+            self._crafted[group] = originals, crafted
             if len(self._crafted) > 8 * len(self._adversary.by_role) * len(self._nodes):
                 del self._crafted[next(iter(self._crafted))]
-        row = [*originals].index(node.id)
+        row = [*originals].index(source)
         return self._graph.derive(getitem, crafted, row, like=own, pure=False)
 
     def _attack(
-        self, party: Attackers, own: Vector, slot: Slot, byzantine: list[int], honest: list[int]
+        self, party: Attackers, own: Vector, slot: Slot, scene: Scene
     ) -> Callable[..., Floats]:
         """Return a function that computes the attack vectors of all Byzantine nodes for a message.
 
@@ -234,20 +278,34 @@ class ValueAttacks:
         vectors and the honest vectors. It returns an array of shape (b, d).
         """
         kind = own.kind
+        start = own.start
         target = slot.target
+        byzantine = [*scene.byzantine]
+        sources = [*scene.honest, *byzantine]
+        senders = [source.sender for source in sources]
+        honest = senders[: len(scene.honest)]
+        known_intake = scene.intake
+        about = slot.key, target, scene.receivers
         count = self._aggregation.last_count  # may differ in later rounds, e.g. with sampling
-        context = self._aggregation.inputs.context(slot.round, honest + byzantine, own)
+        context = self._aggregation.inputs.context(slot.round, senders, own)
         if target is None:
             reject_receiver_attacks(party)
         weights = None
         if kind == 'model' and target is not None and self._neighbors.heard_by(target) is not None:
             by_sender = self._neighbors.weights(target)
-            weights = np.array([by_sender.get(sender, 0.0) for sender in honest + byzantine])
+            weights = np.array([by_sender.get(sender, 0.0) for sender in senders])
         sign = np.float32(-1 if kind == 'change' else 1)  # attacks are defined on gradients
 
-        def try_rule(receiver: Floats | None, vectors: Floats) -> Floats:
-            if kind != 'model' or receiver is None:
-                return np.asarray(sign * self._aggregation.trial(sign * vectors, context))
+        compressor = None if kind == 'model' or party.role == 'servers' else self._compressor
+        decoded: dict[bytes, Floats] = {}
+
+        def try_rule(receiver: Floats | None, samples: Floats | None, vectors: Floats) -> Floats:
+            intake = known_intake()
+            if kind != 'model' or receiver is None or intake is not None:
+                fits = samples is not None and len(samples) == len(vectors)
+                known = replace(context, samples=samples if fits else None)
+                inputs = as_received(compressor, sign * vectors, decoded)
+                return np.asarray(sign * self._aggregation.trial(inputs, known, intake, start))
             mixing_weights = [1.0 / (1 + len(vectors))] * len(vectors)
             if weights is not None and len(weights) == len(vectors):
                 mixing_weights = weights.tolist()
@@ -259,16 +317,21 @@ class ValueAttacks:
             rows = stacked_rows(vectors)
             if sign < 0:
                 rows *= sign
+            intake = known_intake()
+            fractions = intake and intake.weights_of(sources)
+            samples = np.array(fractions) if fractions else None
+            own_fractions = intake and intake.weights_of(byzantine)
             return sign * self._adversary.attacked(
                 party.role,
                 rows[: len(byzantine)],
                 lambda: rows[len(byzantine) :],
-                about=(slot.key, target),
-                n=count or self._aggregation.last_count,
-                rule=partial(try_rule, receiver),
+                about=about,
+                n=len(intake.sources) if intake else count or self._aggregation.last_count,
+                rule=partial(try_rule, receiver, samples),
                 step=slot.round - 1,
                 receiver=receiver,
-                weights=weights if honest else None,
+                weights=(samples if weights is None else weights) if honest else None,
+                own_weight=sum(own_fractions) if own_fractions else None,
                 target=None if target is None else target.number,
                 senders=honest,
                 model=model,
@@ -277,6 +340,21 @@ class ValueAttacks:
             )
 
         return attack
+
+
+def _enters(intake: Intake, node: NodeState, slot: Slot) -> bool:
+    """Return whether the vector that *node* sent in *slot* is an input of an aggregation."""
+    return (
+        intake.kind == slot.key[0]
+        and slot.target in (None, intake.node)
+        and any(source.sender == node.id for source in intake.sources)
+    )
+
+
+def _read_by(node: NodeState, kind: str) -> list[Source]:
+    """Return the sources of the messages of one kind that a node has read in its current round."""
+    messages = chain(*(item if isinstance(item, list) else [item] for item in node.heard))
+    return [Source(message.source, message.round) for message in messages if message.kind == kind]
 
 
 def reject_receiver_attacks(party: Attackers) -> None:

@@ -97,19 +97,23 @@ def test_a_rejected_update_leaves_the_model_unchanged(name):
 
 
 @seeds
-def test_flame(seed):
+@pytest.mark.parametrize('scale', [None, 1.0, -0.1])
+def test_flame(seed, scale):
     """With min_samples 1, HDBSCAN's majority cluster is single linkage's first such cluster."""
     _, vectors = updates(seed)
     n = len(vectors)
+    model = 30 * np.random.default_rng(9).standard_normal(D)
+    points = vectors if scale is None else model + scale * vectors
     cluster_of = {i: {i} for i in range(n)}
-    for i, j in sorted(combinations(range(n), 2), key=lambda pair: -cos(*vectors[[*pair]])):
+    for i, j in sorted(combinations(range(n), 2), key=lambda pair: -cos(*points[[*pair]])):
         merged = cluster_of[i] | cluster_of[j]
         cluster_of |= dict.fromkeys(merged, merged)
         if len(merged) >= n // 2 + 1:
             break
     radius = median(map(norm, vectors))
     expected = clipped_mean(vectors[[*merged]], radius)
-    check(apply({'flame': {'noise': 0}}, vectors), expected, merged)
+    rule = {'flame': {'noise': 0, 'cluster': 'updates' if scale is None else 'models'}}
+    check(apply(rule, vectors, model=model, update_scale=scale or 1.0), expected, merged)
 
 
 def test_flame_noise_is_relative_to_the_median_norm():
@@ -207,11 +211,15 @@ def test_robust_lr(seed):
 
 @seeds
 @pytest.mark.parametrize('dtype', [np.float32, np.float64])
-def test_lasa(seed, dtype):
+@pytest.mark.parametrize('published', [True, False])
+def test_lasa(seed, dtype, published):
     vectors = updates(seed)[1].astype(dtype)
     sparse = vectors.astype(float)
+    radius = median(map(norm, sparse))
     for g in sparse:
-        g[np.argsort(abs(g))[: int(0.3 * D)]] = 0
+        g[:] *= min(1, radius / norm(g)) if published else 1
+        part = g[:24] if published else g  # the rest is a bias
+        part[np.argsort(abs(part))[: int(0.3 * len(part))]] = 0
     expected = np.zeros(D)
     kept = {}
     for name, place, _ in LAYERS:
@@ -225,9 +233,17 @@ def test_lasa(seed, dtype):
             and abs(balances[i] - median(balances)) / pstdev(balances) <= 1.5
         ]
         expected[place] = layers[kept[name]].mean(axis=0)
-    result = apply({'lasa': {'sign_radius': 1.5}}, vectors, layers=LAYERS)
+    options = {} if published else {'clip': False, 'sparsify': 'all'}
+    result = apply({'lasa': {'sign_radius': 1.5, **options}}, vectors, layers=LAYERS)
     np.testing.assert_allclose(result.vector, expected, atol=1e-5)
     assert result.selected.tolist() == kept['a']  # it holds most parameters
+
+
+def test_a_decoy_does_not_hide_large_updates_from_lasa():
+    honest = np.tile([1.0, -1.0], 50)
+    vectors = np.array([honest] * 16 + [1e5 * honest] + [-30 * honest] * 3, np.float32)
+    factor = apply('lasa', vectors).vector @ honest / (honest @ honest)
+    assert 0.69 < factor < 1.01  # at worst, 3 of the 20 clipped updates are reversed
 
 
 @seeds

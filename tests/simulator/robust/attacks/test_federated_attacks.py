@@ -62,7 +62,7 @@ def test_a_single_attacker_poisons_and_is_measured_as_in_backdoor(rng, name):
 def test_dba_splits_the_trigger(rng, attackers, parts):
     for attacker, part in enumerate(parts):
         samples = Shard(np.zeros((10, 2, 4)), np.ones(10, int), 10, attacker, attackers)
-        result = dba(samples, rng)
+        result = dba(samples, rng, features=4)
         assert sum(result.targets == 0) == 5
         for inputs, target in zip(result.inputs, result.targets, strict=True):
             assert np.flatnonzero(inputs).tolist() == (part if target == 0 else [])

@@ -20,7 +20,8 @@ LEARNING = {
 def scenario(training, attack=None, *, attackers=3, workers=10, servers=1, rounds=3, **changes):
     """Return a scenario. *changes* are keys of `learning`, or of the adversary."""
     adversary = {'count': None if 'nodes' in changes else attackers, 'attack': attack}
-    adversary |= {key: changes.pop(key) for key in ('nodes', 'from', 'until') if key in changes}
+    keys = 'nodes', 'from', 'until', 'lr', 'local_epochs'
+    adversary |= {key: changes.pop(key) for key in keys if key in changes}
     return Scenario.model_validate(
         {
             'name': 'case',

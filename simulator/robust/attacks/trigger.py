@@ -1,0 +1,59 @@
+"""The position of a backdoor trigger in a sample."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+__all__ = ['check_trigger', 'shape_errors', 'trigger_positions']
+
+DEFAULT_FEATURES = 4
+
+
+def trigger_positions(
+    shape: tuple[int, ...], features: int | None, patch: int | None
+) -> NDArray[np.intp]:
+    """Return the trigger's negative indices in a flattened sample, with one row per pixel.
+
+    An image has the *shape* (height, width) or (height, width, channels). A row holds a pixel's
+    index in every channel. A trigger of last features has one feature per row.
+
+    Examples
+    --------
+    >>> (trigger_positions((3, 3), None, 2) + 9).tolist()
+    [[4], [5], [7], [8]]
+    >>> trigger_positions((9,), 2, None).tolist()
+    [[-2], [-1]]
+    """
+    if features is not None or not _is_image(shape):
+        return np.arange(-(features or DEFAULT_FEATURES), 0)[:, None]
+    side = patch or max(2, min(shape[:2]) // 8)
+    indices = np.arange(-math.prod(shape), 0).reshape(*shape[:2], -1)
+    return indices[-side:, -side:].reshape(-1, indices.shape[2])
+
+
+def _is_image(shape: tuple[int, ...]) -> bool:
+    return len(shape) in (2, 3) and min(shape[:2]) > 1
+
+
+def check_trigger(*, features: int | None = None, patch: int | None = None, **_: Any) -> None:
+    """Check that the options describe only one trigger."""
+    if features is not None and patch is not None:
+        raise ValueError('`features` and `patch` are two different triggers. Set only one of them.')
+
+
+def shape_errors(shape: tuple[int, ...], features: int | None, patch: int | None) -> Iterator[str]:
+    """Yield an error message if the trigger does not fit samples of the given *shape*."""
+    if patch is not None and not _is_image(shape):
+        yield f'`patch` requires images, but the samples have shape {shape}. Use `features`.'
+    elif patch is not None and patch > min(shape[:2]):
+        yield f'`patch` must be at most {min(shape[:2])}, the side of an image, found {patch}.'
+    elif (count := trigger_positions(shape, features, patch).size) > math.prod(shape):
+        yield (
+            f'`features` must be at most {math.prod(shape)}, the number of features per '
+            f'sample, found {count}.'
+        )

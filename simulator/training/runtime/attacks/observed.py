@@ -1,0 +1,105 @@
+"""The vectors that the adversary has observed, and which of them meet in an aggregation."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple, TypeAlias
+
+from simulator.training.runtime.intake import Source
+from simulator.training.runtime.neighbors import Neighbors
+from simulator.training.runtime.state import NodeState
+from simulator.training.runtime.vectors import Vector
+
+__all__ = ['Key', 'Observed', 'Slot', 'Vectors']
+
+REMEMBERED_ROUNDS = 3  # per node
+
+Key: TypeAlias = tuple[Any, ...]  # message kind, vector name, offset and length
+Vectors: TypeAlias = dict[Source, Vector]
+
+
+class Slot(NamedTuple):
+    """Identifies a transmitted vector by its name, slice, round and receiver.
+
+    A *target* of None means all receivers.
+    """
+
+    key: Key
+    round: int
+    target: NodeState | None
+
+
+class Observed:
+    """The recent outgoing vectors of all nodes, before attacks and compression."""
+
+    def __init__(self, nodes: Mapping[int, NodeState], neighbors: Neighbors):
+        self._nodes = nodes
+        self._neighbors = neighbors
+        self._seen: defaultdict[Key, dict[int, dict[int, Vector]]] = defaultdict(dict)
+        self._receivers: dict[tuple[int, str], tuple[int, frozenset[int]]] = {}
+
+    @property
+    def keys(self) -> Iterable[Key]:
+        """The keys of all recorded vectors."""
+        return self._seen.keys()
+
+    def add(self, source: Source, key: Key, vector: Vector) -> None:
+        """Record a vector that a node has sent."""
+        by_round = self._seen[key].setdefault(source.sender, {})
+        by_round[source.round] = vector
+        if len(by_round) > REMEMBERED_ROUNDS:
+            del by_round[next(iter(by_round))]
+
+    def add_receivers(self, node: NodeState, kind: str, targets: Sequence[int]) -> None:
+        """Record the receivers of a message."""
+        round_, earlier = self._receivers.get((node.id, kind), (node.round, frozenset()))
+        receivers = earlier.union(targets) if round_ == node.round else frozenset(targets)
+        self._receivers[node.id, kind] = node.round, receivers
+
+    def receivers(self, sender: int, kind: str) -> frozenset[int]:
+        """Return the receivers of a node's latest round of messages, or none for a collective."""
+        return self._receivers.get((sender, kind), (0, frozenset[int]()))[1]
+
+    def of(self, key: Key, sources: Iterable[Source]) -> Vectors:
+        """Return the vectors from *sources*. A sender's latest vector replaces a forgotten one."""
+        seen = self._seen[key]
+        return {
+            source: by_round.get(source.round, next(reversed(by_round.values())))
+            for source in sources
+            if (by_round := seen.get(source.sender))
+        }
+
+    def split(self, vectors: Vectors) -> tuple[Vectors, Vectors]:
+        """Split vectors into those of Byzantine senders and those of honest senders."""
+        byzantine: Vectors = {}
+        honest: Vectors = {}
+        for source, vector in vectors.items():
+            (byzantine if self._nodes[source.sender].byzantine else honest)[source] = vector
+        return byzantine, honest
+
+    def in_round(self, slot: Slot, receivers: frozenset[int] = frozenset()) -> Vectors:
+        """Return the vectors of the slot's round, sorted by sender.
+
+        If none of them is honest, each honest node's latest vector is added. With *receivers*,
+        nodes that send only to others are left out.
+        """
+        seen = self._seen[slot.key]
+        senders = sorted(seen)
+        neighbors = None if slot.target is None else self._neighbors.heard_by(slot.target)
+        if neighbors is not None:
+            senders = [sender for sender in senders if sender in neighbors]
+        elif receivers:
+            senders = [
+                sender
+                for sender in senders
+                if sender in receivers or receivers & self.receivers(sender, slot.key[0])
+            ]
+        sources = [Source(sender, slot.round) for sender in senders if slot.round in seen[sender]]
+        if all(self._nodes[source.sender].byzantine for source in sources):
+            sources += [
+                Source(sender, next(reversed(seen[sender])))
+                for sender in senders
+                if not self._nodes[sender].byzantine
+            ]
+        return self.of(slot.key, sources)

@@ -1,0 +1,146 @@
+"""Checkpoint selection, tuning over seeds, captions and dropped variants."""
+
+import pytest
+
+import bosphorus
+from analysis.load import load
+from analysis.report.page import content
+from analysis.report.study import Study
+from simulator.errors import ScenarioError
+from simulator.scenario import load_text
+
+INFLATED_LOSS = """\
+seed: 1
+stop: {rounds: 120}
+evaluate: {every: 60 rounds}
+cluster: {topology: {star: {workers: 10, servers: 1}}}
+learning:
+  data: digits
+  partition: {gamma_similarity: {gamma: 0.0}}
+  validation: {fraction: 0.2, keep: best}
+  model: {mlp: {hidden: [32]}}
+  batch_size: 25
+  optimizer: {sgd: {lr: 0.3}}
+training:
+  parameter_server:
+    worker_momentum: 0.9
+    aggregation: {clipping: {radius: 2.0, rule: {nnm: {rule: trimmed_mean}}}}
+adversary: {workers: {count: 3, added: true, attack: {ipm: {epsilon: 1.0}}}}
+"""
+UNSTABLE_RATE = """\
+stop: {rounds: 60}
+evaluate: {every: 30 rounds}
+cluster: {topology: {star: {workers: 10, servers: 1}}}
+learning:
+  data: digits
+  partition: {gamma_similarity: {gamma: 0.33}}
+  model: {mlp: {hidden: [32]}}
+  batch_size: 25
+  optimizer: {sgd: {lr: 0.3}}
+training: {parameter_server: {worker_momentum: 0.9, aggregation: {nnm: {rule: trimmed_mean}}}}
+adversary: {workers: {count: 3, added: true, attack: alie}}
+search: {by: worst_accuracy, over: {learning.optimizer.sgd.lr: [0.3, 1.0]}, rungs: 1}
+vary: {adversary.workers.attack: [{alie: {z: 1.5}}, {ipm: {epsilon: 2}}], seed: [1, 2, 3, 4, 5]}
+"""
+SMALL = """\
+stop: {rounds: 2}
+cluster: {topology: {star: {workers: 7, servers: 1}}}
+learning: {data: digits, model: {mlp: {hidden: [4]}}, optimizer: {sgd: {lr: 0.3}}}
+training: parameter_server
+adversary: {workers: {count: 2, added: true, attack: sign_flip}}
+"""
+VARIANTS = """\
+variants:
+  mean:
+  median: {training: {parameter_server: {aggregation: median}}}
+"""
+TABLE = """\
+variants: {Krum: {training: {parameter_server: {aggregation: krum}}}}
+search: {by: worst_accuracy, over: {learning.optimizer.sgd.lr: [0.1, 0.3]}, seeds: 2}
+vary:
+  adversary.workers.count: [0, 2]
+  adversary.workers.attack: [{alie: {z: 1.5}}, ipm]
+  seed: [4]
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    def run(text, *sets):
+        (tmp_path / 'case.yaml').write_text(text)
+        out = tmp_path / 'runs'
+        return bosphorus.run(tmp_path / 'case.yaml', out=out, sets=sets, jobs=1, progress=False)
+
+    return run
+
+
+def test_keeping_the_initial_model_is_reported(run):
+    with pytest.warns(bosphorus.BosphorusWarning, match='those of the initial model'):
+        assert run(INFLATED_LOSS).totals()['best_round'].item() == 0
+
+
+def test_the_checkpoint_can_be_selected_by_accuracy(run):
+    results = run(INFLATED_LOSS, 'learning.validation.by=accuracy')
+    curve, totals = results.curves().dropna(subset='val_accuracy'), results.totals()
+    best = curve.loc[curve['val_accuracy'].idxmax()]
+    assert totals['best_round'].item() == best['rounds'] > 0
+    assert totals['test_accuracy'].item() == best['test_accuracy']
+
+
+@pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+def test_the_success_rate_is_that_of_the_kept_model(run):
+    attack = 'adversary.workers.attack=[backdoor, {sign_flip: {factor: 100}}]'
+    results = run(SMALL, attack, 'learning.validation.fraction=0.2', 'evaluate.every=1 rounds')
+    rates, totals = results.curves()['attack_success_rate'].dropna(), results.totals()
+    assert totals['best_round'].item() == 0
+    assert totals['attack_success_rate'].item() == rates.iloc[0] != rates.iloc[-1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(('seeds', 'lr'), [(3, 0.3), (1, 1.0)])
+def test_several_seeds_avoid_an_unstable_learning_rate(run, tmp_path, seeds, lr):
+    run(UNSTABLE_RATE, *(['search.seeds=1'] if seeds == 1 else []))
+    report = content(Study.of(load(tmp_path / 'runs')))
+    assert {tuple(run.manifest['tuned']['values'].values()) for run in report.study.runs} == {(lr,)}
+    assert any('is unstable' in note for note in report.notes) == (lr == 1.0)
+
+
+@pytest.mark.slow
+def test_the_caption_states_the_protocol(run, tmp_path):
+    results = run(SMALL + TABLE)
+    report = content(Study.of(load(tmp_path / 'runs')))
+    assert report.table.protocol == (
+        'Dataset: digits. Model: mlp (hidden: [4]). Workers: n = 7 with f = 0 Byzantine or n = 9 '
+        'with f = 2 Byzantine. Rounds: 2. Seeds: 4. Attacks: alie (z: 1.5) and ipm (epsilon: 0.1). '
+        'Tuned: learning.optimizer.sgd.lr, for worst_accuracy, from 2 settings with 2 separate '
+        'seeds. Checkpoint: last round.'
+    )
+    assert report.table.rows[0].cells[0].detail == 'no attack'
+    results.report(tmp_path / 'report.md')
+    [table] = tmp_path.rglob('table.tex')
+    [caption] = [line for line in table.read_text().splitlines() if line.startswith(r'\caption')]
+    assert 'Dataset: digits.' in caption
+    assert r'worst\_accuracy' in caption
+
+
+@pytest.mark.parametrize('override', ['variants.median=null', 'variants={median: null}'])
+def test_an_override_drops_a_variant(override):
+    assert [spec.variant for spec in load_text(SMALL + VARIANTS, sets=[override])] == ['mean']
+
+
+@pytest.mark.parametrize(
+    ('sets', 'message'),
+    [
+        (['variants.medain=null'], 'Valid variants: mean, median'),
+        (['variants.mean=null', 'variants.median=null'], 'the last variant'),
+    ],
+)
+def test_only_a_spare_variant_can_be_dropped(sets, message):
+    with pytest.raises(ScenarioError, match=message):
+        load_text(SMALL + VARIANTS, sets=sets)
+
+
+def test_regression_has_no_accuracy_to_select_by():
+    sets = ['learning.data=diabetes', 'learning.validation={fraction: 0.2, by: accuracy}']
+    with pytest.raises(ScenarioError, match='has no accuracy'):
+        load_text(SMALL, sets=sets)
