@@ -8,7 +8,7 @@ READY := $(VENV)/.ready-dev
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo test test-slow test-random test-newest test-lowest test-torch torch mutants validate reproduce lock docs bench clean
-.PHONY: reference lint types contracts kernel doctest unit boundscheck with-torch benchmarks
+.PHONY: reference lint types contracts kernel doctest unit boundscheck with-torch benchmarks with-byzfl reproductions
 
 demo: $(RUNS)
 	$(BIN)/bosphorus run scenarios/quickstart.yaml
@@ -111,7 +111,10 @@ validate: $(READY)
 
 # Reproduce published experiments on Fashion-MNIST. This takes hours and reuses finished cells.
 # only='niid_bench/fedavg' runs one cell.
-reproduce: $(RUNS)
+reproduce:
+	$(MAKE) VENV=.venv-torch reproductions
+
+reproductions: with-byzfl
 	$(BIN)/python -m tests.reproduce $(only)
 
 # Regenerate the manual's reference pages and the JSON Schema for scenario files.
@@ -132,8 +135,10 @@ bench:
 	$(MAKE) VENV=.venv-torch benchmarks
 
 # --no-deps, because ByzFL would pull in torchvision and with it another torch.
-benchmarks: with-torch
+with-byzfl: with-torch
 	$(BIN)/python -m pip install -qq --no-deps byzfl==0.0.11
+
+benchmarks: with-byzfl
 	$(BIN)/pytest --benchmark-only --benchmark-columns=min,median,rounds -s -k '$(only)' tests/benchmarks
 
 clean:

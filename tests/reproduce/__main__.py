@@ -2,7 +2,8 @@
 
 Finished cells are stored and reused, so an interrupted run resumes with the cell that it was in.
 To add an experiment, write a module with a docstring and a list `CELLS`, and name it in
-`EXPERIMENTS`. The module may also define `summary(measured)`, whose text follows the table.
+`EXPERIMENTS`. The module may also define `summary(measured)`, whose text follows the table, and
+`reference(cell, folder)`, which measures the values to compare with in another tool.
 """
 
 import sys
@@ -10,31 +11,42 @@ from importlib import import_module
 from pathlib import Path
 
 import click
+import numpy as np
 
 import bosphorus
 from tests.reproduce.cells import table, verdict
 
-EXPERIMENTS = ['niid_bench', 'bucketing', 'byzfl']
+EXPERIMENTS = ['niid_bench', 'bucketing', 'byzfl', 'byzfl_loop']
 
 
-def report(experiment, measured):
-    parts = [experiment.__doc__.splitlines()[0], table(experiment.CELLS, measured)]
-    if hasattr(experiment, 'summary') and len(measured) == len(experiment.CELLS):
+def report(experiment, cells, measured, stds):
+    heading = 'Reference' if hasattr(experiment, 'reference') else 'Published'
+    parts = [experiment.__doc__.splitlines()[0], table(cells, measured, stds, heading)]
+    if hasattr(experiment, 'summary') and len(measured) == len(cells):
         parts.append(experiment.summary(measured))
     return '\n\n'.join(parts) + '\n'
 
 
+def mean_and_std(values):
+    return float(np.mean(values)), float(np.std(values, ddof=1)) if np.size(values) > 1 else None
+
+
 def reproduce(experiment, cell_names, out):
     """Run cells, rewrite `out/results.md` after each, and return whether all are in tolerance."""
-    cells = [cell for cell in experiment.CELLS if not cell_names or cell.name in cell_names]
-    measured = {}
-    for cell in cells:
-        results = bosphorus.run(cell.scenario, overrides=cell.overrides, out=out / cell.name)
-        measured[cell.name] = cell.measure(results)
-        (out / 'results.md').write_text(report(experiment, measured), encoding='utf-8')
-        click.echo(f'{cell.name}: measured {measured[cell.name]:.2f}, published {cell.published}')
-    click.echo(f'\n{report(experiment, measured)}')
-    return not any(verdict(cell, measured[cell.name]).startswith('OUTSIDE') for cell in cells)
+    cells = {cell.name: cell for cell in experiment.CELLS}
+    measured, stds = {}, {}
+    for name in [name for name in cells if not cell_names or name in cell_names]:
+        cell = cells[name]
+        if hasattr(experiment, 'reference'):
+            mean, std = mean_and_std(experiment.reference(cell, out / '.reference' / name))
+            cell = cells[name] = cell._replace(published=mean, std=std)
+        results = bosphorus.run(cell.scenario, overrides=cell.overrides, out=out / name)
+        measured[name], stds[name] = mean_and_std(cell.measure(results))
+        text = report(experiment, cells.values(), measured, stds)
+        (out / 'results.md').write_text(text, encoding='utf-8')
+        click.echo(f'{name}: measured {measured[name]:.2f}, expected {cell.published:.2f}')
+    click.echo(f'\n{report(experiment, cells.values(), measured, stds)}')
+    return not any(verdict(cells[name], measured[name]).startswith('OUTSIDE') for name in measured)
 
 
 @click.command(help=__doc__)

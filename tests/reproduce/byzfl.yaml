@@ -8,7 +8,7 @@ cluster: {topology: {star: {workers: 10, servers: 1}}}
 learning:
   data: {fashion_mnist: {normalize: true}}
   partition: {gamma_similarity: {gamma: 0.0}}
-  validation: {fraction: 0.2, keep: best}
+  validation: {fraction: 0.2, keep: best, by: accuracy}
   model: {cnn: {channels: [6, 16], kernel_size: 5, padding: valid, hidden: [120, 84]}}
   batch_size: 25
   optimizer: {sgd: {lr: 0.1, weight_decay: 1.0e-4}}

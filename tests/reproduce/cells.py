@@ -14,17 +14,18 @@ def best_accuracy(results):
 class Cell(NamedTuple):
     """One cell of a published table.
 
-    `measure` maps the results of the scenario to a number in the unit of `published`. With a
-    `tolerance` of None, the two numbers are shown without a verdict, as for another dataset.
+    `measure` maps the results of the scenario to a number in the unit of `published`, or to one
+    number per seed. With a `tolerance` of None, the two numbers are shown without a verdict, as for
+    another dataset. `published` is None if the experiment measures its own reference.
     """
 
     name: str
     scenario: Path
     overrides: Mapping[str, Any]
-    published: float
+    published: float | None
     std: float | None = None
     tolerance: float | None = 1.0
-    measure: Callable[[Any], float] = best_accuracy
+    measure: Callable[[Any], Any] = best_accuracy
 
 
 def verdict(cell, measured):
@@ -36,16 +37,21 @@ def verdict(cell, measured):
     return f'{side} {cell.tolerance:g}'
 
 
-def table(cells, measured):
+def with_std(mean, std):
+    if mean is None:
+        return ''
+    return f'{mean:.2f}' + ('' if std is None else f' ± {std:.2f}')
+
+
+def table(cells, measured, stds=None, reference='Published'):
     """Return a Markdown table of the measured values, by cell name, and the published ones."""
-    lines = ['| Cell | Measured | Published | Difference | Tolerance |', '|---|--:|--:|--:|---|']
+    lines = [f'| Cell | Measured | {reference} | Difference | Tolerance |', '|---|--:|--:|--:|---|']
     for cell in cells:
         value = measured.get(cell.name)
-        published = f'{cell.published:.2f}' + ('' if cell.std is None else f' ± {cell.std:.2f}')
         columns = [
             cell.name,
-            '' if value is None else f'{value:.2f}',
-            published,
+            with_std(value, (stds or {}).get(cell.name)),
+            with_std(cell.published, cell.std),
             '' if value is None else f'{value - cell.published:+.2f}',
             verdict(cell, value),
         ]
