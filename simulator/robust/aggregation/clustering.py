@@ -12,12 +12,10 @@ from annotated_types import Ge
 
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
-from simulator.robust.aggregation.distances import squared_distances
 from simulator.robust.aggregation.krum import pair_flops
-from simulator.robust.aggregation.received import clean_vectors
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.aggregation.similarity import clipped_mean, cosines, norms_of
-from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
+from simulator.robust.arrays import Indices, Matrix, Vector, Vectors, column_blocks
 
 __all__ = ['clipped_clustering', 'flame']
 
@@ -43,21 +41,26 @@ def _cosine_distances(vectors: Vectors) -> Matrix:
 def _model_distances(model: Vector, updates: Vectors, scale: float) -> Matrix:
     """Return the cosine distances between the local models ``model + scale * update``.
 
-    The models are almost parallel, so 1 - cos would lose its digits. It equals half the squared
-    distance between the unit vectors, which keeps them.
+    The models are almost parallel, so the products require float64.
     """
-    models = np.multiply(updates, scale, dtype=np.float64)
-    models += model
-    models = clean_vectors(models)  # the global model may have diverged
-    norms = norms_of(models)
-    models /= np.where(norms > 0, norms, 1.0)[:, None]
-    return squared_distances(models) / 2
+    n, d = updates.shape
+    products = np.zeros((n, n))
+    for part in column_blocks(n, d, 8):
+        models = np.multiply(updates[:, part], scale, dtype=np.float64)
+        models += model[part]
+        products += models @ models.T
+    norms = np.sqrt(products.diagonal())
+    distances = 1.0 - (products + products.T) / 2 / np.outer(norms, norms)
+    np.fill_diagonal(distances, 0.0)
+    return np.asarray(np.nan_to_num(distances, nan=1.0).clip(0.0, 2.0))  # zero or diverged models
 
 
 @rule(
     needs=Needs(2, 1),
     flops=_flops,
-    promises=PROMISES,
+    promises=Promises(
+        translation_equivariant=False, scale_equivariant=False, returns_unanimous=False
+    ),
     problems=partial(_needs_sklearn, 'flame'),
     on_updates=True,
 )

@@ -74,13 +74,12 @@ def lasa(
     array([3., 0.])
     """
     n, d = vectors.shape
-    if clip:
+    dense = _dense_places(context) if sparsify == 'weights' else []
+    sparse = _sparsify_rows(vectors, sparsity, dense)
+    if clip:  # scaling an update does not change which of its entries are the smallest
         norms = norms_of(vectors)
         factors = clip_factors(norms, float(np.sort(norms)[(n - 1) // 2]))
-        vectors = vectors * factors.astype(vectors.dtype)[:, None]
-    sparse = _sparsify_rows(
-        vectors, sparsity, _dense_places(context) if sparsify == 'weights' else []
-    )
+        sparse *= factors.astype(vectors.dtype)[:, None]
     slices = [tensor.place for tensor in context.layers] if context.layers else [slice(0, d)]
     result = np.zeros(d, vectors.dtype)
     kept_parameters = np.zeros(n, np.intp)
