@@ -61,10 +61,10 @@ SAME = [
     # The corrections cancel only if every client takes part, with the same number of steps.
     ('scaffold', 'uniform_fedavg', PACKING | CRASHES | COHORTS | {'deadline', 'epochs'}),
     # A fast client can fill two places of the buffer.
-    ('full_fedbuff', 'uniform_fedavg', COHORTS | LATE),
+    ('full_fedbuff', 'uniform_fedavg', COHORTS | LATE | {'attacker_training'}),
     ('one_edge', 'fedavg', RELAYED | CRASHES | COHORTS | OWN_MOMENTUM),
     # Each edge has a fixed weight and applies the rule to its own clients.
-    ('two_edges', 'fedavg', RELAYED | CRASHES | COHORTS | {'attacker'}),
+    ('two_edges', 'fedavg', RELAYED | CRASHES | COHORTS | {'attacker', 'attacker_training'}),
 ]
 
 
@@ -112,7 +112,8 @@ def harmless_changes(name, subject, features):
         changes.append('identity_compression')
     # Where peers hold their own models, only the honest ones are averaged.
     keeps_own_models = subject.algorithm in ('gossip', 'noloco')
-    if 'attacker' not in enabled and not keeps_own_models and not subject.properties.splits_model:
+    is_attacked = not {'attacker', 'attacker_training'}.isdisjoint(enabled)
+    if not is_attacked and not keeps_own_models and not subject.properties.splits_model:
         changes.append('attack_after_the_end')
     # Ties in a race, and random partners, go by the workers' numbers.
     by_number = subject.races or name in ('ssp', 'epidemic', 'push_sum', 'noloco', 'gauntlet')

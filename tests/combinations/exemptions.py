@@ -41,7 +41,7 @@ EXEMPTIONS = [
         Exemption('SCAFFOLD keeps the last control variate of a client that left.', 'finishes'),
     ),
     (
-        Cells({'hierarchy'}, {'attacker'}),
+        Cells({'hierarchy'}, {'attacker', 'attacker_training'}),
         Exemption('An edge server without an attacker drops an honest client.', 'shared'),
     ),
     (
@@ -53,7 +53,7 @@ EXEMPTIONS = [
         Exemption('A crash destroys the steps that a peer has not yet passed on.', 'mixture'),
     ),
     (
-        Cells(RACES - GOSSIP, {'attacker'}),
+        Cells(RACES - GOSSIP, {'attacker', 'attacker_training'}),
         Exemption('When the attacker loses the race, the rule drops an honest worker.', 'mixture'),
     ),
 ]
