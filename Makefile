@@ -8,7 +8,7 @@ READY := $(VENV)/.ready-dev
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo test test-slow test-random test-newest test-lowest test-torch torch mutants validate reproduce lock docs bench clean
-.PHONY: reference lint types contracts kernel doctest unit boundscheck with-torch benchmarks with-byzfl reproductions
+.PHONY: reference lint types contracts kernel doctest unit boundscheck with-torch benchmarks
 
 demo: $(RUNS)
 	$(BIN)/bosphorus run scenarios/quickstart.yaml
@@ -114,6 +114,7 @@ validate: $(READY)
 reproduce:
 	$(MAKE) VENV=.venv-torch reproductions
 
+.PHONY: reproductions with-byzfl
 reproductions: with-byzfl
 	$(BIN)/python -m tests.reproduce $(only)
 
