@@ -72,6 +72,9 @@ def options_for(kind, name, folder):
             'path': write(folder / 'ms.csv', '\n'.join(','.join(map(str, row)) for row in rows)),
             'unit': 'ms',
         },
+        ('topologies', 'device_table'): {
+            'path': write(folder / 'devices.csv', 'speed\n' + '1 GFLOPS\n' * 8)
+        },
         ('topologies', 'multi_site'): {'sites': 2, 'gpus_per_site': 4, 'gpus_per_node': 2},
         ('operation_graphs', 'json'): {'path': write(folder / 'graph.json', json.dumps(graph))},
         ('operation_graphs', 'csv'): {

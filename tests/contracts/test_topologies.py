@@ -23,7 +23,10 @@ def build(name, tmp_path):
     star.write_text('source,target\n' + ''.join(f'{host},switch\n' for host in range(16)))
     rows = [['', *range(16)], *([host, *range(1, 17)] for host in range(16))]
     matrix.write_text('\n'.join(','.join(map(str, row)) for row in rows))
+    devices = tmp_path / 'devices.csv'
+    devices.write_text('speed,upload\n' + '1 GFLOPS,8 Mb/s\n' * 16)
     extra = {
+        'device_table': {'path': str(devices)},
         'file': {'path': str(star), 'switches': ['switch']},
         'latency_matrix': {'path': str(matrix), 'measured': 'one_way', 'unit': 'ms'},
     }.get(name, {})
