@@ -89,7 +89,7 @@ class TrainingProperties(Properties):
         ``(info, **options) ->`` the number of workers that can withhold their updates without
         stalling the run, or None if there is no known limit. `check` warns about more.
     if_withheld : callable
-        ``(**own options) -> str``: the remedy to suggest if a federated run stalls because clients
+        ``(**own options) -> str``: the remedy to suggest if a run stalls because workers
         withhold their updates.
     bytes_formulas : callable
         ``(**options)``: yields the `Formula` objects that may explain the predicted bytes.

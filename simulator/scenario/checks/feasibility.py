@@ -64,8 +64,9 @@ def _withheld_updates(scenario: Scenario, info: RunInfo) -> Iterator[str]:
     tolerated = training.properties.tolerates_withheld(info, **training.options)
     if withholds and tolerated is not None and info.byzantine > tolerated:
         remedy = training.properties.if_withheld(**training.options)
+        noun = 'clients' if training.properties.federated else 'workers'
         yield (
-            f'The run can stall, because Byzantine clients ({info.byzantine:,}) withhold their '
+            f'The run can stall, because Byzantine {noun} ({info.byzantine:,}) withhold their '
             f'updates, more than the {tolerated:,} that these settings tolerate. {remedy}'
         ).rstrip()
 

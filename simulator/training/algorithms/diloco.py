@@ -17,6 +17,7 @@ from simulator.training.algorithms.all_reduce import InnerSteps, enough, predict
 from simulator.training.exchange_rules import fits_exchange
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Steps
+from simulator.training.withholding import WAITS_UNTIL_TIMEOUT
 
 __all__ = ['decoupled_diloco', 'demo', 'diloco', 'noloco', 'sparse_loco', 'streaming_diloco']
 
@@ -206,6 +207,7 @@ def random_groups(
     check=enough,
     aggregated=lambda _, *, group, **__: group,
     too_few='Increase `group`.',
+    **WAITS_UNTIL_TIMEOUT,
     objective='uniform',
 )
 def noloco(
@@ -350,6 +352,8 @@ def check(info: RunInfo, **options: Any) -> Iterator[str]:
     valid=validate_fragments,
     check=check,
     aggregated=lambda _, *, quorum, **__: quorum,
+    tolerates_withheld=lambda info, *, quorum, **_: info.workers - quorum,
+    if_withheld=lambda **_: 'Reduce `quorum`.',
     too_few='Increase `quorum`, the minimum number of learners per update.',
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
     model_copies='one',

@@ -15,6 +15,7 @@ from simulator.training.algorithms.all_reduce import InnerSteps
 from simulator.training.algorithms.diloco import SPARSE
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Node, Steps
+from simulator.training.withholding import WAITS_UNTIL_TIMEOUT
 from simulator.units import Seconds
 
 __all__ = ['gauntlet', 'update_ratings']
@@ -139,6 +140,7 @@ def check(info: RunInfo, **_: Any) -> Iterator[str]:
     steps_option='inner_steps',
     vector_names={'worker': ('change',), 'server': ()},
     check=check,
+    **WAITS_UNTIL_TIMEOUT,
     aggregated=lambda info, *, counted, **_: min(counted, info.workers),
     too_few='Increase `counted`.',
     defaults={'compression': SPARSE, 'sparse_average': 'senders'},

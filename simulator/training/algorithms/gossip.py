@@ -270,6 +270,14 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     return attack_roles({'worker': calls}, declared, {'protocol': protocol, **options})
 
 
+def tolerates_withheld(
+    _: RunInfo, *, protocol: Choice, timeout: float | None = None, **__: Any
+) -> int | None:
+    """Return 0 if the protocol waits for other peers without a timeout, and otherwise None."""
+    waits = not {'collect', 'ask'}.isdisjoint(protocol.properties.uses or ())
+    return 0 if waits and not (timeout or protocol.options.get('timeout')) else None
+
+
 @choose_programs(
     uses=USES,
     roles=roles,
@@ -278,6 +286,8 @@ def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
     promises=promises,
     bytes_formulas=lambda **_: [Formula('M N', lambda M, N: M * N)],
     default_f=default_f,
+    tolerates_withheld=tolerates_withheld,
+    if_withheld=lambda **_: 'Set `timeout`.',
     objective='uniform',
 )
 def gossip(

@@ -145,6 +145,10 @@ def welcome(node: Node) -> Steps:
         Formula('R (2 n s + s (s − 1)) N', lambda R, n, s, N: R * (2 * n * s + s * (s - 1)) * N)
     ],
     default_f=default_f,
+    tolerates_withheld=lambda info, **options: (
+        info.workers - numbers_of(info.workers, 'workers', **options)[1]
+    ),
+    if_withheld=lambda **_: 'Increase `byzantine.workers`, or reduce `quorum.workers`.',
     objective='uniform',
 )
 def guanyu(

@@ -198,6 +198,17 @@ def clock_rule(sync: Choice, workers: int, buffer: int | None) -> ClockRule:
     return bsp(workers) if rule.lockstep and buffer is None else rule
 
 
+def tolerates_withheld(info: RunInfo, *, sync: Choice, buffer: int | None, **_: Any) -> int | None:
+    """Return how many workers can withhold their gradients without a stall, or None for any."""
+    rule = clock_rule(sync, info.workers, buffer)
+    if rule.timeout is not None:
+        return None
+    far_ahead = Standing(finished=info.rounds or 10**9, slowest=0, lag=10**9)
+    if rule.may_proceed is not None and not rule.may_proceed(far_ahead):
+        return 0
+    return info.workers - (buffer or rule.collects)
+
+
 def check(
     info: RunInfo, *, sync: Choice, buffer: int | None, buffer_staleness: int | None, **_: Any
 ) -> Iterator[str]:
@@ -258,6 +269,10 @@ def worker(node: Node) -> Steps:
     },
     vector_names={'worker': ('gradient',), 'server': ()},
     sharded=True,
+    tolerates_withheld=tolerates_withheld,
+    if_withheld=lambda **_: (
+        'Set a timeout, as in `sync: {bsp: {timeout: 1 s}}`, or wait for fewer gradients.'
+    ),
     check=check,
     predict=predict,
     without={

@@ -1,5 +1,7 @@
 """Runs that cannot succeed are reported by `check`, and none of them runs forever."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from simulator.errors import StalledError
@@ -47,6 +49,37 @@ def test_check_finds_a_crash_that_loses_the_model(training, servers, devices, wa
 def test_check_finds_rounds_that_wait_for_withheld_updates(training, warns):
     adversary = {'clients': {'count': 2, 'attack': 'withhold'}}
     assert ('can stall' in stall_warnings(training, adversary=adversary)) == warns
+
+
+@pytest.mark.parametrize(
+    ('training', 'servers', 'stalls'),
+    [
+        ('parameter_server', 1, True),
+        ({'parameter_server': {'sync': {'bsp': {'timeout': '1 s'}}}}, 1, False),
+        ({'parameter_server': {'sync': {'backup': {'wait_for': 7}}}}, 1, True),
+        ({'parameter_server': {'sync': {'backup': {'wait_for': 6}}}}, 1, False),
+        ({'parameter_server': {'sync': {'ssp': {'staleness': 1}}}}, 1, True),
+        ({'parameter_server': {'sync': 'asp'}}, 1, False),
+        ({'parameter_server': {'sync': 'asp', 'buffer': 7}}, 1, True),
+        ('gossip', 0, True),
+        ({'gossip': {'protocol': {'dpsgd': {'timeout': '1 s'}}}}, 0, False),
+        ({'gossip': {'protocol': 'pairwise'}}, 0, True),
+        ({'gossip': {'protocol': 'pairwise', 'timeout': '1 s'}}, 0, False),
+        ({'gossip': {'protocol': 'push'}}, 0, False),
+        ({'noloco': {'inner_steps': 2}}, 0, True),
+        ({'noloco': {'inner_steps': 2, 'timeout': '1 s'}}, 0, False),
+        ({'gauntlet': {'inner_steps': 2}}, 1, True),
+        ({'decoupled_diloco': {'fragments': 2, 'quorum': 7}}, 1, True),
+        ({'decoupled_diloco': {'fragments': 2, 'quorum': 6}}, 1, False),
+        ('guanyu', 3, True),
+    ],
+)
+def test_check_predicts_whether_withholding_stalls_a_run(simulate, training, servers, stalls):
+    adversary = {'workers': {'count': 2, 'attack': 'withhold'}}
+    sections = {'servers': servers, 'rounds': 8, 'adversary': adversary}
+    assert ('can stall' in stall_warnings(training, **sections)) == stalls
+    with pytest.raises(StalledError) if stalls else nullcontext():
+        simulate(training, **sections)
 
 
 @pytest.mark.parametrize(('deadline', 'warns'), [('1.1 s', True), ('1.2 s', False)])
