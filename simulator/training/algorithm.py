@@ -9,7 +9,7 @@ from functools import partial, update_wrapper, wraps
 from itertools import chain
 from typing import Any, Literal, overload
 
-from simulator._diagnostics import TooFewVectors
+from simulator._diagnostics import TooFewVectors, kind_of
 from simulator.aliases import Spellings
 from simulator.catalogue import Choice
 from simulator.catalogue.properties import nothing
@@ -30,6 +30,7 @@ from simulator.training.options import (
     document_options,
     rule_of,
 )
+from simulator.training.participation import Participation
 from simulator.training.plans.group_costs import GroupCosts
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime.client_results import ClientResults
@@ -146,7 +147,10 @@ class Algorithm:
             clients = ClientResults(experiment, runtime.roster, runtime.personal, runtime.summary)
             runtime.rounds.after_scoring.append(clients.round_done)
             runtime.wire.on_send = clients.message_sent
+        participation = Participation(runtime.roster, experiment.learning)
+        runtime.rounds.after_scoring.append(participation.round_done)
         results = self._run(runtime, programs, settings)
+        results['doubts'] += self._participation_warnings(runtime, participation, results['doubts'])
         if clients is not None:
             results |= clients.results()
         usage = runtime.usage
@@ -173,6 +177,21 @@ class Algorithm:
     def _run(self, runtime: Runtime, programs: Programs, settings: Settings) -> dict[str, Any]:
         """Run the programs. Subclasses can check the finished run."""
         return runtime.run()
+
+    def _participation_warnings(
+        self, runtime: Runtime, participation: Participation, earlier: Iterable[str]
+    ) -> list[str]:
+        """Return the warnings about unused and absent workers that *earlier* does not cover."""
+        if runtime.board.timing_only:
+            return []
+        declared = self._declared
+        offline = set(runtime.tasks.offline_workers())
+        warnings: list[str] = []
+        if 'excluded_workers' not in map(kind_of, earlier):
+            warnings += participation.unused_workers(offline, is_federated=declared.federated)
+        if 'client_drift' in declared.corrects:
+            warnings += participation.stale_clients(offline)
+        return warnings
 
     def _resolve(self, **options: Any) -> dict[str, Any]:
         declared = self._declared.resolve

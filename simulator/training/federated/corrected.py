@@ -99,7 +99,8 @@ def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
     of all c_i (option II of the paper). With momentum, the estimate divides by the effective number
     of steps. With `compression`, a client adds to c_i exactly what the server decodes.
     Messages carry two vectors, so the traffic is twice that of FedAvg. A client's c_i survives
-    crashes, and stays unchanged if its update is late or lost.
+    crashes, and stays unchanged if its update is late or lost. It remains part of c after the
+    client has left, which biases the model, and the run warns.
 
     References
     ----------

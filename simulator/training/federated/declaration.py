@@ -12,6 +12,7 @@ from simulator.errors import AlgorithmError
 from simulator.registry import TrainingProperties
 from simulator.training.algorithm import Algorithm
 from simulator.training.federated.client import client as default_client
+from simulator.training.federated.lateness import repeated_lateness
 from simulator.training.federated.option_usage import OptionUsage, is_builtin
 from simulator.training.federated.options import ClientOptions
 from simulator.training.federated.options_schema import OptionsSchema
@@ -39,6 +40,8 @@ class _FederatedAlgorithm(Algorithm):
     def _run(self, runtime: Runtime, programs: Programs, settings: Settings) -> dict[str, Any]:
         results = super()._run(runtime, programs, settings)
         warn_of_small_rounds(results)
+        if (lateness := repeated_lateness(results)) and not runtime.board.timing_only:
+            results['doubts'].append(lateness)
         if (option_usage := programs.options['option_usage']) and runtime.board.rounds:
             updates = runtime.summary.values.get('used_updates', 0)
             option_usage.check(self.own, settings, runtime.usage, updates)

@@ -10,6 +10,7 @@ from simulator.catalogue.calls import described_value
 from simulator.errors import AlgorithmError
 from simulator.notices import warn
 from simulator.robust.aggregation import problems
+from simulator.training.federated.lateness import Lateness
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.pool import ClientPool
 from simulator.training.runtime import Message, Node, Steps, Vector
@@ -69,6 +70,7 @@ class Server:
         self.pool = ClientPool(node, options.sampling, part)
         self.cohort_size = options.cohort_size(len(self.pool.ids))
         self._has_all_clients = len(self.pool.ids) == len(node.workers)
+        self._lateness = Lateness(node)
         node.count('failed_rounds', 0)
 
     def collect(
@@ -191,6 +193,7 @@ class Server:
             else:
                 self.pool.record('lost', [result.source])
         self.pool.record('late', pending)
+        self._lateness.record((update.source for update in updates), pending)
         return updates
 
 

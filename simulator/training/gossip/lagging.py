@@ -4,16 +4,26 @@ from __future__ import annotations
 
 from simulator.notices import warn
 
-__all__ = ['warn_if_lagging']
+__all__ = ['warn_if_dropped', 'warn_if_lagging']
 
 NEARLY_LOSSLESS = 0.9  # contraction parameter above which a copy hardly lags
+
+
+def warn_if_dropped(contraction: float | None) -> None:
+    """Warn that nodes have averaged compressed models without keeping the compression error."""
+    if contraction is None or contraction < NEARLY_LOSSLESS:
+        warn(
+            'Nodes all-reduced models with a biased compressor and no error feedback, so the part '
+            'of the training that was not sent was lost. Add `error_feedback` to `compression`.',
+            kind='lagging_copies',
+        )
 
 
 def warn_if_lagging(contraction: float | None) -> None:
     """Warn that a node has merged compressed copies into its exact model, if they can lag much."""
     if contraction is None or contraction < NEARLY_LOSSLESS:
         warn(
-            'Nodes merged compressed models into their own exact models. These copies lag behind '
+            'Nodes continued from the compressed models of other nodes. These copies lag behind '
             'their senders, so part of the training was lost. Use milder compression such as '
             '`int8`, or an algorithm in which a node sends its model before each merge.',
             kind='lagging_copies',

@@ -15,6 +15,7 @@ from simulator.collectives.scattered import all_gather, reduce_scatter
 from simulator.collectives.single_tree import broadcast
 from simulator.collectives.timed import Call, Group
 from simulator.errors import AlgorithmError
+from simulator.training.gossip.lagging import warn_if_dropped
 from simulator.training.runtime.buckets import Buckets
 from simulator.training.runtime.exchanges import Counts, Exchange, ExchangeContext, exchange_of
 from simulator.training.runtime.groups import enter
@@ -64,11 +65,21 @@ class Collectives:
                 'None, every member must pass `brought`, which maps each contributing member to '
                 'the number of vectors summed in its input.'
             )
+        if vector is not None and vector.is_model():
+            self._check_model_compression()
         name = _next_call_name(node, members, node.initial if vector is None else vector)
         if group is not None:  # each group has its own compressor state
             name = f'{name} among {members}'
         counts = None if brought is None else [brought.get(member, 0) for member in members]
         return self._run_all_reduce(node, vector, members, counts, name)
+
+    def _check_model_compression(self) -> None:
+        """Warn if the result of all-reducing models omits training that is never sent later."""
+        channel = self._context.channel
+        if channel.compressor is None or channel.compressor.promises.unbiased:
+            return
+        if not any(stage.properties.keeps_residual for stage in self._context.settings.compression):
+            warn_if_dropped(channel.contractions['worker'])
 
     def _run_all_reduce(
         self,

@@ -34,7 +34,7 @@ from simulator.training.runtime.mixing import Mixing
 from simulator.training.runtime.neighbors import Neighbors
 from simulator.training.runtime.personal import PersonalEvaluator
 from simulator.training.runtime.provenance import record_use
-from simulator.training.runtime.public_copies import consensus_step, public_copy
+from simulator.training.runtime.public_copies import consensus_step, public_copy, warn_of_copies
 from simulator.training.runtime.quorum import Quorum, QuorumLog
 from simulator.training.runtime.recovery.membership import Membership
 from simulator.training.runtime.rounds import Rounds
@@ -1014,6 +1014,8 @@ class Node:
         aggregate = self._services.aggregation.aggregate
         if own is None or not messages:
             work = aggregate(state, messages, name, rule, weights, own)
+            if messages:
+                warn_of_copies(self._services.channel, messages[0], name, self.workers)
         else:
             name = name or first_vector(messages[0])
             public = public_copy(self._services.channel, state, messages[0], name, own, None)

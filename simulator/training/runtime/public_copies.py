@@ -8,16 +8,17 @@ to its exact model.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import NamedTuple
 
 from simulator.notices import warn
 from simulator.training.gossip.lagging import warn_if_lagging
 from simulator.training.runtime.channel import Channel
-from simulator.training.runtime.messages import Message
+from simulator.training.runtime.messages import Message, first_vector
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.vectors import Vector
 
-__all__ = ['PublicCopy', 'consensus_step', 'public_copy']
+__all__ = ['PublicCopy', 'consensus_step', 'public_copy', 'warn_of_copies']
 
 
 class PublicCopy(NamedTuple):
@@ -51,6 +52,16 @@ def public_copy(
         elif public is not own and step is None:
             step = consensus_step(contraction)
     return PublicCopy(own, public, 1.0 if step is None else step)
+
+
+def warn_of_copies(
+    channel: Channel, message: Message, name: str | None, workers: Container[int]
+) -> None:
+    """Warn if the vector *name*, which is aggregated uncorrected, is a worker's public copy."""
+    if 'places' not in message.remarks or message.source not in workers:
+        return
+    if getattr(message, name or first_vector(message)).is_model():
+        warn_if_lagging(channel.contractions['worker'])
 
 
 def consensus_step(contraction: float | None) -> float:
