@@ -2,8 +2,8 @@
 
 Gradients and model updates are compressed directly, with one compressor state (such as error
 feedback) per sender, message kind and name. For a model, the difference from the receivers' copy is
-compressed, so that the compression error is sent later. Federated servers instead cast the model
-itself if they compress to a smaller floating-point type, because clients keep no copy.
+compressed, so that the compression error is sent later. A cast to a smaller floating-point type
+applies to the model itself instead, so that receivers need no copy.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from simulator.training.usage import Usage
 __all__ = ['Channel', 'Compression', 'Packed', 'Place']
 
 OPTION = {'worker': 'compression', 'server': 'compression_down'}
+ONLY_ROUNDS = 0.999  # contraction parameter above which a dense compressor counts as a cast
 LOW_RANK = ('powersgd', 'low_rank')
 
 
@@ -127,6 +128,7 @@ class Channel:
         self._compressions: dict[tuple[str, bool], Compression] = {}  # by host and is_model
         self.kept_fraction = 1.0
         self.contractions: dict[str, float | None] = {}
+        self._casting_hosts: set[str] = set()
         for host, option in OPTION.items():
             self._add_compressions(host, getattr(settings, option))
         self.compresses = bool(self._compressions)
@@ -135,10 +137,6 @@ class Channel:
         model_compression = self._compressions.get(('worker', True))
         self.without_feedback: Any = model_compression and model_compression.compressor
         self.form: Any = self.compressor and self.compressor.form
-        download = self._compressions.get(('server', True))
-        self._casts_downloads = bool(
-            settings.federated and download and isinstance(download.compressor.form, Floats)
-        )
         if attacks is not None:
             attacks.use_compression(self.compressor, self.without_feedback)
         self.sizes_vary = False
@@ -153,6 +151,8 @@ class Channel:
             factor, kept_fraction = contraction(without_feedback, self._experiment.parameters)
             self._compressions[host, True] = Compression(without_feedback, factor)
             self.contractions[host] = kept_fraction
+            if isinstance(without_feedback.form, Floats) and (kept_fraction or 0) > ONLY_ROUNDS:
+                self._casting_hosts.add(host)
             if host == 'worker':
                 self.kept_fraction = kept_fraction or 1.0
 
@@ -285,7 +285,7 @@ class Channel:
 
     def _sends_difference(self, node: NodeState, vector: Vector) -> bool:
         """Return whether *vector* is sent as the difference from the receivers' copy."""
-        return vector.kind == 'model' and not (self._casts_downloads and node.host == 'server')
+        return vector.kind == 'model' and node.host not in self._casting_hosts
 
     def _compression(self, node: NodeState, vector: Vector) -> Compression | None:
         if vector.bytes is not None:  # the program has encoded it

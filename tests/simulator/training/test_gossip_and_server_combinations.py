@@ -78,6 +78,20 @@ def test_uncorrected_lagging_copies_are_reported(simulate, protocol, compression
     assert summary['doubt_kinds'] == kinds
 
 
+@pytest.mark.parametrize(
+    ('algorithm', 'options', 'option', 'servers'),
+    [
+        ('gossip', {'protocol': 'epidemic'}, 'compression', 0),
+        ('parameter_server', {'sync': 'asp', 'compression': ['float16']}, 'compression_down', 1),
+    ],
+)
+def test_float16_halves_models_for_receivers_that_missed_some(
+    simulate, algorithm, options, option, servers
+):
+    summary = simulate({algorithm: {**options, option: ['float16']}}, 5, 8, servers)
+    assert summary[f'{option}_ratio'] == 2
+
+
 def test_a_peer_with_too_few_models_keeps_its_own():
     own, attack = np.array([1.0]), [np.array([99.0])]
     assert trimmed_mean(own, attack, [0.5], f=1) == own
