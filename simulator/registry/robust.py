@@ -98,6 +98,8 @@ class RuleProperties(Properties):
         Whether ``flops(n, 0)`` is a cost that does not grow with the model of `simulate_as`.
     equals_mean_below : int
         The smallest n for which it differs from the mean. Gossip rejects smaller neighborhoods.
+    uses_previous : bool
+        Whether it reads `context.previous`. This is assumed of a custom rule that takes `context`.
     """
 
     tolerance: Callable[..., int] | None = None
@@ -112,6 +114,7 @@ class RuleProperties(Properties):
     randomized: bool = False
     fixed_flops: bool = False
     equals_mean_below: int = 0
+    uses_previous: bool = False
 
     def __post_init__(self) -> None:
         if not set(self.uses) <= set(RULE_INPUTS):

@@ -26,6 +26,7 @@ def _flops(n: int, d: int, *, iterations: int = 1, **_: Any) -> float:
     needs=Needs(2, 1),
     flops=_flops,
     promises=Promises(scale_equivariant=False, returns_unanimous=False),
+    uses_previous=True,
 )
 def centered_clipping(
     vectors: Vectors,

@@ -31,7 +31,7 @@ from simulator.training.runtime.rules import (
     Rule,
     apply_stateless,
     check_weights,
-    needs_context,
+    keeps_state,
     stateless,
     takes_context,
     weighted_mean,
@@ -334,12 +334,12 @@ class Aggregation:
     ) -> Vector:
         """Aggregate with *own_rule* if given, otherwise with the scenario's rule.
 
-        A rule that the program specifies, and any rule that is applied to models, keeps state
-        between calls only if it requires a `Context`.
+        If a rule that keeps no state is applied to models or specified by the program, nodes with
+        equal inputs share the result.
         """
         first = vectors[0]
         choice = own_rule or self.choice
-        if not needs_context(choice):
+        if not keeps_state(choice):
             if weights is None and (own_rule is not None or first.is_model()):
                 return self._graph.derive(stateless(choice), *vectors, like=first, once=True)
             if own_rule is not None or (first.is_model() and self.sparse_form is not None):

@@ -36,6 +36,7 @@ __all__ = [
     'Rule',
     'apply_stateless',
     'check_weights',
+    'keeps_state',
     'needs_context',
     'stateless',
     'takes_context',
@@ -59,6 +60,13 @@ def takes_context(choice: Choice) -> bool:
 def needs_context(choice: Choice) -> bool:
     """Return whether a rule requires inputs other than the vectors, such as the model."""
     return bool(inputs_of(choice)) or on_updates(choice)
+
+
+@cache
+def keeps_state(choice: Choice) -> bool:
+    """Return whether a rule's result can depend on its earlier calls or on its `Context`."""
+    uses_previous = any(rule.properties.uses_previous for rule in unwrap_rules(choice))
+    return uses_previous or takes_context(choice)
 
 
 class Inputs(NamedTuple):
