@@ -386,7 +386,7 @@ stop: {rounds: 4}
 cluster: {topology: {star: {workers: 2}}}
 learning: {data: xor, batch: 4, model: linear, optimizer: {sgd: {rate: 0.1}}}
 training: {all_reduce: {algorithm: ring}}
-search: {over: {learning.optimizer.sgd.rate: [0.001, 0.1, 0.3, 1]}, trials: 4, rungs: 2}
+search: {over: {learning.optimizer.sgd.rate: [0.001, 0.1, 0.3, 1]}, trials: 4, rungs: 2, seeds: 1}
 vary: {seed: [1, 2]}
 """
 
