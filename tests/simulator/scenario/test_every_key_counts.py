@@ -51,6 +51,7 @@ COVERED_ELSEWHERE = (
     'adversary.peers.',
     'adversary.ranks.',
     'learning.backend',
+    'learning.validation.by',  # in scenarios/test_benchmark_protocol.py
     'checkpoint.',  # in training/test_checkpoints.py
     'parallelism.',  # in training/plans/test_runs.py
 )
@@ -137,6 +138,9 @@ CHANGES = {
     'adversary.workers.attack': ('alie', ATTACK),
     'adversary.workers.from': ('2 rounds', ATTACK),
     'adversary.workers.until': ('2 rounds', ATTACK),
+    'adversary.workers.lr': (0.7, ATTACK),
+    'adversary.workers.local_epochs': (0.5, ATTACK),
+    'adversary.workers.assumed_count': (2, ATTACK),
     'adversary.workers.knowledge': ('own', ATTACK),
     'adversary.workers.vectors': (['nothing'], ATTACK),
     'adversary.workers.devices': (1, {**ATTACK, 'adversary.workers.count': 2}),
