@@ -169,7 +169,7 @@ class LocalTraining:
             steps_taken += len(batches)
         if stepped is not None and keeps_state:
             keep_optimizer_state(node.optimizer_states, optimizer, stepped, self._summary)
-        work = Work(method, self._as_result(node, method, model, trained))
+        work = Work(method, self._as_result(node, method, model, trained, request.anchor))
         samples = sum(batches.size for batches, _ in segments)
         if request.layers is not None:
             self._costs.run_steps_of_layers(node, work, steps, samples, set(request.layers))
@@ -280,13 +280,17 @@ class LocalTraining:
             return self._with_momentum(node, 'gradient', gradient)
         return gradient
 
-    def _as_result(self, node: NodeState, method: str, start: Vector, trained: Vector) -> Vector:
+    def _as_result(
+        self, node: NodeState, method: str, start: Vector, trained: Vector, anchor: Vector | None
+    ) -> Vector:
         has_momentum = self._momentum and node.host == 'worker'
         result = trained if method == 'train' and not has_momentum else trained - start
         result.contributions = node.contributions  # includes the earlier steps of this round
         if not has_momentum:
             return result
-        change = self._with_momentum(node, method, result)
+        # The steps of a personal model must not leak into the updates of the global one.
+        is_personal = anchor is not None and start is (node.personal_model or node.initial)
+        change = self._with_momentum(node, 'personal' if is_personal else method, result)
         return start + change if method == 'train' else change
 
     def _record(self, node: NodeState, computed: Vector) -> None:

@@ -9,6 +9,7 @@ import numpy as np
 from simulator.catalogue.calls import described_value
 from simulator.errors import AlgorithmError
 from simulator.learning import Optimizer
+from simulator.notices import warn
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.graph import Graph
@@ -42,6 +43,7 @@ class ModelUpdates:
         self._experiment = experiment
         outer = settings.server_optimizer
         self._outer_optimizer: Optimizer | None = None if outer is None else outer()
+        self._has_checked_replacement = False
         self._graph = graph
         self._usage = usage
         self._summary = summary
@@ -77,6 +79,8 @@ class ModelUpdates:
             self._usage.bypassed.add('server_optimizer')
             checked_optimizer(optimizer)
         if check_vector('apply', vector).is_gradient:
+            if optimizer is not None and optimizer is self._outer_optimizer:
+                self._warn_of_replaced_optimizer()
             optimizer = optimizer or self._experiment.optimizer
             factor *= self._experiment.rate_factor(node.done)
         elif vector.is_model():
@@ -94,6 +98,21 @@ class ModelUpdates:
         state_key = (optimizer, part.start, part.stop)
         moved = self._updated(node, model[part], vector, optimizer, factor, state_key)
         node.model = model.put(part, moved)
+
+    def _warn_of_replaced_optimizer(self) -> None:
+        """Warn if the outer optimizer takes gradients from an optimizer other than plain SGD."""
+        replaced = self._experiment.optimizer_choice
+        if self._has_checked_replacement or replaced is None:
+            return
+        self._has_checked_replacement = True
+        options = replaced.options
+        if not replaced.properties.is_sgd or options.get('momentum') or options.get('weight_decay'):
+            warn(
+                '`learning.optimizer` has no effect, because workers send gradients and '
+                '`server_optimizer` applies them. Set momentum and weight decay in '
+                '`server_optimizer`, or remove it.',
+                kind='no_effect',
+            )
 
     def _updated(
         self,
