@@ -7,7 +7,7 @@ READY := $(VENV)/.ready-dev
 # Clear this variable: without cached bytecode, every process recompiles every module.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo test test-slow test-random test-newest test-lowest test-torch torch mutants validate reproduce lock docs bench clean
+.PHONY: demo test test-slow test-ci test-combinations test-random test-newest test-lowest test-torch torch mutants validate reproduce lock docs bench clean
 .PHONY: reference lint types contracts kernel doctest unit boundscheck with-torch benchmarks
 
 demo: $(RUNS)
@@ -63,6 +63,16 @@ boundscheck: $(READY)
 
 test-slow: boundscheck
 	$(BIN)/pytest -n auto -m slow $(UNMEASURED) tests
+
+# Test every algorithm with every pair of features. only='^optimum/scaffold/' selects cells.
+test-combinations: $(READY) kernel
+	$(BIN)/python -m tests.combinations --jobs 0 '$(only)'
+
+# What .ci/run adds to `make test`: each feature on its own, and the slow federated tests.
+test-ci: $(READY) kernel
+	$(BIN)/python -m tests.combinations --jobs 0 --features 1
+	$(BIN)/pytest -n auto --dist worksteal -m 'slow and not torch' $(UNMEASURED) \
+		tests/simulator/training/federated tests/combinations
 
 # Run the property-based tests with new random examples.
 test-random: $(READY)

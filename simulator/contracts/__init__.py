@@ -8,14 +8,14 @@ fails.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Literal, NamedTuple
 
 from simulator._diagnostics import kind_of
 from simulator.catalogue import Choice
-from simulator.contracts.check import Check, Contract, ContractError, problem_of
+from simulator.contracts.check import Check, Contract, ContractError, Finding, problem_of
 from simulator.contracts.cluster import LAW, STRAGGLER, TOPOLOGY
 from simulator.contracts.communication import COLLECTIVE, COMPRESSOR
 from simulator.contracts.learning import DATA, MODEL, OPTIMIZER, PARTITION
+from simulator.contracts.optimum.findings import optimum_findings
 from simulator.contracts.robust import ATTACK, RULE
 from simulator.contracts.runs import ACTS, IDLE, effects, twice
 from simulator.recording.folder import reason
@@ -40,23 +40,6 @@ CONTRACTS: Mapping[str, Contract] = ByCategory(
     }
 )
 """The contracts by category. Components of other categories are tested only in short runs."""
-
-
-class Finding(NamedTuple):
-    """The result of one check.
-
-    Attributes
-    ----------
-    outcome : {'ok', 'failed', 'note'}
-    what : str
-        The property that was checked.
-    problem : str
-        What went wrong, if anything.
-    """
-
-    outcome: Literal['ok', 'failed', 'note']
-    what: str
-    problem: str = ''
 
 
 RUNS = 'A short run completes, and a second run produces identical files.'
@@ -85,6 +68,7 @@ def findings(kind: str, choice: Choice) -> Iterator[Finding]:
     yield Finding('ok', RUNS)
     if kind in ('training', 'protocols'):
         yield from _feature_findings(kind, choice)
+        yield from optimum_findings(kind, choice)
 
 
 def _feature_findings(kind: str, choice: Choice) -> Iterator[Finding]:

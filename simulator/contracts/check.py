@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 import numpy as np
 
@@ -15,6 +15,7 @@ __all__ = [
     'Check',
     'Contract',
     'ContractError',
+    'Finding',
     'assert_reproducible',
     'due',
     'format_array',
@@ -126,3 +127,20 @@ def format_array(array: Any) -> str:
         text = np.array2string(values, separator=', ', formatter={'all': lambda x: f'{x:.4g}'})
         return ' '.join(text.split())
     return f'an array of shape {values.shape} starting with {values.ravel()[0]:.4g}'
+
+
+class Finding(NamedTuple):
+    """The result of one check.
+
+    Attributes
+    ----------
+    outcome : {'ok', 'failed', 'note'}
+    what : str
+        The property that was checked.
+    problem : str
+        What went wrong, if anything.
+    """
+
+    outcome: Literal['ok', 'failed', 'note']
+    what: str
+    problem: str = ''

@@ -3,39 +3,16 @@
 # ruff: noqa: T201
 
 import argparse
-import os
 import re
 import time
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
-from functools import cache
-from pathlib import Path
-from tempfile import TemporaryDirectory
+from functools import partial
 
-from simulator.contracts.optimum.lab import Lab
+from simulator.contracts.optimum.lab import open_lab
+from tests.combinations.batching import check_pairs
 from tests.combinations.cells import list_cells
-from tests.combinations.known_failures import is_known_failure
-
-
-@cache
-def all_cells(most_features):
-    return {
-        name: cell for size in range(most_features + 1) for name, cell in list_cells(size).items()
-    }
-
-
-@cache
-def lab_of_process(folder, seed):
-    own_folder = Path(folder, str(os.getpid()))
-    own_folder.mkdir()
-    return Lab(own_folder, seed)
-
-
-def run_cell(job):
-    name, most_features, folder, seed = job
-    start = time.process_time()
-    verdict = all_cells(most_features)[name](lab_of_process(folder, seed))
-    return name, verdict, time.process_time() - start
+from tests.combinations.subjects import SUBJECTS
 
 
 def parse_arguments():
@@ -44,38 +21,53 @@ def parse_arguments():
     parser.add_argument(
         '--features', type=int, choices=(0, 1, 2), default=2, help='maximum features per cell'
     )
+    parser.add_argument('--separate', action='store_true', help='give each pair its own run')
     parser.add_argument('--jobs', type=int, default=1, help='processes; 0 uses every core')
     parser.add_argument('--seed', type=int, default=0, help='seed of the runs')
     parser.add_argument('--verbose', action='store_true', help='also print the cells that pass')
     return parser.parse_args()
 
 
-def run_cells(jobs, processes):
-    if processes == 1:
-        yield from map(run_cell, jobs)
-        return
-    with ProcessPoolExecutor(processes or None) as pool:
-        yield from pool.map(run_cell, jobs, chunksize=8)
+def check_subject(lab, subject, arguments):
+    """Yield (cell name, verdict) for the selected cells of one subject."""
+    is_selected = re.compile(arguments.only).search
+    for size in range(arguments.features + 1):
+        if size == 2 and not arguments.separate:
+            yield from check_pairs(lab, subject, is_selected)
+            continue
+        for name, check in list_cells(size, [subject]).items():
+            if is_selected(name):
+                yield name, check(lab)
+
+
+def count_outcomes(subject, arguments):
+    """Run the cells of one subject. Return the counts of their outcomes, and the CPU seconds."""
+    counts = Counter()
+    start = last = time.process_time()
+    with open_lab(arguments.seed) as lab:
+        for name, (outcome, detail) in check_subject(lab, subject, arguments):
+            counts[outcome] += 1
+            now = time.process_time()
+            if outcome == 'wrong' or arguments.verbose:
+                print(f'{outcome} {name} ({now - last:.2f} s)', *detail.split(), flush=True)
+            last = now
+    return counts, time.process_time() - start
 
 
 def main():
     arguments = parse_arguments()
-    names = [name for name in all_cells(arguments.features) if re.search(arguments.only, name)]
-    if not names:
+    run = partial(count_outcomes, arguments=arguments)
+    if arguments.jobs == 1:
+        results = list(map(run, SUBJECTS))
+    else:
+        with ProcessPoolExecutor(arguments.jobs or None) as pool:
+            results = list(pool.map(run, SUBJECTS))
+    counts = sum((counts for counts, _ in results), Counter())
+    if not counts:
         raise SystemExit(f'No cell matches {arguments.only!r}. Names look like optimum/bsp/qsgd.')
-    counts = Counter()
-    cpu_seconds = 0.0
-    with TemporaryDirectory() as folder:
-        jobs = [(name, arguments.features, folder, arguments.seed) for name in names]
-        for name, (outcome, detail), seconds in run_cells(jobs, arguments.jobs):
-            is_known = outcome == 'wrong' and is_known_failure(name)
-            counts['known' if is_known else outcome] += 1
-            cpu_seconds += seconds
-            if outcome == 'wrong' or arguments.verbose:
-                text = ' '.join(detail.split())
-                print(f'{outcome} {name} ({seconds:.2f} s) {text}', flush=True)
     outcomes = ', '.join(f'{count:,} {outcome}' for outcome, count in counts.most_common())
-    print(f'{len(names):,} cells in {cpu_seconds:.0f} CPU seconds: {outcomes}')
+    cpu_seconds = sum(seconds for _, seconds in results)
+    print(f'{counts.total():,} cells in {cpu_seconds:.0f} CPU seconds: {outcomes}')
     return 1 if counts['wrong'] else 0
 
 

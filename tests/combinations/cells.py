@@ -1,13 +1,20 @@
 """List the cells of the test. A cell is named ``check/subject/features``."""
 
 from functools import partial
+from hashlib import sha256
 from itertools import combinations
 
 from simulator.contracts.optimum.features import FEATURES
 from simulator.contracts.optimum.verdict import check_optimum
+from tests.combinations.batch_norm import FEATURES_TESTED, check_statistics
+from tests.combinations.components import component_cells
 from tests.combinations.exact import SAME, check_same, check_unchanged
 from tests.combinations.exemptions import exemption_for, expected_warnings
 from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
+
+# These checks run without features, and with a sample of this many single features.
+UNCHANGED_PER_SUBJECT = 2
+STATISTICS_PER_SUBJECT = 1
 
 
 def feature_sets(size, *subjects):
@@ -33,30 +40,63 @@ def optimum_cell(name, features):
     )
 
 
-def list_cells(size):
+def list_cells(size, names=SUBJECTS):
     """Return the cells with *size* features, as a dict from name to ``check(lab) -> Verdict``.
 
     Pairs of features have only `optimum` cells.
     """
     cells = {}
-    for name, subject in SUBJECTS.items():
-        for features in feature_sets(size, subject):
+    for name in names:
+        for features in feature_sets(size, SUBJECTS[name]):
             cells[f'optimum/{name}/{label(features)}'] = optimum_cell(name, features)
-            if size < 2:
-                arguments = {'name': name, 'subject': subject, 'features': features}
-                cells[f'unchanged/{name}/{label(features)}'] = partial(check_unchanged, **arguments)
-    if size < 2:
-        cells |= same_cells(size)
+        if size < 2:
+            cells |= unchanged_cells(name, size) | same_cells(name, size)
+            cells |= statistics_cells(name, size)
+        if size == 1:
+            cells |= component_cells(name)
     return cells
 
 
-def same_cells(size):
+def seeded_sample(names, count):
+    """Return a sample of *names* that changes little when names are added."""
+    return sorted(names, key=lambda name: sha256(name.encode()).digest())[:count]
+
+
+def unchanged_cells(name, size):
+    cells = {
+        f'unchanged/{name}/{label(features)}': partial(
+            check_unchanged, name=name, subject=SUBJECTS[name], features=features
+        )
+        for features in feature_sets(size, SUBJECTS[name])
+    }
+    return {cell: cells[cell] for cell in seeded_sample(cells, UNCHANGED_PER_SUBJECT)}
+
+
+def statistics_cells(name, size):
+    cells = {
+        f'statistics/{name}/{label(features)}': partial(
+            check_statistics, name=name, subject=SUBJECTS[name], features=features
+        )
+        for features in feature_sets(size, SUBJECTS[name])
+        if all(feature.name in FEATURES_TESTED for feature in features)
+    }
+    return {cell: cells[cell] for cell in seeded_sample(cells, STATISTICS_PER_SUBJECT)}
+
+
+def same_cells(name, size):
+    """Return the comparisons of the subject *name*, or of its algorithm's special cases."""
     known = SUBJECTS | SPECIAL_CASES
+
+    def owner(case):
+        same_algorithm = (key for key in SUBJECTS if known[key].algorithm == known[case].algorithm)
+        return case if case in SUBJECTS else next(same_algorithm)
+
     return {
         f'same/{first}={second}/{label(features)}': partial(
             check_same, first=known[first], second=known[second], features=features
         )
         for first, second, differ_under in SAME
+        if owner(first) == name
         for features in feature_sets(size, known[first], known[second])
         if differ_under.isdisjoint(feature.name for feature in features)
     }

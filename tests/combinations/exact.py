@@ -30,9 +30,9 @@ PACKING = group('compression') | group('downloads')  # they compress slices, mod
 CRASHES = group('faults')  # they recover differently, or are hit in another round
 COHORTS = group('clients')  # they sample different clients
 RELAYED = group('downloads')  # edge servers also compress what they send to the cloud
-LOCAL_ADAM = {'adam'}  # one runs Adam on each worker's gradient, the other on the mean
+ON_GRADIENTS = {'adam', 'server_momentum'}  # only one applies an optimizer to the mean gradient
 RESTARTS = group('optimizer')  # federated clients start each task with a new optimizer state
-OWN_MOMENTUM = {'server_momentum'}  # it acts on a peer's own step, or at two levels
+OWN_MOMENTUM = {'server_momentum'}  # an edge server's rounds do not pass through it
 LATE = {'slow_worker', 'stragglers', 'message_loss', 'epochs', 'batch_sizes'}
 
 SAME = [
@@ -40,29 +40,31 @@ SAME = [
     ('replicas', 'bsp', PACKING | CRASHES),
     ('ssp_0', 'bsp', CRASHES),
     ('backup_all', 'bsp', set()),
-    ('all_reduce', 'bsp', NOISE | CRASHES),
+    ('all_reduce', 'bsp', NOISE | CRASHES | {'powersgd'}),  # it factors the sum, not each term
     ('buckets', 'all_reduce', PACKING),
     ('btard', 'all_reduce', CRASHES),
     ('guanyu', 'bsp', NOISE),
     ('pipeline', 'all_reduce', CRASHES),
     ('tensor_parallel', 'all_reduce', CRASHES),
-    ('complete_dpsgd', 'all_reduce', PACKING | CRASHES | LOCAL_ADAM),
-    ('complete_choco', 'all_reduce', PACKING | CRASHES | LOCAL_ADAM),
-    ('complete_epidemic', 'all_reduce', PACKING | CRASHES | LOCAL_ADAM),
-    ('complete_push_sum', 'all_reduce', CRASHES | LOCAL_ADAM),
-    ('plain_diloco', 'all_reduce', LOCAL_ADAM),
+    ('complete_dpsgd', 'all_reduce', PACKING | CRASHES | ON_GRADIENTS),
+    ('complete_choco', 'all_reduce', PACKING | CRASHES | ON_GRADIENTS),
+    ('complete_epidemic', 'all_reduce', PACKING | CRASHES | ON_GRADIENTS),
+    ('complete_push_sum', 'all_reduce', CRASHES | ON_GRADIENTS),
+    ('plain_diloco', 'all_reduce', ON_GRADIENTS),
     ('plain_streaming', 'plain_diloco', set()),
     ('plain_moshpit', 'plain_diloco', PACKING),
     ('plain_noloco', 'plain_diloco', PACKING | CRASHES),
-    ('uniform_fedavg', 'bsp', NOISE | CRASHES | RESTARTS),
+    ('uniform_fedavg', 'bsp', NOISE | CRASHES | RESTARTS | ON_GRADIENTS),
     ('fedprox_0', 'fedavg', set()),
-    ('ditto', 'fedavg', CRASHES | {'deadline'}),  # Ditto's tasks take twice as long
+    # Ditto's tasks take twice as long, and its personal training also draws batches.
+    ('ditto', 'fedavg', CRASHES | {'deadline', 'powersgd'}),
     ('fednova', 'fedavg', {'epochs'}),  # equal only if all take the same number of steps
     # The corrections cancel only if every client takes part, with the same number of steps.
     ('scaffold', 'uniform_fedavg', PACKING | CRASHES | COHORTS | {'deadline', 'epochs'}),
     # A fast client can fill two places of the buffer.
     ('full_fedbuff', 'uniform_fedavg', COHORTS | LATE | {'attacker_training'}),
-    ('one_edge', 'fedavg', RELAYED | CRASHES | COHORTS | OWN_MOMENTUM),
+    # A schedule counts cloud rounds, so the edge rounds in one of them share a learning rate.
+    ('one_edge', 'fedavg', RELAYED | CRASHES | COHORTS | OWN_MOMENTUM | {'schedule'}),
     # Each edge has a fixed weight and applies the rule to its own clients.
     ('two_edges', 'fedavg', RELAYED | CRASHES | COHORTS | {'attacker', 'attacker_training'}),
 ]

@@ -6,6 +6,7 @@ from simulator.contracts.optimum.verdict import Exemption
 from tests.combinations.subjects import SUBJECTS
 
 RACES = {name for name, subject in SUBJECTS.items() if subject.races}
+GRADIENTS = {name for name, subject in SUBJECTS.items() if subject.applies_gradients}
 WALKS = {'push', 'pull', 'push_pull'}
 GOSSIP = {name for name, subject in SUBJECTS.items() if subject.algorithm == 'gossip'}
 
@@ -29,16 +30,32 @@ EXEMPTIONS = [
         Exemption('Weight decay acts after the sign, so it does not add an L2 term.', 'finishes'),
     ),
     (
+        Cells({'gauntlet'}, {'attacker', 'attacker_training'}),
+        Exemption('Updates are scaled to one norm, so CGE cannot find the attacker.', 'finishes'),
+    ),
+    (
         Cells({'demo'}, {'random_k', 'churn', 'trimmed_mean'}),
         Exemption('The sign of a noisy or trimmed mean is biased.', 'shared'),
     ),
     (
-        Cells({'sparse_loco'}, {'trimmed_mean'}),
+        Cells({'sparse_loco', 'gauntlet'}, {'trimmed_mean'}),
         Exemption('The trimmed mean of coarsely rounded values is biased.', 'shared'),
     ),
     (
         Cells({'scaffold'}, {'leave'}),
         Exemption('SCAFFOLD keeps the last control variate of a client that left.', 'finishes'),
+    ),
+    (
+        Cells({'bsp'}, {'aggregation.foolsgold'}),
+        Exemption('FoolsGold takes workers with identical updates for Sybils.', 'finishes'),
+    ),
+    (
+        Cells({'bsp', 'all_reduce', 'fedavg'}, {'compressors.dgc'}),
+        Exemption('Momentum masking damps the coordinates that a worker sends often.', 'shared'),
+    ),
+    (
+        Cells({'gauntlet'}, {'curvature', 'random_k'}),
+        Exemption('Scaling all updates to one norm gives small ones more weight.', 'shared'),
     ),
     (
         Cells({'hierarchy'}, {'attacker', 'attacker_training'}),
@@ -59,7 +76,15 @@ EXEMPTIONS = [
 ]
 
 # Cells that may miss the optimum if the run gives a warning of this kind.
-WARNINGS = []
+WARNINGS = [
+    # A server optimizer that receives gradients takes the place of the scenario's optimizer.
+    (Cells(GRADIENTS, {'server_momentum'}, {'momentum', 'nesterov', 'weight_decay'}), 'no_effect'),
+    # A robust rule does not keep the server's control variate at the mean of the clients'.
+    (
+        Cells({'scaffold'}, {'wide_clipping', 'trimmed_mean', 'attacker', 'attacker_training'}),
+        'biased_objective',
+    ),
+]
 
 
 def exemption_for(subject, features):

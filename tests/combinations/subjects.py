@@ -21,7 +21,7 @@ def server(servers=1, gain=1.0, races=False, adjust=None, **options):
         gain=gain,
         rounds=NOISY if races else 0,
         races=races,
-        averages_gradients=not races,
+        applies_gradients=True,
         timeout=('sync', 'bsp', 'timeout') if is_bsp else (),
         adjust=adjust,
     )
@@ -30,7 +30,7 @@ def server(servers=1, gain=1.0, races=False, adjust=None, **options):
 def all_reduce(races=False, **options):
     rounds = NOISY if races else 0
     return Subject(
-        'all_reduce', options, gain=1.0, rounds=rounds, races=races, averages_gradients=not races
+        'all_reduce', options, gain=1.0, rounds=rounds, races=races, applies_gradients=True
     )
 
 
@@ -96,8 +96,8 @@ LISTED = {
     'backup': server(races=True, sync={'backup': {'wait_for': 4}}),
     'all_reduce': all_reduce(),
     'buckets': all_reduce(buckets=2, algorithm='tree'),
-    'partial': all_reduce(races=True, wait_for=4),
-    'partial_late': all_reduce(races=True, wait_for=4, late='apply'),
+    'partial': all_reduce(races=True, wait_for=5),
+    'partial_late': all_reduce(races=True, wait_for=5, late='apply'),
     'gather': all_reduce(exchange='gather', compression=FLOAT16),
     'merge': all_reduce(exchange='merge', compression=FLOAT16),
     'scatter': all_reduce(exchange='scatter', compression=FLOAT16),
@@ -114,7 +114,7 @@ LISTED = {
         {'aggregation': 'mean', 'byzantine': {'workers': 0}},
         servers=3,
         gain=1.0,
-        averages_gradients=True,
+        applies_gradients=True,
     ),
     'diloco': Subject('diloco', steps=2, gain=7, rounds=NOISY),
     'streaming': Subject(
@@ -125,9 +125,15 @@ LISTED = {
     ),
     'sparse_loco': Subject('sparse_loco', UNBIASED_SPARSE, steps=2, gain=1.0),
     'noloco': Subject('noloco', steps=2, gain=1.4),
-    'demo': Subject('demo', {'sparse_average': 'all'}, gain=2, rounds=NOISY, adjust=take_signs),
+    'demo': Subject(
+        'demo',
+        {'compression': [], 'sparse_average': 'all'},
+        gain=2,
+        applies_gradients=True,
+        adjust=take_signs,
+    ),
     'moshpit': Subject('moshpit', steps=2, gain=1.0),
-    'btard': Subject('btard', {'radius': 1e5}, gain=1.0, averages_gradients=True),
+    'btard': Subject('btard', {'radius': 1e5}, gain=1.0, applies_gradients=True),
     'gauntlet': Subject(
         'gauntlet', {**UNBIASED_SPARSE, 'tries': 2, 'samples': 4}, servers=1, steps=2, gain=1.0
     ),
@@ -138,8 +144,8 @@ LISTED = {
     'scaffold': federated('scaffold'),
     'fedbuff': racing(federated('fedbuff', gain=0.6, buffer_size=3), adjust=damp_epochs),
     'hierarchy': federated('hierarchical_fedavg', 3, gain=2),
-    'pipeline': Subject('pipeline', {'stages': 1, 'micro_batches': 2}, averages_gradients=True),
-    'tensor_parallel': Subject('tensor_parallel', {'degree': 1}, averages_gradients=True),
+    'pipeline': Subject('pipeline', {'stages': 1, 'micro_batches': 2}, applies_gradients=True),
+    'tensor_parallel': Subject('tensor_parallel', {'degree': 1}, applies_gradients=True),
 }
 
 NOT_TESTED = {

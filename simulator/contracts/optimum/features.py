@@ -25,7 +25,7 @@ TOP_K = [{'top_k': {'fraction': 0.34}}, 'error_feedback']
 Enable = Callable[[Setup], None]
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Feature:
     """A setting that an algorithm is tested with.
 
@@ -132,7 +132,7 @@ def qsgd(setup: Setup) -> None:
 @feature('compression', option='compression', rounds=NOISY)
 def random_k(setup: Setup) -> None:
     """Compress with unbiased sparsification."""
-    setup.options['compression'] = [{'random_k': {'fraction': 0.5}}]
+    setup.options['compression'] = [{'random_k': {'fraction': 0.75}}]
 
 
 @feature('compression', option='compression', rounds=NOISY)
@@ -196,16 +196,20 @@ def adam(setup: Setup) -> None:
     setup.optimizer = 'adam'
     setup.optimizer_options['betas'] = [MOMENTUM, 0.999]
     setup.scale_free = True
-    if setup.steps > 1 or not setup.subject.averages_gradients:
+    if not setup.applies_gradients or setup.subject.races:
         setup.vary_problem(shared=True)
 
 
 @feature('server_optimizer', option='server_optimizer')
 def server_momentum(setup: Setup) -> None:
     """Use a server or outer optimizer with momentum."""
+    if not setup.applies_gradients:
+        setup.steps = max(setup.steps, 2)  # so that even an unknown algorithm sends model changes
     name = setup.subject.name_of('server_optimizer')
     setup.options[name] = {'sgd': {'lr': 1 - MOMENTUM, 'momentum': MOMENTUM}}
-    if default := setup.subject.properties.defaults.get('server_optimizer'):
+    setup.scales_server_lr = True
+    default = setup.subject.properties.defaults.get('server_optimizer')
+    if default and name not in setup.subject.options:
         setup.gain /= default.options['lr'] / (1 - default.options.get('momentum', 0.0))
 
 
@@ -337,6 +341,12 @@ def privacy(setup: Setup) -> None:
     setup.options['privacy'] = {'clip': 10.0, 'noise_multiplier': 1e-4}
     setup.objective = 'uniform'
     setup.gain *= 1 - len(setup.absent) / WORKERS  # the sum is divided by the expected cohort
+
+
+@feature('weighting', option='weighted')
+def weighted(setup: Setup) -> None:
+    """Weight each update by its batch size."""
+    setup.options['weighted'] = True
 
 
 @feature('weighting', option='weighting')

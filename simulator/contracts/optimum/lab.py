@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from math import log
@@ -14,13 +14,14 @@ from typing import Any
 import numpy as np
 
 from simulator._diagnostics import kind_of
-from simulator.contracts.optimum.features import QUICK, set_up
+from simulator.contracts.optimum.features import QUICK, Feature, set_up
 from simulator.contracts.optimum.problem import Weights
 from simulator.contracts.optimum.setup import Setup, Subject
 from simulator.contracts.runs import run_spec
 from simulator.errors import ScenarioError
 from simulator.notices import collect_warnings
 from simulator.recording.folder import reason
+from simulator.scenario import RunSpec
 from simulator.scenario.checks import check
 from simulator.scenario.document import Node
 from simulator.scenario.reading.expand import expand
@@ -63,11 +64,9 @@ class Lab:
     def run(self, setup: Setup) -> Outcome:
         """Run the scenario of *setup*."""
         rmtree(self.last_run, ignore_errors=True)
-        scenario = setup.scenario(self.folder) | {'seed': self.seed}
         with collect_warnings(propagate=False) as messages:
             try:
-                [spec] = expand(_as_document(scenario), (), check)
-                summary = run_spec(spec, self.last_run)
+                summary = run_spec(self._load(setup), self.last_run)
             except ScenarioError as error:
                 return Outcome(refusal=error.messages)
             except Exception as error:  # noqa: BLE001  # third-party code can raise anything
@@ -80,6 +79,18 @@ class Lab:
             return Outcome(failure='The run stored no model.', warnings=warnings)
         with np.load(self.last_run / 'model.npz') as model:
             return Outcome(warnings=warnings, summary=summary, model=dict(model))
+
+    def rejects(self, subject: Subject, features: Collection[Feature]) -> bool:
+        """Return whether the scenario of *subject* with *features* is rejected before it runs."""
+        try:
+            self._load(set_up(subject, features, QUICK))
+        except ScenarioError:
+            return True
+        return False
+
+    def _load(self, setup: Setup) -> RunSpec:
+        [spec] = expand(_as_document(setup.scenario(self.folder) | {'seed': self.seed}), (), check)
+        return spec
 
     def calibrated(self, subject: Subject) -> Subject:
         """Return *subject* with its `gain`, which is measured if it is not known."""

@@ -38,12 +38,15 @@ class Problem:
         A second input of +1 or -1 gives the gradients rank 2, and some noise.
     mirrored : bool
         Workers of equal size swap their numbers.
+    identifying : bool
+        Each worker's input is its target, so that statistics of the inputs show the weights too.
     """
 
     curved: bool = False
     shared: bool = False
     matrix: bool = False
     mirrored: bool = False
+    identifying: bool = False
 
     @property
     def inputs(self) -> Weights:
@@ -88,9 +91,11 @@ class Problem:
         owners = np.repeat(np.arange(WORKERS), SIZES)
         inputs = self.inputs[owners, None]
         targets = self.targets[owners] * (inputs if self.curved else 1)
+        if self.identifying:
+            inputs = targets
         if self.matrix:
             second = np.resize([1.0, -1.0], inputs.shape) * (inputs if self.curved else 1)
-            targets = targets + second * np.roll(self.targets - 1, 1, axis=1)[owners] / 2
+            targets = targets + second * np.roll(self.targets - 1, 1, axis=1)[owners] / 3
             inputs = np.hstack([inputs, second])
         inputs, targets = inputs.astype(np.float32), targets.astype(np.float32)
         sites = WORKERS - 1 - owners if self.mirrored else owners

@@ -44,8 +44,8 @@ class Subject:
         Replaces the declared objective.
     races : bool
         Whether the order of arrival decides whose update counts.
-    averages_gradients : bool
-        Whether the optimizer sees only the mean gradient, if there are no local steps.
+    applies_gradients : bool
+        Whether workers send gradients, not model changes, if there are no local steps.
     timeout : tuple of str, optional
         The path to its timeout in the options. The default is `deadline` or `timeout`.
     adjust : callable, optional
@@ -60,7 +60,7 @@ class Subject:
     rounds: int = 0
     objective: str | None = None
     races: bool = False
-    averages_gradients: bool = False
+    applies_gradients: bool = False
     timeout: tuple[str, ...] | None = None
     adjust: Callable[[Setup], None] | None = None
 
@@ -128,6 +128,8 @@ class Setup:
         The options except `lr`, which follows from `gain`, `steps` and `travel`.
     scale_free : bool
         Whether the size of a step is independent of the size of the gradient, as in Adam.
+    scales_server_lr : bool
+        Whether the `lr` of the server optimizer is relative to that of the optimizer.
     objective : str
         'uniform' or 'samples'.
     absent : set of int
@@ -157,6 +159,8 @@ class Setup:
         self.optimizer = 'sgd'
         self.optimizer_options: dict[str, Any] = {}
         self.scale_free = False
+        self.scales_server_lr = False
+        self.step_flops = STEP_FLOPS
         self.slowdowns: dict[int, float] = {}
         self.objective = subject.objective or subject.properties.objective
         self.absent: set[int] = set()
@@ -191,11 +195,19 @@ class Setup:
             self.cluster.setdefault('faults', []).append(fault)
 
     @property
+    def applies_gradients(self) -> bool:
+        """Whether the workers send gradients, not model changes."""
+        subject = self.subject
+        return self.steps == 1 and (
+            subject.applies_gradients or not subject.has(subject.steps_option)
+        )
+
+    @property
     def lr(self) -> float:
         """The learning rate at which the run covers the distance `travel`."""
         curvature = self.problem.curvatures.mean()
-        if self.scale_free:
-            curvature = Problem().curvatures.mean()
+        if self.scale_free:  # with large inputs, the bias no longer helps to cover the distance
+            curvature = Problem().curvatures.mean() / (2 if self.problem.curved else 1)
         return float(self.travel / (self.rounds * self.gain * self.steps * curvature))
 
     def scenario(self, folder: Path) -> dict[str, Any]:
@@ -203,6 +215,10 @@ class Setup:
         options = dict(self.options)
         if self.subject.has(self.subject.steps_option) and 'local_epochs' not in options:
             options[self.subject.steps_option] = self.steps
+        if self.applies_gradients and self.scales_server_lr:
+            name = self.subject.name_of('server_optimizer')
+            sgd = options[name]['sgd']  # it takes the place of the optimizer
+            options[name] = {'sgd': sgd | {'lr': sgd['lr'] * self.lr}}
         cluster = self.cluster | {'device': self._device(1)}
         if self.slowdowns:
             devices = {node: self._device(factor) for node, factor in self.slowdowns.items()}
@@ -227,12 +243,14 @@ class Setup:
         }
 
     def _device(self, slowdown: float) -> dict[str, str]:
-        flops = STEP_FLOPS * (2 if self.problem.matrix else 1)
+        flops = self.step_flops * (2 if self.problem.matrix else 1)
         return {'speed': f'{flops / self.second / slowdown} flop/s'}
 
     def promised_weights(self) -> Weights:
         """Return the weight that each worker's loss must have in the objective."""
         weights = SIZES * 1.0 if self.objective == 'samples' else np.ones(WORKERS)
+        if self.options.get('weighted'):
+            weights = weights * self.batches
         weights[list(self.absent)] = 0
         if self.cohort and self.objective == 'samples':
             weights = self._mean_over_cohorts(weights)

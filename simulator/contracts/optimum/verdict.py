@@ -48,6 +48,7 @@ def check_optimum(
     features: Collection[Feature],
     exemption: Exemption | None = None,
     warns: Collection[str] = (),
+    most_rounds: int = ROUNDS[-1],
 ) -> Verdict:
     """Train with *features* enabled, and compare the final model with the promised one.
 
@@ -75,7 +76,7 @@ def check_optimum(
             return Verdict('right', f'{rounds} rounds')
         if rounds > QUICK and (kinds := expected_kinds & outcome.warnings.keys()):
             return Verdict('warned', outcome.warnings[min(kinds)])
-        if rounds > NOISY and _is_persistent(misses):
+        if rounds >= most_rounds or (rounds > NOISY and _is_persistent(misses)):
             break
     detail = (
         f'Expected the worker weights {format_weights(setup.promised_prediction() - 1)}, found '

@@ -1,0 +1,137 @@
+"""One cell for each registered component of the categories that act on training.
+
+Features use only a few components, because each feature is paired with all others. These cells
+cover the rest, so that a new compressor, rule or attack is tested without being listed.
+"""
+
+from functools import partial
+
+from simulator.catalogue import example
+from simulator.contracts.optimum.features import FEATURES, Feature, sample_clients, use_rule
+from simulator.contracts.optimum.verdict import check_optimum
+from simulator.registry import CATALOGUES, RULES
+from simulator.robust.aggregation import inputs_of
+from tests.combinations.exemptions import exemption_for, expected_warnings
+from tests.combinations.subjects import SUBJECTS
+
+
+def use_compressor(setup, choice):
+    """Compress with error feedback where it is allowed, which removes a compressor's bias."""
+    stage = CATALOGUES['compressors'].read(choice)
+    if stage.properties.stage == 'wrapper':
+        setup.options['compression'] = ['sign', choice]
+    elif stage.properties.unfit(**stage.options):
+        setup.options['compression'] = [choice]
+    else:
+        setup.options['compression'] = [choice, 'error_feedback']
+
+
+def use_robust_rule(setup, choice):
+    """Give all workers the same optimum, which every rule must then reach."""
+    use_rule(setup, choice, choice)
+    setup.vary_problem(shared=True)
+    if not setup.subject.mixes and 'server_update' in inputs_of(RULES.read(choice)):
+        setup.learning['server_samples'] = 4
+
+
+def use_attack(setup, choice):
+    """Attack a median, which must still reach the optimum that the honest workers share."""
+    use_robust_rule(setup, 'median')
+    setup.sections['adversary'] = {'workers': {'nodes': [0], 'attack': choice}}
+    setup.set_timeout(5)
+
+
+def use_optimizer(setup, choice):
+    setup.optimizer, setup.optimizer_options = name_of(choice), {}
+    FEATURES['schedule'].enable(setup)  # adaptive steps do not shrink near the optimum
+
+
+def use_schedule(setup, choice):
+    """Stretch the schedule over the run, by setting each of its lengths to the number of rounds."""
+    name = name_of(choice)
+    parameters = CATALOGUES['schedules'].entry(name).parameters
+    lengths = parameters.keys() & {'rounds', 'every'}
+    setup.learning['lr_schedule'] = {name: dict.fromkeys(lengths, setup.rounds)}
+    setup.gain /= 2
+
+
+def use_stragglers(setup, choice):
+    setup.cluster['stragglers'] = choice
+
+
+def use_sampler(setup, choice):
+    sample_clients(setup, choice)
+    is_by_size = CATALOGUES['sampling'].read(choice).properties.proportional_to_size
+    setup.options['weighting'] = 'uniform'
+    setup.objective = 'samples' if is_by_size else 'uniform'
+
+
+def use_option(option, setup, choice):
+    setup.options[option] = choice
+
+
+def name_of(choice):
+    return choice if isinstance(choice, str) else next(iter(choice))
+
+
+# For each category: the subjects that its components are tested in, and how one is enabled.
+TESTED_IN = {
+    'compressors': (('bsp', 'all_reduce', 'fedavg'), use_compressor),
+    'aggregation': (('bsp',), use_robust_rule),
+    'gossip_aggregation': (('dpsgd',), use_robust_rule),
+    'attacks': (('bsp',), use_attack),
+    'optimizers': (('bsp',), use_optimizer),
+    'schedules': (('bsp',), use_schedule),
+    'stragglers': (('ssp',), use_stragglers),
+    'sampling': (('fedavg',), use_sampler),
+    'overlays': (('dpsgd', 'push_sum'), partial(use_option, 'overlay')),
+    'all_reduces': (('all_reduce',), partial(use_option, 'algorithm')),
+}
+
+# Options for components whose generated example does not fit the problem.
+OPTIONS = {
+    'compressors.random_k': {'fraction': 0.5},
+    'compressors.threshold': {'value': 0.01},
+    'aggregation.krum': {'f': 1},
+    'aggregation.multi_krum': {'f': 1},
+    'aggregation.bulyan': {'f': 0},
+}
+
+ARE_SUBJECTS = 'Its components are subjects.'
+DEFINES_PROBLEM = 'The known problem fixes it.'
+ONLY_TIME = 'It changes only times and sizes, whose effects the features of speed and loss cover.'
+NOT_TESTED = {
+    'training': ARE_SUBJECTS,
+    'protocols': ARE_SUBJECTS,
+    'sync': ARE_SUBJECTS,
+    'data': DEFINES_PROBLEM,
+    'partitions': DEFINES_PROBLEM,
+    'models': DEFINES_PROBLEM,
+    'topologies': ONLY_TIME,
+    'distributions': ONLY_TIME,
+    'profiles': ONLY_TIME,
+    'faults': 'Each one is a crash, a loss or a slowdown, and those are features.',
+    **dict.fromkeys(
+        ('collectives', 'operation_graphs', 'placements', 'schedulers'),
+        'It belongs to workloads that do not combine the updates of workers.',
+    ),
+}
+
+
+def component_cells(subject):
+    """Return the cells of the components that are tested in *subject*."""
+    cells = {}
+    for category, (subjects, enable) in TESTED_IN.items():
+        for name in CATALOGUES[category] if subject in subjects else ():
+            label = f'{category}.{name}'
+            options = OPTIONS.get(label)
+            choice = {name: options} if options else example(CATALOGUES[category], name)
+            feature = Feature(label, category, partial(enable, choice=choice))
+            cells[f'component/{subject}/{label}'] = partial(
+                check_optimum,
+                subject=SUBJECTS[subject],
+                features=[feature],
+                exemption=exemption_for(subject, {label}),
+                warns=expected_warnings(subject, {label}),
+            )
+    return cells
