@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -29,6 +30,7 @@ __all__ = [
     'scenario_with',
     'try_scenario',
     'twice',
+    'without_defaults',
 ]
 
 SMALL: Mapping[str, Any] = {
@@ -131,13 +133,28 @@ def twice(kind: str, choice: Choice) -> None:
     )
 
 
+def without_defaults(choice: Choice) -> dict[str, Any]:
+    """Serialize a component with only the options that differ from their defaults.
+
+    Some defaults depend on other options, such as `weighting` on `aggregation`. Written out, they
+    would conflict with the features under test.
+    """
+    [(name, options)] = _with_options(choice.plain()).items()
+    for key in [*options]:
+        others = {other: value for other, value in options.items() if other != key}
+        with suppress(ValueError, BosphorusError):  # the option is required
+            if choice.catalogue.read({name: others}).plain() == choice.plain():
+                options = others
+    return {name: options}
+
+
 def effects(kind: str, choice: Choice) -> Iterator[tuple[str, str]]:
     """Run a training algorithm with each feature in `FEATURES`, and yield (feature, outcome).
 
     The outcome is `ACTS`, `IDLE`, the reason the feature was rejected, or the warning that the
     algorithm bypasses it.
     """
-    plain = scenario_with(kind, choice.plain())
+    plain = scenario_with(kind, without_defaults(choice))
     [(algorithm, options)] = _with_options(plain['training']).items()
     before = _compared_metrics(_outcome({**plain, 'training': {algorithm: options}}))
     for name, feature in FEATURES.items():
