@@ -248,7 +248,7 @@ class Setup:
 
     def promised_weights(self) -> Weights:
         """Return the weight that each worker's loss must have in the objective."""
-        weights = SIZES * 1.0 if self.objective == 'samples' else np.ones(WORKERS)
+        weights: Weights = SIZES * 1.0 if self.objective == 'samples' else np.ones(WORKERS)
         if self.options.get('weighted'):
             weights = weights * self.batches
         weights[list(self.absent)] = 0

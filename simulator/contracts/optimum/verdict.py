@@ -59,7 +59,7 @@ def check_optimum(
     subject = lab.calibrated(subject)
     fewest = max([subject.rounds, *(feature.rounds for feature in features)])
     expected_kinds = {*warns, *(kind for feature in features for kind in feature.warns)}
-    remains = exemption and exemption.remains
+    remains = exemption.remains if exemption else None
     misses: list[float] = []
     for rounds in (count for count in ROUNDS if count >= fewest or remains == 'finishes'):
         setup = set_up(subject, features, rounds)
