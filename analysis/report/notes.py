@@ -23,7 +23,7 @@ from analysis.statistics import SAME
 from analysis.text import number
 from simulator.errors import as_sentence
 from simulator.measures import is_attack_key
-from simulator.notices import stored_warnings
+from simulator.notices import plural, stored_warnings
 
 __all__ = ['notes', 'proxy_notice']
 
@@ -216,6 +216,26 @@ def _learned_nothing(study: Study) -> Markup | None:
     return say('{}.', shortlist(parts, MAX_ITEMS)) if parts else None
 
 
+def _target_resolution(study: Study) -> Markup | None:
+    """State how much earlier than reported the target may have been reached."""
+    if not study.criterion.by.endswith('_to_target'):
+        return None
+    summaries = [run.summary for group in study.groups for run in group.runs]
+    gaps = [
+        (gap - 1, (gap - 1) / summary['rounds_to_target'])
+        for summary in summaries
+        if (gap := summary.get('target_resolution') or 1) > 1
+    ]
+    if not gaps:
+        return None
+    rounds, fractions = zip(*gaps, strict=True)
+    return message(
+        'The target is detected only at evaluations, so a run may have reached it up to '
+        f'{plural(max(rounds), "round")} earlier (at most {100 * max(fractions):.0f} % of its '
+        'rounds to the target). Reduce `evaluate.every` for a finer resolution.'
+    )
+
+
 def _unequal_samples(study: Study) -> Markup | None:
     """Warn if the compared variants processed different numbers of samples."""
     by, cases = study.criterion.by, _compared_groups(study)
@@ -345,6 +365,7 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _learned_nothing,
     _tolerance_exceeded,
     _f_too_small,
+    _target_resolution,
     _unequal_samples,
     _incomparable,
     _unequal_deltas,

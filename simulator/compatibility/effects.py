@@ -69,6 +69,13 @@ def _measures_default_peers(scenario: Settings) -> bool:
     return lookup(scenario, 'training.gossip.measured_peers') in (10, 32)
 
 
+def _evaluates_per_epoch(scenario: Settings) -> bool:
+    """Return whether the run has no target, so that `auto` and its former default are the same."""
+    targets = ('evaluate.target', 'evaluate.target_loss', 'stop.accuracy', 'stop.loss')
+    has_target = any(lookup(scenario, key) is not None for key in targets)
+    return not has_target and lookup(scenario, 'evaluate.every') in ('auto', '1 epoch')
+
+
 def _names_a_column(scenario: Settings) -> bool:
     """Return whether the CSV target is a column name, which implies that the file has a header."""
     target = lookup(scenario, 'learning.data.csv.target')
@@ -85,6 +92,7 @@ NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
     'cluster.device.stack': _uses_no_stack,
     'cluster.routing': _has_unique_routes,
     'cluster.retransmit.max_timeout': _loses_no_messages,
+    'evaluate.every': _evaluates_per_epoch,
     'learning.data.csv.header': _names_a_column,
     'training.gossip.measured_peers': _measures_default_peers,
 }

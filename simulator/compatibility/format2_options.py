@@ -15,6 +15,7 @@ from typing import Any
 __all__ = ['OLD_BEHAVIOR']
 
 OLD_BEHAVIOR: dict[str, Any] = {
+    'evaluate.every': '1 epoch',
     'cluster.device.stack': 'mixed',
     'parallelism.check_memory': True,
     'parallelism.context': 1,

@@ -52,13 +52,13 @@ from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.batches import BatchSizes
 from simulator.scenario.sections.checkpoint import Checkpoint
 from simulator.scenario.sections.devices import Device
-from simulator.scenario.sections.interval import Interval
+from simulator.scenario.sections.interval import AUTO, Interval
 from simulator.scenario.sections.one_or_more import OneOrMore
 from simulator.scenario.sections.overrides import LinkOverride, Overrides
 from simulator.scenario.sections.parallelism import PLACEHOLDER, Parallelism, with_defaults
 from simulator.scenario.sections.search import Search
 from simulator.scenario.sections.transport import TRANSPORTS
-from simulator.training import Every, Stop
+from simulator.training import Stop
 from simulator.units import FileName, Seconds
 
 __all__ = [
@@ -407,14 +407,23 @@ class Adversaries(Section):
 class Evaluate(Section):
     """Evaluation on the test split, which takes no simulated time."""
 
-    every: Interval = Every()
-    """Evaluation interval, such as 1 epoch, 10 rounds, 50 steps or 5 s."""
+    every: Interval = AUTO
+    """Evaluation interval, such as 1 epoch, 10 rounds, 50 steps or 5 s.
+
+    `auto` evaluates once per epoch. Until a target is reached, it also tests after each of the
+    first 40 rounds and then every 5 % of the rounds so far, as far as this costs less than 5 GFLOP
+    plus a quarter of the training.
+    """
     target: Annotated[float, Gt(0), Le(1)] | None = None
     """Test accuracy at which time and traffic to target are recorded. Default: `stop.accuracy`."""
     target_loss: Annotated[float, Gt(0)] | None = None
     """Test loss at which time and traffic to target are recorded. Overrides `target`."""
     also: list[Measure] = Field(default=[])
     """Additional metrics: dead units, gradient norms per layer, or n-gram counts."""
+
+    def is_default(self) -> bool:
+        """Return whether nothing is set. Stored runs spell out the former default interval."""
+        return dict(self) in (dict(Evaluate()), dict(Evaluate(every='1 epoch')))  # type: ignore[arg-type]
 
     @field_validator('target', mode='before')
     @classmethod

@@ -136,9 +136,9 @@ def _always_stops(scenario: Scenario) -> bool:
 def _check_timeless(scenario: Scenario) -> Iterator[Violation]:
     """Reject settings that have no effect when the workload does not simulate time."""
     name, section = scenario.training.name, scenario.learning
-    unused: list[tuple[str, ...]] = [
-        (key,) for key in ('stop', 'evaluate') if key in _non_default_keys(scenario)
-    ]
+    unused: list[tuple[str, ...]] = [('stop',)] if 'stop' in _non_default_keys(scenario) else []
+    if not scenario.evaluate.is_default():
+        unused.append(('evaluate',))
     # Scenarios stored by earlier releases spell out the former defaults of these two settings.
     chosen = _non_default_keys(scenario.cluster) - {'topology', 'routing'}
     if _non_default_keys(scenario.cluster.retransmit) <= {'max_timeout'}:

@@ -10,7 +10,7 @@ import networkx as nx
 from simulator.catalogue import Violation
 from simulator.scenario.build.cluster import device_profile_of
 from simulator.scenario.build.deployment import architecture_of, plan_of, site_size
-from simulator.scenario.schema import Evaluate, Scenario
+from simulator.scenario.schema import Scenario
 from simulator.training.plans.validity import plan_errors, precision_errors
 from simulator.training.run_info import nodes_with
 
@@ -55,7 +55,7 @@ def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Vio
         for key in ('epochs', 'accuracy', 'loss'):
             if getattr(scenario.stop, key) is not None:
                 yield Violation(('stop', key), message, at_key=True)
-        if dict(scenario.evaluate) != dict(Evaluate()):
+        if not scenario.evaluate.is_default():
             yield Violation(('evaluate',), message, at_key=True)
 
 

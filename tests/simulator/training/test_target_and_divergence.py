@@ -4,7 +4,10 @@ from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
+from click.testing import CliRunner
 
+import bosphorus
+from simulator.cli import main
 from simulator.scenario.schema import Scenario
 from simulator.training.target_checks import TargetChecks
 from tests.simulator.training.conftest import run, table
@@ -12,7 +15,7 @@ from tests.simulator.training.conftest import run, table
 SAMPLED_CLIENTS = {
     'name': 'target',
     'stop': {'rounds': 30},
-    'evaluate': {'target': 0.7, 'every': 'auto'},
+    'evaluate': {'target': 0.7},
     'cluster': {'topology': {'star': {'clients': 400, 'servers': 1}}},
     'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.3}}},
     'training': {'fedavg': {'clients_per_round': 4}},
@@ -41,7 +44,7 @@ def test_default_evaluation_finds_the_target_round(tmp_path):
 def test_target_checks_do_not_count_toward_patience(tmp_path):
     learning = SAMPLED_CLIENTS['learning'] | {'validation': {'share': 0.1, 'patience': 1}}
     stop = {'rounds': 30, 'accuracy': 0.5}
-    summary = summary_of(tmp_path / 'run', learning=learning, stop=stop, evaluate={'every': 'auto'})
+    summary = summary_of(tmp_path / 'run', learning=learning, stop=stop, evaluate={})
     assert summary['rounds'] == summary['rounds_to_target'] < 30
     assert evaluated_rounds(tmp_path / 'run', 'val_loss') == [0, summary['rounds']]
     assert evaluated_rounds(tmp_path / 'run', 'test_loss') == [*range(summary['rounds'] + 1)]
@@ -68,6 +71,16 @@ def test_small_models_are_checked_to_five_percent():
 def test_checks_of_a_large_model_cost_at_most_a_quarter_of_training():
     checks = len(checked_rounds(1e8, 1000, 100)) - 1
     assert checks == int(0.25 * 3 * 1000 * 100 / 10_000)
+
+
+@pytest.mark.slow
+def test_summary_and_report_state_a_coarse_resolution(tmp_path):
+    overrides = {'evaluate.every': '25 rounds', 'compare.by': 'rounds_to_target'}
+    results = bosphorus.run(SAMPLED_CLIENTS, overrides=overrides, out=tmp_path, progress=False)
+    assert results.totals()['target_resolution'].tolist() == [25]
+    assert CliRunner().invoke(main, ['report', str(tmp_path)]).exit_code == 0
+    [page] = tmp_path.rglob('report.html')
+    assert 'up to 24 rounds earlier' in page.read_text()
 
 
 @pytest.mark.parametrize(
