@@ -20,6 +20,7 @@ __all__ = [
     'STACKS',
     'DevicePreset',
     'Stack',
+    'depends_on_stack',
     'domain_gpus',
     'preset_name',
     'settings_of',
@@ -142,6 +143,13 @@ GPUS = {
 }
 """The profile of each GPU preset: of the stack `mixed`, or of `megatron` on Blackwell."""
 
+_FITTED_PER_STACK = ('h100_80gb', 'h200')
+
+
+def depends_on_stack(name: str) -> bool:
+    """Return whether the step time of the preset *name* is specific to a software stack."""
+    return name in _FITTED_PER_STACK or GPUS[name].stack != 'mixed'
+
 
 def stack_profile(name: str, stack: str) -> DeviceProfile:
     """Return the profile of the GPU preset *name* under a software stack."""
@@ -149,7 +157,7 @@ def stack_profile(name: str, stack: str) -> DeviceProfile:
     if stack in ('mixed', profile.stack):
         return profile
     constants: dict[str, Any] = {**MEMORY[stack], 'stack': stack}
-    if name in ('h100_80gb', 'h200'):
+    if name in _FITTED_PER_STACK:
         constants |= H100[stack]
         if name == 'h200':
             constants['calibration'] = profile.calibration

@@ -13,6 +13,7 @@ from simulator.registry import RULES
 from simulator.scenario.build.predictions import memory_requirements
 from simulator.scenario.build.setup import LearningSetup, RunSetup
 from simulator.scenario.checks.edge_links import distant_edge_servers
+from simulator.scenario.checks.presets import preset_assumptions
 from simulator.scenario.schema import Learning, Scenario
 from simulator.training import RunInfo
 from simulator.training.gossip.neighbors import first_round
@@ -42,8 +43,9 @@ def warn_of_limitations(setup: RunSetup, info: RunInfo) -> None:
     )
     for message in (
         *_partial_size(info),
+        *preset_assumptions(scenario, info),
         *_incomplete_memory(scenario, info),
-        *_compression(scenario.training, setup.learning, info),
+        *_compression(scenario, setup.learning, info),
         *_running_statistics(scenario.training, setup.learning),
         *_capped_steps(scenario),
         *_capped_receivers(scenario.training, info),
@@ -111,13 +113,40 @@ def _incomplete_memory(scenario: Scenario, info: RunInfo) -> Iterator[str]:
             )
 
 
-def _compression(training: Choice, learning: LearningSetup, info: RunInfo) -> Iterator[str]:
+def _compression(scenario: Scenario, learning: LearningSetup, info: RunInfo) -> Iterator[str]:
+    training, dimension = scenario.training, learning.model.dimension
     arrays = [array for layer in learning.model.layers for array in layer.arrays.values()]
     shapes = [array.shape for array in sorted(arrays, key=lambda array: array.place.start)]
     for key in ('compression', 'compression_down'):
         if stages := training.options.get(key):
             compressor = compose_stages(stages, shapes=shapes, workers=info.workers)
-            yield from _compressor(key, compressor, learning.model.dimension, info)
+            if scenario.timing_only:
+                is_merged = training.options.get('exchange') == 'merge'
+                yield from _arbitrary_sizes(key, compressor, dimension, is_merged=is_merged)
+            else:
+                yield from _compressor(key, compressor, dimension, info)
+
+
+def _arbitrary_sizes(
+    key: str, compressor: Compressor, dimension: int, *, is_merged: bool
+) -> Iterator[str]:
+    """Yield a warning if the message sizes of a timing-only run depend on its placeholder model."""
+    remedy = 'Add `learning.data` and `learning.model`'
+    selects = is_sparse(compressor.form)
+    is_fixed_count = compressor.kept(HUGE_DIMENSION, 0) == compressor.kept(2 * HUGE_DIMENSION, 0)
+    if compressor.size(dimension) is None:
+        cause = 'depend on the values of the updates'
+    elif selects and is_fixed_count:
+        cause, remedy = 'depend on the size of the trained model', 'Use `fraction` instead of `k`'
+    elif selects and is_merged and not compressor.promises.unbiased:
+        cause = "depend on how far the workers' selections overlap"
+    else:
+        return
+    yield Diagnostic(
+        f'The message sizes of `{key}` {cause}, but a timing-only run sends random placeholders, '
+        f'so its traffic and communication times are arbitrary. {remedy}.',
+        'approximate_costs',
+    )
 
 
 def _compressor(key: str, compressor: Compressor, dimension: int, info: RunInfo) -> Iterator[str]:

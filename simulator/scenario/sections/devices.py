@@ -38,6 +38,7 @@ def _known_preset(written: str) -> str:
 
 
 _NAMES: dict[str, Any] = {'type': 'string', 'examples': [*PRESETS]}
+_WITHOUT_PLAN = 'a rough speed for large half-precision models; uncalibrated without `parallelism`'
 
 
 class WithPreset(Section):
@@ -134,6 +135,8 @@ class Device(WithPreset):
             if self.preset and has_plan:
                 assumed = '' if self.stack else ' assumed (set `cluster.device.stack`)'
                 source = f'stack {profile.stack}{assumed}, {source}'
+            elif self.preset:
+                source = _WITHOUT_PLAN
         elif self.preset:
             name, source = self.preset, PRESETS[self.preset].description
         else:

@@ -1,0 +1,83 @@
+"""A run reports what it assumes about a preset, and about the updates of a timing-only run."""
+
+import pytest
+
+from tests.simulator.training.plans.test_runs import ONE_WORKER, SITES, SMALL_MODEL, spec_of
+
+WITHOUT_PLAN = """
+stop: {steps: 2}
+cluster: {topology: {star: {workers: 2, servers: 1}}, device: A100}
+learning: {data: digits, model: linear, optimizer: {sgd: {lr: 0.1}}, simulate_as: gpt2}
+training: parameter_server
+"""
+WIDE = {'mlp': {'hidden': [1000, 1000]}}
+
+
+def warnings_with(phrase, text, settings):
+    return [message for message in spec_of(text, settings).warnings if phrase in message]
+
+
+@pytest.mark.parametrize(
+    ('device', 'count'),
+    [
+        ('H100', 1),
+        ('H200', 1),
+        ('B200', 1),
+        ({'preset': 'H100', 'stack': 'megatron'}, 0),
+        ('A100', 0),
+    ],
+)
+def test_an_assumed_stack_is_reported_if_the_step_time_depends_on_it(device, count):
+    settings = {'cluster.device': device}
+    assert len(warnings_with('megatron is assumed', ONE_WORKER, settings)) == count
+
+
+@pytest.mark.parametrize(
+    ('settings', 'remedy'),
+    [
+        ({}, '`cluster.device.speed: 80 Tflop/s`'),  # TF32 has half the peak of bfloat16
+        ({'learning.simulate_as': None, 'learning.model': WIDE}, 'speed: 80 Tflop/s`.'),
+        ({'learning.simulate_as': None}, None),
+        (
+            {'cluster.device': {'speed': '1 TFLOPS'}, 'cluster.overrides.devices': {'1': 'H100'}},
+            '`cluster.overrides.devices.1.speed: 200 Tflop/s`',
+        ),
+        ({'cluster.device': {'preset': 'A100', 'speed': '80 Tflop/s'}}, None),
+        ({'learning.simulate_as': {'gpt2': {'precision': 'bfloat16'}}}, None),
+    ],
+)
+def test_float32_at_a_half_precision_speed_is_reported(settings, remedy):
+    messages = warnings_with('half-precision speed', WITHOUT_PLAN, settings)
+    assert [remedy in message for message in messages] == ([True] if remedy else [])
+
+
+def test_the_measured_error_is_claimed_only_for_plans():
+    device = spec_of(WITHOUT_PLAN, {'cluster.device': 'H100'}).scenario.cluster.device
+    (note,) = device.notes()
+    assert 'uncalibrated' in note
+    assert '%' not in note
+
+
+@pytest.mark.parametrize(
+    ('options', 'cause'),
+    [
+        ({'compression': [{'threshold': {'value': 0.001}}]}, 'values of the updates'),
+        ({'compression': [{'top_k': {'k': 100}}]}, 'size of the trained model'),
+        (
+            {'compression': [{'top_k': {'fraction': 0.1}}], 'exchange': 'merge'},
+            'selections overlap',
+        ),
+        ({'compression': [{'top_k': {'fraction': 0.1}}], 'exchange': 'gather'}, None),
+        ({'compression': ['int8']}, None),
+    ],
+)
+def test_arbitrary_message_sizes_of_a_timing_only_run_are_reported(options, cause):
+    settings = {'training': {'all_reduce': options}}
+    messages = warnings_with('are arbitrary', SITES, settings)
+    assert [cause in message for message in messages] == ([True] if cause else [])
+    assert not warnings_with('are arbitrary', SITES, settings | SMALL_MODEL)
+
+
+def test_a_timing_only_run_does_not_warn_about_the_loss_of_its_placeholder():
+    settings = {'training': {'all_reduce': {'compression': [{'powersgd': {'rank': 8}}]}}}
+    assert not warnings_with('trained model', SITES, settings)
