@@ -17,7 +17,8 @@ H100: dict[str, Constants] = {
     'megatron': {
         'calibration': (
             'median error in step time on models left out of the fit: 4 % for dense models, '
-            f'8 % with experts; {_LOWER_ESTIMATE}'
+            "8 % with experts, on NVIDIA's tuned recipes (Meta's Llama 3 405B runs took 29 to 79 % "
+            f'longer than predicted); {_LOWER_ESTIMATE}'
         ),
         'tensor_overlap': True,
         'gemm_efficiency': 0.9,
@@ -37,7 +38,7 @@ H100: dict[str, Constants] = {
     'fsdp': {
         'calibration': (
             'median error in step time on models left out of the fit: 7 % for dense models, '
-            f'39 % with experts; {_LOWER_ESTIMATE}'
+            f'39 % with experts (53 % for dense models on MaxText); {_LOWER_ESTIMATE}'
         ),
         'gemm_efficiency': 0.738,
         'gemm_knee': 267.0,
@@ -62,7 +63,7 @@ H100: dict[str, Constants] = {
 BLACKWELL: Constants = {
     'calibration': (
         'median error in step time on models left out of the fit: 8 % for dense models, '
-        f'29 % with experts; {_LOWER_ESTIMATE}'
+        f"29 % with experts, on NVIDIA's tuned recipes; {_LOWER_ESTIMATE}"
     ),
     'stack': 'megatron',
     'tensor_overlap': True,

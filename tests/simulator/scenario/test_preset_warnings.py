@@ -1,7 +1,14 @@
 """A run reports what it assumes about a preset, and about the updates of a timing-only run."""
 
+import re
+
 import pytest
 
+from simulator.calibration.closed_form import estimate_step_seconds
+from simulator.calibration.measurements import TrainingRow
+from simulator.cluster.device_presets import stack_profile
+from simulator.learning.profiles.architecture import Architecture
+from simulator.training.plans.plan import ParallelPlan
 from tests.simulator.training.plans.test_runs import ONE_WORKER, SITES, SMALL_MODEL, spec_of
 
 WITHOUT_PLAN = """
@@ -49,6 +56,25 @@ def test_an_assumed_stack_is_reported_if_the_step_time_depends_on_it(device, cou
 def test_float32_at_a_half_precision_speed_is_reported(settings, remedy):
     messages = warnings_with('half-precision speed', WITHOUT_PLAN, settings)
     assert [remedy in message for message in messages] == ([True] if remedy else [])
+
+
+def test_the_note_admits_how_much_longer_metas_run_took():
+    # Table 4 of the Llama 3 paper: 400 TFLOPS per GPU, which is 6.72 s per step.
+    plan = ParallelPlan(
+        tensor=8,
+        pipeline=16,
+        data=128,
+        global_batch_size=2048,
+        virtual_stages=8,
+        zero=1,
+        sequence_parallel=True,
+    )
+    model = Architecture(126, 16_384, 128, 8, 53_248, 128_256, 8192, gated=True)
+    profile = stack_profile('h100_80gb', 'megatron')
+    row = TrainingRow(model, plan, profile.name, 8, 50e9, 450e9)
+    excess = 6.72 / estimate_step_seconds(row, profile) - 1
+    low, high = map(int, re.search(r'(\d+) to (\d+) % longer', profile.calibration).groups())
+    assert low - 5 < 100 * excess < high  # the closed form is within a few percent of a simulation
 
 
 def test_the_measured_error_is_claimed_only_for_plans():

@@ -116,15 +116,32 @@ CHANGES = {
     'flash_attention': False,
     'algorithm': 'tree',
     'order': 'tp-pp-dp',
+    'context': 2,
+    'expert': 2,
+    'expert_tensor': 2,
+    'expert_imbalance': 1.5,
+    'precision': 'fp8',
+    'tensor_overlap': True,
+    'lora': True,
+}
+SIZES = {'num_layers': 4, 'hidden_size': 1024, 'num_heads': 8, 'vocab_size': 8192}
+EXPERTS = {
+    'learning.simulate_as': {'transformer': {**SIZES, 'seq_length': 1024, 'experts': 8, 'top_k': 2}}
+}
+PREREQUISITES = {
+    'algorithm': {'parallelism.order': 'tp-pp-dp', 'parallelism.algorithm': 'ring'},  # two nodes
+    'expert': EXPERTS,
+    'expert_tensor': EXPERTS,
+    'expert_imbalance': EXPERTS | {'parallelism.expert': 2},
+    'precision': {'cluster.device': 'H100'},
+    'tensor_overlap': {'parallelism.sequence_parallel': True},
 }
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('key', Parallelism.model_fields)
+@pytest.mark.parametrize('key', [key for key in Parallelism.model_fields if key != 'check_memory'])
 def test_every_key_changes_time_or_memory(run, key):
-    shared = {'training': 'all_reduce', 'stop.steps': 1}
-    if key == 'algorithm':  # trees run between nodes
-        shared |= {'parallelism.order': 'tp-pp-dp', 'parallelism.algorithm': 'ring'}
+    shared = {'training': 'all_reduce', 'stop.steps': 1, **PREREQUISITES.get(key, {})}
     before = run(ONE_WORKER, shared)
     after = run(ONE_WORKER, shared | {f'parallelism.{key}': CHANGES[key]})
     assert any(before[name] != after[name] for name in ('step_seconds', 'peak_memory_bytes'))
