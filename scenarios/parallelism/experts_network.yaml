@@ -32,7 +32,7 @@ variants:
     parallelism: {expert: 32}
   experts, one slow link:
     parallelism: {expert: 32}
-    cluster: &slow {faults: [{slow_link: {links: 5-73, factor: 4, at: 0 s}}]}
+    cluster: &slow {overrides: {links: {5-73: {bandwidth: 100 Gb/s}}}}
   dense:
     learning: &dense {simulate_as: {llama_33b: {seq_length: 4096}}}
     parallelism: &split {tensor: 4, pipeline: 2, sequence_parallel: true}

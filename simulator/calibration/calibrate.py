@@ -116,8 +116,11 @@ def calibrate(rows: Sequence[Row], overrides: Overrides) -> Calibration:
     runs = [row for row in rows if isinstance(row, TrainingRow) and row.fits is not None]
     calls = _usable_calls([row for row in rows if isinstance(row, CollectiveRow)])
     if not runs and not calls:
+        operations = {row.operation for row in rows if isinstance(row, CollectiveRow)}
+        others = sorted(operations - set(OPERATIONS))
+        skipped = f' The operations {preview(others)} are not modeled.' if others else ''
         raise DataError(
-            'No row has a measurement. Expected one of the columns `step_seconds`, '
+            f'No row has a measurement.{skipped} Expected one of the columns `step_seconds`, '
             '`reserved_gib`, `out_of_memory` or `time_us`, or an nccl-tests log of '
             f'{", ".join(OPERATIONS)} on at least 2 GPUs.'
         )

@@ -189,6 +189,16 @@ def test_logs_of_old_and_new_versions(tmp_path, header, line, operation):
     assert rows == [CollectiveRow(operation, 4, 2, 1e6, 100 * 1e-6, device='NVIDIA H200')]
 
 
+def test_a_send_receive_log_is_rejected_by_name(tmp_path):
+    log = tmp_path / 'test.log'
+    log.write_text(
+        '# nThread 1 nGpus 1\n1000000 250000 float sum -1 100.0 10.0 10.0 0 99 10 10 N/A\n'
+    )
+    overrides = Overrides(gpus=16, gpus_per_node=8)
+    with pytest.raises(DataError, match=r'sendrecv or reduce.* not modeled'):
+        calibrate(read_file(str(log), overrides), overrides)
+
+
 def test_a_log_without_ranks_needs_the_gpu_count(tmp_path):
     line = '8 2 float sum -1 30.9 0.00 0.00 0 30.7 0.00 0.00 0\n'
     with pytest.raises(DataError, match='Pass --gpus and --gpus-per-node'):

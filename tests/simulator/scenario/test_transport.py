@@ -17,7 +17,7 @@ stop: {steps: 2}
 cluster:
   topology: {multi_site: {sites: 2, gpus_per_site: 8, wan_bandwidth: 1 Tb/s, wan_latency: 50 ms}}
   link: {bandwidth: 400 Gb/s, latency: 2 us}
-  device: h100_80gb
+  device: {preset: H100, stack: megatron}
 learning: {simulate_as: gpt3_1b}
 parallelism: {tensor: 8, global_batch_size: 8}
 """

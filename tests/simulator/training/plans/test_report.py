@@ -1,5 +1,7 @@
 """The report of timing-only runs, through the command line."""
 
+from pathlib import Path
+
 import pytest
 from click.testing import CliRunner
 
@@ -37,3 +39,14 @@ def test_report_ranks_by_throughput_and_breaks_down_time_and_memory(tmp_path):
     assert 'optimizer state' in (tmp_path / 'report-data' / 'plan-memory.svg').read_text()
     assert ',tokens_per_second,mfu,' in (runs / 'plans' / 'summary.csv').read_text()
     assert not list(runs.rglob('model.npz'))
+
+
+@pytest.mark.slow
+def test_the_experts_study_answers_its_question_with_one_seed(tmp_path):
+    study = Path(__file__).parents[4] / 'scenarios' / 'parallelism' / 'experts_network.yaml'
+    command = ['run', str(study), '--out', str(tmp_path), '--jobs', '1']
+    assert CliRunner().invoke(main, command).exit_code == 0
+    (report,) = tmp_path.rglob('report.html')
+    text = report.read_text(encoding='utf-8')
+    assert 'too few seeds' not in text
+    assert all(f'{seconds} s' in text for seconds in (10.1, 18.8, 22.7, 27.9, 28.3))  # the guide's
