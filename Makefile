@@ -93,14 +93,15 @@ test-torch:
 	$(MAKE) VENV=.venv-torch torch
 
 with-torch: $(READY)
-	$(BIN)/python -m pip install -qq torch==2.13.0 safetensors transformers==5.27.1
+	$(BIN)/python -m pip install -qq -c .ci/constraints.txt torch==2.13.0 safetensors transformers
 
 torch: with-torch
 	$(BIN)/pytest -m torch $$(grep -rl --include='*.py' 'mark\.torch' tests)
 
 # Pin one set of versions that has wheels for Python 3.11 to 3.14.
 lock: $(BIN)/uv
-	echo hatchling | $(BIN)/uv pip compile --quiet --upgrade --universal --fork-strategy fewest \
+	printf '%s\n' hatchling safetensors transformers | \
+		$(BIN)/uv pip compile --quiet --upgrade --universal --fork-strategy fewest \
 		--python-version 3.11 --extra dev --extra docs --only-binary :all: --no-annotate \
 		--custom-compile-command 'make lock' --output-file .ci/constraints.txt pyproject.toml -
 	for version in 3.11 3.12 3.13 3.14; do \
