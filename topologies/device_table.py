@@ -78,12 +78,13 @@ def device_table(*, path: InputFile, workers: Workers | None = None, servers: Se
     table = read_table(path, TopologyError, header=True, prefer_point=True)
     units = take_header_units(table, _QUANTITIES)
     columns = _find_columns(table)
+    if not len(table):
+        raise TopologyError(f'{path}: The table has no devices. Add one row per device.')
     workers = workers or len(table)
-    if not 0 < workers <= len(table):
-        remedy = 'Reduce `workers`.' if len(table) else 'Add one row per device.'
+    if workers > len(table):
         raise TopologyError(
-            f'{path}: The table has {len(table):,} devices, but {max(workers, 1):,} are '
-            f'required. {remedy}'
+            f'{path}: `workers` is {workers:,}, but the table has only {len(table):,} rows. '
+            'Reduce `workers`.'
         )
     graph = star(workers=workers, servers=servers)
     graph.name = 'device_table'
@@ -95,6 +96,8 @@ def device_table(*, path: InputFile, workers: Workers | None = None, servers: Se
         row = {name: column[client] for name, column in values.items()}
         graph.nodes[client].update({key: row[key] for key in ('speed', 'memory') if key in row})
         graph.edges[client, workers + servers].update(_link_attributes(row))
+    if columns.keys() & {'upload', 'bandwidth'}:  # `cluster.link.upload` must not replace these
+        graph.graph['hosts_with_upload'] = workers
     graph.graph['sources'] = dict.fromkeys(('speed', 'bandwidth', 'latency'), table.name)
     return graph
 

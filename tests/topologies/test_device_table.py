@@ -9,6 +9,8 @@ from simulator.cluster.availability import read_trace
 from simulator.cluster.churn import _gaps, _repeated, check_churn
 from simulator.cluster.network import Network
 from simulator.errors import TopologyError
+from simulator.scenario.build.setup import build_setup
+from simulator.scenario.load import load_text
 from topologies.device_table import device_table
 from topologies.latencies import latency_matrix
 
@@ -41,11 +43,24 @@ def test_each_row_is_a_client_and_missing_columns_come_from_the_scenario(written
         ('upload (Mb/s),latency (ms)\n8,\n', r'table\.csv:2: latency: Expected a value'),
         ('uplod,speed\n8 Mb/s,1 GFLOPS\n', "Did you mean 'upload'"),
         ('a,b\n1,2\n', 'Expected a header'),
+        ('upload,speed\n', 'has no devices'),
     ],
 )
 def test_bad_tables_are_rejected(written, text, message):
     with pytest.raises(TopologyError, match=message):
         device_table(path=written(text))
+
+
+@pytest.mark.parametrize(
+    ('column', 'rate'), [('upload', 1e6), ('bandwidth', 1e6), ('download', 5e6)]
+)
+def test_the_default_upload_rate_does_not_replace_the_table(written, column, rate):
+    path = written(f'{column},latency\n8 Mb/s,1 ms\n8 Mb/s,1 ms\n')
+    cluster = f"topology: {{device_table: {{path: '{path}'}}}}, link: {{upload: 40 Mb/s}}"
+    training = 'training: {collective: {algorithm: ring, bytes: 1 B}}'
+    [spec] = load_text(f'cluster: {{{cluster}}}\n{training}')
+    network = build_setup(spec.scenario).info.network
+    assert network.bandwidth[::2].tolist() == [rate, rate, 5e6]
 
 
 @pytest.mark.slow

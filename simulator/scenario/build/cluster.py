@@ -158,7 +158,8 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
     if link.upload is not None:
         uplinks = uplinks_of(network)
         rates = sample_values(link.upload, seeds.stream('upload'), len(uplinks))
-        network.bandwidth[uplinks] = rates
+        is_default = network.source[uplinks] >= graph.graph.get('hosts_with_upload', 0)
+        network.bandwidth[uplinks[is_default]] = rates[is_default]
     columns = {'bandwidth': network.bandwidth, 'latency': network.latency, 'loss': network.loss}
     if (tcp := _build_tcp(cluster, network, seeds)) is not None:
         columns['packet_loss'] = tcp.packet_loss
