@@ -35,8 +35,8 @@ from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
 from simulator.scenario.checks.limitations import warn_of_diluted_detection, warn_of_limitations
 from simulator.scenario.checks.transport import (
     plan_slowdown,
-    warn_of_heavy_loss,
     warn_of_ideal_transport,
+    warn_of_tcp_limitations,
 )
 from simulator.scenario.schema import Scenario
 from simulator.seeds import WatchedSeeds
@@ -175,8 +175,10 @@ def _transport_summary(scenario: Scenario, experiment: Experiment) -> dict[str, 
     if scenario.cluster.transport is None:
         factor = max(measured_slowdown(fabric), plan_slowdown(experiment.info))
         return {'tcp_slowdown': factor} if warn_of_ideal_transport(factor) else {}
-    warn_of_heavy_loss(experiment.info)
-    limits = tcp_limits(fabric)
+    warn_of_tcp_limitations(experiment.info)
+    limits, deployment = tcp_limits(fabric), experiment.info.deployment
+    if not limits and deployment is not None and deployment.network.tcp is not None:
+        limits = deployment.simulate(0).tcp_limits
     return {'tcp_limits': limits} if limits else {}
 
 

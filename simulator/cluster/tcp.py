@@ -89,6 +89,19 @@ class TcpModel:
         ):
             self.hosts[name][hosts] = value
 
+    def describe(
+        self, source: NDArray[np.int64], target: NDArray[np.int64], links: NDArray[np.int64]
+    ) -> NDArray[np.float64]:
+        """Return one row per route, equal for routes whose connections have equal settings.
+
+        *links* has the links of each route, padded with -1. A route without TCP has only zeros.
+        """
+        is_hop = links >= 0
+        sender = [self.hosts[name][source] for name in self.hosts.dtype.names or ()]
+        loss = (self.packet_loss[links] * is_hop).sum(axis=1)
+        rows = np.column_stack([*sender, self.hosts['window'][target], loss])
+        return np.where((self.links[links] & is_hop).any(axis=1, keepdims=True), rows, 0.0)
+
     def sharded(self, hosts: ArrayLike, shards: int) -> TcpModel:
         """Return a model in which each of *hosts* stands for *shards* GPUs with own streams."""
         endpoints = self.hosts.copy()

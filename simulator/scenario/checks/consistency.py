@@ -46,8 +46,8 @@ from simulator.scenario.checks.rules import check_rule_inputs
 from simulator.scenario.checks.transport import (
     check_transport,
     estimate_slowdown,
-    warn_of_heavy_loss,
     warn_of_ideal_transport,
+    warn_of_tcp_limitations,
 )
 from simulator.scenario.schema import Cluster, Learning, Overrides, Scenario
 from simulator.scenario.sections.base import Section
@@ -438,7 +438,7 @@ def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
             failed = True
             yield Violation(place, message, at_key=True)
         if predictions is not None and not failed:
-            warn_of_heavy_loss(info)
+            warn_of_tcp_limitations(info)
             warn_of_ideal_transport(estimate_slowdown(scenario, info, predictions))
 
 

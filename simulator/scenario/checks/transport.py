@@ -16,6 +16,7 @@ from simulator.registry import CollectiveProperties
 from simulator.scenario.schema import Cluster, Scenario
 from simulator.training import RunInfo
 from simulator.training.collective_plan import Collective
+from simulator.training.plans.deployment import Deployment
 from simulator.training.run_info import nodes_with
 from simulator.training.scale import ELEMENT
 from simulator.training.tcp_time import Traffic, tcp_slowdown
@@ -25,8 +26,8 @@ __all__ = [
     'estimate_slowdown',
     'has_long_routes',
     'plan_slowdown',
-    'warn_of_heavy_loss',
     'warn_of_ideal_transport',
+    'warn_of_tcp_limitations',
 ]
 
 MAX_PACKET_LOSS = 0.03  # per link; beyond it, timeouts dominate, which the model leaves out
@@ -53,10 +54,45 @@ def check_transport(cluster: Cluster) -> Iterator[Violation]:
             yield Violation(place, message, at_key=True)
 
 
-def warn_of_heavy_loss(info: RunInfo) -> None:
+def warn_of_tcp_limitations(info: RunInfo) -> None:
+    """Warn of settings that the TCP model follows only in part."""
+    if info.network is None or (tcp := info.network.tcp) is None:
+        return
+    _warn_of_heavy_loss(tcp)
+    if info.deployment is not None:
+        _warn_of_plan_limitations(info.deployment, tcp)
+
+
+def _warn_of_plan_limitations(deployment: Deployment, tcp: TcpModel) -> None:
+    """Warn of TCP settings that are lost when GPUs are merged, or when one step stands for all."""
+    gpus = tcp.hosts[: deployment.workers * deployment.plan.gpus].copy()
+    gpus['shards'] = 1
+    by_worker = gpus.reshape(deployment.workers, -1)
+    if deployment.workers > 1 and (by_worker != by_worker[:, :1]).any():
+        warn(
+            'The GPUs of a worker have different TCP settings, but traffic between workers uses '
+            "those of the worker's first GPU. Give all GPUs of a worker the same settings.",
+            kind='approximate_costs',
+        )
+    keeps_state = not gpus['restarts'].all() or gpus['samples_losses'].any()
+    if keeps_state and _spans_long_links(deployment):
+        warn(
+            'Within a worker of a parallel plan, every step starts on new TCP connections and has '
+            'the same packet losses for every seed. With BBR or `restart_after_idle: false`, real '
+            'steps skip slow start and are faster.',
+            kind='approximate_costs',
+        )
+
+
+def _spans_long_links(deployment: Deployment) -> bool:
+    """Return whether the traffic within a worker uses links with a long latency."""
+    latency = deployment.network.latency[deployment.layout(0).links()]
+    return bool(latency.max(initial=0.0) >= FAR_LATENCY / 2)
+
+
+def _warn_of_heavy_loss(tcp: TcpModel) -> None:
     """Warn if the packet loss is far beyond the measurements that the TCP model was tested on."""
-    tcp = info.network and info.network.tcp
-    if tcp and (loss := tcp.packet_loss.max(initial=0.0)) > MAX_PACKET_LOSS:
+    if (loss := tcp.packet_loss.max(initial=0.0)) > MAX_PACKET_LOSS:
         warn(
             f'A link loses {100 * loss:.3g}% of its packets, but the TCP model was tested up to '
             '1%. It leaves out retransmission timeouts, so real transfers are slower.',
@@ -100,11 +136,9 @@ def estimate_slowdown(scenario: Scenario, info: RunInfo, figures: Mapping[str, f
 def plan_slowdown(info: RunInfo) -> float:
     """Return how many times longer TCP would make the step of a plan that spans long links."""
     deployment = info.deployment
-    if deployment is None or not has_long_routes(info):
+    if deployment is None or not has_long_routes(info) or not _spans_long_links(deployment):
         return 1.0
     network = deployment.network
-    if network.latency[deployment.layout(0).links()].max(initial=0.0) < FAR_LATENCY / 2:
-        return 1.0
     with_tcp = deployment.simulate(0, network=replace(network, tcp=TcpModel.of(network)))
     return with_tcp.seconds / deployment.simulate(0).seconds
 

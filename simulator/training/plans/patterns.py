@@ -97,7 +97,8 @@ class Flows:
     byte_seconds : float array, shape (flows,)
         Seconds per byte of the volume on the flow's busiest link.
     kind : int array, shape (flows,)
-        Flows of the same kind have the same size, latency and contention on every hop.
+        Flows of the same kind have the same size, latency and contention on every hop, and the
+        same TCP settings and packet loss.
     """
 
     def __init__(
@@ -113,6 +114,8 @@ class Flows:
         seconds = np.where(self.links >= 0, load / gpus.network.bandwidth[self.links], 0.0)
         self.byte_seconds = seconds.max(axis=1)
         features = np.column_stack([weight, self.crosses, self.latency, seconds])
+        if (tcp := gpus.network.tcp) is not None:
+            features = np.column_stack([features, tcp.describe(source, target, self.links)])
         self.kind = np.unique(features.astype(np.float32), axis=0, return_inverse=True)[1].ravel()
 
     @classmethod

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -11,6 +11,7 @@ from simulator.cluster.cluster import LinkSettings
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.fabric import Fabric
 from simulator.cluster.network import Network
+from simulator.cluster.tcp_summary import tcp_limits
 from simulator.learning.arrays import Floats
 from simulator.learning.profiles.architecture import Architecture
 from simulator.placement.executor import Rows
@@ -61,6 +62,8 @@ class StepResult:
     bytes : dict of str to float
         Traffic of all GPUs, for the dimensions tensor, pipeline and data, and for context and
         expert if the plan has them.
+    tcp_limits : dict of str to float
+        The fraction of their time that the busiest TCP connections spent at each limit, if any.
     """
 
     seconds: float
@@ -69,6 +72,7 @@ class StepResult:
     breakdown: Breakdown
     memory: GpuMemory
     bytes: dict[str, float]
+    tcp_limits: dict[str, float] = field(default_factory=dict)
 
 
 def simulate_step(
@@ -148,6 +152,7 @@ def simulate_layout(
         breakdown=_breakdown(graph, ends),
         memory=peak_memory(model, plan, profile),
         bytes=graph.bytes,
+        tcp_limits={} if network.tcp is None else tcp_limits(fabric),
     )
 
 
