@@ -29,6 +29,7 @@ __all__ = [
     'plain',
     'setting',
     'split_superseded',
+    'unique_labels',
 ]
 
 NAMES: Final = {
@@ -38,6 +39,7 @@ NAMES: Final = {
     'slow_nodes.count': 'number of slow nodes',
     **{f'{role}.count': 'number of Byzantine nodes' for role in ('workers', 'peers', 'ranks')},
     **{f'{role}.fraction': 'Byzantine fraction' for role in ('workers', 'peers', 'ranks')},
+    'workers.assumed_count': 'assumed f',
     'servers.count': 'number of Byzantine servers',
     'link.loss': 'message loss',
     'link.message_loss': 'message loss',
@@ -97,7 +99,7 @@ def group(runs: Iterable[Run]) -> tuple[Group, ...]:
     if not cells:
         return ()
     members = [tuple(sorted(cell, key=lambda run: (run.seed, run.id))) for cell in cells.values()]
-    labels = _labels([cell[0] for cell in members])
+    labels = unique_labels([cell[0] for cell in members])
     return tuple(
         Group(label, cell, index)
         for index, (label, cell) in enumerate(zip(labels, members, strict=True))
@@ -278,9 +280,14 @@ def _age(run: Run) -> tuple[int, str, str]:
     return release_order(run.manifest), last_requested(run.manifest), run.id
 
 
-def _labels(firsts: Sequence[Run]) -> list[str]:
-    """Return a unique label for each group, given the first run of each."""
-    varied = _without_constant_keys([run.vary for run in firsts])
+def unique_labels(firsts: Sequence[Run], ignored: Sequence[str] = ()) -> list[str]:
+    """Return a unique label for each group, given the first run of each.
+
+    The varied keys in *ignored* are left out, because the groups are pooled over them.
+    """
+    varied = _without_constant_keys(
+        [{key: value for key, value in run.vary.items() if key not in ignored} for run in firsts]
+    )
     names = _without_constant_keys(
         [{'scenario': run.name, 'variant': run.variant} for run in firsts]
     )
@@ -321,6 +328,8 @@ def setting(key: str, value: Any) -> str:
     >>> setting('cluster.link.bandwidth', '1 Gb/s'), setting('training.collective.bytes', '1 MB')
     ('bandwidth 1 Gb/s', 'vector size 1 MB')
     """
+    if value is None and key.endswith('.assumed_count'):
+        return 'true f'
     text = plain(value)
     if text[:1].isalpha() and not isinstance(value, bool) and value is not None:
         return text

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from analysis.design import Design, arrange, name_values
-from analysis.groups import Group, find_changed_keys
+from analysis.groups import Group, find_changed_keys, unique_labels
 from analysis.load import Run
 from analysis.metrics.robustness import byzantine
 from simulator.measures import is_attack_key
@@ -63,9 +63,10 @@ def pool_attacks(groups: Sequence[Group], baseline: Any = None) -> Pooled | None
         run = group.first
         others = [_value(run, key) for key in keys if key not in attack_keys]
         cells.setdefault(json.dumps([run.name, run.variant, others], default=str), []).append(group)
+    cell_labels = unique_labels([members[0].first for members in cells.values()], attack_keys)
     pooled = [
-        replace(members[0], runs=tuple(run for group in members for run in group.runs))
-        for members in cells.values()
+        replace(members[0], label=label, runs=tuple(run for group in members for run in group.runs))
+        for label, members in zip(cell_labels, cells.values(), strict=True)
     ]
     design = arrange(pooled, baseline=baseline, ignored=attack_keys)
     if baseline is not None and design.baseline is None and design.reference is None:

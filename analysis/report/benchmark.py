@@ -100,7 +100,7 @@ def accuracy_by_attack(study: WorstCase) -> list[Table]:
         for (variant, attack), cells in by_row.items()
     ]
     note = (
-        'Final test accuracy. The worst case is computed per seed, so it can be lower than '
+        'Test accuracy. The worst case is computed per seed, so it can be lower than '
         'every mean in this table.'
     )
     return [Table('Accuracy by attack', 'rule', ['attack', *_headings(design)], rows, note)]

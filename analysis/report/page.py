@@ -26,7 +26,7 @@ from analysis.report.details import answer, details
 from analysis.report.figures import Figure, sample
 from analysis.report.headline import headline
 from analysis.report.notes import notes, proxy_notice
-from analysis.report.protocol import describe_protocol
+from analysis.report.protocol import describe_checkpoint, describe_protocol
 from analysis.report.study import Study
 from analysis.report.tables import (
     Table,
@@ -122,7 +122,7 @@ def _first_table(study: Study) -> Table:
         return with_costs(worst_case_table(worst_case), worst_case.design)
     table = answers(study)
     if study.criterion.by != 'worst_accuracy':
-        return table
+        return table._replace(protocol=describe_checkpoint(study.runs))
     return with_costs(table, study.design)._replace(protocol=describe_protocol(study.runs))
 
 

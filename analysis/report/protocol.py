@@ -11,9 +11,12 @@ from analysis.metrics.robustness import attacks, byzantine, configured_f
 from analysis.metrics.scaling import workers
 from analysis.text import join_items
 
-__all__ = ['describe_protocol']
+__all__ = ['describe_checkpoint', 'describe_protocol']
 
 MAX_LISTED: Final = 12
+LAST_ROUND: Final = 'last round'
+ATTACKER_KEYS: Final = ('lr', 'local_epochs', 'from', 'until', 'knowledge', 'vectors')
+"""Settings of the adversary that change an attack's strength."""
 
 
 def describe_protocol(runs: Sequence[Run]) -> str:
@@ -21,7 +24,9 @@ def describe_protocol(runs: Sequence[Run]) -> str:
     seeds = _listed(sorted({run.seed for run in runs}), 'and')
     sentences = [
         f'Dataset: {_listed(_component(run.chosen("learning.data")) for run in runs)}.',
+        f'Partition: {_listed(_component(run.chosen("learning.partition")) for run in runs)}.',
         f'Model: {_listed(_component(run.chosen("learning.model")) for run in runs)}.',
+        f'Training: {_listed(map(_training, runs))}.',
         _workers(runs),
         f'Rounds: {_listed(sorted({int(run.summary.get("rounds") or 0) for run in runs}))}.',
         f'Seeds: {seeds}.',
@@ -30,6 +35,12 @@ def describe_protocol(runs: Sequence[Run]) -> str:
         f'Checkpoint: {_listed(map(_checkpoint, runs))}.',
     ]
     return ' '.join(sentences)
+
+
+def describe_checkpoint(runs: Sequence[Run]) -> str:
+    """Return a sentence on checkpoint selection, or '' if all runs report their last round."""
+    selections = _listed(map(_checkpoint, runs))
+    return '' if selections in ('', LAST_ROUND) else f'Checkpoint: {selections}.'
 
 
 def _listed(values: Iterable[Any], word: str = 'or') -> str:
@@ -48,14 +59,44 @@ def _component(choice: Any) -> str:
     return f'{name} ({plain(listed)})' if listed else str(name)
 
 
+def _training(run: Run) -> str:
+    """Format the algorithm without its rule, which the table's rows name."""
+    choice = run.chosen('training')
+    if isinstance(choice, Mapping):
+        choice = {
+            name: {key: value for key, value in (options or {}).items() if key != 'aggregation'}
+            for name, options in choice.items()
+        }
+    return _component(choice)
+
+
 def _attack(run: Run) -> str:
-    return ' + '.join(map(_component, attacks(run)))
+    names = ' + '.join(map(_component, attacks(run)))
+    adversary = run.chosen('adversary')
+    settings = {
+        key: section[key]
+        for section in (adversary.values() if isinstance(adversary, Mapping) else ())
+        for key in ATTACKER_KEYS
+        if isinstance(section, Mapping) and section.get(key) not in (None, 'all')
+    }
+    return f'{names} with {plain(settings)}' if settings else names
+
+
+def _byzantine_servers(run: Run) -> int:
+    by_role = run.manifest.get('byzantine')
+    return len(by_role.get('servers', {}).get('nodes', ())) if isinstance(by_role, Mapping) else 0
+
+
+def _byzantine_workers(run: Run) -> int:
+    return byzantine(run) - _byzantine_servers(run)
 
 
 def _workers(runs: Sequence[Run]) -> str:
-    sizes = sorted({(workers(run), byzantine(run)) for run in runs})
+    sizes = sorted({(workers(run), _byzantine_workers(run)) for run in runs})
     sentence = f'Workers: {_listed(f"n = {n} with f = {f} Byzantine" for n, f in sizes)}.'
-    given = [(configured_f(run), byzantine(run)) for run in runs]
+    if any(servers := sorted({*map(_byzantine_servers, runs)})):
+        sentence += f' Byzantine servers: {_listed(servers)}.'
+    given = [(configured_f(run), _byzantine_workers(run)) for run in runs]
     wrong = sorted({f for f, present in given if f is not None and f != present})
     if wrong:
         return f'{sentence} Some rules are given another f: {_listed(wrong)}.'
@@ -77,5 +118,5 @@ def _tuning(runs: Sequence[Run]) -> str:
 def _checkpoint(run: Run) -> str:
     validation = (run.scenario.get('learning') or {}).get('validation') or {}
     if validation.get('keep') != 'best':
-        return 'last round'
+        return LAST_ROUND
     return f'best validation {validation.get("by", "loss")}'

@@ -3,10 +3,14 @@
 import pytest
 
 import bosphorus
+from analysis.groups import setting
 from analysis.load import load
 from analysis.report.page import content
+from analysis.report.protocol import describe_protocol
 from analysis.report.study import Study
 from simulator.errors import ScenarioError
+from simulator.robust.attacks.search import highest
+from simulator.scenario import load as load_scenario
 from simulator.scenario import load_text
 
 INFLATED_LOSS = """\
@@ -110,17 +114,58 @@ def test_the_caption_states_the_protocol(run, tmp_path):
     results = run(SMALL + TABLE)
     report = content(Study.of(load(tmp_path / 'runs')))
     assert report.table.protocol == (
-        'Dataset: digits. Model: mlp (hidden: [4]). Workers: n = 7 with f = 0 Byzantine or n = 9 '
+        'Dataset: digits. Partition: iid. Model: mlp (hidden: [4]). Training: parameter_server. '
+        'Workers: n = 7 with f = 0 Byzantine or n = 9 '
         'with f = 2 Byzantine. Rounds: 2. Seeds: 4. Attacks: alie (z: 1.5) and ipm (epsilon: 0.1). '
         'Tuned: learning.optimizer.sgd.lr, for worst_accuracy, from 2 settings with 2 separate '
         'seeds. Checkpoint: last round.'
     )
     assert report.table.rows[0].cells[0].detail == 'no attack'
+    # Notes name these cells, each of which covers all attacks.
+    labels = [group.label for group in report.study.worst_case.groups]
+    assert labels == ['0 Byzantine nodes', '2 Byzantine nodes']
     results.report(tmp_path / 'report.md')
     [table] = tmp_path.rglob('table.tex')
     [caption] = [line for line in table.read_text().splitlines() if line.startswith(r'\caption')]
     assert 'Dataset: digits.' in caption
     assert r'worst\_accuracy' in caption
+
+
+def test_the_caption_states_what_strengthens_an_attack(run, tmp_path):
+    training = 'training={fedavg: {local_steps: 2, aggregation: median}}'
+    run(SMALL, training, 'adversary.workers.lr=0.7')
+    caption = describe_protocol(Study.of(load(tmp_path / 'runs')).runs)
+    assert 'local_steps: 2' in caption
+    assert 'median' not in caption
+    assert 'sign_flip (factor: 1.0) with lr: 0.7.' in caption
+
+
+def test_the_caption_does_not_count_servers_as_workers(run, tmp_path):
+    servers = 'cluster.topology.star.servers=6', 'adversary.servers={count: 1, attack: sign_flip}'
+    run(SMALL, 'training=guanyu', *servers)
+    caption = describe_protocol(Study.of(load(tmp_path / 'runs')).runs)
+    assert 'n = 9 with f = 2 Byzantine. Byzantine servers: 1.' in caption
+
+
+@pytest.mark.parametrize(
+    ('keep', 'expected'), [('best', 'Checkpoint: best validation loss.'), ('last', '')]
+)
+def test_every_table_states_a_selected_checkpoint(run, tmp_path, keep, expected):
+    run(SMALL, 'adversary=null', f'learning.validation={{fraction: 0.2, keep: {keep}}}')
+    assert content(Study.of(load(tmp_path / 'runs'))).table.protocol == expected
+
+
+def test_columns_name_the_true_and_the_assumed_f():
+    key = 'adversary.workers.assumed_count'
+    assert [setting(key, value) for value in (None, 2)] == ['true f', 'assumed f 2']
+
+
+def test_the_shipped_adaptive_attack_tries_more_than_powers_of_two():
+    specs = load_scenario('byzantine/benchmark', seed=1, checks=lambda scenario: ())
+    attacks = [spec.scenario.adversary.workers.attacks[0] for spec in specs]
+    [budget] = {attack.options['evaluations'] for attack in attacks if attack.properties.tries_rule}
+    # Multi-Krum accepts a shift up to some limit, and nothing beyond it.
+    assert highest(lambda z: z if z < 1.6 else 0.0, budget) >= 1.25
 
 
 @pytest.mark.parametrize('override', ['variants.median=null', 'variants={median: null}'])
