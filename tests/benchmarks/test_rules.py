@@ -131,7 +131,10 @@ def test_federated_rule_against_multi_krum(benchmark, updates, name):
         rng=np.random.default_rng(0),
         senders=range(25),
         state={},
-        layers=[Tensor('', slice(start, stop), (stop - start,)) for start, stop in pairwise(ENDS)],
+        layers=[
+            Tensor('', slice(start, stop), (1, stop - start)) for start, stop in pairwise(ENDS)
+        ],
+        model=updates[1],
         server_update=updates[0],
     )
     benchmark.pedantic(choice, (updates, context), rounds=5)
