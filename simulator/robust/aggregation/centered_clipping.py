@@ -41,6 +41,8 @@ def centered_clipping(
     rule's previous result (`context.previous`), or in the first round from the coordinate-wise
     median. In gossip it starts from the node's own model, which gives self-centered clipping.
 
+    The paper starts from zero in the first round, instead of the median.
+
     Parameters
     ----------
     vectors : array, shape (n, d)

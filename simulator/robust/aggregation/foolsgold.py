@@ -34,6 +34,9 @@ def foolsgold(vectors: Vectors, context: Context) -> Outcome:
     The rule assumes that honest data is non-IID. It declares no tolerance, because a single
     attacker keeps its full weight. It stores one vector per sender.
 
+    Unlike the paper, it compares all coordinates equally instead of weighting indicative features,
+    and divides the weighted sum by the sum of the weights. The confidence kappa is fixed at 1.
+
     References
     ----------
     .. [1] Fung, Yoon & Beschastnikh, "The Limitations of Federated Learning in Sybil Settings",

@@ -88,7 +88,9 @@ def aflguard(
     none, the result is zeros. Requires `learning.server_samples`.
 
     The server computes g0 on one mini-batch of its root data per step, and by default for every
-    aggregation. Increase `server_update_every` for the paper's delayed server update.
+    aggregation. Increase `server_update_every` for the paper's delayed server update. The
+    acceptance test was checked against one third-party implementation, not against the paper's
+    text or its authors' code.
 
     Parameters
     ----------
@@ -128,9 +130,10 @@ def zeno_pp(
     rule is designed for `sync: asp`, where it sees one update at a time. Given several, it averages
     those it accepts. If it accepts none, the result is zeros. Requires `learning.server_samples`.
 
-    The authors' code differs in one point: its penalty uses the norm of g before rescaling. Here,
-    `server_update_every` counts rejected updates too, and `penalty` does not follow a learning rate
-    schedule.
+    The test was checked against the authors' code (xcgoner/iclr2020_zeno_async), not against the
+    paper's text. It differs in one point: their penalty uses the norm of g before rescaling. As in
+    their code, `server_update_every` counts rejected updates too, and `penalty` does not follow a
+    learning rate schedule.
 
     Parameters
     ----------

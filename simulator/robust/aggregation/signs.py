@@ -42,6 +42,8 @@ def signguard(
     its norm is within the bounds and mean shift puts it in the largest cluster of sign statistics.
     Kept updates are clipped to the median norm. If none is kept, the result is zeros.
 
+    This is the plain variant. SignGuard-Sim and SignGuard-Dist are not implemented.
+
     Parameters
     ----------
     lower : float
@@ -101,6 +103,8 @@ def robust_lr(vectors: Vectors, *, threshold: Annotated[int, Ge(1)] = 4) -> Vect
 
     This is a backdoor defense. It declares no tolerance, because it does not bound the norm of an
     update; wrap it in `clipping` for that.
+
+    The mean is unweighted, whereas the paper weights updates by their sample counts.
 
     Parameters
     ----------

@@ -52,6 +52,8 @@ def model_replacement(
     attackers have the fraction w of the weight in the mean, gamma = 1 / (w server learning rate)
     moves the global model to about X. Under an edge server, this replaces that server's model.
 
+    This is the paper's train-and-scale. Its constrain-and-scale loss term is not implemented.
+
     Parameters
     ----------
     scale : float

@@ -61,6 +61,9 @@ def alie(view: View, *, z: float | None = None) -> Vector:
 
     With z > 0, every coordinate of the gradient becomes larger.
 
+    The standard deviation is that of the population, where ByzFL uses that of the sample. The
+    default z is 0 where the paper's formula is negative, so set `z` if there are few attackers.
+
     Parameters
     ----------
     view : View
@@ -89,13 +92,14 @@ def alie(view: View, *, z: float | None = None) -> Vector:
 def alie_optimized(view: View, *, evaluations: Annotated[int, Ge(1)] = 16) -> Vector:
     """Optimized ALIE: search for the z that shifts the receiver's aggregate the most.
 
-    The shift is measured along the direction of the perturbation.
+    The shift is measured along the direction of the perturbation, whereas the paper maximizes the
+    distance from the honest mean. Only z > 0 is tried.
 
     Parameters
     ----------
     view : View
     evaluations : int
-        Number of times that the search evaluates the rule in each round.
+        Number of evaluations of the rule per round. The first 9 try only powers of 2, so use more.
 
     Returns
     -------
@@ -149,13 +153,13 @@ def ipm_optimized(view: View, *, evaluations: Annotated[int, Ge(1)] = 16) -> Vec
     """Optimized IPM: choose the epsilon that does the most damage to the receiver's aggregate.
 
     A line search maximizes the displacement of the aggregate in the direction opposite to the
-    honest mean.
+    honest mean, whereas the paper maximizes the distance from that mean.
 
     Parameters
     ----------
     view : View
     evaluations : int
-        Number of times that the search evaluates the rule in each round.
+        Number of evaluations of the rule per round. The first 9 try only powers of 2, so use more.
 
     Returns
     -------

@@ -34,6 +34,9 @@ def fang(
     the honest extreme on the side opposite to the mean, up to a factor of *spread* farther from or
     nearer to 0.
 
+    Against Krum, the paper's attackers send slightly different vectors; here they are identical.
+    The halving stops at 1e-5 of lambda's initial value, instead of at 1e-5.
+
     Parameters
     ----------
     view : View
@@ -118,7 +121,7 @@ def one_coordinate(
         Size of the shift. By default, a search against the receiver's rule finds the most harmful
         one.
     evaluations : int
-        Number of times that the search evaluates the rule in each round.
+        Number of evaluations of the rule per round. The first 9 try only powers of 2, so use more.
 
     Returns
     -------

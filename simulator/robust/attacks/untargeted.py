@@ -56,14 +56,15 @@ def agr_tailored(
     """AGR-tailored attack: optimize the perturbation of the honest mean against a known rule.
 
     All attackers send mu + gamma p, where mu is the honest mean. A line search against the
-    receiver's rule chooses the gamma that maximizes the distance of the aggregate from mu.
+    receiver's rule chooses the gamma that maximizes the distance of the aggregate from mu. It tries
+    powers of 2 and refines the best one, instead of the paper's step-halving search.
 
     Parameters
     ----------
     direction : {'deviation', 'sign', 'unit'}
         The perturbation p: minus the coordinate-wise standard deviation, -sign(mu), or -mu / |mu|.
     evaluations : int
-        Number of times that the search evaluates the rule in each round.
+        Number of evaluations of the rule per round. The first 9 try only powers of 2, so use more.
 
     References
     ----------

@@ -35,7 +35,15 @@ def test_root_data_protects_asynchronous_training(simulate, rule, attackers):
 
 
 @pytest.mark.parametrize(
-    'rule', [{'cge': {'f': 3}}, {'smea': {'f': 3}}, 'clipped_clustering', 'lasa'], ids=str
+    'rule',
+    [
+        {'cge': {'f': 3}},
+        {'smea': {'f': 3}},
+        'clipped_clustering',
+        'lasa',
+        {'lasa': {'clip': False}},
+    ],
+    ids=str,
 )
 def test_filters_keep_the_accuracy_under_ipm(simulate, rule):
     attack = {'ipm': {'epsilon': 10}}
@@ -43,6 +51,7 @@ def test_filters_keep_the_accuracy_under_ipm(simulate, rule):
     result = simulate(server(rule), attack, rounds=60)
     assert result.test_accuracy > 0.9
     # LASA clips before it filters, which leaves it only the signs and the layers' relative norms.
+    # A separate implementation of its authors' steps has a recall of 0.80 here.
     assert result.detection_recall > (0.7 if rule == 'lasa' else 0.9)
 
 
