@@ -90,7 +90,10 @@ class TcpModel:
             self.hosts[name][hosts] = value
 
     def describe(
-        self, source: NDArray[np.int64], target: NDArray[np.int64], links: NDArray[np.int64]
+        self,
+        source: NDArray[np.integer],
+        target: NDArray[np.integer],
+        links: NDArray[np.integer],
     ) -> NDArray[np.float64]:
         """Return one row per route, equal for routes whose connections have equal settings.
 

@@ -139,10 +139,12 @@ def _check_timeless(scenario: Scenario) -> Iterator[Violation]:
     unused: list[tuple[str, ...]] = [('stop',)] if 'stop' in _non_default_keys(scenario) else []
     if not scenario.evaluate.is_default():
         unused.append(('evaluate',))
-    # Scenarios stored by earlier releases spell out the former defaults of these two settings.
+    # Scenarios stored by earlier releases spell out the former defaults of these settings.
     chosen = _non_default_keys(scenario.cluster) - {'topology', 'routing'}
     if _non_default_keys(scenario.cluster.retransmit) <= {'max_timeout'}:
         chosen.discard('retransmit')
+    if _non_default_keys(scenario.cluster.device) <= {'stack'}:
+        chosen.discard('device')
     unused += [('cluster', key) for key in sorted(chosen)]
     if section is None:
         yield Violation(

@@ -13,8 +13,7 @@ from simulator.learning.arrays import Floats
 from simulator.robust.aggregation import clean_vectors
 from simulator.training.algorithm import algorithm
 from simulator.training.run_info import RunInfo
-from simulator.training.runtime import Node, Steps, Vector, joined
-from simulator.training.runtime.statistics import Statistics, combine_statistics
+from simulator.training.runtime import Node, Steps, joined
 
 __all__ = ['btard']
 
@@ -60,12 +59,6 @@ def centered_clip(radius: float, *parts: Floats) -> Floats:
         if not np.linalg.norm(clipped) > PRECISION * min(1.0, radius):
             break
     return center.astype(np.float32)
-
-
-def clipped_statistics(radius: float, parts: Sequence[Vector]) -> Statistics | None:
-    """Aggregate the batch-norm statistics of the peers' slices, if the model has any."""
-    statistics = [part.statistics for part in parts if part.statistics]
-    return combine_statistics(partial(centered_clip, radius), statistics) if statistics else None
 
 
 def fails_verification(
@@ -160,7 +153,7 @@ def btard(
         parts = [message.part for message in messages]
         flops = 6.0 * len(parts) * len(parts[0]) * 10  # about ten iterations of clipping
         center = yield node.compute(partial(centered_clip, radius), *parts, flops=flops, pure=True)
-        center.statistics = clipped_statistics(radius, parts)
+        center.combine_statistics(partial(centered_clip, radius), parts)
         centers = yield node.all_gather(centre=center)  # `adversary.vectors` uses this name
         aggregate = joined([message.centre for message in centers])
         node.apply((yield node.compute(FINITE, aggregate, pure=True)))

@@ -133,9 +133,9 @@ class Channel:
             self._add_compressions(host, getattr(settings, option))
         self.compresses = bool(self._compressions)
         worker_compression = self._compressions.get(('worker', False))
-        self.compressor: Any = worker_compression and worker_compression.compressor
+        self.compressor: Any = worker_compression.compressor if worker_compression else None
         model_compression = self._compressions.get(('worker', True))
-        self.without_feedback: Any = model_compression and model_compression.compressor
+        self.without_feedback: Any = model_compression.compressor if model_compression else None
         self.form: Any = self.compressor and self.compressor.form
         if attacks is not None:
             attacks.use_compression(self.compressor, self.without_feedback)

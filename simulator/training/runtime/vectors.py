@@ -22,6 +22,7 @@ from simulator.learning.requests import GradientRequest
 from simulator.training.run_info import ELEMENT, Scale
 from simulator.training.runtime.statistics import (
     Statistics,
+    combine_statistics,
     newer,
     pool_statistics,
     update_statistics,
@@ -129,6 +130,13 @@ class Vector:
     def kind(self) -> str:
         """The vector's kind: ``'model'``, ``'change'`` (a model update) or ``'gradient'``."""
         return 'model' if self.is_model() else 'gradient' if self.is_gradient else 'change'
+
+    def combine_statistics(
+        self, function: Callable[..., Floats], vectors: Sequence[Vector]
+    ) -> None:
+        """Set this vector's batch-norm statistics to *function* of those of *vectors*, if any."""
+        statistics = [vector.statistics for vector in vectors if vector.statistics]
+        self.statistics = combine_statistics(function, statistics) if statistics else None
 
     def is_model(self) -> bool:
         """Return whether the vector is a model, as opposed to a gradient or model update."""
