@@ -33,6 +33,8 @@ def test_commands_keep_their_flags_and_arguments(release):
 
 
 def missing_keys(old, new, path):
+    if path.endswith('.from') and isinstance(new, dict):
+        return  # counts by the source of a value, whose keys are data
     if isinstance(old, dict) and isinstance(new, dict):
         for key, value in old.items():
             current = standard_path(key) if '.differences.' in path else key  # a scenario key

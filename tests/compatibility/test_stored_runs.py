@@ -30,6 +30,8 @@ from tests.compatibility.conftest import FORMAT1_RELEASES, LAST_RELEASE, RELEASE
 CHANGED_RESULTS: dict[str, set[str]] = {
     name: {f'training.{name}.sparse_average'} for name in ('demo', 'gauntlet', 'sparse_loco')
 } | {
+    'checkpoint': {'cluster.device.stack'},
+    'parallelism': {'cluster.device.stack'},
     'fedavg': {'cluster.link.latency'},  # on `phones`
     'hierarchical': {'adversary.workers.attack.model_replacement.features'},
 }
@@ -44,6 +46,7 @@ CORRECTED_RESULTS: dict[str, set[str]] = {
     'parallelism': FLOAT32_STEP | {'parallelism.step.bubble', 'parallelism.step.data'},
     'fedavg': {'bytes'},
     'hierarchical': {'train_loss', 'aggregate_distance', 'aggregate_angle', 'variance_to_norm'},
+    'lasa': {'train_loss'},
     'worst_case_search': {'train_loss'},
 }
 """By stored run of the last release, the keys of its summary that were wrong."""

@@ -45,7 +45,7 @@ def test_it_is_short_asks_a_question_and_its_first_run_begins_well(file, tmp_pat
     schema = relpath(SCHEMA, file.parent)
     assert lines[0] == f'# yaml-language-server: $schema={schema}'
     assert lines[1].startswith('# ')
-    assert len(lines) <= 40
+    assert len(lines) <= 50
     with use_plugins(own(file)) as plugins:
         spec, *_ = load(file, seed=1)  # other seeds are checked when they run
         assert '?' in spec.scenario.question

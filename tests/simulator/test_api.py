@@ -197,7 +197,7 @@ def test_runs_that_fail_are_named(tmp_path):
     found = run(crash, out=tmp_path, progress=False)
     assert len(found.failed) == 1 and len(found.totals()) == 1
     assert 'Device 2 crashed' in next(iter(found.failed.values()))
-    with pytest.raises(RunFolderError, match='All runs failed'):
+    with pytest.raises(RunFolderError, match='The run failed: Device 2 crashed'):
         run(crash, out=tmp_path, sets=['variants.lives=null'], progress=False)
 
 

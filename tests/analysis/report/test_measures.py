@@ -57,7 +57,7 @@ def test_a_model_that_is_placed_has_rounds(make, tmp_path):
     for kind, seconds in {'model_parallel': 2.0, 'placement': float('nan')}.items():
         folder = make(
             tmp_path / kind,
-            scenario=json.dumps({'training': {kind: {}}}),
+            scenario=json.dumps({'training': {kind: {}}, 'learning': {'data': 'digits'}}),
             summary={'placement': {'makespan': 2.0}, 'rounds': 3, 'simulated_seconds': 6.0},
         )
         found = FIGURES['time_per_round'](load(folder).runs[0])

@@ -176,7 +176,8 @@ def test_json_is_one_object_on_stdout(place):
 def test_a_run_that_fails_says_why_and_the_others_go_on(place):
     result = bosphorus('run', 'learning.yaml', '--no-report')
     assert result.exit_code == 1
-    ended = result.stderr.splitlines()
+    warning, *ended = result.stderr.splitlines()
+    assert 'crashes the server on device 3' in warning
     assert ended[0].startswith('from nothing: finished (3 rounds')
     assert re.search(r'failed: Device 3 crashed while holding shard 0 of the model', ended[1])
 

@@ -52,6 +52,7 @@ WORDS = {
     'pattern': lambda data, schema: not isinstance(data, str) or re.search(schema['pattern'], data),
     'allOf': lambda data, schema: all(fits(data, each) for each in schema['allOf']),
     'patternProperties': properties,
+    'propertyNames': lambda data, schema: all(fits(key, schema['propertyNames']) for key in data),
     'required': lambda data, schema: all(key in data for key in schema['required']),
     'properties': properties,
     'additionalProperties': properties,
