@@ -68,7 +68,7 @@ test-slow: boundscheck
 test-combinations: $(READY) kernel
 	$(BIN)/python -m tests.combinations --jobs 0 '$(only)'
 
-# What .ci/run adds to `make test`: each feature on its own, and the slow federated tests.
+# Test each feature on its own, and the slow federated tests.
 test-ci: $(READY) kernel
 	$(BIN)/python -m tests.combinations --jobs 0 --features 1
 	$(BIN)/pytest -n auto --dist worksteal -m 'slow and not torch' $(UNMEASURED) \
