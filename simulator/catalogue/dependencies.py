@@ -61,18 +61,7 @@ def code_of_package(module: str) -> str:
 
 
 def code_of_function(function: Callable[..., Any]) -> str:
-    """Return a SHA-256 hash of a function and of the user code and values that it reaches.
-
-    Examples
-    --------
-    >>> factor = 2
-    >>> def scaled(x):
-    ...     return factor * x
-    >>> before = code_of_function(scaled)
-    >>> factor = 3
-    >>> before == code_of_function(scaled)
-    False
-    """
+    """Return a SHA-256 hash of a function and of the user code and values that it reaches."""
     from simulator.catalogue.code.reach import trace_component  # it imports the registries
 
     return trace_component(function).digest

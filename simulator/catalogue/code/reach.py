@@ -96,11 +96,6 @@ def trace_component(*components: Callable[..., Any]) -> Reach:
 
     User modules that are imported inside a function are imported now, so that later edits to their
     files cannot affect a run.
-
-    Examples
-    --------
-    >>> trace_component(lambda: os.getenv('RATE')).untracked[0].name
-    'os.getenv'
     """
     with import_from_source():
         tracer = _Tracer()
