@@ -79,7 +79,7 @@ TORCH_CELLS = {
     'submodule': 'class A(nn.Module):\n @torch.no_grad()\n def forward(self, x): return x * VALUE\n'
     'class f(nn.Module):\n def __init__(self): self.a = A().eval(); self.load_state_dict({})',
     'functions': 'from torch import relu, float32\nfrom torch.nn.functional import gelu\n'
-    'a = torch.device("cpu")\nf = lambda: (relu, gelu, float32, a, torch.randn(VALUE))',
+    'a = torch.device("cpu")\nf = lambda: (relu, gelu, float32, a, torch.ones(VALUE))',
     'autograd': 'class A(torch.autograd.Function):\n @staticmethod\n'
     ' def backward(ctx, g): return VALUE\nf = lambda x: A.apply(x)',
 }
