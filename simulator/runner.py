@@ -170,7 +170,7 @@ def _samples_losses(experiment: Experiment) -> bool:
 
 
 def _transport_summary(scenario: Scenario, experiment: Experiment) -> dict[str, Any]:
-    """Return what limited a run's TCP connections, or warn if TCP would be much slower."""
+    """Return the TCP entries of the summary, and warn if `ideal` transport is much too fast."""
     fabric = experiment.cluster.fabric
     if scenario.cluster.transport is None:
         factor = max(measured_slowdown(fabric), plan_slowdown(experiment.info))

@@ -111,7 +111,7 @@ def curvature(setup: Setup) -> None:
 
 @feature('curvature', needs=lambda subject: 'client_drift' in subject.properties.corrects)
 def client_drift(setup: Setup) -> None:
-    """Vary the curvature, and train locally for so long that FedAvg would miss the optimum."""
+    """Vary the curvature, and use enough local steps that FedAvg would miss the optimum."""
     setup.vary_problem(curved=True)
     setup.steps = max(setup.steps, 3)
     setup.travel = 0.9 * setup.rounds  # more rounds do not shrink the step

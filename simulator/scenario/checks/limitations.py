@@ -202,7 +202,7 @@ def _capped_steps(scenario: Scenario) -> Iterator[str]:
 
 
 def _capped_receivers(training: Choice, info: RunInfo) -> Iterator[str]:
-    """Yield a warning if most peers have fewer neighbors than a protocol is told to send to."""
+    """Yield a warning if most peers have fewer neighbors than the protocol sends to."""
     protocol = training.options.get('protocol')
     receivers = protocol.options.get('receivers') if isinstance(protocol, Choice) else None
     if not isinstance(receivers, int):

@@ -64,7 +64,7 @@ class HierarchicalOptions(RoundOptions):
 
 
 class EdgeServer(Server):
-    """A `Server` that skips rounds instead of waiting for clients, so that the cloud can go on."""
+    """A `Server` that skips rounds instead of waiting for clients, so the cloud is not blocked."""
 
     def train(self, model: Vector, rounds: int) -> Steps:
         """Run up to *rounds* edge rounds from *model*.
