@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from time import monotonic
 from types import TracebackType
@@ -11,6 +11,7 @@ from typing import Any, Self
 import numpy as np
 
 from simulator.recording.columns import Coded
+from simulator.recording.curve_points import CurvePoint, PointCollector
 from simulator.recording.options import EVERYTHING, RecordOptions, Thinning
 from simulator.recording.table import VALUES_TO_FOLD, TableWriter
 from simulator.traces import PART_ROWS, TABLES
@@ -36,6 +37,8 @@ class Recorder:
         Rows per full Parquet part.
     flush_every : float
         Wall-clock seconds between writes of incomplete parts.
+    evaluated : callable, optional
+        Called with the metrics of each evaluation, even if the metrics table is not recorded.
 
     Examples
     --------
@@ -56,8 +59,10 @@ class Recorder:
         *,
         part_rows: int = PART_ROWS,
         flush_every: float = 5.0,
+        evaluated: Callable[[CurvePoint], None] | None = None,
     ) -> None:
         self.options = options
+        self._points = None if evaluated is None else PointCollector(evaluated)
         self._writers = {
             name: TableWriter(table, folder, part_rows)
             for name, table in TABLES.items()
@@ -93,11 +98,18 @@ class Recorder:
 
         A *device* of -1 means that the value applies to the whole run.
         """
+        if self._points is not None and device == -1:
+            self._points.add(time, step, epoch, metric, value)
         metrics = self._metrics
         if metrics is not None:
             metrics += time, step, epoch, device, metric, value
             if len(metrics) >= VALUES_TO_FOLD:
                 self._tidy('metrics')
+
+    def end_evaluation(self) -> None:
+        """Pass the evaluation that was just recorded, if any, to the `evaluated` callback."""
+        if self._points is not None:
+            self._points.emit()
 
     def span(
         self, device: int, activity: str, operation: str, step: int, start: float, end: float

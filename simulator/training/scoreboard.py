@@ -188,6 +188,8 @@ class Scoreboard:
             self._next_evaluation += self.every.count
         if self._should_stop():
             self.end()
+        if not self.ended:  # otherwise the final evaluation may add metrics
+            self.cluster.recorder.end_evaluation()
         self._report_progress()
 
     def skip_rounds(self, count: int) -> None:
@@ -198,6 +200,7 @@ class Scoreboard:
     def begin(self) -> None:
         """Evaluate the initial model, so that all learning curves start at the same point."""
         self.evaluate()
+        self.cluster.recorder.end_evaluation()
         self._evaluated = -1.0  # a round may take no time
 
     @DIVERGENCE
@@ -276,6 +279,7 @@ class Scoreboard:
         With ``keep='best'``, the test metrics are those of the best model.
         """
         self.evaluate()
+        self.cluster.recorder.end_evaluation()
         self._diverged_updates.warn_if_hidden(self.tested.get('test_loss', math.nan))
         totals, best = self.cluster.fabric.totals, self.best
         learns = self.learning is not None and not self.timing_only

@@ -1,0 +1,1 @@
+"""Derive summary entries, manifest entries and warnings from a run that has ended."""

@@ -1,0 +1,79 @@
+"""Determine whether the results and the timing of a run depend on its seed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from simulator.catalogue import Choice
+from simulator.compression import Sparse, compose_stages
+from simulator.learning import Learning
+from simulator.scenario.schema import Scenario
+from simulator.seeds import WatchedSeeds
+from simulator.training import Experiment
+
+__all__ = ['randomness_notes']
+
+
+def randomness_notes(
+    scenario: Scenario, experiment: Experiment, seeds: WatchedSeeds
+) -> dict[str, bool]:
+    """Return the manifest entries `drawn` and `times_drawn`."""
+    learning = experiment.scoreboard.learning
+    learns = learning is not None and not scenario.timing_only
+    # Message losses are sampled inside the kernel, and some faults cause them.
+    loses_messages = bool(experiment.cluster.network.loss.any() or scenario.cluster.faults)
+    is_random = seeds.drawn or loses_messages or _samples_losses(experiment)
+    is_timing_random = is_random or (
+        learning is not None and timing_depends_on_values(scenario, learning)
+    )
+    return {'drawn': is_random or learns, 'times_drawn': is_timing_random}
+
+
+def _samples_losses(experiment: Experiment) -> bool:
+    """Return whether TCP's packet losses depend on the seed."""
+    tcp = experiment.cluster.network.tcp
+    return tcp is not None and bool(tcp.hosts['samples_losses'].any() and tcp.packet_loss.any())
+
+
+def timing_depends_on_values(scenario: Scenario, learning: Learning) -> bool:
+    """Return whether a run's timing and traffic can depend on the values computed in training.
+
+    If so, they also depend on the seed.
+    """
+    section, stop, options = scenario.learning, scenario.stop, scenario.training.options
+    has_validation = section is not None and section.validation is not None
+    stops_early = stop.accuracy is not None or stop.loss is not None or has_validation
+    # Byzantine nodes are chosen at random, which matters if they attack timing or share a device. A
+    # custom algorithm may also exclude them.
+    attacked = any(
+        scenario.training.is_custom
+        or nodes.devices
+        or any(attack.properties.acts_on == 'time' for attack in nodes.attacks)
+        for _, nodes in scenario.adversary or ()
+        if nodes
+    )
+    return (
+        learning.common_batch is None
+        or stops_early
+        or attacked
+        or sizes_depend_on_values(**options)
+    )
+
+
+def sizes_depend_on_values(
+    *,
+    compression: Sequence[Choice] = (),
+    compression_down: Sequence[Choice] = (),
+    exchange: str = 'gather',
+    **_: Any,
+) -> bool:
+    """Return whether the size of compressed messages depends on the values being compressed.
+
+    This includes sums of sparse vectors, which grow when they are merged.
+    """
+    up, down = (
+        compose_stages(stages, shapes=[(1, 1)]) for stages in (compression, compression_down)
+    )
+    grow = exchange == 'merge' and isinstance(up.form, Sparse)
+    return grow or up.size(4096) is None or down.size(4096) is None
