@@ -92,16 +92,21 @@ test-newest test-lowest: test-%: $(BIN)/uv
 test-torch:
 	$(MAKE) VENV=.venv-torch torch
 
+WITH_TORCH := safetensors transformers peft
+
 with-torch: $(READY)
-	$(BIN)/python -m pip install -qq -c .ci/constraints.txt torch==2.13.0 safetensors transformers
+	$(BIN)/python -m pip install -qq -c .ci/constraints.txt torch==2.13.0 $(WITH_TORCH)
 
 torch: with-torch
 	$(BIN)/pytest -m torch $$(grep -rl --include='*.py' 'mark\.torch' tests)
 
-# Pin one set of versions that has wheels for Python 3.11 to 3.14.
+# Pin one set of versions that has wheels for Python 3.11 to 3.14. Existing pins are kept unless
+# upgrade=1. PyTorch is left out, because its CUDA requirements depend on the build.
 lock: $(BIN)/uv
-	printf '%s\n' hatchling safetensors transformers | \
-		$(BIN)/uv pip compile --quiet --upgrade --universal --fork-strategy fewest \
+	echo torch > $(VENV)/unlocked.txt
+	printf '%s\n' hatchling $(WITH_TORCH) | \
+		$(BIN)/uv pip compile --quiet $(if $(upgrade),--upgrade) --excludes $(VENV)/unlocked.txt \
+		--universal --fork-strategy fewest \
 		--python-version 3.11 --extra dev --extra docs --only-binary :all: --no-annotate \
 		--custom-compile-command 'make lock' --output-file .ci/constraints.txt pyproject.toml -
 	for version in 3.11 3.12 3.13 3.14; do \

@@ -20,12 +20,13 @@ def test_the_lock_holds_one_fitting_version_of_all_that_is_asked_for():
     locked = {canonicalize_name(pin.name): str(pin.specifier).removeprefix('==') for pin in pins}
     assert len(locked) == len(pins)
     assert not any(pin.url for pin in pins)
+    assert not [name for name in locked if name.startswith(('nvidia', 'cuda', 'torch', 'triton'))]
 
     about = tomllib.loads((ROOT / 'pyproject.toml').read_text())
     extras = about['project']['optional-dependencies']
     asked = [*about['build-system']['requires'], *about['project']['dependencies']]
     asked += [*extras['cluster'], *extras['dev'], *extras['docs']]
-    asked += ['safetensors', 'transformers']  # for `make test-torch`
+    asked += ['safetensors', 'transformers', 'peft']  # for `make test-torch`
     for wanted in map(Requirement, asked):
         if wanted.name != 'bosphorus':
             assert wanted.specifier.contains(locked[canonicalize_name(wanted.name)]), wanted
