@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any, Literal, NamedTuple, get_args
 
 from simulator.catalogue import Choice
@@ -109,13 +110,14 @@ class AttackPeriod(NamedTuple):
         return begun and (self.end is None or here[self.end.unit] < self.end.count)
 
 
-class Attackers(NamedTuple):
+@dataclass(frozen=True)
+class Attackers:
     """The Byzantine nodes of one role: workers, servers, peers or ranks."""
 
     role: str
     devices: tuple[int, ...]  # sorted
     attacks: tuple[Choice, ...]  # applied in this order
-    period: AttackPeriod = AttackPeriod()
+    period: AttackPeriod = field(default_factory=AttackPeriod)
     knowledge: Knowledge = 'all'  # whether they see all honest vectors, or only their own
     vectors: frozenset[str] = frozenset()  # names of the vectors to attack; empty for all
     machines: int | None = None  # number of physical devices that they share; by default one each
@@ -124,9 +126,16 @@ class Attackers(NamedTuple):
 
     def on(self, what: ActsOn) -> tuple[Choice, ...]:
         """Return the configured attacks of the given type (values, data or time)."""
-        return tuple(attack for attack in self.attacks if attack.properties.changes(what))
+        return self._by_type[what]
 
-    @property
+    @cached_property
+    def _by_type(self) -> dict[ActsOn, tuple[Choice, ...]]:
+        return {
+            what: tuple(attack for attack in self.attacks if attack.properties.changes(what))
+            for what in get_args(ActsOn)
+        }
+
+    @cached_property
     def plans_for_receiver(self) -> bool:
         """Whether an attack depends on the other inputs of the aggregation that it enters."""
         attacks = [attack.properties for attack in self.on('values')]

@@ -21,5 +21,5 @@ record: {messages: false, spans: false}
 vary:
   adversary.workers.attack:
     - ipm: {epsilon: 1.0}
-    - ipm_optimized: {evaluations: 6}
-    - alie_optimized: {evaluations: 6}
+    - ipm_optimized: {evaluations: 12}
+    - alie_optimized: {evaluations: 12}

@@ -1,7 +1,7 @@
 """Coordinate-wise order statistics, computed with a vectorized sorting network.
 
-The network compares rows in a fixed order. Each comparison is one vectorized `minimum` and one
-`maximum` of two rows, in blocks that stay in the cache. Comparisons that cannot affect the
+The network compares rows in a fixed order. Each comparison is one vectorized minimum and one
+maximum of two rows, in blocks that stay in the cache. Comparisons that cannot affect the
 requested ranks are omitted, so a median needs no full sort.
 """
 
@@ -12,7 +12,7 @@ from functools import lru_cache
 
 import numpy as np
 
-from simulator.robust.arrays import Vector, Vectors, column_blocks
+from simulator.robust.arrays import Indices, Vector, Vectors, column_blocks
 
 __all__ = ['UNWANTED', 'Rows', 'by_rank', 'comparisons']
 
@@ -22,8 +22,8 @@ UNWANTED = -1
 Rows = list[Vector]
 """The rows of a block in order: ``rows[k]`` holds the k-th smallest of each column."""
 
-Comparison = tuple[int, int, bool, bool]
-"""A comparator: two wire indices, and whether its minimum and maximum outputs are needed."""
+Comparison = tuple[int, int]
+"""A comparator: the indices of the wires that get the minimum and the maximum."""
 
 
 def by_rank(
@@ -47,21 +47,29 @@ def by_rank(
     >>> by_rank(np.array([[5.0, 1.0], [3.0, 2.0], [4.0, 9.0]]), lambda rows: rows[1])
     array([4., 2.])
     """
+    from simulator.robust.aggregation.sorting_kernel import apply_network
+
     n, d = vectors.shape
-    network = comparisons(n, groups or tuple(range(n)))
+    network = _network(n, groups or tuple(range(n)))
+    is_compiled = vectors.dtype in (np.float32, np.float64)  # Numba has no other float types
+    sort = apply_network if is_compiled else apply_network.py_func
     result = np.empty(d, vectors.dtype)
     buffer: Vectors | None = None  # reused: touching fresh pages is slow
-    for part in column_blocks(n + 1, d, vectors.itemsize):
+    for part in column_blocks(n, d, vectors.itemsize):
+        width = part.stop - part.start
         if buffer is None:
-            buffer = np.empty((n + 1, part.stop), vectors.dtype)
-        *rows, spare = buffer[:, : part.stop - part.start]
-        for row, vector in zip(rows, vectors[:, part], strict=True):
-            row[:] = vector
-        result[part] = combine(_sort_rows(rows, spare, network))
+            buffer = np.empty((n, width), vectors.dtype)
+        buffer[:, :width] = vectors[:, part]
+        sort(buffer, width, network)
+        result[part] = combine(list(buffer[:, :width]))
     return result
 
 
 @lru_cache(maxsize=64)
+def _network(n: int, groups: tuple[int, ...]) -> Indices:
+    return np.array(comparisons(n, groups), np.intp).reshape(-1, 2)
+
+
 def comparisons(n: int, groups: tuple[int, ...]) -> tuple[Comparison, ...]:
     """Return the comparators of a partial sorting network for n values.
 
@@ -85,21 +93,10 @@ def comparisons(n: int, groups: tuple[int, ...]) -> tuple[Comparison, ...]:
     kept = []
     for low, high in reversed(list(_batcher(n))):
         if labels[low] != labels[high]:
-            kept.append((low, high, labels[low] != UNWANTED, labels[high] != UNWANTED))
+            kept.append((low, high))
             labels[low], labels[high] = unique, unique + 1
             unique += 2
     return tuple(reversed(kept))
-
-
-def _sort_rows(rows: Rows, spare: Vector, network: tuple[Comparison, ...]) -> Rows:
-    for low, high, smaller, larger in network:
-        first, second = rows[low], rows[high]
-        if smaller:
-            np.minimum(first, second, out=spare)
-            rows[low], spare = spare, first
-        if larger:
-            np.maximum(first, second, out=second)
-    return rows
 
 
 def _batcher(n: int) -> Iterator[tuple[int, int]]:

@@ -304,7 +304,7 @@ class ValueAttacks:
             if kind != 'model' or receiver is None or intake is not None:
                 fits = samples is not None and len(samples) == len(vectors)
                 known = replace(context, samples=samples if fits else None)
-                inputs = as_received(compressor, sign * vectors, decoded)
+                inputs = as_received(compressor, -vectors if sign < 0 else vectors, decoded)
                 return np.asarray(sign * self._aggregation.trial(inputs, known, intake, start))
             mixing_weights = [1.0 / (1 + len(vectors))] * len(vectors)
             if weights is not None and len(weights) == len(vectors):

@@ -33,13 +33,13 @@ def test_groups_hold_the_right_values_in_any_order(n, trim, seed):
 def test_what_is_not_asked_for_is_not_compared():
     n = 50
     median = (UNWANTED,) * 24 + (1, 1) + (UNWANTED,) * 24
-    work = [sum(c[2] + c[3] for c in comparisons(n, g)) for g in (median, tuple(range(n)))]
-    assert work[0] < 0.8 * work[1]
+    assert len(comparisons(n, median)) < 0.85 * len(comparisons(n, tuple(range(n))))
     assert comparisons(n, (0,) * n) == ()
 
 
-def test_blocks_make_no_difference_and_the_input_is_left_alone(rng, monkeypatch):
-    vectors = rng.standard_normal((9, 5000))
+@pytest.mark.parametrize('dtype', [np.float32, np.float64, np.longdouble])
+def test_blocks_make_no_difference_and_the_input_is_left_alone(rng, monkeypatch, dtype):
+    vectors = rng.standard_normal((9, 2500)).astype(dtype)
     vectors.setflags(write=False)
     monkeypatch.setattr(arrays, 'CACHE', 0)
     assert (by_rank(vectors, lambda rows: rows[4]) == np.median(vectors, axis=0)).all()
