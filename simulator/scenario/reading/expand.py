@@ -176,6 +176,7 @@ class _Expansion:
         # maps each problem to the runs it affects
         self._failed_checks: dict[Problem, list[tuple[str, Cell]]] = {}
         self._explained: set[Problem] = set()
+        self._checked_searches: set[str] = set()  # runs that differ only in their seed share one
         self._assigned = assigned
         self._checks = checks
         self._runs = runs
@@ -312,27 +313,31 @@ class _Expansion:
         if misfits:
             return None
         vary = {key: node.plain() for key, node in cell.items()}
-        search = self._search_for(tree, scenario, tuned)
+        unseeded = {key: value for key, value in vary.items() if key != 'seed'}
+        if (configuration := repr((name, unseeded))) not in self._checked_searches:
+            self._checked_searches.add(configuration)
+            self._check_search_bounds(tree, tuned)
+        search = self._search_for(scenario, tuned)
         resolved = scenario.resolved()
         spec = RunSpec(name, vary, scenario.seed, scenario, resolved, search, self._compare)
         return replace(spec, written=self._written[name], default_f=default_f)
 
-    def _search_for(self, tree: Node, scenario: Scenario, tuned: list[str]) -> Search | None:
-        """Return the hyperparameter search for one run, or None if there is no search.
-
-        The bounds of each tuned key are validated first.
-        """
+    def _search_for(self, scenario: Scenario, tuned: list[str]) -> Search | None:
+        """Return the hyperparameter search for one run, or None if there is no search."""
         if self._tuning is None:
             return None
         self.problems.extend(self._tuning.misfits(scenario))
+        return self._tuning.over(tuned, scenario, self._compare.get('by', ''))
+
+    def _check_search_bounds(self, tree: Node, tuned: list[str]) -> None:
+        """Validate a run with the bounds of each tuned key."""
         for key in tuned:
-            for node in self._tuning.ends(key):
+            for node in self._tuning.ends(key) if self._tuning else ():
                 tried = merge(tree, nest_node(split_key(key), node, node.key or node.mark), SHAPE)
                 try:
                     self._validated(tried)
                 except ValidationError as error:
                     self._explain(tried, error)
-        return self._tuning.over(tuned, scenario, self._compare.get('by', ''))
 
     def _validated(self, tree: Node) -> Completed:
         return complete_scenario(resolve_paths(drop_null_keys(tree, SHAPE), self._runs).plain())
