@@ -25,5 +25,5 @@ def apply_network(rows: Vectors, width: int, network: Indices) -> None:
             high = rows[network[step, 1], start:stop]
             for column in range(stop - start):
                 first, second = low[column], high[column]
-                low[column] = first if first < second else second
-                high[column] = first if first > second else second
+                low[column] = min(second, first)
+                high[column] = max(second, first)

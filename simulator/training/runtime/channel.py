@@ -26,6 +26,7 @@ from simulator.registry.validators import not_finite
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.attacks.compression import saturate, warn_if_overflowed
+from simulator.training.runtime.attacks.trial_compression import Encoder
 from simulator.training.runtime.attacks.values import ValueAttacks
 from simulator.training.runtime.graph import Batched, Graph
 from simulator.training.runtime.state import NodeState
@@ -138,7 +139,8 @@ class Channel:
         self.without_feedback: Any = model_compression.compressor if model_compression else None
         self.form: Any = self.compressor and self.compressor.form
         if attacks is not None:
-            attacks.use_compression(self.compressor, self.without_feedback)
+            is_cast = 'worker' in self._casting_hosts
+            attacks.use_compression(self.compressor, self.without_feedback, is_cast=is_cast)
         self.sizes_vary = False
         if self.compressor:
             sizes = {self.compressor.size(experiment.parameters, step) for step in (0, 10**6)}
@@ -205,6 +207,9 @@ class Channel:
         if compression := self._compression(node, sent):
             if self._is_increment(node, place):
                 compression = self._compressions.get((node.host, True), compression)
+            if self._attacks is not None and self._attacks.encoders is not None:
+                encoder = Encoder(compression.compressor, node.outgoing.get(('packed', place)))
+                self._attacks.encoders.add(vector, node.id, receiver, encoder)
             sent, size = self._compressed(node, place, compression, sent)
             model_place = place if self._sends_difference(node, vector) else None
         else:

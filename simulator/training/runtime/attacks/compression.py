@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import numpy as np
 
-from simulator.compression import Compressor, Form
 from simulator.compression import Floats as FloatFormat
+from simulator.compression import Form
 from simulator.learning.arrays import Floats
 from simulator.notices import warn
 
-__all__ = ['UNKNOWN_RESIDUALS', 'as_received', 'saturate', 'warn_if_overflowed']
+__all__ = ['saturate', 'warn_if_overflowed']
 
-UNKNOWN_RESIDUALS = (
-    'The attack searches against the rule without the residuals that the compressor carries over '
-    'between rounds, so it can be weaker than a fixed attack. Compare it with one, such as `alie`.'
-)
 OVERFLOWED = (
     'An attack vector overflowed in compression, and robust rules treat it as zeros. Reduce the '
     'strength of the attack.'
@@ -35,23 +31,6 @@ def saturate(form: Form | None, vector: Floats) -> Floats:
     if not isinstance(numbers, FloatFormat):
         return vector
     return np.where(np.isfinite(vector), vector.clip(-numbers.largest, numbers.largest), vector)
-
-
-def as_received(
-    compressor: Compressor | None, vectors: Floats, decoded: dict[bytes, Floats]
-) -> Floats:
-    """Estimate the vectors that a receiver decodes, without the senders' compressor states.
-
-    *decoded* caches the result per row, because a search changes only the attackers' rows.
-    """
-    if compressor is None:
-        return vectors
-    keys = [row.tobytes() for row in vectors]
-    for key, row in zip(keys, vectors, strict=True):
-        if key not in decoded:
-            state, rng = compressor.init(len(row)), np.random.default_rng(len(decoded))
-            decoded[key] = compressor.apply(saturate(compressor.form, row), state, rng)[0].vector
-    return np.stack([decoded[key] for key in keys])
 
 
 def warn_if_overflowed(sent: Floats, decoded: Floats) -> Floats:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from operator import getitem
+from operator import getitem, itemgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -26,8 +26,13 @@ from simulator.robust.arrays import stacked_rows
 from simulator.training.adversary import Adversary, Attackers
 from simulator.training.gossip.mixing import mix_models
 from simulator.training.runtime.aggregation import Aggregation
-from simulator.training.runtime.attacks.compression import UNKNOWN_RESIDUALS, as_received
 from simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
+from simulator.training.runtime.attacks.trial_compression import (
+    UNFORESEEN,
+    Encoder,
+    Encoders,
+    TrialCompression,
+)
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.intake import Intake, Source
 from simulator.training.runtime.neighbors import Neighbors
@@ -73,6 +78,8 @@ class ValueAttacks:
     per_slice : bool
         Whether the slices of a vector are attacked separately, because a rule sees only one slice.
     observed : Observed
+    encoders : Encoders, optional
+        Set if an attack tries out the rule, and the workers' compressor has a state.
     names_sent : set of str
         The message kinds and vector names that Byzantine nodes have sent.
     """
@@ -101,23 +108,21 @@ class ValueAttacks:
             attack.needs_whole_vector for attack in attacks
         )
         self._compressor: Compressor | None = None
+        self._compresses_differences = False
+        self.encoders: Encoders | None = None
         self.observed = Observed(nodes, neighbors)
         self._crafted: dict[Any, tuple[Vectors, Vector]] = {}
         self.names_sent: set[str] = set()
 
     def use_compression(
-        self, whole: Compressor | None, without_feedback: Compressor | None
+        self, whole: Compressor | None, without_feedback: Compressor | None, *, is_cast: bool
     ) -> None:
         """Set the workers' compressor, which attacks apply to the inputs that they try out."""
         self._compressor = without_feedback
-        searches = any(
-            attack.properties.tries_rule
-            for party in self._adversary.by_role.values()
-            for attack in party.on('values')
-            if party.role != 'servers'
-        )
+        self._compresses_differences = without_feedback is not None and not is_cast
+        searches = any(map(_searches, self._adversary.by_role.values()))
         if searches and whole is not None and whole.promises.memory:
-            warn(UNKNOWN_RESIDUALS, kind='ineffective_attack')
+            self.encoders = Encoders()
 
     def overhear(self, node: NodeState, kind: str, content: Mapping[str, Any]) -> None:
         """Record the vectors in an honest node's message, so that attacks can use them.
@@ -260,8 +265,11 @@ class ValueAttacks:
         if originals.get(source) is not own:
             scene = self._scene(node, party, slot)
             originals = dict(sorted({**scene.byzantine, source: own}.items()))
-            attack = self._attack(party, own, slot, scene._replace(byzantine=originals))
-            operands = receiver, model, *originals.values(), *scene.honest.values()
+            scene = scene._replace(byzantine=originals)
+            encoders = self._encoders_of(party, own, slot, scene)
+            attack = self._attack(party, own, slot, scene, [*map(itemgetter(0), encoders)])
+            states = (encoder.previous for encoder in encoders)
+            operands = receiver, model, *originals.values(), *scene.honest.values(), *states
             crafted = self._graph.derive(attack, *operands, length=len(own), pure=False)
             self._crafted[group] = originals, crafted
             if len(self._crafted) > 8 * len(self._adversary.by_role) * len(self._nodes):
@@ -269,13 +277,44 @@ class ValueAttacks:
         row = [*originals].index(source)
         return self._graph.derive(getitem, crafted, row, like=own, pure=False)
 
-    def _attack(
+    def _encoders_of(
         self, party: Attackers, own: Vector, slot: Slot, scene: Scene
+    ) -> list[Encoder]:
+        """Return the encoders that an attack knows: the Byzantine nodes', then the honest nodes'.
+
+        The list is empty if the attack does not try out compressed vectors.
+        """
+        if self._compressor is None or not _searches(party):
+            return []
+        if own.kind == 'model':
+            if self._compresses_differences:
+                warn(UNFORESEEN, kind='ineffective_attack')
+            return []
+        known = scene.byzantine | (scene.honest if party.knowledge == 'all' else {})
+        stateless = Encoder(self._compressor)
+        if self.encoders is None:
+            return [stateless] * len(known)
+        receiver = None if slot.target is None else slot.target.id
+        encoders = [
+            self.encoders.of(vector, source.sender, receiver) for source, vector in known.items()
+        ]
+        if not all(encoders):
+            warn(UNFORESEEN, kind='ineffective_attack')
+        return [encoder or stateless for encoder in encoders]
+
+    def _attack(
+        self,
+        party: Attackers,
+        own: Vector,
+        slot: Slot,
+        scene: Scene,
+        compressors: Sequence[Compressor],
     ) -> Callable[..., Floats]:
         """Return a function that computes the attack vectors of all Byzantine nodes for a message.
 
         The function takes the receiver's model, the global model, the Byzantine nodes' original
-        vectors and the honest vectors. It returns an array of shape (b, d).
+        vectors, the honest vectors, and the previous result of each of the *compressors*. It
+        returns an array of shape (b, d).
         """
         kind = own.kind
         start = own.start
@@ -296,15 +335,18 @@ class ValueAttacks:
             weights = np.array([by_sender.get(sender, 0.0) for sender in senders])
         sign = np.float32(-1 if kind == 'change' else 1)  # attacks are defined on gradients
 
-        compressor = None if kind == 'model' or party.role == 'servers' else self._compressor
-        decoded: dict[bytes, Floats] = {}
-
-        def try_rule(receiver: Floats | None, samples: Floats | None, vectors: Floats) -> Floats:
+        def try_rule(
+            receiver: Floats | None,
+            samples: Floats | None,
+            compress: TrialCompression | None,
+            vectors: Floats,
+        ) -> Floats:
             intake = known_intake()
             if kind != 'model' or receiver is None or intake is not None:
                 fits = samples is not None and len(samples) == len(vectors)
                 known = replace(context, samples=samples if fits else None)
-                inputs = as_received(compressor, -vectors if sign < 0 else vectors, decoded)
+                sent = -vectors if sign < 0 else vectors
+                inputs = sent if compress is None else compress(sent)
                 return np.asarray(sign * self._aggregation.trial(inputs, known, intake, start))
             mixing_weights = [1.0 / (1 + len(vectors))] * len(vectors)
             if weights is not None and len(weights) == len(vectors):
@@ -313,8 +355,11 @@ class ValueAttacks:
             blank = replace(context, senders=senders, state={}, model=receiver)
             return mix_models(self._mixing, receiver, list(vectors), mixing_weights, blank).vector
 
-        def attack(receiver: Floats | None, model: Floats | None, *vectors: Floats) -> Floats:
-            rows = stacked_rows(vectors)
+        def attack(receiver: Floats | None, model: Floats | None, *operands: Any) -> Floats:
+            rows = stacked_rows(operands[: len(sources)])
+            compress = None
+            if encoders := [*map(Encoder, compressors, operands[len(sources) :])]:
+                compress = TrialCompression(encoders[len(byzantine) :], encoders[: len(byzantine)])
             if sign < 0:
                 rows *= sign
             intake = known_intake()
@@ -327,7 +372,7 @@ class ValueAttacks:
                 lambda: rows[len(byzantine) :],
                 about=about,
                 n=len(intake.sources) if intake else count or self._aggregation.last_count,
-                rule=partial(try_rule, receiver, samples),
+                rule=partial(try_rule, receiver, samples, compress),
                 step=slot.round - 1,
                 receiver=receiver,
                 weights=(samples if weights is None else weights) if honest else None,
@@ -340,6 +385,12 @@ class ValueAttacks:
             )
 
         return attack
+
+
+def _searches(party: Attackers) -> bool:
+    """Return whether the nodes use the workers' compressor, and an attack tries out the rule."""
+    tries_rule = any(attack.properties.tries_rule for attack in party.on('values'))
+    return tries_rule and party.role != 'servers'
 
 
 def _enters(intake: Intake, node: NodeState, slot: Slot) -> bool:

@@ -84,15 +84,63 @@ def test_an_attack_foresees_the_inputs_of_the_rule(simulate, install, name):
 @pytest.mark.slow
 @pytest.mark.parametrize('name', ALGORITHMS)
 def test_an_adaptive_attack_does_at_least_as_well_as_its_fixed_version(simulate, name):
+    optimizer = {'sgd': {'lr': 0.01 if name == 'demo' else 0.3}}  # DeMo takes sign steps
     fixed, adaptive = (
-        run(simulate, name, RULE, attack, rounds=4)
+        run(simulate, name, RULE, attack, rounds=4, optimizer=optimizer)
         for attack in ({'alie': {'z': 1}}, 'alie_optimized')
     )
     assert adaptive.detection_recall <= fixed.detection_recall + 0.05
-    if name == 'demo':  # the attack cannot foresee its momentum
-        assert 'ineffective_attack' in adaptive.doubt_kinds
-    elif name != 'gossip':  # it has no common aggregate
+    if name != 'gossip':  # it has no common aggregate
         assert adaptive.aggregate_distance >= fixed.aggregate_distance
+
+
+FEEDBACK = {'compression': [{'top_k': {'fraction': 0.2}}, 'error_feedback']}
+
+
+@pytest.mark.parametrize(
+    ('name', 'options'),
+    [
+        ('demo', {}),
+        ('parameter_server', FEEDBACK),
+        ('fedavg', FEEDBACK),
+        pytest.param('hierarchical_fedavg', FEEDBACK, marks=pytest.mark.slow),
+        pytest.param('streaming_diloco', FEEDBACK, marks=pytest.mark.slow),
+        pytest.param('sparse_loco', FEEDBACK, marks=pytest.mark.slow),
+    ],
+)
+def test_an_attack_foresees_the_residuals_of_error_feedback(simulate, install, name, options):
+    """The rule's real inputs are among those on which the attack has tried it."""
+    tried, received, is_trial = [], [], []
+
+    @AttackProperties(tries_rule=True)
+    def attack(view):
+        is_trial.append(True)
+        view.outcome(9 * view.mean)  # must leave no trace in any residual
+        view.outcome(view.mean + view.deviation)
+        is_trial.clear()
+        return view.mean + view.deviation
+
+    def rule(vectors):
+        if (tried or is_trial) and len(vectors) > 2:  # not the edge servers' models
+            (tried if is_trial else received).append(Counter(row.tobytes() for row in vectors))
+        return vectors.mean(axis=0)
+
+    install(attack, ATTACKS)
+    install(rule)
+    result = run(simulate, name, 'custom', 'custom', options, rounds=3)
+    foreseen = [inputs in tried for inputs in received]
+    assert sum(foreseen) >= 3
+    assert foreseen.count(False) == hasattr(result, 'lie_error')  # it takes one unattacked call
+    assert 'ineffective_attack' not in getattr(result, 'doubt_kinds', ())
+
+
+@pytest.mark.parametrize(
+    ('stage', 'warns'), [({'top_k': {'fraction': 0.5}}, True), ('float16', False)], ids=str
+)
+def test_a_search_that_ignores_compressed_model_differences_is_reported(simulate, stage, warns):
+    attack = {'alie_optimized': {'evaluations': 1}}
+    result = run(simulate, 'gossip', RULE, attack, {'compression': [stage]}, rounds=1)
+    assert ('ineffective_attack' in getattr(result, 'doubt_kinds', ())) == warns
 
 
 def test_an_adaptive_attack_queries_the_weighted_rule(simulate, install):
