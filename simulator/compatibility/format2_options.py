@@ -52,6 +52,9 @@ OLD_BEHAVIOR: dict[str, Any] = {
         for role in ('workers', 'servers', 'peers', 'ranks')
         for key in ('lr', 'local_epochs', 'assumed_count')
     },
+    'learning.augmentation.crop': 0,
+    'learning.augmentation.flip': False,
+    'partitions:column.in_order': False,
     'learning.validation.by': 'loss',
     'training:fedavg|fedprox|scaffold|fednova|ditto|hierarchical_fedavg.min_clients': 1,
 }

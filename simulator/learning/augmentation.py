@@ -5,16 +5,17 @@ from __future__ import annotations
 from typing import Annotated, NamedTuple
 
 import numpy as np
-from annotated_types import Ge, Gt, Le, Lt
+from annotated_types import Ge, Le, Lt
 from numpy.typing import NDArray
 
 from simulator.errors import DataError
 from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.data import Dataset, Samples
+from simulator.learning.data.on_demand import lazy_inputs
 from simulator.learning.partitions import Shards
 from simulator.learning.task import check_channels_last
 
-Copies = Annotated[int, Gt(0), Le(100)]
+Copies = Annotated[int, Ge(0), Le(100)]
 Pixels = Annotated[float, Ge(0)]
 Degrees = Annotated[float, Ge(0), Le(180)]
 Stretch = Annotated[float, Ge(0), Lt(1)]
@@ -95,6 +96,13 @@ def check_images(data: Dataset) -> None:
         raise DataError(
             f'augmentation: Expected images, but the samples of {data.name} have shape '
             f'{data.task.inputs}. Remove `augmentation`.'
+        )
+    lazy = lazy_inputs(data.train.inputs)
+    if lazy is not None or data.task.dtype or data.task.tokens:
+        reason = 'has integer inputs' if lazy is None else lazy.reason
+        raise DataError(
+            f'augmentation: Copies are made of stored floating-point images, but {data.name} '
+            f'{reason}. Use only `crop` and `flip`, or transform the images in the dataset.'
         )
     check_channels_last('augmentation', data.task.inputs)
 

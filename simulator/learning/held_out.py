@@ -8,6 +8,7 @@ from simulator.errors import DataError
 from simulator.learning.arrays import freeze_array
 from simulator.learning.batches import Indices
 from simulator.learning.data.dataset import Dataset, HeldOut, Samples
+from simulator.learning.data.on_demand import select_rows
 from simulator.learning.partitions import Shards
 from simulator.seeds import Seeds
 
@@ -105,7 +106,7 @@ def _split_off_tests(
                 'fewer workers.'
             )
     return data._replace(
-        train=Samples(freeze_array(inputs[is_kept]), freeze_array(targets[is_kept])),
+        train=Samples(select_rows(inputs, is_kept), freeze_array(targets[is_kept])),
         columns={name: values[is_kept] for name, values in data.columns.items()},
         held_out=HeldOut(remaining(data.held_out.server), tuple(tests)),
     ), train_shards

@@ -15,6 +15,8 @@ from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.augmentation import Augmentation, augment_shards
 from simulator.learning.batches import Batches, Indices
 from simulator.learning.data import Dataset, Samples, with_validation
+from simulator.learning.data.on_demand import lazy_inputs
+from simulator.learning.fresh_batches import CropAndFlip, FreshBatches
 from simulator.learning.held_out import hold_out, with_client_tests
 from simulator.learning.layout import (
     check_vocabulary,
@@ -32,6 +34,7 @@ from simulator.learning.pool import GradientPool, Pending
 from simulator.learning.regularization import Regularization
 from simulator.learning.requests import GRADIENT
 from simulator.learning.task import Task
+from simulator.notices import warn
 from simulator.seeds import Seeds
 
 
@@ -50,12 +53,16 @@ class Learning:
         The batch size, for all workers or per worker. None uses the whole shard.
     regularization : Regularization, optional
         Applied to the gradients that workers compute.
+    crop : CropAndFlip, optional
+        Applied to every training batch.
 
     Attributes
     ----------
     initial : array, shape (d,)
         The initial parameters of all workers; read-only.
     pool : GradientPool
+    noise : int
+        Random numbers needed per training sample, for the model and for the transforms.
     held_out : HeldOut
         The servers' samples and the clients' test splits.
     server_batch_size : int
@@ -83,6 +90,7 @@ class Learning:
         *,
         batch: int | Sequence[int | None] | None = 32,
         regularization: Regularization | None = None,
+        crop: CropAndFlip | None = None,
     ):
         self.data = data
         self.model = model
@@ -94,13 +102,16 @@ class Learning:
             model.init_frozen(seeds.stream('initial'))
         self.taken: list[str] = []
         self.model_statistics: Floats | None = None
+        is_lazy = lazy_inputs(data.train.inputs) is not None
+        fresh = FreshBatches(data, crop) if crop or is_lazy else None
+        self.noise = model.noise + (fresh.noise if fresh else 0)
         self.pool = GradientPool(
-            regularization.model(model) if regularization else model, data.train
+            regularization.model(model) if regularization else model, data.train, fresh
         )
         self._poisoned_index: dict[int, Indices] = {}  # per worker, original to copy
         self._origins = np.arange(len(self.pool.samples.inputs))  # original index of every sample
         self._attacked: set[int] = set()
-        noisy = range(len(shards) if self.model.noise else 0)
+        noisy = range(len(shards) if self.noise else 0)
         self._noise = [seeds.stream('noise', worker=worker) for worker in noisy]
         self._batches = [
             Batches(shard, size, partial(seeds.stream, 'batches', worker=worker))
@@ -215,9 +226,9 @@ class Learning:
         )
 
     def next_batches(self, worker: int, steps: int) -> tuple[Indices, Floats | None]:
-        """Sample a worker's next *steps* mini-batches, along with the noise for dropout and RReLU.
+        """Sample a worker's next *steps* mini-batches, with the noise for dropout and transforms.
 
-        The batches have shape (steps, B), and the noise is None for a deterministic model. Use this
+        The batches have shape (steps, B), and the noise is None if nothing is random. Use this
         to sample before the parameters are known, and pass the results to
         `GradientPool.request_steps`.
         """
@@ -226,7 +237,7 @@ class Learning:
             batches = self._poisoned_index[worker][batches]
         if not self._noise:
             return batches, None
-        shape = (*batches.shape, self.model.noise)
+        shape = (*batches.shape, self.noise)
         return batches, self._noise[worker].random(shape, np.float32)
 
     def as_used(self, worker: int, batches: Indices) -> Indices:
@@ -254,7 +265,7 @@ class Learning:
         """
         existing = self.pool.samples
         self.pool.samples = Samples(
-            np.concatenate([existing.inputs, *(poisoned.inputs for poisoned in samples.values())]),
+            self._with_poisoned_inputs(samples),
             np.concatenate(
                 [existing.targets, *(poisoned.targets for poisoned in samples.values())]
             ),
@@ -267,6 +278,16 @@ class Learning:
             self._poisoned_index[worker] = copy_indices
             self._origins = np.concatenate([self._origins, self.shards[worker]])
             self.mislead(worker, on=True)
+
+    def _with_poisoned_inputs(self, samples: Mapping[int, Samples]) -> Any:
+        inputs = self.pool.samples.inputs
+        if (lazy := lazy_inputs(inputs)) is None:
+            return np.concatenate([inputs, *(poisoned.inputs for poisoned in samples.values())])
+        shards = [self.shards[worker] for worker in samples]
+        for shard, poisoned in zip(shards, samples.values(), strict=True):
+            if problem := lazy.poisoning_problem(lazy[shard], poisoned.inputs):
+                raise DataError(f'adversary: {problem}')
+        return lazy.subset(np.concatenate([np.arange(len(lazy)), *shards]))
 
     def mislead(self, worker: int, *, on: bool) -> None:
         """Switch a poisoned worker between its poisoned and its original samples."""
@@ -331,7 +352,8 @@ class Learning:
         self, parameters: Floats, workers: Sequence[int] | None = None
     ) -> NDArray[np.float64]:
         """Return the loss on the whole training set. See `evaluate` for the arguments."""
-        return self._on(self.data.train, parameters, workers).loss
+        inputs, targets = self.data.train
+        return self._on(Samples(inputs[:], targets), parameters, workers).loss
 
     def _on(
         self, samples: Samples, parameters: Floats, workers: Sequence[int] | None
@@ -387,9 +409,22 @@ def deal(
     data, shards = hold_out(data, shards, seeds, server_samples, client_test_fraction)
     if isinstance(partition, Choice) and by_column and not client_test_fraction:
         data = with_client_tests(data, shards, partition.options.get('name'))
+    if validation is not None or client_test_fraction:
+        _warn_about_random_held_out(data)
     if augmentation is None:
         return data, shards
     return augment_shards(data, shards, augmentation, seeds.stream('augmentation'))
+
+
+def _warn_about_random_held_out(data: Dataset) -> None:
+    lazy = lazy_inputs(data.train.inputs)
+    if lazy is not None and lazy.is_random:
+        warn(
+            f'{data.name}: The samples held out by `validation` or `client_test_fraction` come '
+            'from a training set with random transforms, so they were transformed once, with a '
+            'fixed seed. Their scores may be lower than on unchanged samples.',
+            kind='random_test_samples',
+        )
 
 
 def _per_worker(batch: int | Sequence[int | None] | None, shards: Shards) -> Sequence[int | None]:

@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from typing import cast
 from weakref import ref
 
 from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.batches import Indices
 from simulator.learning.data import Samples
+from simulator.learning.fresh_batches import FreshBatches
 from simulator.learning.models import Model
 from simulator.learning.optimizers import Optimizer, State
-from simulator.learning.requests import GRADIENT, GradientRequest, Result, compute_batch
+from simulator.learning.requests import (
+    GRADIENT,
+    GradientRequest,
+    Result,
+    ResultTuple,
+    compute_batch,
+)
 
 
 class Pending:
@@ -79,6 +87,8 @@ class GradientPool:
     model : Model
     samples : Samples
         The training samples that batches index into.
+    fresh : FreshBatches, optional
+        Makes the batches, if they are not simply rows of *samples*.
 
     Attributes
     ----------
@@ -100,9 +110,10 @@ class GradientPool:
     True
     """
 
-    def __init__(self, model: Model, samples: Samples):
+    def __init__(self, model: Model, samples: Samples, fresh: FreshBatches | None = None):
         self.model = model
         self.samples = samples
+        self._fresh = fresh
         self.statistics = model.statistics
         self._running: dict[int, Floats] = {}
         self._requested: list[ref[Pending]] = []  # outstanding requests, oldest first
@@ -169,10 +180,15 @@ class GradientPool:
     def compute(self) -> None:
         """Compute all outstanding requests, skipping those that were garbage-collected."""
         for group in _by_kind(self._outstanding()):
-            results = compute_batch(self.model, self.samples, [request for _, request in group])
+            results = self.results([request for _, request in group])
             for (pending, _), result in zip(group, results, strict=True):
                 pending.result, pending.request = Result(*result), None
         self._requested.clear()
+
+    def results(self, requests: Sequence[GradientRequest]) -> Iterator[ResultTuple]:
+        """Compute requests of one `kind` together."""
+        compute = self._fresh.compute if self._fresh else compute_batch
+        return compute(self.model, self.samples, requests)
 
     def settle(self, pending: Pending) -> None:
         """Compute a pending request if necessary, and update its worker's running statistics."""

@@ -34,6 +34,8 @@ class Task(NamedTuple):
         Whether a step's prediction must not see later inputs, because they contain its target.
     source : int
         The number of leading steps that form the source of a sequence-to-sequence task.
+    dtype : str
+        The NumPy type of inputs that are neither float32 nor tokens, such as `uint8`.
     """
 
     inputs: tuple[int, ...]
@@ -43,6 +45,7 @@ class Task(NamedTuple):
     steps: int = 0
     causal: bool = False
     source: int = 0
+    dtype: str = ''
 
     def __repr__(self) -> str:
         pairs = zip(self._fields, self, strict=True)
@@ -74,6 +77,16 @@ def check_non_sequential(name: str, task: Task) -> None:
         raise DataError(
             f'{name}: This model does not support {what}. Use `rnn`, `lstm`, `gru` or '
             '`transformer`.'
+        )
+
+
+def check_input_type(name: str, task: Task) -> None:
+    """Raise a `DataError` unless the inputs are floating-point values or one sequence of tokens."""
+    if task.dtype or (task.tokens and len(task.inputs) > 1):
+        raise DataError(
+            f'{name}: Expected floating-point inputs or a sequence of token ids, found '
+            f'{task.dtype or "integers"} of shape {task.inputs}. Convert the inputs in the '
+            'dataset, or use a PyTorch module.'
         )
 
 

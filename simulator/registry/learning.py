@@ -38,11 +38,15 @@ class DataProperties(Properties):
     text_windows : bool
         Whether the samples are windows of one text. A run that starts from a stored model is then
         rejected if that model was trained on its test windows.
+    random_access : bool
+        Whether it returns dataset objects that use global random generators only when a sample is
+        read. Those calls are seeded, so they do not prevent the reuse of a run.
     """
 
     partition: Mapping[str, Any] | Callable[[Mapping[str, Any]], Any] | None = None
     next_token: bool = False
     text_windows: bool = False
+    random_access: bool = False
 
 
 _DATASET_HINTS = {
@@ -96,6 +100,7 @@ DATA = Catalogue(
     },
     DataProperties,
     returns='simulator.learning.data.dataset:Dataset',
+    finished='simulator.learning.data.user_datasets:build_plugin_dataset',
     hints=_DATASET_HINTS,
 )
 """``(rng, **options) -> Dataset``."""

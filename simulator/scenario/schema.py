@@ -223,19 +223,46 @@ class Regularization(Section):
 
 
 class Augmentation(Section):
-    """Data augmentation with randomly transformed copies of the training images.
+    """Data augmentation of the training images.
 
-    Each copy is assigned to the same worker as its original.
+    `crop` and `flip` are sampled anew in every batch. The other transformations are sampled once,
+    for copies that go to the same worker as their original.
     """
 
+    crop: Annotated[int, Ge(0), Le(1000), Alias('random_crop')] = 0
+    """Pad each side with this many zero pixels, and crop to the original size at a random place."""
+    flip: Annotated[bool, Alias('random_flip', 'horizontal_flip')] = False
+    """Mirror each image horizontally with probability 1/2."""
     copies: Copies = 1
-    """Number of transformed copies added per training image. An epoch grows accordingly."""
+    """Transformed copies added per training image, which lengthen an epoch.
+
+    The default is 0 if only `crop` and `flip` are set.
+    """
     shift: Pixels = 0.0
     """Maximum translation along each axis, in pixels."""
     rotate: Degrees = 0.0
     """Maximum rotation in either direction, in degrees."""
     resize: Stretch = 0.0
     """Maximum change of scale in either direction, as a fraction of the image size."""
+
+    @model_validator(mode='before')
+    @classmethod
+    def _default_copies(cls, data: Any) -> Any:
+        if not isinstance(data, Mapping) or not data:
+            return data
+        settings = spellings_of(cls).rename(data)
+        is_per_batch = {'crop', 'flip'} & settings.keys()
+        makes_copies = any(settings.get(key) for key in ('shift', 'rotate', 'resize'))
+        return {'copies': 0, **data} if is_per_batch and not makes_copies else data
+
+    @model_validator(mode='after')
+    def _check_copies(self) -> Augmentation:
+        if not self.copies and (self.shift or self.rotate or self.resize):
+            raise ValueError(
+                '`shift`, `rotate` and `resize` apply to copies, but `copies` is 0. Set it to at '
+                'least 1.'
+            )
+        return self
 
 
 class Validation(Section):
@@ -268,7 +295,7 @@ class Learning(Section):
     partition: Annotated[Choice, PARTITIONS] = PARTITIONS.choice('iid')
     """How training samples are split among workers. LEAF data is split by user by default."""
     augmentation: Augmentation | None = None
-    """Randomly transformed copies of the training images."""
+    """Random crops and flips of each batch, or transformed copies of the training images."""
     validation: Validation | None = None
     """Validation split, for early stopping and model selection."""
     server_samples: Annotated[int, Ge(0)] = 0

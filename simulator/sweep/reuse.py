@@ -81,15 +81,16 @@ def _components_used(
     for entry in entries_used(spec.resolved):
         for plugin in plugins:
             if plugin.source == entry.source and entry.name in plugin.reach:
-                yield plugin, entry, _reach_of(plugin, entry.name)
+                yield plugin, entry, _reach_of(plugin, entry)
 
 
-def _reach_of(plugin: Plugin, name: str) -> Reach:
-    """Return what a component depends on. A model's use of PyTorch's generator is always seeded."""
-    reach = plugin.reach[name]
-    if name not in plugin.entries.get('models', ()):
-        return reach
-    untracked = [item for item in reach.untracked if item.effect != Effect.TORCH_RANDOM]
+def _reach_of(plugin: Plugin, entry: Entry) -> Reach:
+    """Return what a component depends on, without the generators that the simulator seeds."""
+    reach = plugin.reach[entry.name]
+    seeded = {Effect.TORCH_RANDOM} if entry.name in plugin.entries.get('models', ()) else set()
+    if getattr(entry.properties, 'random_access', False):
+        seeded |= {Effect.RANDOM, Effect.TORCH_RANDOM}
+    untracked = [item for item in reach.untracked if item.effect not in seeded]
     return reach._replace(untracked=tuple(untracked))
 
 

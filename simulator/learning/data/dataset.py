@@ -57,7 +57,7 @@ class Dataset(NamedTuple):
     task : Task
         The input shape and the outputs that a model needs.
     train, test : Samples
-        Read-only arrays.
+        Read-only arrays. The training inputs of a user's dataset may be `LazyInputs`.
     sha256 : str
         Hash of the source files, or of the arrays of a synthetic dataset.
     validation : Samples, optional
@@ -76,6 +76,8 @@ class Dataset(NamedTuple):
         The samples that were set aside after partitioning.
     test_columns : mapping of str to array
         Metadata of the test samples, if known. It gives each client its own test set.
+    is_split_by_client : bool
+        Whether the user passed one dataset per client.
     """
 
     name: str
@@ -91,6 +93,7 @@ class Dataset(NamedTuple):
     copies: int = 1
     held_out: HeldOut = HeldOut()
     test_columns: Columns = NO_COLUMNS
+    is_split_by_client: bool = False
 
     @property
     def commonest(self) -> float | None:

@@ -7,6 +7,7 @@ import numpy as np
 from simulator.errors import DataError
 from simulator.learning.arrays import freeze_array
 from simulator.learning.data.dataset import Dataset, Samples
+from simulator.learning.data.on_demand import select_rows
 
 
 def with_validation(data: Dataset, share: float, rng: np.random.Generator) -> Dataset:
@@ -47,9 +48,8 @@ def with_validation(data: Dataset, share: float, rng: np.random.Generator) -> Da
             'Increase `fraction`.'
         )
     is_validation = np.tile(is_validation, data.copies)
-    train, validation = (
-        Samples(freeze_array(data.train.inputs[rows]), freeze_array(targets[rows]))
-        for rows in (~is_validation, is_validation)
-    )
+    inputs = data.train.inputs
+    train = Samples(select_rows(inputs, ~is_validation), freeze_array(targets[~is_validation]))
+    validation = Samples(freeze_array(inputs[is_validation]), freeze_array(targets[is_validation]))
     columns = {name: values[~is_validation] for name, values in data.columns.items()}
     return data._replace(train=train, validation=validation, columns=columns)

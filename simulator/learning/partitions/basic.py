@@ -91,7 +91,12 @@ def quantity(
 
 @PartitionProperties(by_column=True)
 def column(
-    _rng: np.random.Generator, columns: Mapping[str, Labels], workers: int, *, name: str
+    _rng: np.random.Generator,
+    columns: Mapping[str, Labels],
+    workers: int,
+    *,
+    name: str,
+    in_order: bool = False,
 ) -> Shards:
     """Natural partition: samples with the same value in a column go to the same worker.
 
@@ -103,6 +108,8 @@ def column(
     name : str
         The column, such as a sample's hospital or writer: a CSV column (`drop` keeps it out of the
         inputs), an array of an .npz file, or the client column of a federated dataset.
+    in_order : bool
+        Give worker i the i-th smallest value. Requires exactly one value per worker.
 
     Raises
     ------
@@ -126,6 +133,15 @@ def column(
             'federated datasets.'
         )
     values, groups, sizes = np.unique(columns[name], return_inverse=True, return_counts=True)
+    if in_order and len(values) != workers:
+        raise DataError(
+            f'column: The dataset has {len(values)} clients (values of {name!r}), but {workers} '
+            'workers hold data. Use one worker per client, or merge clients with `partition: '
+            f'{{column: {{name: {name}}}}}`. In Python, a list of datasets has one per client, '
+            'and a tuple is (train, test).'
+        )
+    if in_order:
+        return shards_of_owners(groups, workers)
     if len(values) < workers:
         raise DataError(
             f'column: Column {name!r} must have at least one distinct value per worker '

@@ -12,6 +12,7 @@ from simulator.errors import DataError
 from simulator.learning.arrays import freeze_array
 from simulator.learning.augmentation import warp_images
 from simulator.learning.data import Dataset, Samples
+from simulator.learning.data.on_demand import lazy_inputs
 from simulator.learning.partitions.basic import iid
 from simulator.learning.partitions.common import Indices, Labels, Shards
 from simulator.learning.task import check_channels_last
@@ -57,6 +58,17 @@ class SkewedShards(Shards):
         if data.task.tokens:
             raise DataError(
                 'feature_skew: Expected numeric features, found tokens. Use the `iid` partition.'
+            )
+        if (lazy := lazy_inputs(data.train.inputs)) is not None:
+            raise DataError(
+                f'feature_skew: This partition changes stored inputs, but {data.name} '
+                f'{lazy.reason}. Pass a list with one dataset per client, each with its own '
+                'transforms.'
+            )
+        if data.task.dtype:
+            raise DataError(
+                f'feature_skew: Expected floating-point inputs, found {data.task.dtype}. Convert '
+                'them in the dataset.'
             )
         if self.radians.any():
             if len(data.task.inputs) not in (2, 3):

@@ -19,8 +19,8 @@ def trigger_positions(
 ) -> NDArray[np.intp]:
     """Return the trigger's negative indices in a flattened sample, with one row per pixel.
 
-    An image has the *shape* (height, width) or (height, width, channels). A row holds a pixel's
-    index in every channel. A trigger of last features has one feature per row.
+    An image has the *shape* (height, width), or a third axis of channels at either end. A row holds
+    a pixel's index in every channel. A trigger of last features has one feature per row.
 
     Examples
     --------
@@ -31,13 +31,23 @@ def trigger_positions(
     """
     if features is not None or not _is_image(shape):
         return np.arange(-(features or DEFAULT_FEATURES), 0)[:, None]
-    side = patch or max(2, min(shape[:2]) // 8)
+    side = patch or max(2, min(_image_size(shape)) // 8)
     indices = np.arange(-math.prod(shape), 0).reshape(*shape[:2], -1)
+    if _has_channels_first(shape):
+        indices = np.moveaxis(indices, 0, -1)
     return indices[-side:, -side:].reshape(-1, indices.shape[2])
 
 
 def _is_image(shape: tuple[int, ...]) -> bool:
-    return len(shape) in (2, 3) and min(shape[:2]) > 1
+    return len(shape) in (2, 3) and min(_image_size(shape)) > 1
+
+
+def _has_channels_first(shape: tuple[int, ...]) -> bool:
+    return len(shape) == 3 and shape[0] <= 4 and min(shape[1:]) >= 8
+
+
+def _image_size(shape: tuple[int, ...]) -> tuple[int, ...]:
+    return shape[1:] if _has_channels_first(shape) else shape[:2]
 
 
 def check_trigger(*, features: int | None = None, patch: int | None = None, **_: Any) -> None:
@@ -50,8 +60,8 @@ def shape_errors(shape: tuple[int, ...], features: int | None, patch: int | None
     """Yield an error message if the trigger does not fit samples of the given *shape*."""
     if patch is not None and not _is_image(shape):
         yield f'`patch` requires images, but the samples have shape {shape}. Use `features`.'
-    elif patch is not None and patch > min(shape[:2]):
-        yield f'`patch` must be at most {min(shape[:2])}, the side of an image, found {patch}.'
+    elif patch is not None and patch > (side := min(_image_size(shape))):
+        yield f'`patch` must be at most {side}, the side of an image, found {patch}.'
     elif (count := trigger_positions(shape, features, patch).size) > math.prod(shape):
         yield (
             f'`features` must be at most {math.prod(shape)}, the number of features per '

@@ -116,7 +116,7 @@ def check_initial_loss(choice: Choice, learning: Learning) -> None:
     """Raise `PluginError` if a plug-in model's initial loss or gradient is not finite."""
     model, start, train = learning.model, learning.initial[None], learning.data.train
     noise = np.full((1, 4, model.noise), 0.5, np.float32) if model.noise else None
-    batch, where = (train.inputs[None, :4], train.targets[None, :4]), defined_at(choice.function)
+    batch, where = (train.inputs[:4][None], train.targets[None, :4]), defined_at(choice.function)
     try:
         with np.errstate(all='ignore'):
             result = model.losses_and_gradients(start, *batch, noise)

@@ -12,6 +12,7 @@ from simulator.learning import regularization as regularization_
 from simulator.learning.augmentation import Augmentation
 from simulator.learning.borrowed import with_borrowers
 from simulator.learning.distillation import check_student, prepare_distillation
+from simulator.learning.fresh_batches import CropAndFlip
 from simulator.learning.learning import deal
 from simulator.learning.partitions import Shards
 from simulator.scenario.build.datasets import load_dataset
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 __all__ = [
     'assemble_learning',
     'convert_to_backend',
+    'crop_of',
     'load_and_partition',
     'load_dataset',
     'regularization_of',
@@ -47,8 +49,16 @@ def load_and_partition(
     DataError
         If the dataset cannot be loaded or partitioned.
     """
+    data = load_dataset(section.data, seed)
+    is_declared = section.data.properties.partition or section.partition.properties.by_column
+    if data.is_split_by_client and not is_declared:
+        raise DataError(
+            f'{section.data.name} returns one dataset per client, which the partition '
+            f'`{section.partition.name}` would mix. Set `partition: {{column: {{name: client, '
+            'in_order: true}}`, or return one `ConcatDataset`.'
+        )
     data, shards = deal(
-        load_dataset(section.data, seed),
+        data,
         section.partition,
         workers=workers - len(borrowers),
         seeds=Seeds(seed),
@@ -81,6 +91,7 @@ def assemble_learning(
         Seeds(seed),
         batch=batch_sizes(section.batch_size, len(shards)),
         regularization=regularization_of(section),
+        crop=crop_of(section),
     )
 
 
@@ -158,8 +169,17 @@ def check_teacher(known: Dataset, data: Dataset) -> None:
 
 
 def augmentation_of(section: Section) -> Augmentation | None:
-    """Return the image augmentation, or None if there is none."""
-    return Augmentation(**dict(section.augmentation)) if section.augmentation else None
+    """Return the settings of the augmented copies, or None if there are none."""
+    how = section.augmentation
+    if how is None or not how.copies:
+        return None
+    return Augmentation(how.copies, how.shift, how.rotate, how.resize)
+
+
+def crop_of(section: Section) -> CropAndFlip | None:
+    """Return the random crop and flip of each batch, or None if there is neither."""
+    how = section.augmentation
+    return CropAndFlip(how.crop, how.flip) if how and (how.crop or how.flip) else None
 
 
 def regularization_of(section: Section) -> Regularization:

@@ -11,7 +11,9 @@ import networkx as nx
 from simulator.cluster.cluster import LinkSettings
 from simulator.learning import Dataset, Model
 from simulator.learning.data.downloads import NotDownloadedError
+from simulator.learning.models.network import Network
 from simulator.learning.partitions import Shards
+from simulator.learning.task import check_input_type
 from simulator.scenario.build.adversary import adversary_of, workers_without_data
 from simulator.scenario.build.cluster import (
     ClusterBuilder,
@@ -139,6 +141,8 @@ class RunSetup:
             else load_dataset(section.data, self.scenario.seed)
         )
         model: Model = section.model(dataset.task)
+        if isinstance(model, Network):
+            check_input_type(section.model.name, dataset.task)
         return model
 
     @cached_property

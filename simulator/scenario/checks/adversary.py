@@ -15,6 +15,7 @@ from simulator.scenario.build.adversary import (
     roles_of,
     select_devices,
 )
+from simulator.scenario.checks.batches import poisoning_errors
 from simulator.scenario.schema import WORKER_ROLES, Byzantine, Scenario
 from simulator.scenario.sections.attack_time import format_attack_time
 from simulator.seeds import Seeds
@@ -153,4 +154,5 @@ def _attack_errors(
     if properties.changes('data') and data is not None:
         task = data.task
         classes = task.outputs if task.labels else None
-        yield from properties.fits(task.inputs, classes, **attack.options)
+        errors = list(properties.fits(task.inputs, classes, **attack.options))
+        yield from errors or poisoning_errors(attack, data)

@@ -23,6 +23,7 @@ from simulator.learning import Dataset, Model
 from simulator.learning.augmentation import check_images
 from simulator.learning.data import with_validation
 from simulator.learning.data.downloads import NotDownloadedError
+from simulator.learning.fresh_batches import channel_axis
 from simulator.learning.held_out import hold_out
 from simulator.learning.learning import deal
 from simulator.learning.models.ngram import Ngram, check_counting
@@ -32,10 +33,17 @@ from simulator.memory import total_memory
 from simulator.notices import warn
 from simulator.scenario.build.cluster import ClusterSetup, links_named, nodes_named, uplinks_of
 from simulator.scenario.build.initial_model import check_start, is_pending_run
-from simulator.scenario.build.learning import convert_to_backend, load_dataset, teacher_of
+from simulator.scenario.build.learning import (
+    augmentation_of,
+    convert_to_backend,
+    crop_of,
+    load_dataset,
+    teacher_of,
+)
 from simulator.scenario.build.predictions import closed_forms, memory_requirements
 from simulator.scenario.build.setup import LearningSetup, RunSetup, build_setup
 from simulator.scenario.checks.adversary import check_adversary
+from simulator.scenario.checks.batches import check_random_batches
 from simulator.scenario.checks.checkpoint import check_checkpoint
 from simulator.scenario.checks.feasibility import warn_of_stalls
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
@@ -263,6 +271,9 @@ def _check_learning(
     if data is None:
         return None
     shards = yield from _check_partition(setup, section, data)
+    yield from check_random_batches(scenario, data)
+    if crop := crop_of(section):
+        yield from _try_build(('learning', 'augmentation'), lambda: channel_axis(data, crop))
     place = ('learning', 'model', section.model.name)
     model = yield from _try_build(place, lambda: setup.model)
     if model is None:
@@ -345,7 +356,7 @@ def _find_split_errors(
             ('learning', 'validation'), lambda: with_validation(data, validation.fraction, rng)
         )
         data = split or data
-    if section.augmentation is not None:
+    if augmentation_of(section) is not None:
         yield from _try_build(('learning', 'augmentation'), lambda: check_images(data))
     yield from _try_build(
         ('learning', 'batch_size'), lambda: batch_sizes(section.batch_size, workers)

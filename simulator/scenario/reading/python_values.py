@@ -2,7 +2,7 @@
 
 Ranges, tuples and arrays become lists. A function or class becomes a component, registered under
 its name. Arrays given as the dataset are stored in an .npz file, so that the run can be repeated
-and sent to other processes like any run that reads a file.
+and sent to other processes like any run that reads a file. Dataset objects become a component.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ from numpy.typing import NDArray
 
 from simulator.catalogue import Catalogue, Choice, Shape, format_path
 from simulator.catalogue.code.libraries import is_user_module, is_user_namespace
-from simulator.errors import PluginError, Problem, ScenarioError
+from simulator.errors import DataError, PluginError, Problem, ScenarioError
+from simulator.learning.data.user_datasets import UserDataset, contains_datasets
 from simulator.recording.files import make_folder, write_arrays
 from simulator.registry import CATALOGUES, DATA
 from simulator.registry.interactive import Component, kind_of
@@ -73,6 +74,7 @@ class Converter:
         self.components: list[Component] = []
         self._folder = out / INPUTS
         self._written: list[Path] = []
+        self._datasets: dict[object, tuple[Any, UserDataset]] = {}  # holding it keeps the ids valid
 
     def assignments(self, overrides: Mapping[str, Any]) -> list[str]:
         """Return *overrides* as ``key=value`` strings, in the syntax of ``--set``."""
@@ -105,6 +107,8 @@ class Converter:
             return value.plain()
         if isinstance(value, Mapping):
             return self._mapping(value, place)
+        if contains_datasets(value) and _shape_at(place).catalogue is DATA:
+            return self._dataset_objects(value, place)
         if callable(value):
             return self._callable(value, place)
         return self._sequence(value, place)
@@ -183,6 +187,16 @@ class Converter:
         candidates = (name, *(f'{name}_{number}' for number in range(2, len(taken) + 2)))
         return next(candidate for candidate in candidates if candidate not in taken)
 
+    def _dataset_objects(self, value: Any, place: Place) -> str:
+        """Read map-style datasets, and register them as a component."""
+        key = _identities(value)
+        if key not in self._datasets:
+            try:
+                self._datasets[key] = value, UserDataset(value)
+            except DataError as error:
+                raise _error(place, str(error)) from error
+        return str(self._callable(self._datasets[key][1], place))
+
     def _dataset(self, parts: Sequence[Any], place: Place) -> dict[str, Any]:
         if len(parts) == 2 and all(isinstance(part, tuple) and len(part) == 2 for part in parts):
             parts = [*parts[0], *parts[1]]  # (train, test), as Keras returns them
@@ -199,6 +213,13 @@ class Converter:
             write_arrays(file, arrays)
             self._written.append(file)
         return {'npz': {'path': str(file.resolve())}}
+
+
+def _identities(value: Any) -> object:
+    """Return a key that is equal for equal arrangements of the same objects."""
+    if isinstance(value, tuple | list):
+        return type(value), *map(_identities, value)
+    return id(value)
 
 
 def _shape_at(place: Place) -> Shape:

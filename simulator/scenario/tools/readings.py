@@ -14,6 +14,7 @@ from simulator.cluster.churn import read_trace
 from simulator.cluster.naming import links_named, nodes_named
 from simulator.cluster.network import Network
 from simulator.learning import Dataset
+from simulator.learning.data.on_demand import lazy_inputs
 from simulator.learning.data.text import unknown
 from simulator.scenario.build.cluster import ClusterSetup, build_graph, uplinks_of
 from simulator.scenario.build.learning import load_dataset
@@ -81,7 +82,7 @@ def cluster_reading(cluster: Cluster, world: ClusterSetup) -> dict[str, Any]:
 def data_reading(setup: LearningSetup) -> dict[str, Any]:
     """Summarize a dataset: inputs, targets, sample counts and shard sizes."""
     data, task = setup.data, setup.data.task
-    inputs = data.train.inputs
+    inputs = _inputs_in_memory(data)
     return {
         'name': data.name,
         'inputs': list(task.inputs),
@@ -91,7 +92,7 @@ def data_reading(setup: LearningSetup) -> dict[str, Any]:
         'outputs': task.outputs,
         'labels': task.labels,
         'classes': list(data.classes),
-        'train': len(inputs),
+        'train': len(data.train.inputs),
         'test': len(data.test.inputs),
         'samples': [min(map(len, setup.shards)), max(map(len, setup.shards))],
         'notes': [*data.notes, *_magnitude_warnings(data), *unknown(data)],
@@ -143,7 +144,7 @@ def _unused_attributes(graph: nx.Graph[int]) -> list[str]:
 def _magnitude_warnings(data: Dataset) -> list[str]:
     """Return warnings for inputs or regression targets that should be standardized."""
     numbers = {
-        'inputs': None if data.task.tokens else data.train.inputs,
+        'inputs': None if data.task.tokens else _inputs_in_memory(data),
         'targets': None if data.task.labels else data.train.targets,
     }
     maxima = {name: float(np.abs(a).max()) for name, a in numbers.items() if a is not None}
@@ -155,6 +156,11 @@ def _magnitude_warnings(data: Dataset) -> list[str]:
         for name, size in maxima.items()
         if size > LARGE_MAGNITUDE
     ]
+
+
+def _inputs_in_memory(data: Dataset) -> NDArray[Any]:
+    """Return the training inputs, or the test inputs if the former are read on demand."""
+    return data.train.inputs if lazy_inputs(data.train.inputs) is None else data.test.inputs
 
 
 def _role(node: Mapping[str, Any]) -> str:

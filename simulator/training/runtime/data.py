@@ -19,12 +19,12 @@ from simulator.training.runtime.state import NodeState
 __all__ = ['Batch', 'LocalData', 'Segment']
 
 Segment: TypeAlias = tuple[Indices, Floats | None]
-"""Consecutive batches of equal size, shape (steps, B), and their dropout noise."""
+"""Consecutive batches of equal size, shape (steps, B), and their random numbers."""
 
 
 @dataclass(frozen=True, eq=False)
 class Batch:
-    """A mini-batch of a node's data, with the random numbers that determine its dropout masks.
+    """A mini-batch of a node's data, with the random numbers for its dropout and transforms.
 
     ``len(batch)`` is the number of samples.
     """
@@ -169,9 +169,9 @@ class LocalData:
         if node.host == 'worker' and node.byzantine is not None:
             self._update_poisoning(node)
             batches = learning.as_used(node.number, batches)
-        if not learning.model.noise:
+        if not learning.noise:
             return batches, None
-        shape = (*batches.shape, learning.model.noise)
+        shape = (*batches.shape, learning.noise)
         return batches, self._stream(node, 'noise').random(shape, np.float32)
 
     def _update_poisoning(self, node: NodeState) -> None:

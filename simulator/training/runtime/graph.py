@@ -17,7 +17,7 @@ import numpy as np
 from simulator.learning import GradientPool, Learning, Optimizer, freeze_array
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.batches import Indices
-from simulator.learning.requests import GRADIENT, compute_batch
+from simulator.learning.requests import GRADIENT
 from simulator.training.runtime.optimizing import Stepped, has_state, parameters_of
 from simulator.training.runtime.statistics import Statistics
 from simulator.training.runtime.vectors import DONE, OPEN, UNBOUND, Contribution, Vector
@@ -77,7 +77,7 @@ class Training(Batched):
             yield Stepped(value, state) if is_stateful else value
 
     def _results(self, contributions: list[Contribution]) -> Iterable[Any]:
-        return compute_batch(self.pool.model, self.pool.samples, contributions)
+        return self.pool.results(contributions)
 
     def _state(self, start: Floats, previous: Any, *extras: Floats) -> Any:
         state = previous.state if isinstance(previous, Stepped) else self.optimizer.init(start)

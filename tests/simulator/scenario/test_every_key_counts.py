@@ -102,6 +102,8 @@ CHANGES = {
     'cluster.overrides.devices.*.kind': ('H100', {}),
     'learning.data': ('iris', {}),
     'learning.partition': ({'dirichlet': {'alpha': 0.5}}, {}),
+    'learning.augmentation.crop': (1, AUGMENTATION),
+    'learning.augmentation.flip': (True, AUGMENTATION),
     'learning.augmentation.copies': (2, AUGMENTATION),
     'learning.augmentation.shift': (2, AUGMENTATION),
     'learning.augmentation.rotate': (20, AUGMENTATION),

@@ -255,7 +255,7 @@ def test_a_gb200_node_is_its_nvlink_domain(gpus, domain):
 
 
 def test_a_timing_only_run_computes_no_gradient(run, monkeypatch):
-    monkeypatch.setattr('simulator.training.runtime.graph.compute_batch', None)
+    monkeypatch.setattr('simulator.learning.pool.compute_batch', None)
     assert run(SITES, {'training': {'diloco': {'inner_steps': 2}}})['rounds'] == 2
 
 

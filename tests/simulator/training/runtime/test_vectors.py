@@ -7,13 +7,13 @@ from hypothesis import strategies as st
 
 from simulator.errors import AlgorithmError
 from simulator.learning import Learning
+from simulator.learning import pool as pools
 from simulator.learning.data.drawn import blobs
 from simulator.learning.models.linear import linear
 from simulator.learning.partitions import iid
 from simulator.registry import OPTIMIZERS
 from simulator.seeds import Seeds
 from simulator.training.runtime import Vector, joined
-from simulator.training.runtime import graph as graphs
 from simulator.training.runtime.computing import MAX_MOMENTUM_CHAIN
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.vectors import cut
@@ -165,9 +165,9 @@ def test_a_long_chain_takes_no_stack(graph):
 
 
 def test_all_of_a_level_is_computed_at_once(graph, model, monkeypatch):
-    calls, compute_batch = [], graphs.compute_batch
+    calls, compute_batch = [], pools.compute_batch
     monkeypatch.setattr(
-        graphs, 'compute_batch', lambda *args: (calls.append(len(args[2])), compute_batch(*args))[1]
+        pools, 'compute_batch', lambda *args: (calls.append(len(args[2])), compute_batch(*args))[1]
     )
     first = [
         graph.local_steps(worker, model, *drawn().next_batches(worker, 1), SGD)[0]

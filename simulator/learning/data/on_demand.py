@@ -1,0 +1,285 @@
+"""Samples that are read from a user's map-style dataset, such as a PyTorch `Dataset`."""
+
+from __future__ import annotations
+
+import random
+import sys
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import accumulate
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from simulator.errors import DataError
+from simulator.learning.arrays import freeze_array
+from simulator.memory import refuse_above
+from simulator.tracebacks import described_error, place_of
+
+__all__ = [
+    'LazyInputs',
+    'SampleReader',
+    'as_targets',
+    'generator_states',
+    'lazy_inputs',
+    'preserved_generators',
+    'seed_generators',
+    'select_rows',
+]
+
+IGNORE_INDEX = -100
+"""PyTorch's label for a step without a target."""
+
+_NUMPY: Any = np.random
+"""NumPy's global generator, which a user's transform may sample from."""
+
+Pair = tuple[NDArray[Any], NDArray[Any]]
+
+
+def generator_states() -> tuple[object, ...]:
+    """Return the states of the global generators of Python, NumPy and PyTorch, for comparison."""
+    torch = sys.modules.get('torch')
+    _, key, *position = _NUMPY.get_state()
+    torch_state = torch.get_rng_state().numpy().tobytes() if torch else None
+    return random.getstate(), np.asarray(key).tobytes(), position, torch_state
+
+
+def seed_generators(seed: int) -> None:
+    """Seed the global generators of Python, NumPy and PyTorch."""
+    random.seed(seed)
+    # NumPy and PyTorch would derive the same Mersenne Twister state from equal seeds.
+    _NUMPY.seed(random.getrandbits(32))
+    torch_seed = random.getrandbits(63)
+    if torch := sys.modules.get('torch'):
+        torch.default_generator.manual_seed(torch_seed)
+
+
+@contextmanager
+def preserved_generators() -> Iterator[None]:
+    """Restore the global generators of Python, NumPy and PyTorch after the block."""
+    torch = sys.modules.get('torch')
+    python_state, numpy_state = random.getstate(), _NUMPY.get_state()
+    torch_state = torch.get_rng_state() if torch else None
+    try:
+        yield
+    finally:
+        random.setstate(python_state)
+        _NUMPY.set_state(numpy_state)
+        if torch:
+            torch.set_rng_state(torch_state)
+
+
+class SampleReader:
+    """Reads (input, target) pairs from the concatenation of map-style datasets.
+
+    Parameters
+    ----------
+    datasets : mapping of str to dataset
+        Objects with `__len__` and `__getitem__`, by their names in error messages.
+
+    Attributes
+    ----------
+    sizes : list of int
+        The length of each dataset.
+    first : (array, array)
+        The first sample, whose shapes and input type all others must have.
+    """
+
+    def __init__(self, datasets: Mapping[str, Any]):
+        self._names = list(datasets)
+        self._datasets = list(datasets.values())
+        self.sizes = [len(dataset) for dataset in self._datasets]
+        if 0 in self.sizes:
+            raise DataError(f'Expected samples, but {self._names[self.sizes.index(0)]} is empty.')
+        self._starts = [0, *accumulate(self.sizes)]
+        with preserved_generators():
+            seed_generators(0)
+            self.first = self._read_sample(0)
+
+    def __len__(self) -> int:
+        return self._starts[-1]
+
+    def read(self, rows: Sequence[int], seeds: Sequence[int] | None = None) -> Pair:
+        """Return the stacked inputs and targets of *rows*.
+
+        With *seeds*, the global generators are seeded before each access, and not restored.
+
+        Raises
+        ------
+        DataError
+            If a sample cannot be read, or differs from the first one in shape or type.
+        """
+        example = self.first[0]
+        refuse_above(len(rows) * example.nbytes, f'{len(rows):,} samples of {self._names[0]}')
+        inputs = np.empty((len(rows), *example.shape), example.dtype)
+        targets = []
+        for position, row in enumerate(rows):
+            if seeds is not None:
+                seed_generators(seeds[position])
+            inputs[position], target = self._checked(row, self._read_sample(row))
+            targets.append(target)
+        return inputs, np.array(targets).reshape(len(rows), *self.first[1].shape)
+
+    def describe(self, row: int) -> str:
+        """Name the sample at *row* for an error message."""
+        owner = bisect_right(self._starts, row) - 1
+        return f'sample {row - self._starts[owner]} of {self._names[owner]}'
+
+    def _read_sample(self, row: int) -> Pair:
+        owner = bisect_right(self._starts, row) - 1
+        try:
+            sample = self._datasets[owner][row - self._starts[owner]]
+        except Exception as error:  # third-party code can raise anything
+            raise DataError(
+                f'{place_of(error)}Cannot read {self.describe(row)}: {described_error(error)}'
+            ) from error
+        if not isinstance(sample, tuple | list) or len(sample) != 2:
+            found = type(sample).__name__
+            if isinstance(sample, tuple | list):
+                found = f'{len(sample)} values'
+            raise DataError(
+                f'Expected {self.describe(row)} to be an (input, target) pair, found {found}. '
+                'Return such a pair from `__getitem__`.'
+            )
+        inputs = self._to_array(sample[0], 'input', row)
+        target = self._to_array(sample[1], 'target', row)
+        return np.atleast_1d(inputs), target.copy()
+
+    def _to_array(self, value: Any, role: str, row: int) -> NDArray[Any]:
+        if hasattr(value, 'getbands'):
+            raise DataError(
+                f'The {role} of {self.describe(row)} is a PIL image. Add a transform that '
+                'converts it to a tensor, such as `ToTensor()`.'
+            )
+        if hasattr(value, 'detach'):
+            value = value.detach().cpu()
+            value = (value.float() if value.is_floating_point() else value).numpy()
+        try:
+            array = np.asarray(value)
+        except (TypeError, ValueError):
+            array = np.empty(0, object)
+        if array.dtype.kind not in 'biuf' or not array.size:
+            raise DataError(
+                f'Expected the {role} of {self.describe(row)} to be a number, an array or a '
+                f'tensor, found {value!r:.40}. Convert it in `__getitem__`.'
+            )
+        with np.errstate(over='ignore'):
+            return array.astype(np.float32, copy=False) if array.dtype.kind == 'f' else array
+
+    def _checked(self, row: int, sample: Pair) -> Pair:
+        for role, array, example in zip(('input', 'target'), sample, self.first, strict=True):
+            if array.shape != example.shape:
+                raise DataError(
+                    f'The {role} of {self.describe(row)} has shape {array.shape}, but that of '
+                    f'{self.describe(0)} has {example.shape}. Resize or pad all samples to one '
+                    'shape.'
+                )
+        if sample[0].dtype != self.first[0].dtype:
+            raise DataError(
+                f'The input of {self.describe(row)} has type {sample[0].dtype}, but that of '
+                f'{self.describe(0)} has {self.first[0].dtype}. Use one type for all samples.'
+            )
+        return sample
+
+
+def as_targets(values: NDArray[Any], shape: tuple[int, ...]) -> NDArray[Any]:
+    """Convert a dataset's targets to labels or float32 values, with the given per-sample shape."""
+    values = values.reshape(len(values), *shape)
+    if values.dtype.kind == 'f':
+        return values.astype(np.float32, copy=False)
+    labels = values.astype(np.intp)
+    return np.where(labels == IGNORE_INDEX, -1, labels) if shape else labels
+
+
+class LazyInputs:
+    """A read-only stand-in for an array of training inputs, whose rows are read on demand.
+
+    Indexing returns an array. With random transforms, it gives the same version of a sample each
+    time, and `sample` gives new ones.
+
+    Attributes
+    ----------
+    is_random : bool
+        Whether reading a sample uses random numbers.
+    has_random_targets : bool
+        Whether the targets also differ between accesses, as with mixup.
+    """
+
+    def __init__(
+        self,
+        reader: SampleReader,
+        rows: NDArray[np.intp],
+        *,
+        is_random: bool,
+        has_random_targets: bool,
+    ):
+        self._reader = reader
+        self._rows = rows
+        self.is_random = is_random
+        self.has_random_targets = has_random_targets
+        self.shape = (len(rows), *reader.first[0].shape)
+        self.dtype = reader.first[0].dtype
+        self.nbytes = rows.nbytes
+
+    def __len__(self) -> int:
+        return len(self._rows)
+
+    def __getitem__(self, index: Any) -> NDArray[Any]:
+        rows = self._rows[index]
+        flat = rows.ravel().tolist()
+        inputs = self._read(flat, flat)[0]
+        return inputs.reshape(*rows.shape, *self.shape[1:])
+
+    def __array__(self, dtype: Any = None, copy: bool | None = None) -> NDArray[Any]:
+        return np.asarray(self[:], dtype)
+
+    @property
+    def reason(self) -> str:
+        """Why the inputs are not in memory, as a predicate for 'the dataset'."""
+        return 'has random transforms' if self.is_random else 'is too large to be held in memory'
+
+    def poisoning_problem(self, before: NDArray[Any], after: NDArray[Any]) -> str | None:
+        """Explain why an attack that turns inputs *before* into *after* cannot be applied."""
+        if self.has_random_targets:
+            return (
+                'The attack changes stored samples, but the dataset returns random targets. '
+                'Remove the transform that changes the targets, or use an attack on the updates.'
+            )
+        if np.array_equal(before, after):
+            return None
+        return (
+            f'The attack changes stored inputs, but the dataset {self.reason}, so its inputs are '
+            'not stored. Use an attack on the labels, or pass a dataset of at most 1 GiB without '
+            'random transforms. `learning.augmentation` can crop and flip it.'
+        )
+
+    def subset(self, index: Any) -> LazyInputs:
+        """Select rows without reading them."""
+        return LazyInputs(
+            self._reader,
+            self._rows[index],
+            is_random=self.is_random,
+            has_random_targets=self.has_random_targets,
+        )
+
+    def sample(self, index: NDArray[np.intp], seeds: Sequence[int]) -> Pair:
+        """Return the inputs and raw targets at *index*, with one seed per access."""
+        return self._read(self._rows[index].tolist(), seeds)
+
+    def _read(self, rows: Sequence[int], seeds: Sequence[int]) -> Pair:
+        if not self.is_random:
+            return self._reader.read(rows)
+        with preserved_generators():
+            return self._reader.read(rows, seeds)
+
+
+def lazy_inputs(inputs: object) -> LazyInputs | None:
+    """Return *inputs* if they are read on demand, and None if they are an array."""
+    return inputs if isinstance(inputs, LazyInputs) else None
+
+
+def select_rows(inputs: Any, rows: NDArray[Any]) -> Any:
+    """Return read-only *rows* of training inputs. Inputs that are read on demand stay so."""
+    return inputs.subset(rows) if isinstance(inputs, LazyInputs) else freeze_array(inputs[rows])

@@ -1,0 +1,345 @@
+"""Build a `Dataset` from a user's map-style datasets, such as those of PyTorch.
+
+Every sample is read once, to find the labels and a hash of the content. The inputs are kept in
+memory unless they are random or large.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from hashlib import sha256
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from simulator.errors import DataError
+from simulator.learning.arrays import freeze_array
+from simulator.learning.data.dataset import TEST_EVERY, Dataset, Samples
+from simulator.learning.data.on_demand import (
+    LazyInputs,
+    SampleReader,
+    as_targets,
+    generator_states,
+    preserved_generators,
+    select_rows,
+)
+from simulator.learning.task import NONE, Task
+from simulator.memory import refuse_above
+from simulator.notices import warn
+from simulator.registry import DataProperties
+
+__all__ = ['CLIENT', 'UserDataset', 'build_plugin_dataset', 'contains_datasets']
+
+CLIENT = 'client'
+"""The column that holds the position of each sample's dataset in a list of datasets."""
+
+IN_MEMORY_BYTES = 2**30
+"""Training inputs above this size are read on demand."""
+
+_BLOCK = 64  # samples that are read at a time
+_FORMS = (
+    'Expected a dataset, a tuple (train, test), or a list with one dataset per client as `train`, '
+    'as both `train` and `test`, or alone.'
+)
+
+
+def contains_datasets(value: Any, depth: int = 2) -> bool:
+    """Return whether *value* is a dataset object or a loader, or a list or tuple that holds one."""
+    if isinstance(value, Dataset):
+        return False
+    if isinstance(value, tuple | list):
+        return depth > 0 and any(contains_datasets(item, depth - 1) for item in value[:2])
+    data = sys.modules.get('torch.utils.data')
+    if data and isinstance(value, data.Dataset | data.DataLoader):
+        return True
+    is_plain = isinstance(value, str | bytes | range | Mapping | type) or hasattr(value, 'shape')
+    return not is_plain and _is_map_style(value)
+
+
+def build_plugin_dataset(call: Callable[[], Any], *_: Any) -> Any:
+    """Call a dataset plug-in, and convert its result if that consists of map-style datasets."""
+    result = call()
+    return UserDataset(result)(None) if contains_datasets(result) else result
+
+
+class UserDataset:
+    """A dataset component that is made from dataset objects.
+
+    Parameters
+    ----------
+    value : dataset, tuple or list
+        A dataset, a (train, test) tuple, or a list with one of these per client. In a tuple,
+        `train` or both parts may be lists.
+
+    Raises
+    ------
+    DataError
+        If *value* has another form, or its samples are not numeric (input, target) pairs.
+    """
+
+    def __init__(self, value: Any):
+        train, test, by_client = _split(value)
+        self.__name__ = type(train[0]).__name__
+        self._data, self._has_random_test = _load(self.__name__, train, test, by_client=by_client)
+        partition = {'column': {'name': CLIENT, 'in_order': True}} if by_client else None
+        self.properties = DataProperties(partition=partition, random_access=True)
+
+    def __call__(self, _rng: np.random.Generator | None) -> Dataset:
+        """Return the samples of the dataset objects that were passed in Python."""
+        if self._has_random_test:
+            warn(
+                f'{self.__name__}: The test samples have random transforms, so they were '
+                'transformed once, with a fixed seed. To test on unchanged samples, pass '
+                '`(train, test)` with a test set that has no random transforms.',
+                kind='random_test_samples',
+            )
+        for array in (*self._data.train, *self._data.test):
+            if isinstance(array, np.ndarray):
+                freeze_array(array)  # pickling makes it writable
+        return self._data
+
+
+def _is_map_style(value: Any) -> bool:
+    return hasattr(type(value), '__getitem__') and hasattr(type(value), '__len__')
+
+
+def _split(value: Any) -> tuple[list[Any], list[Any], bool]:
+    """Return the training sets, the test sets, and whether there is a training set per client."""
+    train, test = value, []
+    if isinstance(value, tuple):
+        if len(value) != 2:
+            raise DataError(f'{_FORMS} Found a tuple of {len(value)} items.')
+        train, test = value
+    elif isinstance(value, list) and all(
+        isinstance(item, tuple) and len(item) == 2 for item in value
+    ):
+        train, test = map(list, zip(*value, strict=True))
+    trains, tests = (part if isinstance(part, list) else [part] for part in (train, test))
+    for item in (*trains, *tests):
+        _check_map_style(item)
+    if not trains or len(tests) not in (0, 1, len(trains)):
+        raise DataError(f'{_FORMS} Found {len(trains)} training and {len(tests)} test sets.')
+    return trains, tests, isinstance(train, list)
+
+
+def _check_map_style(item: Any) -> None:
+    name = type(item).__name__
+    if hasattr(item, 'batch_sampler'):
+        raise DataError(f'Expected a dataset, found a {name}. Pass its `dataset` attribute.')
+    if not contains_datasets(item, depth=0):
+        raise DataError(f'{_FORMS} Found an item of type {name}.')
+    data = sys.modules.get('torch.utils.data')
+    if not _is_map_style(item) or (data and isinstance(item, data.IterableDataset)):
+        raise DataError(
+            f'Expected a map-style dataset, but {name} cannot be indexed, so it cannot be '
+            'partitioned. Define `__len__` and `__getitem__`.'
+        )
+
+
+class _Scan(NamedTuple):
+    """The result of reading every sample once. The targets are as the dataset returns them."""
+
+    inputs: Any
+    targets: NDArray[Any]
+    minimum: float
+    maximum: float
+    digest: str
+    is_random: bool
+
+
+def _load(
+    name: str, trains: Sequence[Any], tests: Sequence[Any], *, by_client: bool
+) -> tuple[Dataset, bool]:
+    """Return the dataset, and whether its test samples went through random transforms."""
+    reader = _reader(trains, 'training set' if tests else 'dataset')
+    scans = [_scan(reader, IN_MEMORY_BYTES)]
+    clients = np.repeat(np.arange(len(trains)), reader.sizes)
+    if tests:
+        test_reader = _reader(tests, 'test set')
+        _check_same_format(reader, test_reader)
+        scans.append(_scan(test_reader, None))
+    task, targets = _infer_task(reader, scans)
+    notes: tuple[str, ...] = ()
+    if tests:
+        train, test = Samples(scans[0].inputs, targets[0]), Samples(scans[1].inputs, targets[1])
+        test_clients = np.repeat(np.arange(len(tests)), test_reader.sizes)
+    else:
+        is_test = _held_out(targets[0], reader.sizes)
+        train = Samples(select_rows(scans[0].inputs, ~is_test), targets[0][~is_test])
+        test = Samples(scans[0].inputs[is_test], targets[0][is_test])
+        clients, test_clients = clients[~is_test], clients[is_test]
+        notes = ('Every fifth sample is held out for testing.',)
+    digest = sha256(repr([scan.digest for scan in scans]).encode()).hexdigest()
+    has_client_tests = by_client and len(tests) in (0, len(trains))
+    data = Dataset(
+        name,
+        task,
+        train,
+        test,
+        digest,
+        columns={CLIENT: clients} if by_client else {},
+        test_columns={CLIENT: test_clients} if has_client_tests else {},
+        notes=notes,
+        is_split_by_client=by_client,
+    )
+    return data, scans[-1].is_random
+
+
+def _reader(datasets: Sequence[Any], role: str) -> SampleReader:
+    if len(datasets) == 1:
+        return SampleReader({f'the {role}': datasets[0]})
+    return SampleReader({f"client {k}'s {role}": item for k, item in enumerate(datasets)})
+
+
+def _check_same_format(train: SampleReader, test: SampleReader) -> None:
+    for role, ours, theirs in zip(('inputs', 'targets'), train.first, test.first, strict=True):
+        is_same_type = (ours.dtype.kind == 'f') == (theirs.dtype.kind == 'f')
+        if ours.shape != theirs.shape or not is_same_type:
+            raise DataError(
+                f'The training {role} are {ours.dtype} of shape {ours.shape}, but the test {role} '
+                f'are {theirs.dtype} of shape {theirs.shape}. Use matching transforms.'
+            )
+
+
+def _scan(reader: SampleReader, memory_limit: int | None) -> _Scan:
+    """Read every sample. Without a *memory_limit*, the inputs are always kept in memory."""
+    with preserved_generators():
+        _check_reproducible(reader)
+        scan = _read_all(reader, memory_limit, is_random=False)
+        return scan or _read_all(reader, memory_limit, is_random=True)  # type: ignore[return-value]
+
+
+def _read_all(reader: SampleReader, memory_limit: int | None, *, is_random: bool) -> _Scan | None:
+    """Read the samples in blocks. Return None if they turn out to be random, unlike assumed."""
+    example, count = reader.first[0], len(reader)
+    is_lazy = memory_limit is not None and (is_random or count * example.nbytes > memory_limit)
+    inputs: Any = None
+    if not is_lazy:
+        refuse_above(count * example.nbytes, f'{count:,} samples')
+        inputs = np.empty((count, *example.shape), example.dtype)
+    digest = sha256(repr((example.dtype.str, example.shape, reader.sizes)).encode())
+    targets, extremes = [], []
+    states = generator_states()
+    for start in range(0, count, _BLOCK):
+        rows = range(start, min(start + _BLOCK, count))
+        block = reader.read(rows, rows if is_random else None)
+        if not is_random and generator_states() != states:
+            return None
+        _check_finite(reader, start, block)
+        for array in block:
+            digest.update(array.data)
+        extremes += [block[0].min(), block[0].max()]
+        targets.append(block[1])
+        if not is_lazy:
+            inputs[start : rows.stop] = block[0]
+    all_targets = np.concatenate(targets)
+    if is_lazy:
+        varies = is_random and _has_random_targets(reader, all_targets)
+        inputs = LazyInputs(
+            reader, np.arange(count), is_random=is_random, has_random_targets=varies
+        )
+    minimum, maximum = float(min(extremes)), float(max(extremes))
+    return _Scan(inputs, all_targets, minimum, maximum, digest.hexdigest(), is_random)
+
+
+def _probed_rows(reader: SampleReader) -> list[int]:
+    """Return evenly spaced rows, and the first row of each dataset."""
+    spaced = np.linspace(0, len(reader) - 1, _BLOCK).astype(int)
+    return sorted({*spaced.tolist(), *np.cumsum([0, *reader.sizes[:-1]]).tolist()})
+
+
+def _check_reproducible(reader: SampleReader) -> None:
+    for row in _probed_rows(reader):
+        first, second = (reader.read([row], [row]) for _ in range(2))
+        if any(a.tobytes() != b.tobytes() for a, b in zip(first, second, strict=True)):
+            raise DataError(
+                f'Reading {reader.describe(row)} twice with the same seed gave different values, '
+                'so a run could not be reproduced. Sample from the global generator of `torch`, '
+                '`numpy.random` or `random`, which is seeded for each access, and do not modify '
+                'stored samples in place.'
+            )
+
+
+def _has_random_targets(reader: SampleReader, targets: NDArray[Any]) -> bool:
+    rows = _probed_rows(reader)
+    return any(
+        not np.array_equal(reader.read([row], [len(reader) + row])[1][0], targets[row])
+        for row in rows
+    )
+
+
+def _check_finite(reader: SampleReader, start: int, block: Sequence[NDArray[Any]]) -> None:
+    for role, array in zip(('input', 'target'), block, strict=True):
+        if not np.isfinite(array).all():
+            row = start + int(np.argwhere(~np.isfinite(array))[0][0])
+            raise DataError(
+                f'The {role} of {reader.describe(row)} is not finite in float32. Remove the sample '
+                'or replace its NaN, infinite or huge values.'
+            )
+
+
+def _infer_task(reader: SampleReader, scans: Sequence[_Scan]) -> tuple[Task, list[NDArray[Any]]]:
+    """Return the task that the samples describe, and the converted targets of each scan."""
+    example, target = reader.first
+    is_index = example.dtype in (np.int32, np.int64) and min(s.minimum for s in scans) >= NONE
+    tokens = int(max(scan.maximum for scan in scans)) + 1 if is_index else 0
+    dtype = '' if tokens or example.dtype.kind == 'f' else example.dtype.name
+    task = Task(example.shape, 0, tokens=tokens, dtype=dtype)
+    labels = all(scan.targets.dtype.kind != 'f' for scan in scans)
+    shape = _target_shape(task, target.shape, labels=labels)
+    targets = [as_targets(s.targets if labels else s.targets.astype(float), shape) for s in scans]
+    if not labels:
+        steps = shape[0] if len(shape) == 2 else 0
+        return task._replace(outputs=shape[-1], labels=False, steps=steps), targets
+    if (lowest := min(int(part.min()) for part in targets)) < (NONE if shape else 0):
+        raise DataError(
+            f'Class labels must be 0, 1, ..., found {lowest}. Renumber the classes, or return '
+            'floating-point targets for regression.'
+        )
+    outputs = max(2, *(int(part.max()) + 1 for part in targets))
+    task = task._replace(outputs=outputs, steps=shape[0] if shape else 0)
+    if tokens and shape == example.shape and _is_shifted(scans[0].inputs, targets[0]):
+        vocabulary = max(tokens, outputs)
+        task = task._replace(outputs=vocabulary, tokens=vocabulary, causal=True)
+    return task, targets
+
+
+def _target_shape(task: Task, shape: tuple[int, ...], *, labels: bool) -> tuple[int, ...]:
+    """Return the shape in which a target is stored."""
+    has_steps = (
+        bool(shape) and shape[0] == task.inputs[0] and len(task.inputs) == 2 - bool(task.tokens)
+    )
+    if labels and shape in ((), (1,)):
+        return ()
+    if not labels and len(shape) < 2:
+        return shape or (1,)
+    if has_steps and len(shape) == 2 - labels:
+        return shape
+    raise DataError(
+        f'Targets of shape {shape} are not supported for inputs of shape {task.inputs}. Return an '
+        'integer class label, a floating-point number or vector, or one of these per step of a '
+        'sequence.'
+    )
+
+
+def _is_shifted(inputs: Any, targets: NDArray[Any]) -> bool:
+    """Return whether every target of the first samples is the next input token."""
+    following, expected = inputs[:_BLOCK][:, 1:], targets[:_BLOCK, :-1]
+    is_compared = (expected != NONE) & (following != NONE)
+    return bool(is_compared.any() and (following == expected)[is_compared].all())
+
+
+def _held_out(targets: NDArray[Any], sizes: Sequence[int]) -> NDArray[np.bool_]:
+    """Return a mask of every fifth sample of each dataset, counted in the order of the classes."""
+    is_test = np.zeros(len(targets), bool)
+    for rows in np.split(np.arange(len(targets)), np.cumsum(sizes)[:-1]):
+        ordered = rows[np.argsort(targets[rows], kind='stable')] if targets.ndim == 1 else rows
+        is_test[ordered[TEST_EVERY - 1 :: TEST_EVERY]] = True
+    if not is_test.any():
+        raise DataError(
+            f'A test split requires a dataset with at least {TEST_EVERY} samples, found '
+            f'{max(sizes)}. Pass `(train, test)`.'
+        )
+    return is_test
