@@ -132,6 +132,7 @@ def _attempt(
         for message in [returned] if isinstance(returned, str) else returned:
             warn(message)
         warn_about_training(scenario, experiment.scoreboard)
+        _report_attack_defaults(folder, experiment)
         if 'detection_recall' in algorithm_metrics:
             warn_of_diluted_detection(scenario)
         summary |= transport_summary(scenario, experiment)
@@ -173,6 +174,13 @@ def note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> 
         note(folder, byzantine=byzantine)
     if promises := scenario.training.properties.promises:
         note(folder, promises=promises(experiment.info, **scenario.training.options))
+
+
+def _report_attack_defaults(folder: Path, experiment: Experiment) -> None:
+    """Record the strengths that attacks have computed, and warn if they were harmless."""
+    if defaults := experiment.adversary.computed_defaults():
+        note(folder, attack_defaults=defaults)
+    experiment.adversary.warn_of_harmless_defaults()
 
 
 def _byzantine_summary(experiment: Experiment) -> dict[str, Any]:

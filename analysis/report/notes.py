@@ -297,9 +297,12 @@ def _unstable_tuning(study: Study) -> Markup | None:
     unstable = [group for group in (study.worst_case or study).groups if is_unstable(group)]
     template = (
         'The tuned setting is unstable for {}: its result varies widely over the final seeds, and '
-        'another setting may be better. Increase `search.seeds`.'
+        'another setting may be better. Increase {}.'
     )
-    return say(template, _variant_names(study.worst_case or study, unstable)) if unstable else None
+    if not unstable:
+        return None
+    names = _variant_names(study.worst_case or study, unstable)
+    return say(template, names, message('`search.seeds`'))
 
 
 def _tuned_per_attack(study: Study) -> Markup | None:

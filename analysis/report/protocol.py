@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from analysis.groups import plain
 from analysis.load import Run
 from analysis.metrics.robustness import attacks, byzantine, configured_f
 from analysis.metrics.scaling import workers
-from analysis.text import join_items
+from analysis.text import join_items, number
 
 __all__ = ['describe_checkpoint', 'describe_protocol']
 
@@ -31,6 +32,7 @@ def describe_protocol(runs: Sequence[Run]) -> str:
         f'Rounds: {_listed(sorted({int(run.summary.get("rounds") or 0) for run in runs}))}.',
         f'Seeds: {seeds}.',
         f'Attacks: {_listed((_attack(run) for run in runs if attacks(run)), "and") or "none"}.',
+        *_computed_defaults(runs),
         _tuning(runs),
         f'Checkpoint: {_listed(map(_checkpoint, runs))}.',
     ]
@@ -80,6 +82,21 @@ def _attack(run: Run) -> str:
         if isinstance(section, Mapping) and section.get(key) not in (None, 'all')
     }
     return f'{names} with {plain(settings)}' if settings else names
+
+
+def _computed_defaults(runs: Sequence[Run]) -> Iterator[str]:
+    """Yield a sentence on the strengths that attacks have computed, such as ALIE's default z."""
+    values = defaultdict[str, list[float]](list)
+    for run in runs:
+        for attack, ranges in (run.manifest.get('attack_defaults') or {}).items():
+            for option, bounds in ranges.items():
+                values[f'{option} of {attack}'] += bounds
+    parts = [
+        f'{name} = {" to ".join(dict.fromkeys(map(number, (min(bounds), max(bounds)))))}'
+        for name, bounds in values.items()
+    ]
+    if parts:
+        yield f'Computed strengths: {_listed(parts, "and")}.'
 
 
 def _byzantine_servers(run: Run) -> int:

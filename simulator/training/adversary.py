@@ -17,8 +17,10 @@ from simulator.catalogue import Choice
 from simulator.learning import Learning
 from simulator.learning.arrays import Floats
 from simulator.learning.data import Samples
+from simulator.notices import warn
 from simulator.robust.attacks import Shard, View, apply_attack, poison_samples
 from simulator.robust.attacks.attack import ActsOn, Knowledge
+from simulator.robust.attacks.defaults import Ranges, collect_defaults
 from simulator.seeds import Seeds
 
 __all__ = ['Adversary', 'AttackPeriod', 'AttackTime', 'Attackers', 'Role', 'attack_test_samples']
@@ -168,6 +170,7 @@ class Adversary:
     def __init__(self, attackers: Sequence[Attackers] = (), seeds: Seeds | None = None):
         self.by_role = {party.role: party for party in attackers}
         self._seeds = seeds or Seeds(0)
+        self._defaults = defaultdict[Choice, Ranges](dict)
         self.by_device = {device: party for party in attackers for device in party.devices}
         self.hosts = {  # the physical device of each node; Sybil identities may share one
             device: party.devices[number % (party.machines or len(party.devices))]
@@ -235,8 +238,19 @@ class Adversary:
         view = View(honest() if sees_honest else own, own, rng, **seen)
         for number, choice in enumerate(attacks):
             memory = self._memories[role, about, number]
-            view = view.with_own(apply_attack(choice, replace(view, memory=memory)))
+            with collect_defaults(self._defaults[choice]):
+                view = view.with_own(apply_attack(choice, replace(view, memory=memory)))
         return view.own
+
+    def computed_defaults(self) -> dict[str, Ranges]:
+        """Return the range of each option that an attack has computed, by the attack's name."""
+        return {attack.name: ranges for attack, ranges in self._defaults.items() if ranges}
+
+    def warn_of_harmless_defaults(self) -> None:
+        """Warn about attacks whose computed defaults have made them harmless."""
+        for attack, ranges in self._defaults.items():
+            for message in attack.properties.harmless_defaults(**ranges):
+                warn(message, kind='ineffective_attack')
 
     def poison(self, learning: Learning, workers: Sequence[int]) -> None:
         """Apply the data poisoning attacks to the training data of the Byzantine workers.
@@ -254,7 +268,8 @@ class Adversary:
                 shard = Shard(*samples, data.task.outputs)
                 for attack in attacks:
                     shard = replace(shard, attacker=index, attackers=len(attackers))
-                    shard = poison_samples(attack, shard, rng)
+                    with collect_defaults(self._defaults[attack]):
+                        shard = poison_samples(attack, shard, rng)
                 replacements[number] = Samples(shard.inputs, shard.targets)
         if replacements:
             learning.poison(replacements)

@@ -107,6 +107,7 @@ def test_several_seeds_avoid_an_unstable_learning_rate(run, tmp_path, seeds, lr)
     report = content(Study.of(load(tmp_path / 'runs')))
     assert {tuple(run.manifest['tuned']['values'].values()) for run in report.study.runs} == {(lr,)}
     assert any('is unstable' in note for note in report.notes) == (lr == 1.0)
+    assert not any('`' in note for note in report.notes)
 
 
 @pytest.mark.slow
@@ -138,6 +139,31 @@ def test_the_caption_states_what_strengthens_an_attack(run, tmp_path):
     assert 'local_steps: 2' in caption
     assert 'median' not in caption
     assert 'sign_flip (factor: 1.0) with lr: 0.7.' in caption
+
+
+@pytest.mark.parametrize(
+    ('attack', 'counts', 'expected'),
+    [
+        # Phi^-1(4/7) = 0.180 for n = 9 and f = 2, and Phi^-1(5/7) = 0.566 for n = 11 and f = 4
+        ('alie', [2, 4], 'z of alie = 0.18 to 0.566.'),
+        ('model_replacement', [1], 'patch of model_replacement = 2 and scale of'),
+        ('{model_replacement: {patch: 3}}', [1], 'scale of model_replacement = 8.'),
+    ],
+)
+def test_the_caption_states_computed_strengths(run, tmp_path, attack, counts, expected):
+    run(SMALL, f'adversary.workers.attack={attack}', f'vary.adversary.workers.count={counts}')
+    caption = describe_protocol(Study.of(load(tmp_path / 'runs')).runs)
+    assert f'Computed strengths: {expected}' in caption
+
+
+@pytest.mark.parametrize(
+    ('attack', 'message'),
+    [('alie', 'they send the honest mean'), ('{ipm_optimized: {evaluations: 9}}', 'powers of 2')],
+)
+def test_a_needlessly_weak_attack_is_reported(run, attack, message):
+    sets = 'cluster.topology.star.workers=10', 'adversary.workers.count=1'
+    with pytest.warns(bosphorus.BosphorusWarning, match=message):
+        run(SMALL, *sets, f'adversary.workers.attack={attack}')
 
 
 def test_the_caption_does_not_count_servers_as_workers(run, tmp_path):

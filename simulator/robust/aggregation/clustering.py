@@ -142,6 +142,8 @@ def clipped_clustering(vectors: Vectors, context: Context) -> Outcome:
     average linkage on cosine distances. Of two equally large clusters, the one with the smaller
     norms is kept. Requires scikit-learn.
 
+    The authors' code (Blades) also caps the clipping norm at 1e5, and breaks ties by cluster label.
+
     References
     ----------
     .. [1] Li, Ngai & Voigt, "An Experimental Study of Byzantine-Robust Aggregation Schemes in

@@ -33,6 +33,8 @@ def caf(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
     deviation from the mean along the top eigenvector. The result is the weighted mean from the
     iteration with the smallest top eigenvalue.
 
+    The eigenvector is exact, where ByzFL takes one power iteration from a random vector.
+
     Parameters
     ----------
     vectors : array, shape (n, d)

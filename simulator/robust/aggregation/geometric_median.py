@@ -44,6 +44,8 @@ def geometric_median(
     the vectors, it is returned exactly. For an even number of collinear vectors, the result is the
     midpoint of the two middle ones.
 
+    ByzFL instead stops after three smoothed Weiszfeld steps from zero, so its result can differ.
+
     Parameters
     ----------
     vectors : array, shape (n, d)

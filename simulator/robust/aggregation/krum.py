@@ -103,7 +103,7 @@ def krum(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vect
 
     Each vector is scored by its n - f - 2 nearest other vectors, so f colluding vectors cannot
     support each other alone. Ties go to the vector that is nearer to all others, and then to the
-    first.
+    first. ByzFL scores by n - f - 1 neighbors, so it can select another vector.
 
     Parameters
     ----------

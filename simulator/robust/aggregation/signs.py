@@ -42,7 +42,9 @@ def signguard(
     its norm is within the bounds and mean shift puts it in the largest cluster of sign statistics.
     Kept updates are clipped to the median norm. If none is kept, the result is zeros.
 
-    This is the plain variant. SignGuard-Sim and SignGuard-Dist are not implemented.
+    This is the plain variant. SignGuard-Sim and SignGuard-Dist are not implemented. The authors'
+    code (JianXu95/SignGuard) samples one contiguous block of coordinates, starts mean shift from a
+    grid instead of from every point, and clips to the lower median norm for an even n.
 
     Parameters
     ----------

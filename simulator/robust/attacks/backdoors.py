@@ -9,6 +9,7 @@ from annotated_types import Ge, Gt, Le, Lt
 
 from simulator.robust.arrays import Vectors
 from simulator.robust.attacks.attack import Shard, View, attack
+from simulator.robust.attacks.defaults import record_default
 from simulator.robust.attacks.poison import (
     backdoor,
     backdoor_test_set,
@@ -79,9 +80,11 @@ def model_replacement(
     >>> model_replacement(View(honest=np.zeros((9, 1)), own=np.array([[0.5]])))
     array([[5.]])
     """
-    weight = view.own_weight or min(view.f, view.n) / view.n
-    gamma = 1 / (view.server_lr * weight) if scale is None else scale
-    return np.asarray(view.origin + gamma * (view.own - view.origin))
+    if scale is None:
+        weight = view.own_weight or min(view.f, view.n) / view.n
+        scale = 1 / (view.server_lr * weight)
+        record_default('scale', float(scale))
+    return np.asarray(view.origin + scale * (view.own - view.origin))
 
 
 @attack(

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from statistics import NormalDist
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import numpy as np
 from annotated_types import Ge
@@ -12,6 +12,7 @@ from annotated_types import Ge
 from simulator.robust.aggregation import squared_distances
 from simulator.robust.arrays import Vector
 from simulator.robust.attacks.attack import View, attack
+from simulator.robust.attacks.defaults import record_default
 from simulator.robust.attacks.search import most_harmful
 
 __all__ = [
@@ -55,14 +56,23 @@ def largest_shift(n: int, f: int) -> float:
     return max(0.0, NormalDist().inv_cdf(quantile)) if quantile > 0 else 0.0
 
 
-@attack()
+def _harmless_default(*, z: Sequence[float] = (), **_: Any) -> Iterator[str]:
+    if z and max(z) == 0:
+        yield (
+            'The default `z` of ALIE is 0 for so few attackers, so they send the honest mean. Set '
+            '`z`, for example to 1.5, or use `alie_optimized`.'
+        )
+
+
+@attack(harmless_defaults=_harmless_default)
 def alie(view: View, *, z: float | None = None) -> Vector:
     """ALIE (A Little Is Enough): send the honest mean plus z standard deviations per coordinate.
 
     With z > 0, every coordinate of the gradient becomes larger.
 
     The standard deviation is that of the population, where ByzFL uses that of the sample. The
-    default z is 0 where the paper's formula is negative, so set `z` if there are few attackers.
+    default z is 0 where the paper's formula is negative, as with few attackers. A run warns if it
+    is 0 in every round.
 
     Parameters
     ----------
@@ -84,8 +94,10 @@ def alie(view: View, *, z: float | None = None) -> Vector:
     >>> alie(View(honest=np.array([[1.0], [3.0]]), own=np.zeros((1, 1))), z=1.5)
     array([[3.5]])
     """
-    shift = largest_shift(view.n, view.f) if z is None else z
-    return view.mean + shift * view.deviation
+    if z is None:
+        z = largest_shift(view.n, view.f)
+        record_default('z', z)
+    return view.mean + z * view.deviation
 
 
 @attack(tries_rule=True)

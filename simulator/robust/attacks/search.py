@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import numpy as np
 
+from simulator.notices import warn
 from simulator.robust.arrays import Vector
 from simulator.robust.attacks.attack import View
 
@@ -13,6 +14,11 @@ __all__ = ['highest', 'most_harmful']
 
 POWERS = sorted((2.0**k for k in range(-4, 5)), key=lambda x: abs(np.log(x)))
 """The first candidates, in the order in which they are tried."""
+
+TOO_FEW = (
+    f'With fewer than {len(POWERS) + 1} `evaluations`, an adaptive attack tries only powers of 2, '
+    'and can be much weaker than a fixed attack. Use at least 12.'
+)
 
 
 def most_harmful(view: View, origin: Vector, direction: Vector, evaluations: int) -> Vector:
@@ -49,6 +55,8 @@ def highest(value: Callable[[float], float], evaluations: int) -> float:
     >>> round(highest(lambda x: -abs(x - 11), 30), 2)
     11.0
     """
+    if evaluations <= len(POWERS):
+        warn(TOO_FEW, kind='ineffective_attack')
     tried = {x: value(x) for x in POWERS[:evaluations]}
     best = max(tried, key=tried.__getitem__)
     while best == max(tried) and len(tried) < evaluations:

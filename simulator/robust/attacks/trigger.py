@@ -9,6 +9,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from simulator.robust.attacks.defaults import record_default
+
 __all__ = ['check_trigger', 'shape_errors', 'trigger_positions']
 
 DEFAULT_FEATURES = 4
@@ -30,8 +32,12 @@ def trigger_positions(
     [[-2], [-1]]
     """
     if features is not None or not _is_image(shape):
+        if features is None:
+            record_default('features', DEFAULT_FEATURES)
         return np.arange(-(features or DEFAULT_FEATURES), 0)[:, None]
     side = patch or max(2, min(_image_size(shape)) // 8)
+    if patch is None:
+        record_default('patch', side)
     indices = np.arange(-math.prod(shape), 0).reshape(*shape[:2], -1)
     if _has_channels_first(shape):
         indices = np.moveaxis(indices, 0, -1)

@@ -138,7 +138,7 @@ def test_an_attack_foresees_the_residuals_of_error_feedback(simulate, install, n
     ('stage', 'warns'), [({'top_k': {'fraction': 0.5}}, True), ('float16', False)], ids=str
 )
 def test_a_search_that_ignores_compressed_model_differences_is_reported(simulate, stage, warns):
-    attack = {'alie_optimized': {'evaluations': 1}}
+    attack = {'alie_optimized': {'evaluations': 10}}
     result = run(simulate, 'gossip', RULE, attack, {'compression': [stage]}, rounds=1)
     assert ('ineffective_attack' in getattr(result, 'doubt_kinds', ())) == warns
 
@@ -211,6 +211,22 @@ def test_train_loss_leaves_out_the_attackers(simulate, name):
         run(simulate, name, RULE, attack, rounds=1).train_loss for attack in ('label_flip', 'zero')
     ]
     assert losses[0] == losses[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('name', ALGORITHMS)
+def test_no_metric_depends_on_an_attackers_own_loss(simulate, name):
+    """Attackers that send zeros have the same effect with and without poisoned labels."""
+    small = {'rounds': 2, 'model': {'mlp': {'hidden': [4]}}}
+    poisoned, clean = (
+        {key: value for key, value in vars(result).items() if isinstance(value, float)}
+        for attack in (['label_flip', 'zero'], 'zero')
+        for result in [run(simulate, name, 'median', attack, **small)]
+    )
+    assert 'train_loss' in clean
+    different = {key for key in clean if poisoned[key] != pytest.approx(clean[key], nan_ok=True)}
+    # `lie_error` compares with the attackers' own updates.
+    assert different <= {'wall_seconds', 'messages_per_wall_second', 'lie_error'}
 
 
 def test_attackers_with_own_settings_train_like_workers_with_these_settings(simulate):
