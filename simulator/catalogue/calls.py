@@ -100,14 +100,14 @@ def call_plugin(
     """Call a plug-in component and validate its result.
 
     *finished* wraps the call and may convert the result before it is validated. *context* holds the
-    positional arguments, which are not passed to a class that has no positional parameters.
+    positional arguments, which are not passed to a constructor that has no positional parameters.
 
     Raises
     ------
     PluginError
         If the component raises an error or returns an invalid result.
     """
-    arguments = () if isinstance(entry.function, type) and not entry.context else context
+    arguments = () if entry.is_constructor and not entry.context else context
     try:
         result = finished(lambda: entry.function(*arguments, **options), *context)
     except SELF_DESCRIBING_ERRORS:

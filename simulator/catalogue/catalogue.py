@@ -57,6 +57,8 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
     finished : str
         An adapter ``(call, *context)``, as ``'module:function'``, that converts a plug-in's result
         to the required type.
+    optional_context : bool
+        Whether a plug-in function may omit the positional arguments, as a class may.
     closed : bool
         Whether plug-ins are prevented from adding components.
     hints : mapping of str to str, optional
@@ -85,6 +87,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         unnamed: str = '',
         wraps: tuple[str, Catalogue[Any]] | None = None,
         finished: str = '',
+        optional_context: bool = False,
         closed: bool = False,
         hints: Mapping[str, str] | None = None,
         inferred: Mapping[str, str] | None = None,
@@ -93,6 +96,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         self.returns = returns
         self.unnamed = unnamed
         self.finished = finished
+        self._optional_context = optional_context
         self.closed = closed
         self.hints = hints or {}
         self._inferred = inferred or {}
@@ -170,7 +174,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
         given = self._names.given[key]
         entry = self._entries.get(key)
         if entry is None or entry.given is not given:
-            entry = Entry(key, given, self._types, self._defaults, self._builtin_entries)
+            entry = self._new_entry(key, given)
             self._entries[key] = entry
         return entry
 
@@ -208,6 +212,10 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
             return entry.function(*context, **options)
         more = (resolve_name(self.finished),) if self.finished else ()
         return call_plugin(entry, self.kind, self._due, context, options, *more)
+
+    def _new_entry(self, name: str, given: Given) -> Entry[P]:
+        arguments = self._types, self._defaults, self._builtin_entries
+        return Entry(name, given, *arguments, optional_context=self._optional_context)
 
     @cached_property
     def _due(self) -> ResultValidator:
@@ -318,7 +326,7 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
                     f'{line_of(source, name)}: The {self.kind} {name!r} is already defined by '
                     f'{owner}. Use another name.'
                 )
-            entry = Entry(name, given, self._types, self._defaults, self._builtin_entries)
+            entry = self._new_entry(name, given)
             try:
                 _ = entry.model, entry.properties
                 entry.check_defaults()

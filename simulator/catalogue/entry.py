@@ -82,6 +82,8 @@ class Entry(Generic[P]):
         The properties to use if the component declares none.
     peers : callable, optional
         Returns the built-in components of the same kind. A plug-in inherits their option aliases.
+    optional_context : bool
+        Whether a plug-in function may take no context at all.
     """
 
     def __init__(
@@ -91,7 +93,10 @@ class Entry(Generic[P]):
         types: Types,
         defaults: P,
         peers: Callable[[], Iterable[Entry[Any]]] = tuple,
+        *,
+        optional_context: bool = False,
     ):
+        self._optional_context = optional_context
         self._peers = peers
         self.name = name
         self.given = given
@@ -166,7 +171,7 @@ class Entry(Generic[P]):
         signature = inspect.signature(self.function, eval_str=True)
         options = {}
         for parameter in signature.parameters.values():
-            if parameter.kind is parameter.VAR_KEYWORD and not self._is_plugin_class:
+            if parameter.kind is parameter.VAR_KEYWORD and not self.is_constructor:
                 raise TypeError(
                     f'{self.name}: `**{parameter.name}` is not supported. Declare each option '
                     'by name.'
@@ -188,16 +193,24 @@ class Entry(Generic[P]):
         return tuple(p.name for p in parameters if self._is_context(p))
 
     @property
-    def _is_plugin_class(self) -> bool:
-        """Whether the component is a class that a plug-in registered.
+    def is_constructor(self) -> bool:
+        """Whether the component is a plug-in's class, or its function that takes no context.
 
-        Such a class may come from a third-party library.
+        It may come from a third-party library, so its signature need not follow our conventions.
         """
-        return isinstance(self.function, type) and self.is_custom
+        if isinstance(self.function, type) or not (self._optional_context and self.source):
+            return isinstance(self.function, type) and self.is_custom
+        parameters = inspect.signature(self.function).parameters.values()
+        return self.is_custom and not any(
+            p.kind is p.VAR_POSITIONAL
+            or (p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD) and p.default is p.empty)
+            or p.name == 'task'
+            for p in parameters
+        )
 
     def _is_context(self, parameter: inspect.Parameter) -> bool:
         """Return whether the simulator supplies this parameter when it calls the component."""
-        if self._is_plugin_class:
+        if self.is_constructor:
             plain = parameter.kind is parameter.POSITIONAL_OR_KEYWORD
             return plain and parameter.default is parameter.empty
         return parameter.kind is not parameter.KEYWORD_ONLY
@@ -205,14 +218,14 @@ class Entry(Generic[P]):
     def _is_misplaced(self, parameter: inspect.Parameter) -> bool:
         """Return whether a plug-in function's parameter has a default but is not keyword-only."""
         wraps_builtin = str(getattr(self.function, '__module__', '')).startswith('simulator.')
-        if not self.source or self._is_plugin_class or wraps_builtin:
+        if not self.source or self.is_constructor or wraps_builtin:
             return False
         plain = parameter.kind is parameter.POSITIONAL_OR_KEYWORD
         return plain and parameter.default is not parameter.empty
 
     def _is_option(self, parameter: inspect.Parameter) -> bool:
         """Return whether a scenario can set this parameter as an option."""
-        if self._is_plugin_class and parameter.kind is parameter.POSITIONAL_OR_KEYWORD:
+        if self.is_constructor and parameter.kind is parameter.POSITIONAL_OR_KEYWORD:
             return parameter.empty not in (parameter.default, parameter.annotation)
         return parameter.kind is parameter.KEYWORD_ONLY
 

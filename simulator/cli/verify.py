@@ -67,8 +67,20 @@ def _integrity_errors(loaded: Loaded) -> Iterator[tuple[Path, str]]:
         if run.finished:
             sums = run.manifest.get('sums')
             reasons = damages(run.folder, sums, contents=True) if sums else _read_errors(run)
-            for reason in dict.fromkeys([*reasons, *_stale_data_errors(run)]):
+            for reason in dict.fromkeys([*reasons, *_stale_data_errors(run), *_frozen_errors(run)]):
                 yield run.folder, reason
+
+
+def _frozen_errors(run: Run) -> Iterator[str]:
+    """Yield an error if the shared file with the run's frozen parameters is missing or damaged."""
+    from simulator.errors import DataError
+    from simulator.scenario.build.model_files import MODEL, read_model
+
+    if (run.manifest.get('model') or {}).get('frozen_parameters') and (run.folder / MODEL).exists():
+        try:
+            read_model(run.folder / MODEL)
+        except DataError as error:
+            yield str(error)
 
 
 def _stale_data_errors(run: Run) -> Iterator[str]:

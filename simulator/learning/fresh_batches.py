@@ -177,6 +177,8 @@ class FreshBatches:
             part.factors = None if request.factors is None else request.factors[span]
             result = Result(*self._compute_together(model, samples, [part])[0])
             part.parameters, part.state = result.value, result.state
+            if part.statistics is not None:
+                part.statistics = result.remains * part.statistics + result.statistics
             loss += result.loss * len(part.batches) / len(request.batches)
             statistics = result.remains * statistics + result.statistics
             remains *= result.remains

@@ -19,6 +19,7 @@ __all__ = [
     'checkpoint',
     'common',
     'cut',
+    'head_layers',
     'layout',
     'load_matching_layers',
     'normalization_layers',
@@ -42,32 +43,54 @@ def normalization_layers(model: Model) -> list[str]:
     ]
 
 
-def checkpoint(model: Model, parameters: Floats) -> dict[str, NDArray[Any]]:
+def head_layers(model: Model) -> list[str]:
+    """Return the name of the last executed layer with parameters.
+
+    If its weights are tied, the layer that owns them is returned as well.
+    """
+    if isinstance(model, TorchModel):
+        return list(model.head_layers)
+    return [layer.name for layer in model.layers if layer.parameters][-1:]
+
+
+def checkpoint(
+    model: Model, parameters: Floats, statistics: Floats | None = None
+) -> dict[str, NDArray[Any]]:
     """Build the checkpoint arrays for *model* with the given trainable *parameters*.
 
-    The model's frozen parameters are included.
+    A PyTorch module's frozen parameters and buffers are included as separate arrays.
     """
-    fixed = [array.ravel() for array in _frozen_arrays(model).values()]
-    values = np.concatenate([parameters, *fixed]) if fixed else parameters
-    arrays: dict[str, NDArray[Any]] = {'parameters': values, 'layout': layout(model)}
+    texts = np.array(list(_locate_arrays(model)))
+    arrays: dict[str, NDArray[Any]] = {'parameters': parameters, 'layout': texts}
+    if frozen := _frozen_arrays(model):
+        arrays['frozen_parameters'] = np.concatenate([part.ravel() for part in frozen.values()])
+        arrays['frozen_layout'] = np.array(list(frozen))
+    if statistics is not None:
+        arrays['statistics'] = statistics
     if isinstance(model, TorchModel):
         arrays['root'] = np.array(model.root)
+        if buffers := _with_shapes(model.buffer_arrays(statistics)):
+            arrays['buffers'] = np.concatenate([array.ravel() for array in buffers.values()])
+            arrays['buffer_layout'] = np.array(list(buffers))
+        if tied := model.tied_keys():
+            arrays['tied'] = np.array(list(tied.items()))
     return arrays
 
 
 def restore(model: Model, held: Mapping[str, NDArray[Any]]) -> Floats:
-    """Load a checkpoint's frozen parameters into *model* and return the trainable parameters.
+    """Load a checkpoint's frozen parameters and buffers into *model*, and return the others.
 
     Raises
     ------
     DataError
         If the checkpoint belongs to a different model.
     """
-    held = reorder_arrays(model, held)
-    check_same(model, held)
-    values = np.asarray(held['parameters'], np.float32)
-    _load_frozen(model, dict(cut(list(_frozen_arrays(model)), values[model.dimension :])))
-    return freeze_array(values[: model.dimension])
+    ordered = reorder_arrays(model, held)
+    check_same(model, ordered)
+    values = np.asarray(ordered['parameters'], np.float32)
+    frozen = dict(cut(list(_frozen_arrays(model)), values[model.dimension :]))
+    _load_arrays(model, {**frozen, **_matching_buffers(model, ordered)})
+    return freeze_array(values[: model.dimension].copy() if frozen else values)
 
 
 def layout(model: Model) -> NDArray[np.str_]:
@@ -106,6 +129,13 @@ def check_same(model: Model, held: Mapping[str, NDArray[Any]]) -> None:
             f'The checkpoint is from a different model: expected {ours}, found {theirs}. Use '
             'a checkpoint of the same model, or set `start_layers: fitting`.'
         )
+    if isinstance(model, TorchModel):
+        found = {text.rpartition(' ')[0] for text in _matching_buffers(model, held)}
+        if missing := [key for key in model.required_buffers() if key not in found]:
+            raise DataError(
+                f'The checkpoint lacks the running statistic {missing[0]}. Save the whole '
+                '`state_dict`, or set `start_layers: fitting`.'
+            )
     statistics = held.get('statistics')
     if statistics is not None and statistics.shape != model.statistics.shape:
         raise DataError(
@@ -118,18 +148,23 @@ def reorder_arrays(model: Model, held: Mapping[str, NDArray[Any]]) -> Mapping[st
     """Reorder a checkpoint's arrays to match the model's layout.
 
     The checkpoint is returned unchanged if an array is missing. Other tools store arrays in a
-    different order, and may store more than parameters. A module that is a single layer has names
-    without a layer prefix.
+    different order, and may store buffers among the parameters.
     """
     if 'layout' not in held:
         return held
     wanted = layout(model).tolist()
-    theirs = dict(cut(held['layout'].tolist(), held['parameters']))
+    if wanted == held['layout'].tolist():
+        return held
+    theirs = _stored_arrays(model, held)
     matches = [theirs.get(text, theirs.get(f'/{text.partition("/")[2]}')) for text in wanted]
     arrays = [array for array in matches if array is not None]
     if len(arrays) < len(wanted):
         return held
-    return {**held, 'parameters': np.concatenate(arrays), 'layout': np.array(wanted)}
+    ordered = {**held, 'parameters': np.concatenate(arrays), 'layout': np.array(wanted)}
+    if buffers := _matching_buffers(model, held):
+        ordered['buffers'] = np.concatenate(list(buffers.values()))
+        ordered['buffer_layout'] = np.array(list(buffers))
+    return ordered
 
 
 def check_vocabulary(known: tuple[str, ...], held: Mapping[str, NDArray[Any]]) -> None:
@@ -147,7 +182,7 @@ def load_matching_layers(
     """Load only those layers of a checkpoint whose names and shapes match the model.
 
     Return a copy of the *initial* parameters with these layers replaced, and the names of the
-    layers. Their frozen parameters are loaded into *model*.
+    layers. Their frozen parameters, and all matching buffers, are loaded into *model*.
 
     Raises
     ------
@@ -155,9 +190,9 @@ def load_matching_layers(
         If the checkpoint and the model have no layer in common.
     """
     layers, parameters = common(model, held), initial.copy()
-    theirs = dict(cut(_stored_layout(model, held), held['parameters']))
+    theirs = _stored_arrays(model, held)
     fixed = [text for text in _frozen_arrays(model) if _layer_of(text) in layers]
-    _load_frozen(model, {text: theirs[text] for text in fixed})
+    _load_arrays(model, {text: theirs[text] for text in fixed} | _matching_buffers(model, held))
     for layer in model.layers:
         if layer.name in layers:
             for text, place in _arrays(layer).items():
@@ -178,7 +213,7 @@ def common(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
             'The checkpoint does not store a layer layout. Rerun the scenario that saved it, '
             'or set `start_layers: all`.'
         )
-    theirs, ours = set(_stored_layout(model, held)), layout(model).tolist()
+    theirs, ours = _stored_arrays(model, held), layout(model).tolist()
     complete = set(map(_layer_of, ours)) - {_layer_of(text) for text in ours if text not in theirs}
     layers = [layer.name for layer in model.layers if layer.name in complete]
     if not layers:
@@ -189,13 +224,30 @@ def common(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
     return layers
 
 
-def _stored_layout(model: Model, held: Mapping[str, NDArray[Any]]) -> list[str]:
-    """Return a checkpoint's layout with a layer name for every array.
+def _stored_arrays(model: Model, held: Mapping[str, NDArray[Any]]) -> dict[str, Floats]:
+    """Return a checkpoint's parameters and buffers under the names that *model* gives them.
 
-    PyTorch stores the top-level module's own parameters without a layer name.
+    PyTorch stores the top-level module's own tensors without a layer name, and a tied tensor under
+    any of its names.
     """
-    root = model.root if isinstance(model, TorchModel) else ''
-    return [root + text if text.startswith('/') else text for text in held['layout'].tolist()]
+    values = held.get('parameters', np.empty(0))  # `common` needs only the layout
+    arrays = dict(cut(held['layout'].tolist(), values)) if 'layout' in held else {}
+    if not isinstance(model, TorchModel):
+        return arrays
+    if 'buffer_layout' in held and 'buffers' in held:
+        arrays.update(cut(held['buffer_layout'].tolist(), held['buffers']))
+    tied, renamed = model.tied_keys(), {}
+    for text, array in arrays.items():
+        key, _, shape = (model.root + text if text.startswith('/') else text).rpartition(' ')
+        renamed[f'{tied.get(key, key)} {shape}'] = array
+    return renamed
+
+
+def _matching_buffers(model: Model, held: Mapping[str, NDArray[Any]]) -> dict[str, Floats]:
+    if not isinstance(model, TorchModel):
+        return {}
+    theirs = _stored_arrays(model, held)
+    return {text: theirs[text] for text in _with_shapes(model.buffer_arrays()) if text in theirs}
 
 
 def _layer_of(text: str) -> str:
@@ -203,17 +255,21 @@ def _layer_of(text: str) -> str:
 
 
 def _frozen_arrays(model: Model) -> dict[str, Floats]:
-    arrays = model.frozen_arrays() if isinstance(model, TorchModel) else {}
+    return _with_shapes(model.frozen_arrays()) if isinstance(model, TorchModel) else {}
+
+
+def _with_shapes(arrays: Mapping[str, Floats]) -> dict[str, Floats]:
     return {f'{key} {"x".join(map(str, array.shape))}': array for key, array in arrays.items()}
 
 
-def _load_frozen(model: Model, arrays: Mapping[str, Floats]) -> None:
+def _load_arrays(model: Model, arrays: Mapping[str, Floats]) -> None:
     if isinstance(model, TorchModel):
-        model.load_frozen({text.rpartition(' ')[0]: array for text, array in arrays.items()})
+        model.load_arrays({text.rpartition(' ')[0]: array for text, array in arrays.items()})
 
 
 def _locate_arrays(model: Model) -> dict[str, slice]:
-    return {text: place for layer in model.layers for text, place in _arrays(layer).items()}
+    places = [item for layer in model.layers for item in _arrays(layer).items()]
+    return dict(sorted(places, key=lambda item: item[1].start))
 
 
 def _arrays(layer: Part) -> dict[str, slice]:

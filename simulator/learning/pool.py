@@ -94,6 +94,8 @@ class GradientPool:
     ----------
     statistics : array, shape (s,)
         The initial running statistics of every worker.
+    reads_statistics : bool
+        Whether training starts from the running statistics, as that of a PyTorch module does.
 
     Examples
     --------
@@ -115,6 +117,7 @@ class GradientPool:
         self.samples = samples
         self._fresh = fresh
         self.statistics = model.statistics
+        self.reads_statistics = bool(model.statistics.size and hasattr(model, 'compute_request'))
         self._running: dict[int, Floats] = {}
         self._requested: list[ref[Pending]] = []  # outstanding requests, oldest first
 
@@ -172,6 +175,7 @@ class GradientPool:
             optimizer,
             optimizer.init(parameters) if state is None else state,
             factors,
+            statistics=self.running(worker) if self.reads_statistics else None,
         )
         pending = Pending(self, worker, request)
         self._requested.append(ref(pending))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Annotated, Any, NamedTuple
 
 import numpy as np
@@ -12,8 +13,10 @@ from numpy.typing import NDArray
 from simulator.aliases import Alias, accepts_aliases
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.models import Gradients, Model
+from simulator.learning.models.foreign import TorchModel
 from simulator.learning.models.model import Array
 from simulator.learning.optimizers import Optimizer, State
+from simulator.learning.optimizers.optimizer import with_rule
 
 Penalty = Annotated[float, Ge(0)]
 Limit = Annotated[float, Gt(0)]
@@ -108,6 +111,10 @@ class Regularized:
         self.signals = model.signals
         self.evaluate = model.evaluate
         self.footprint = model.footprint
+        if isinstance(model, TorchModel):
+            self.statistics_momentum = model.statistics_momentum
+            self.is_vectorized = model.is_vectorized
+            self.compute_request = partial(model.compute_request, rules=rules)
         self._model = model
         self._rules = rules
         self._is_weight = np.zeros(model.dimension, bool)
@@ -143,17 +150,23 @@ def _clip(gradients: Floats, rules: Regularization) -> None:
 
 
 def _bound_norms(optimizer: Optimizer, model: Model, limit: float) -> Optimizer:
+    matrices = list(_matrices(model))
+    is_module = isinstance(model, TorchModel)  # PyTorch stores the units on the first axis
+
     @DIVERGENCE
     def update(
         gradient: Floats, state: State, parameters: Floats, factor: float | Floats = 1.0
     ) -> tuple[Floats, State]:
         moved, state = optimizer.update(gradient, state, parameters, factor)
-        for place, shape in _matrices(model):
-            incoming = moved[..., place].reshape(*moved.shape[:-1], -1, shape[-1])
-            lengths = np.sqrt((incoming * incoming).sum(axis=-2, keepdims=True))
+        for place, shape in matrices:
+            sides, axis = ((shape[0], -1), -1) if is_module else ((-1, shape[-1]), -2)
+            incoming = moved[..., place].reshape(*moved.shape[:-1], *sides)
+            lengths = np.sqrt((incoming * incoming).sum(axis=axis, keepdims=True))
             incoming *= np.minimum(1, limit / lengths)
         return moved, state
 
+    if is_module:
+        with_rule(update, 'max_norm', inner=optimizer.update, limit=limit, matrices=matrices)
     return Optimizer(optimizer.init, update)
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from contextvars import copy_context
+from dataclasses import dataclass, field
 from functools import cache, partial
 from itertools import chain, repeat
 from multiprocessing import parent_process
@@ -14,7 +15,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.learning.arrays import DIVERGENCE, Floats, Values, chunks, freeze_array
+from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, Values, chunks, freeze_array
 from simulator.learning.batches import Indices
 from simulator.learning.data import Samples
 from simulator.learning.models import Model
@@ -27,6 +28,12 @@ AnyState = TypeVar('AnyState', bound=State)
 
 MEMORY = 0.9
 """The decay of the running statistics per batch."""
+
+THREAD_FLOPS = 1e6
+"""Forward FLOPs per step and layer from which a chunk of workers gets a thread."""
+
+LoadBatches: TypeAlias = Callable[[Indices], tuple[NDArray[Any], NDArray[Any]]]
+"""Returns the inputs and targets of the samples with the given indices."""
 
 GRADIENT = Optimizer(lambda _: (), lambda gradient, state, _, __=1.0: (gradient, state))
 """A pseudo-optimizer whose step returns the gradient in place of the parameters."""
@@ -50,6 +57,8 @@ class GradientRequest:
         The initial optimizer state.
     factors : array, shape (H,), or None
         The factor on the learning rate at each step; None for a constant 1.
+    statistics : array, shape (s,), optional
+        The running statistics at the start, for a model whose training reads them.
     """
 
     parameters: Floats
@@ -58,6 +67,7 @@ class GradientRequest:
     optimizer: Optimizer
     state: State
     factors: Floats | None
+    statistics: Floats | None = field(default=None, kw_only=True)
 
     @property
     def kind(self) -> tuple[Any, ...]:
@@ -93,21 +103,49 @@ ResultTuple: TypeAlias = tuple[Floats, float, State, Floats, float]  # the parts
 
 
 def compute_batch(
-    model: Model, samples: Samples, requests: Sequence[GradientRequest]
+    model: Model,
+    samples: Samples,
+    requests: Sequence[GradientRequest],
+    *,
+    among_others: bool = False,
 ) -> Iterator[ResultTuple]:
     """Compute several workers' gradient requests together.
 
-    All requests must have the same `kind`. The results are bitwise identical to unbatched ones.
-    Requests are batched as far as they fit in the CPU cache. If only one worker fits, workers run
-    in parallel threads. Results are plain tuples, which are six times faster to create than a
-    `Result`.
+    All requests must have the same `kind`. They are batched as far as they fit in the CPU cache,
+    which leaves the results of a built-in model bitwise unchanged. Chunks with enough work per
+    step start at once in parallel threads, and the others are computed when they are read. The
+    chunks do not depend on the number of threads. Results are plain tuples, which are six times
+    faster to create than a `Result`.
+
+    *among_others* means that the caller starts more requests before it reads these, so that even
+    a single chunk can run in parallel.
     """
-    size = model.footprint(requests[0].batches.shape[1])
-    parts = [requests[chunk] for chunk in chunks(len(requests), size)]
-    alone = 1 < len(parts) == len(requests) and getattr(model, 'concurrent', False)
-    threads = _threads() if alone else None
-    compute = partial(_compute_chunk, model, samples)
-    return chain.from_iterable((threads.map if threads else map)(compute, parts))
+    steps, batch = requests[0].batches.shape
+    module: Any = model if hasattr(model, 'compute_request') else None
+    if module is None or module.is_vectorized(len(requests), steps, batch):
+        parts = [requests[chunk] for chunk in chunks(len(requests), model.footprint(batch))]
+        compute = partial(_compute_chunk, model, samples)
+        is_parallel = module is None
+    else:
+        parts = [[request] for request in requests]
+        compute = partial(_compute_on_device, module, samples)
+        is_parallel = True
+    is_parallel = is_parallel and (among_others or len(parts) > 1)
+    threads = _threads() if is_parallel and _gains_from_threads(model, parts[0]) else None
+    if threads is None:
+        return chain.from_iterable(map(compute, parts))
+    context = copy_context()  # warnings are collected per run
+    return chain.from_iterable(threads.map(lambda part: context.copy().run(compute, part), parts))
+
+
+def _gains_from_threads(model: Model, chunk: Sequence[GradientRequest]) -> bool:
+    """Return whether a chunk spends most of its time outside Python's global interpreter lock."""
+    if not getattr(model, 'concurrent', False):
+        return False
+    batch = chunk[0].batches.shape[1]
+    flops = len(chunk) * batch * model.forward_flops
+    layers = sum(layer.flops > 0 and layer.parameters + layer.frozen > 0 for layer in model.layers)
+    return flops >= THREAD_FLOPS * max(1, layers) or model.footprint(batch) > CACHE / 2
 
 
 @cache
@@ -128,6 +166,17 @@ def _threads() -> ThreadPoolExecutor | None:
     return ThreadPoolExecutor(count, 'learning', threadpool_limits, (1, 'openmp'))
 
 
+def _load_batches(samples: Samples, batches: Indices) -> tuple[NDArray[Any], NDArray[Any]]:
+    return samples.inputs.take(batches, axis=0), samples.targets[batches]
+
+
+def _compute_on_device(
+    module: Any, samples: Samples, requests: Sequence[GradientRequest]
+) -> list[ResultTuple]:
+    load = partial(_load_batches, samples)
+    return [module.compute_request(request, load) for request in requests]
+
+
 @DIVERGENCE
 def _compute_chunk(
     model: Model, samples: Samples, requests: Sequence[GradientRequest]
@@ -137,7 +186,7 @@ def _compute_chunk(
     losses, added = [], np.zeros((len(requests), model.statistics.size), parameters.dtype)
     update = requests[0].optimizer.update
     for batch, noise, factor in _step_by_step(requests):
-        inputs, targets = samples.inputs.take(batch, axis=0), samples.targets[batch]
+        inputs, targets = _load_batches(samples, batch)
         if stepped := _fused_step(model, update, parameters, (inputs, targets), factor):
             losses.append(stepped[0])
             parameters = stepped[1]

@@ -36,6 +36,9 @@ class Task(NamedTuple):
         The number of leading steps that form the source of a sequence-to-sequence task.
     dtype : str
         The NumPy type of inputs that are neither float32 nor tokens, such as `uint8`.
+    is_native : bool
+        Whether the samples are in the layout that the user chose, so that a PyTorch module gets
+        them unchanged. Otherwise, images are transposed for a module that expects channels first.
     """
 
     inputs: tuple[int, ...]
@@ -46,6 +49,7 @@ class Task(NamedTuple):
     causal: bool = False
     source: int = 0
     dtype: str = ''
+    is_native: bool = False
 
     def __repr__(self) -> str:
         pairs = zip(self._fields, self, strict=True)

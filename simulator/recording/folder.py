@@ -18,6 +18,7 @@ from time import monotonic
 from traceback import clear_frames, format_exception
 from typing import Any
 
+import numpy as np
 from numpy.typing import NDArray
 
 from simulator.checksums import checksum, checksums, damages
@@ -32,6 +33,7 @@ from simulator.recording.files import (
     write_json,
     write_text,
 )
+from simulator.recording.frozen import store_frozen
 from simulator.recording.identity import Identity, versions
 from simulator.recording.lock import lock_folder
 from simulator.tracebacks import described_error, own_traceback, place_of
@@ -244,6 +246,9 @@ def note(folder: Path, **keys: Any) -> None:
 def save_model(folder: Path, **arrays: NDArray[Any]) -> Path:
     """Write the final parameters and related arrays to `model.npz`, and return its path.
 
+    `frozen_parameters` and their `frozen_layout` go to a file that the runs of a results folder
+    share, and `frozen_file` holds its name.
+
     Examples
     --------
     >>> import tempfile, numpy as np
@@ -252,6 +257,11 @@ def save_model(folder: Path, **arrays: NDArray[Any]) -> Path:
     array([0., 0., 0.], dtype=float32)
     """
     path = folder / 'model.npz'
+    if 'frozen_parameters' in arrays:
+        is_in_results = folder.name == read_manifest(folder)['id']  # RESULTS/SCENARIO/VARIANT/ID
+        results = folder.absolute().parents[2] if is_in_results else folder
+        frozen = {name: arrays.pop(f'frozen_{name}') for name in ('parameters', 'layout')}
+        arrays['frozen_file'] = np.array(store_frozen(results, frozen))
     write_arrays(path, arrays)
     return path
 

@@ -165,6 +165,7 @@ MODELS = Catalogue(
     Properties,
     returns='simulator.registry.validators:a_model',
     finished='simulator.learning.models.foreign:build_plugin_model',
+    optional_context=True,
 )
 """``(task, **options) -> Model``."""
 

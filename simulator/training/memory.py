@@ -134,6 +134,7 @@ def of_programs(
     model_bytes = profile.element * parameters
     worker = {
         **of_part(profile, parameters, info.moments if has_servers else moments, activations),
+        'frozen weights': profile.element * profile.frozen,
         'error feedback and momentum': ELEMENT * parameters * buffers,
         'model copy for local steps': model_bytes * trains_locally,
         'received vectors': model_bytes * received,

@@ -310,11 +310,12 @@ class Scoreboard:
         if self.parameters is None or self.learning is None:
             return {}
         learning, best = self.learning, self.best if self.keep == 'best' else None
-        arrays = checkpoint(learning.model, self.parameters)
+        statistics = None
+        if learning.model.statistics.size:
+            statistics = best.statistics if best else learning.statistics()
+        arrays = checkpoint(learning.model, self.parameters, statistics)
         if learning.data.vocabulary:
             arrays['vocabulary'] = np.array(learning.data.vocabulary)
-        if learning.model.statistics.size:
-            arrays['statistics'] = best.statistics if best else learning.statistics()
         return arrays
 
     def _should_stop(self) -> bool:

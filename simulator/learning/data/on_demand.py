@@ -5,8 +5,7 @@ from __future__ import annotations
 import random
 import sys
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from itertools import accumulate
 from typing import Any
 
@@ -15,6 +14,7 @@ from numpy.typing import NDArray
 
 from simulator.errors import DataError
 from simulator.learning.arrays import freeze_array
+from simulator.learning.torch_backend.seeding import preserved_generators
 from simulator.memory import refuse_above
 from simulator.tracebacks import described_error, place_of
 
@@ -22,9 +22,7 @@ __all__ = [
     'LazyInputs',
     'SampleReader',
     'as_targets',
-    'generator_states',
     'lazy_inputs',
-    'preserved_generators',
     'seed_generators',
     'select_rows',
 ]
@@ -38,14 +36,6 @@ _NUMPY: Any = np.random
 Pair = tuple[NDArray[Any], NDArray[Any]]
 
 
-def generator_states() -> tuple[object, ...]:
-    """Return the states of the global generators of Python, NumPy and PyTorch, for comparison."""
-    torch = sys.modules.get('torch')
-    _, key, *position = _NUMPY.get_state()
-    torch_state = torch.get_rng_state().numpy().tobytes() if torch else None
-    return random.getstate(), np.asarray(key).tobytes(), position, torch_state
-
-
 def seed_generators(seed: int) -> None:
     """Seed the global generators of Python, NumPy and PyTorch."""
     random.seed(seed)
@@ -54,21 +44,6 @@ def seed_generators(seed: int) -> None:
     torch_seed = random.getrandbits(63)
     if torch := sys.modules.get('torch'):
         torch.default_generator.manual_seed(torch_seed)
-
-
-@contextmanager
-def preserved_generators() -> Iterator[None]:
-    """Restore the global generators of Python, NumPy and PyTorch after the block."""
-    torch = sys.modules.get('torch')
-    python_state, numpy_state = random.getstate(), _NUMPY.get_state()
-    torch_state = torch.get_rng_state() if torch else None
-    try:
-        yield
-    finally:
-        random.setstate(python_state)
-        _NUMPY.set_state(numpy_state)
-        if torch:
-            torch.set_rng_state(torch_state)
 
 
 class SampleReader:

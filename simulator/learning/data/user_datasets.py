@@ -21,11 +21,10 @@ from simulator.learning.data.on_demand import (
     LazyInputs,
     SampleReader,
     as_targets,
-    generator_states,
-    preserved_generators,
     select_rows,
 )
 from simulator.learning.task import NONE, Task
+from simulator.learning.torch_backend.seeding import generator_states, preserved_generators
 from simulator.memory import refuse_above
 from simulator.notices import warn
 from simulator.registry import DataProperties
@@ -286,7 +285,7 @@ def _infer_task(reader: SampleReader, scans: Sequence[_Scan]) -> tuple[Task, lis
     is_index = example.dtype in (np.int32, np.int64) and min(s.minimum for s in scans) >= NONE
     tokens = int(max(scan.maximum for scan in scans)) + 1 if is_index else 0
     dtype = '' if tokens or example.dtype.kind == 'f' else example.dtype.name
-    task = Task(example.shape, 0, tokens=tokens, dtype=dtype)
+    task = Task(example.shape, 0, tokens=tokens, dtype=dtype, is_native=True)
     labels = all(scan.targets.dtype.kind != 'f' for scan in scans)
     shape = _target_shape(task, target.shape, labels=labels)
     targets = [as_targets(s.targets if labels else s.targets.astype(float), shape) for s in scans]

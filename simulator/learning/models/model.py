@@ -35,6 +35,8 @@ class Part(NamedTuple):
         The output shape per sample; None if unknown.
     scratch : int
         Elements per sample stored for the backward pass, in addition to the outputs.
+    frozen : int
+        The number of its frozen parameters, which are not in the flat vector.
     """
 
     name: str
@@ -43,6 +45,7 @@ class Part(NamedTuple):
     flops: float
     outputs: tuple[int, ...] | None = None
     scratch: int = 0
+    frozen: int = 0
 
     @property
     def parameters(self) -> int:
@@ -77,8 +80,10 @@ def account(model: Model) -> dict[str, Any]:
         }
         for part in model.layers
     ]
+    frozen = sum(part.frozen for part in model.layers)
     return {
         'parameters': model.dimension,
+        **({'frozen_parameters': frozen} if frozen else {}),
         'bytes': model.bytes,
         'flops': model.forward_flops,
         'layers': layers,

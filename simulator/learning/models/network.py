@@ -20,7 +20,7 @@ from simulator.learning.models.losses import CROSS_ENTROPY, Loss, are_labels, na
 from simulator.learning.models.model import Array, Evaluation, Gradients, Part
 
 SAMPLES = 512
-"""Samples (or time steps) per evaluation batch. It is fixed, so that results are reproducible."""
+"""Samples (or time steps) per evaluation batch, unless the scenario sets another size."""
 
 
 MAX_PARAMETERS = 100_000_000
@@ -43,6 +43,8 @@ class Network:
     loss_name : str
         Its name; see `name_of`.
     chain : tuple of Layer
+    eval_batch_size : int
+        Samples per evaluation batch.
     concurrent : bool
         Whether several threads may use it at once.
     training_loss : Loss
@@ -92,7 +94,7 @@ class Network:
         self._kept_per_sample = sum(prod(layer.outputs) + layer.scratch for layer in chain)
         ends = chain[-1].outputs
         self._predicts_tokens = len(ends) > 1 and loss is CROSS_ENTROPY
-        self._at_once = max(1, SAMPLES // ends[0]) if len(ends) > 1 else SAMPLES
+        self.eval_batch_size = max(1, SAMPLES // ends[0]) if len(ends) > 1 else SAMPLES
 
     def init(self, rng: np.random.Generator) -> Floats:
         """Sample an initial parameter vector, layer by layer."""
@@ -165,9 +167,9 @@ class Network:
         running = self._running(len(stack), statistics)
         inputs = _samples(stack, inputs)
         totals = np.zeros((3, len(stack)))
-        for start in range(0, len(inputs), self._at_once):
-            batch = slice(start, start + self._at_once)
-            for chunk in chunks(len(stack), self.footprint(self._at_once)):
+        for start in range(0, len(inputs), self.eval_batch_size):
+            batch = slice(start, start + self.eval_batch_size)
+            for chunk in chunks(len(stack), self.footprint(self.eval_batch_size)):
                 totals[:, chunk] += self._sums(
                     stack[chunk], inputs[batch], targets[batch], running[chunk]
                 )

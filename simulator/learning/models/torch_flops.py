@@ -36,17 +36,19 @@ def flops_per_sample(
     return {layer: float(max(0, three[layer] - two[layer])) for layer in layers}
 
 
-def gradient_flops_per_sample(module: Any, sample: Callable[[int], Any]) -> float:
+def gradient_flops_per_sample(
+    module: Any, sample: Callable[[int], Any], logits: Callable[[Any], Any]
+) -> float:
     """Measure the FLOPs per sample of a forward and a backward pass of a PyTorch module.
 
     Autograd skips the weight gradients of frozen parameters, and everything that comes before the
-    first trainable one.
+    first trainable one. *logits* extracts a tensor from the module's outputs.
     """
-    two, three = (_count_gradient(module, sample(size)) for size in (2, 3))
+    two, three = (_count_gradient(module, sample(size), logits) for size in (2, 3))
     return float(max(0, three - two))
 
 
-def _count_gradient(module: Any, inputs: Any) -> int:
+def _count_gradient(module: Any, inputs: Any, logits: Callable[[Any], Any]) -> int:
     import torch
     from torch.utils.flop_counter import FlopCounterMode
 
@@ -55,7 +57,7 @@ def _count_gradient(module: Any, inputs: Any) -> int:
     with _unfused_recurrence(torch), torch.random.fork_rng(devices=[]), torch.enable_grad():
         torch.default_generator.manual_seed(0)
         with counter:
-            outputs = module(inputs)
+            outputs = logits(module(inputs))
             if outputs.requires_grad:
                 outputs.sum().backward()
     module.zero_grad()

@@ -10,7 +10,13 @@ from pydantic import Strict
 
 from simulator.aliases import Alias, accepts_aliases
 from simulator.learning.arrays import Floats, freeze_array
-from simulator.learning.optimizers.optimizer import LearningRate, Optimizer, State, learning_rate
+from simulator.learning.optimizers.optimizer import (
+    LearningRate,
+    Optimizer,
+    State,
+    learning_rate,
+    with_rule,
+)
 
 Decay = Annotated[float, Ge(0), Lt(1)]
 Epsilon = Annotated[float, Gt(0), Alias(was='epsilon')]
@@ -60,7 +66,7 @@ def adagrad(*, lr: LearningRate = 0.01, eps: Epsilon = 1e-10) -> Optimizer:
         step = gradient / (np.sqrt(squares) + eps)
         return parameters - learning_rate(lr, factor, parameters) * step, SquaresState(squares)
 
-    return Optimizer(_zero_squares, update)
+    return Optimizer(_zero_squares, with_rule(update, 'rmsprop', lr=lr, eps=eps, decay=1, weight=1))
 
 
 @accepts_aliases
@@ -110,6 +116,7 @@ def rmsprop(
         step = gradient / (np.sqrt(squares) + eps)
         return parameters - learning_rate(lr, factor, parameters) * step, SquaresState(squares)
 
+    with_rule(update, 'rmsprop', lr=lr, eps=eps, decay=alpha, weight=1 - alpha)
     return Optimizer(_zero_squares, update)
 
 
@@ -267,6 +274,7 @@ def yogi(*, lr: LearningRate = 0.01, betas: Betas = (0.9, 0.99), eps: Epsilon = 
         step = mean / (np.sqrt(squares) + eps)
         return parameters - learning_rate(lr, factor, parameters) * step, YogiState(mean, squares)
 
+    with_rule(update, 'yogi', lr=lr, betas=betas, eps=eps)
     return Optimizer(lambda start: YogiState(np.zeros_like(start), np.zeros_like(start)), update)
 
 
@@ -290,6 +298,7 @@ def _adam(lr: float, betas: tuple[float, float], eps: float, weight_decay: float
         means, squares = (array.reshape(shape) for array in moments)
         return moved.reshape(shape), MomentsState(means, squares, *weights)
 
+    with_rule(update, 'adam', lr=lr, betas=betas, eps=eps, weight_decay=weight_decay)
     return Optimizer(_zero_moments, update)
 
 

@@ -11,7 +11,14 @@ from annotated_types import Ge, Lt
 from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Properties
 from simulator.learning.arrays import Floats
-from simulator.learning.optimizers.optimizer import LearningRate, Optimizer, State, learning_rate
+from simulator.learning.optimizers.optimizer import (
+    LearningRate,
+    Optimizer,
+    State,
+    UpdateRule,
+    learning_rate,
+    with_rule,
+)
 from simulator.registry.learning import OptimizerProperties
 
 Momentum = Annotated[float, Ge(0), Lt(1), Alias(was='beta')]
@@ -39,6 +46,11 @@ class SgdUpdate:
 
     lr: float
     weight_decay: float
+
+    @property
+    def rule(self) -> UpdateRule:
+        """The formula, for other backends."""
+        return UpdateRule(self, 'sgd', {'lr': self.lr, 'weight_decay': self.weight_decay})
 
     def __call__(
         self, gradient: Floats, state: State, parameters: Floats, factor: float | Floats = 1.0
@@ -203,4 +215,5 @@ def _with_momentum(lr: float, momentum: float, *, nesterov: bool, weight_decay: 
         moved = _add_scaled(parameters, learning_rate(-lr, factor, parameters), step)
         return moved, MomentumState(velocity)
 
+    with_rule(update, 'sgd', lr=lr, weight_decay=weight_decay, momentum=momentum, nesterov=nesterov)
     return Optimizer(lambda parameters: MomentumState(np.zeros_like(parameters)), update)

@@ -57,6 +57,27 @@ class Optimizer(NamedTuple):
     update: Update
 
 
+class UpdateRule(NamedTuple):
+    """The formula of a built-in update function, from which another backend can rebuild it."""
+
+    update: Update
+    name: str
+    options: dict[str, Any]
+
+
+def with_rule(update: Update, name: str, **options: Any) -> Update:
+    """Attach an `UpdateRule` to an update function as its attribute `rule`."""
+    update.rule = UpdateRule(update, name, options)  # type: ignore[attr-defined]
+    return update
+
+
+def rule_of(update: Update) -> UpdateRule | None:
+    """Return the formula of a built-in update function, or None for a plug-in's."""
+    rule = getattr(update, 'rule', None)
+    # `functools.wraps` copies the attribute to a function that does something else
+    return rule if isinstance(rule, UpdateRule) and rule.update is update else None
+
+
 def watch_optimizer(call: Callable[[], Any]) -> Any:
     """Wrap a plug-in optimizer so that it warns the first time it produces NaN or infinity.
 

@@ -90,11 +90,14 @@ class LayerProfile:
     operators : tuple of Operator
     outputs : int, optional
         Output elements per sample; None if unknown.
+    frozen : int
+        The number of frozen parameters, which take memory but are not in `parameters`.
     """
 
     name: str
     operators: tuple[Operator, ...]
     outputs: int | None
+    frozen: int = 0
 
     @cached_property
     def parameters(self) -> int:
@@ -145,6 +148,11 @@ class Profile:
     def parameters(self) -> int | None:
         """The parameter count."""
         return sum(layer.parameters for layer in self.layers) if self.layers else self.given[0]
+
+    @property
+    def frozen(self) -> int:
+        """The number of frozen parameters, which are not in `parameters`."""
+        return sum(layer.frozen for layer in self.layers)
 
     @cached_property
     def flops(self) -> float | None:
@@ -198,7 +206,7 @@ def profile_of(model: Model, inputs: Sequence[int]) -> Profile:
             operators: tuple[Operator, ...] = (whole._replace(scratch=part.scratch),)
         else:
             operators = tuple(_operators(chain[place]))
-        layers.append(LayerProfile(part.name, operators, outputs))
+        layers.append(LayerProfile(part.name, operators, outputs, part.frozen))
     return Profile(tuple(layers), prod(inputs))
 
 

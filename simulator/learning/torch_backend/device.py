@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from simulator._host import one_torch_thread, process_wide
 from simulator.errors import DataError
+from simulator.learning.arrays import HEAP
 
 __all__ = ['AT_ONCE', 'Device', 'Tensor', 'reproducible_torch']
 
@@ -71,6 +72,8 @@ class Device:
         ``cpu``, or ``cuda`` with the GPU's name.
     backend : str
         The name and version of PyTorch.
+    data_bytes : int
+        The size of the blocks in which a task's samples are uploaded.
 
     Raises
     ------
@@ -90,8 +93,26 @@ class Device:
         self.place = torch.device('cuda' if self.is_gpu else 'cpu')
         self.name = f'cuda ({torch.cuda.get_device_name()})' if self.is_gpu else 'cpu'
         self.backend = f'torch {torch.__version__}'
+        self.data_bytes = AT_ONCE if self.is_gpu else HEAP
 
     def tensor(self, array: NDArray[Any]) -> Tensor:
         """Copy an array to the device, keeping its dtype."""
         # let PyTorch allocate it: rounding may depend on memory alignment
-        return self.torch.tensor(np.ascontiguousarray(array), device=self.place)
+        tensor = self.torch.empty(array.shape, dtype=self._dtype(array.dtype), device=self.place)
+        self.upload(array, tensor)
+        return tensor
+
+    def upload(self, array: NDArray[Any], tensor: Tensor) -> None:
+        """Copy an array into an existing tensor."""
+        if self.place.type == 'cpu':
+            tensor.numpy()[...] = array
+        else:
+            tensor.copy_(self.torch.from_numpy(np.require(array, requirements='CW')))
+
+    def array(self, tensor: Tensor) -> NDArray[Any]:
+        """Download a tensor. On the CPU, the array shares its memory."""
+        array: NDArray[Any] = tensor.cpu().numpy()
+        return array
+
+    def _dtype(self, dtype: np.dtype[Any]) -> Any:
+        return getattr(self.torch, dtype.name)

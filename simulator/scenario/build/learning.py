@@ -14,6 +14,7 @@ from simulator.learning.borrowed import with_borrowers
 from simulator.learning.distillation import check_student, prepare_distillation
 from simulator.learning.fresh_batches import CropAndFlip
 from simulator.learning.learning import deal
+from simulator.learning.models.foreign import TorchModel
 from simulator.learning.partitions import Shards
 from simulator.scenario.build.datasets import load_dataset
 from simulator.scenario.schema import Distillation
@@ -84,12 +85,19 @@ def assemble_learning(
     """
     if section.distillation is not None:
         data, model = distill(section.distillation, data, model, seed)
+    model, batches = (
+        convert_to_backend(section, model),
+        batch_sizes(section.batch_size, len(shards)),
+    )
+    if isinstance(model, TorchModel):  # a batch that fits in training also fits in evaluation
+        largest = max(size or len(shard) for size, shard in zip(batches, shards, strict=True))
+        model.eval_batch_size = min(largest, TorchModel.eval_batch_size)
     return Learning(
         data,
-        convert_to_backend(section, model),
+        model,
         shards,
         Seeds(seed),
-        batch=batch_sizes(section.batch_size, len(shards)),
+        batch=batches,
         regularization=regularization_of(section),
         crop=crop_of(section),
     )

@@ -14,6 +14,7 @@ from simulator.compatibility.format1_runs import release_order
 from simulator.errors import DataError, RunFolderError
 from simulator.learning.data.files import archive, read
 from simulator.provenance import stale_data_error
+from simulator.recording.frozen import find_frozen
 from simulator.recording.recency import read_manifests
 from simulator.scenario.build.weights import SUFFIX, read_weights
 from simulator.traces import last_requested, read_manifest
@@ -102,10 +103,27 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
     arrays = archive(str(file), read(str(file)))
     if 'parameters' not in arrays or any(array.dtype.kind not in 'fU' for array in arrays.values()):
         raise DataError(f'{file} contains no parameters. Expected the model.npz of a run.')
+    if 'frozen_file' in arrays:
+        arrays = _with_frozen_parameters(file, arrays)
     return {
-        name: array.astype(np.float32) if array.dtype.kind == 'f' else array
+        name: array.astype(np.float32, copy=False) if array.dtype.kind == 'f' else array
         for name, array in arrays.items()
     }
+
+
+def _with_frozen_parameters(file: Path, arrays: dict[str, NDArray[Any]]) -> dict[str, NDArray[Any]]:
+    """Append the frozen parameters, which are stored once for all runs, to the trainable ones."""
+    try:
+        shared = find_frozen(file, str(arrays['frozen_file']))
+    except RunFolderError as error:
+        raise DataError(str(error)) from None
+    frozen = archive(str(shared), read(str(shared)))
+    names = ('parameters', 'layout')
+    if not all(
+        name in part and part[name].ndim == 1 for name in names for part in (arrays, frozen)
+    ):
+        raise DataError(f'{shared} does not hold the frozen parameters of {file}. Repeat the run.')
+    return {**arrays, **{name: np.concatenate([arrays[name], frozen[name]]) for name in names}}
 
 
 def _finished_model_files(path: Path) -> Iterator[tuple[Path, dict[str, Any]]]:

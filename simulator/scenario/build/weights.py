@@ -71,10 +71,18 @@ def write_weights(held: dict[str, NDArray[Any]], file: Path) -> None:
         )
     tensors = {}
     root = f'{held["root"]}/' if 'root' in held else ''  # has no prefix in a state_dict
-    for text, values in cut(held['layout'].tolist(), held['parameters']):
+    arrays = dict(cut(held['layout'].tolist(), held['parameters']))
+    if 'buffers' in held:
+        arrays.update(cut(held['buffer_layout'].tolist(), held['buffers']))
+    for text, values in arrays.items():
         name, _, sizes = text.rpartition(' ')
-        shape = [int(size) for size in sizes.split('x') if size]
-        tensors[name.removeprefix(root).replace('/', '.')] = values.reshape(shape).copy()
+        tensors[name] = values.reshape([int(size) for size in sizes.split('x') if size])
+    for alias, name in held['tied'].tolist() if 'tied' in held else ():
+        if name in tensors:
+            tensors[alias] = tensors[name]
+    tensors = {
+        name.removeprefix(root).replace('/', '.'): values.copy() for name, values in tensors.items()
+    }
     file.parent.mkdir(parents=True, exist_ok=True)
     _library().numpy.save_file(tensors, file)
 

@@ -26,6 +26,7 @@ from simulator.learning.data.downloads import NotDownloadedError
 from simulator.learning.fresh_batches import channel_axis
 from simulator.learning.held_out import hold_out
 from simulator.learning.learning import deal
+from simulator.learning.models.foreign import TorchModel
 from simulator.learning.models.ngram import Ngram, check_counting
 from simulator.learning.partitions import Shards
 from simulator.learning.probe import check_grams, check_hidden
@@ -318,9 +319,10 @@ def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
 def _check_batch_norm(section: Learning, model: Model, workers: int) -> Iterator[Violation]:
     """Yield an error if the batch size is 1 and the model has batch norm on dense layers."""
     norm_layers = [layer for layer in model.layers if layer.name.endswith('batch_norm')]
-    if 1 in batch_sizes(section.batch_size, workers) and any(
-        len(layer.outputs or ()) == 1 for layer in norm_layers
-    ):
+    needs_two = any(len(layer.outputs or ()) == 1 for layer in norm_layers)
+    if isinstance(model, TorchModel):
+        needs_two = model.behavior.needs_two_samples
+    if needs_two and 1 in batch_sizes(section.batch_size, workers):
         message = (
             'The batch size must be at least 2, because batch normalization of a single '
             'sample always returns 0.'

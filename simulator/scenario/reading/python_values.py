@@ -2,7 +2,8 @@
 
 Ranges, tuples and arrays become lists. A function or class becomes a component, registered under
 its name. Arrays given as the dataset are stored in an .npz file, so that the run can be repeated
-and sent to other processes like any run that reads a file. Dataset objects become a component.
+and sent to other processes like any run that reads a file. Dataset objects and PyTorch modules
+become components.
 """
 
 from __future__ import annotations
@@ -26,15 +27,14 @@ from simulator.catalogue import Catalogue, Choice, Shape, format_path
 from simulator.catalogue.code.libraries import is_user_module, is_user_namespace
 from simulator.errors import DataError, PluginError, Problem, ScenarioError
 from simulator.learning.data.user_datasets import UserDataset, contains_datasets
+from simulator.learning.torch_backend.modules.instance import ModelFactory, is_module
 from simulator.recording.files import make_folder, write_arrays
-from simulator.registry import CATALOGUES, DATA
+from simulator.recording.frozen import INPUTS
+from simulator.registry import CATALOGUES, DATA, MODELS
 from simulator.registry.interactive import Component, kind_of
 from simulator.scenario.reading.expand import SHAPE, split_key
 
 __all__ = ['INPUTS', 'Converter']
-
-INPUTS = '.inputs'
-"""The folder inside the results folder that holds datasets passed as arrays."""
 
 _ARRAY_NAMES = ('inputs', 'targets', 'test_inputs', 'test_targets')
 _MAX_DEPTH = 40
@@ -74,6 +74,7 @@ class Converter:
         self.components: list[Component] = []
         self._folder = out / INPUTS
         self._written: list[Path] = []
+        self._factories: dict[object, ModelFactory] = {}
         self._datasets: dict[object, tuple[Any, UserDataset]] = {}  # holding it keeps the ids valid
 
     def assignments(self, overrides: Mapping[str, Any]) -> list[str]:
@@ -109,6 +110,9 @@ class Converter:
             return self._mapping(value, place)
         if contains_datasets(value) and _shape_at(place).catalogue is DATA:
             return self._dataset_objects(value, place)
+        if _needs_factory(value) and _shape_at(place).catalogue is MODELS:
+            factory = self._factories.setdefault(_identities(value), ModelFactory(value))
+            return self._callable(factory, place)
         if callable(value):
             return self._callable(value, place)
         return self._sequence(value, place)
@@ -213,6 +217,22 @@ class Converter:
             write_arrays(file, arrays)
             self._written.append(file)
         return {'npz': {'path': str(file.resolve())}}
+
+
+def _needs_factory(model: Any) -> bool:
+    """Return whether a model is a module, or a `partial` that binds more than options."""
+    if not isinstance(model, partial):
+        return is_module(model)
+    if _builtin_name(model.func, MODELS):
+        return False
+    parameters = inspect.signature(model.func).parameters.values()
+    is_class = isinstance(model.func, type)
+    options = {
+        p.name
+        for p in parameters
+        if p.kind is p.KEYWORD_ONLY or (is_class and p.empty not in (p.default, p.annotation))
+    }
+    return bool(model.args) or not options.issuperset(model.keywords)
 
 
 def _identities(value: Any) -> object:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from fnmatch import fnmatchcase
 
 from simulator.errors import resembling
 from simulator.training.runtime import Message, Node, Vector, joined
@@ -11,11 +12,13 @@ __all__ = ['SharedLayers', 'resolve_local_layers']
 
 
 def resolve_local_layers(
-    names: Sequence[str], layers: Sequence[str], norms: Sequence[str]
+    names: Sequence[str], layers: Sequence[str], norms: Sequence[str], head: Sequence[str] = ()
 ) -> list[str]:
     """Resolve the names in `local_layers` to a list of model layers.
 
-    *layers* lists all layers of the model, and *norms* lists its normalization layers.
+    *layers* lists all layers of the model, *norms* its normalization layers, and *head* the
+    layers that `head` stands for (by default the last one). A name also selects the layers inside
+    that submodule, and may be a shell-style pattern.
 
     Raises
     ------
@@ -28,11 +31,13 @@ def resolve_local_layers(
     ...     ['head', 'normalization'], ['1-dense', '2-norm', '4-dense'], ['2-norm']
     ... )
     ['2-norm', '4-dense']
+    >>> resolve_local_layers(['*lora_B*'], ['q.lora_A.default', 'q.lora_B.default'], [])
+    ['q.lora_B.default']
     """
-    groups = {'head': layers[-1:], 'normalization': norms}
+    groups = {'head': head or layers[-1:], 'normalization': norms}
     local = set[str]()
     for name in names:
-        matches = [layer for layer in layers if name == layer or layer.startswith(f'{name}.')]
+        matches = [layer for layer in layers if _selects(name, layer)]
         if not matches and name == 'normalization' and not norms:
             raise ValueError(
                 'The model has no normalization layers. Remove `normalization` from '
@@ -51,6 +56,10 @@ def resolve_local_layers(
             'from `local_layers`.'
         )
     return [layer for layer in layers if layer in local]
+
+
+def _selects(name: str, layer: str) -> bool:
+    return name == layer or fnmatchcase(layer, name) or fnmatchcase(layer, f'{name}.*')
 
 
 class SharedLayers:

@@ -14,7 +14,7 @@ from simulator.errors import AlgorithmError
 from simulator.learning import Optimizer
 from simulator.learning.arrays import Floats
 from simulator.learning.optimizers import State
-from simulator.learning.optimizers.optimizer import learning_rate
+from simulator.learning.optimizers.optimizer import learning_rate, with_rule
 from simulator.learning.requests import GRADIENT
 
 __all__ = [
@@ -125,4 +125,14 @@ def wrap_optimizer(
             moved[..., start:stop] = parameters[..., start:stop]
         return moved, ExtendedState(*state[:count], *inner)
 
+    with_rule(
+        update,
+        'extended',
+        inner=optimizer.update,
+        inner_type=inner_type,
+        correction=correction,
+        drift=drift,
+        proximal=proximal,
+        frozen_parts=frozen_parts,
+    )
     return Optimizer(init, update)

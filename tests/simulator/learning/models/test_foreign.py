@@ -8,7 +8,6 @@ import pytest
 from click.testing import CliRunner
 
 from simulator.cli import main
-from simulator.errors import DataError
 from simulator.learning import Learning, Task
 from simulator.learning.data.shipped import digits
 from simulator.learning.models.cnn import cnn
@@ -166,11 +165,6 @@ def test_sequences_of_tokens_are_evaluated_by_their_targets():
     evaluated = model.evaluate(parameters, tokens, np.array([[0, 1, -1], [3, 0, -1]]))
     assert evaluated.accuracy == 0.75
     assert evaluated.perplexity == pytest.approx(np.exp(evaluated.loss))
-
-
-def test_running_statistics_are_refused():
-    with pytest.raises(DataError, match='track_running_stats=False'):
-        build_plugin_model(lambda: nn.Sequential(nn.Flatten(), nn.BatchNorm1d(64)), TASK)
 
 
 def test_a_loss_may_stand_beside_the_module():

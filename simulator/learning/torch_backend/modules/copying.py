@@ -1,0 +1,77 @@
+"""Copy a module without duplicating its frozen parameters."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from copy import deepcopy
+from typing import Any
+
+from simulator.learning.torch_backend.device import Tensor
+
+__all__ = ['CopyError', 'copy_module', 'independent_of', 'watching_tensors']
+
+
+class CopyError(Exception):
+    """Raised for a module that has no independent copy."""
+
+
+def copy_module(module: Any) -> Any:
+    """Return a deep copy of *module* whose frozen parameters share memory with the original's.
+
+    Raises
+    ------
+    CopyError
+        If the module holds an object that cannot be copied.
+    """
+    import torch
+
+    memo: dict[int, Any] = {
+        id(parameter): torch.nn.Parameter(parameter.detach(), requires_grad=False)
+        for parameter in module.parameters()
+        if not parameter.requires_grad and type(parameter) is torch.nn.Parameter
+    }
+    for submodule in module.modules():  # such as the weight that `weight_norm` has computed
+        for value in vars(submodule).values():
+            if isinstance(value, torch.Tensor) and not value.is_leaf:
+                memo[id(value)] = value.detach().clone()
+    try:
+        return deepcopy(module, memo)
+    except Exception as error:  # third-party objects can raise anything
+        raise CopyError(f'`copy.deepcopy` fails ({error})') from error
+
+
+@contextmanager
+def independent_of(original: Any) -> Iterator[None]:
+    """Raise `CopyError` before an operation in the block uses a tensor of *original*.
+
+    A copy still uses the original if it holds a lambda or a hook that refers to it.
+    """
+    names = {id(t): name for name, t in (*original.named_parameters(), *original.named_buffers())}
+
+    def check(_: Any, tensors: list[Tensor]) -> None:
+        if used := [names[id(tensor)] for tensor in tensors if id(tensor) in names]:
+            raise CopyError(f'a lambda or hook in its copy still uses the original `{used[0]}`')
+
+    with watching_tensors(check):
+        yield
+
+
+@contextmanager
+def watching_tensors(watch: Callable[[Any, list[Tensor]], None]) -> Iterator[None]:
+    """Call *watch* with the function and the tensor arguments before each PyTorch operation."""
+    import torch
+
+    base: Any = torch.overrides.TorchFunctionMode
+
+    class Watcher(base):  # type: ignore[misc]
+        def __torch_function__(
+            self, function: Any, _: Any, arguments: Any = (), options: Any = None
+        ) -> Any:
+            values = [*arguments, *(options or {}).values()]
+            values += [item for value in values if type(value) in (list, tuple) for item in value]
+            watch(function, [value for value in values if isinstance(value, torch.Tensor)])
+            return function(*arguments, **(options or {}))
+
+    with Watcher():
+        yield

@@ -1,0 +1,258 @@
+"""Find out how a module behaves in training, by running it on random samples."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, NamedTuple
+
+from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
+from simulator.learning.models.model import Array, Part
+from simulator.learning.models.torch_flops import flops_per_sample, gradient_flops_per_sample
+from simulator.learning.torch_backend.device import Tensor
+from simulator.learning.torch_backend.modules.copying import watching_tensors
+from simulator.learning.torch_backend.modules.objective import Objective
+from simulator.learning.torch_backend.modules.template import Template
+from simulator.learning.torch_backend.modules.tensors import locate, owner_of, parameters_of
+from simulator.learning.torch_backend.seeding import generator_states, seeded
+
+__all__ = ['Behavior', 'inspect_module', 'is_unused_counter']
+
+
+class Behavior(NamedTuple):
+    """The structure and costs of a module, and its side effects in training.
+
+    Attributes
+    ----------
+    layers : tuple of Part
+        The submodules that own parameters, in the order of execution.
+    head : tuple of str
+        The layers that own the trainable parameters of the last operation that has any.
+    statistics : dict
+        The position of each buffer that training changes, by name.
+    momentum : float
+        The largest fraction of a running statistic that one batch replaces.
+    is_random : bool
+        Whether the forward pass uses a global random number generator.
+    samples_in_backward : bool
+        Whether the backward pass does, as it does with activation checkpointing and dropout.
+    is_repeatable : bool
+        Whether equal inputs, buffers and seeds give equal outputs.
+    needs_two_samples : bool
+        Whether batch normalization rejects a batch of one sample.
+    gradient_passes : float
+        The cost of a gradient in forward passes.
+    activation_bytes : float
+        The bytes per sample that autograd saves for the backward pass.
+    """
+
+    layers: tuple[Part, ...]
+    head: tuple[str, ...]
+    statistics: dict[str, Array]
+    momentum: float
+    is_random: bool
+    samples_in_backward: bool
+    is_repeatable: bool
+    needs_two_samples: bool
+    gradient_passes: float
+    activation_bytes: float
+
+
+def inspect_module(template: Template, objective: Objective) -> Behavior:
+    """Examine a module in training mode, and leave its parameters and buffers unchanged."""
+    import torch
+
+    module, sample = template.module.train(), template.inputs.sample
+    root = type(module).__name__
+    with seeded(0):
+        batch = sample(2)
+    with _restoring_buffers(module), seeded(0):
+        before = generator_states()
+        uses, outputs = _parameter_uses(module, batch)
+        is_random = generator_states() != before
+    with _restoring_buffers(module), seeded(0):
+        is_repeatable = _are_close(outputs, _parameter_uses(module, batch)[1], objective)
+    with _restoring_buffers(module), seeded(0), torch.enable_grad():
+        statistics = _changing_buffers(module, template)
+        layers = tuple(_describe_layers(template, uses, root))
+        passes, flops = PASSES_PER_GRADIENT, sum(layer.flops for layer in layers)
+        if flops and parameters_of(module, trainable=False):
+            measured = gradient_flops_per_sample(module, sample, objective.predictions)
+            passes = min(measured / flops, passes)
+        return Behavior(
+            layers,
+            tuple(owner or root for owner in _head(module, uses)),
+            locate(statistics),
+            _momentum(module, statistics),
+            is_random,
+            is_random and _samples_in_backward(module, batch, objective),
+            is_repeatable,
+            _needs_two_samples(module, batch),
+            passes,
+            _activation_bytes(module, batch),
+        )
+
+
+@contextmanager
+def _restoring_buffers(module: Any) -> Iterator[None]:
+    """Undo the changes that a `with` block makes to the buffers of *module*."""
+    saved = [
+        (layer, name, buffer, buffer.clone())
+        for layer in module.modules()
+        for name, buffer in layer.named_buffers(recurse=False)
+    ]
+    try:
+        yield
+    finally:
+        for layer, name, buffer, values in saved:
+            buffer.data = values
+            setattr(layer, name, buffer)
+
+
+def _parameter_uses(module: Any, batch: Tensor) -> tuple[list[list[str]], Any]:
+    """Return the names of the parameters of each operation that has any, and the outputs."""
+    import torch
+
+    names = {id(parameter): name for name, parameter in module.named_parameters()}
+    uses = []
+
+    def record(function: Any, tensors: list[Tensor]) -> None:
+        reads_metadata = getattr(function, '__name__', '') in ('__get__', 'size', 'dim', 'numel')
+        is_transpose = getattr(getattr(function, '__self__', None), '__name__', '') in ('T', 'mT')
+        used = [names[id(tensor)] for tensor in tensors if id(tensor) in names]
+        if used and (is_transpose or not reads_metadata):
+            uses.append(used)
+
+    with torch.no_grad(), watching_tensors(record):
+        return uses, module(batch)
+
+
+def _are_close(first: Any, second: Any, objective: Objective) -> bool:
+    losses = [objective(outputs, objective.sample_targets(2)) for outputs in (first, second)]
+    return bool(losses[0].isclose(losses[1], equal_nan=True).all())
+
+
+def _head(module: Any, uses: list[list[str]]) -> list[str]:
+    """Return the owners of the last trainable parameters that the forward pass uses.
+
+    A scalar or vector on a container, such as a temperature, is not a layer.
+    """
+    trainable = parameters_of(module, trainable=True)
+    for names in reversed(uses):
+        owners = [
+            owner_of(name)
+            for name in names
+            if name in trainable
+            and (trainable[name].ndim > 1 or not [*module.get_submodule(owner_of(name)).children()])
+        ]
+        if owners:
+            return list(dict.fromkeys(owners))
+    return [owner_of([*trainable][-1])]
+
+
+def _changing_buffers(module: Any, template: Template) -> dict[str, Tensor]:
+    """Return the buffers that training changes, except those that cannot affect a result."""
+    import torch
+
+    before = {name: buffer.clone() for name, buffer in module.named_buffers()}
+    changed = set[str]()
+    for _ in range(2):
+        with torch.no_grad():
+            module(template.inputs.sample(3))
+        changed.update(
+            name
+            for name, buffer in module.named_buffers()
+            if name in before
+            and buffer.shape == before[name].shape  # otherwise it is a cache
+            and not buffer.isclose(before[name], 0, 0, equal_nan=True).all()
+        )
+    return {
+        name: buffer
+        for name, buffer in before.items()
+        if name in changed and not is_unused_counter(module, name)
+    }
+
+
+def is_unused_counter(module: Any, name: str) -> bool:
+    """Return whether a buffer is the batch counter of a layer that has a fixed momentum."""
+    owner = module.get_submodule(owner_of(name))
+    return name.endswith('num_batches_tracked') and getattr(owner, 'momentum', None) is not None
+
+
+def _momentum(module: Any, statistics: dict[str, Tensor]) -> float:
+    """Return the largest momentum of PyTorch's normalization layers, or 1 for other buffers."""
+    owners = [module.get_submodule(owner_of(name)) for name in statistics]
+    momenta = [
+        owner.momentum if hasattr(owner, 'track_running_stats') else None for owner in owners
+    ]
+    return max((float(momentum or 1) for momentum in momenta), default=1.0)
+
+
+def _describe_layers(template: Template, uses: list[list[str]], root: str) -> Iterator[Part]:
+    module = template.module
+    layers: dict[str, dict[str, Array]] = {
+        owner_of(name): {} for name, _ in module.named_parameters()
+    }
+    for name, array in locate(parameters_of(module, trainable=True)).items():
+        layers[owner_of(name)][name.rpartition('.')[2]] = array
+    frozen = dict.fromkeys(layers, 0)
+    for name, parameter in parameters_of(module, trainable=False).items():
+        frozen[owner_of(name)] += parameter.numel()
+    flops = flops_per_sample(module, list(layers), template.inputs.sample)
+    parts, start = {}, 0
+    for owner, arrays in layers.items():
+        stop = max((array.place.stop for array in arrays.values()), default=start)
+        place = slice(start, stop)
+        parts[owner] = Part(owner or root, place, arrays, flops[owner], frozen=frozen[owner])
+        start = stop
+    executed = dict.fromkeys(owner_of(name) for names in uses for name in names)
+    first = [owner for owner in layers if owner not in executed or not owner]
+    return (parts[owner] for owner in dict.fromkeys([*first, *executed]))
+
+
+def _samples_in_backward(module: Any, batch: Tensor, objective: Objective) -> bool:
+    import torch
+    from torch.utils._python_dispatch import TorchDispatchMode
+
+    operators = []
+    base: Any = TorchDispatchMode
+
+    class Recorder(base):  # type: ignore[misc]
+        def __torch_dispatch__(self, operator: Any, _: Any, arguments: Any, options: Any) -> Any:
+            operators.append(operator)
+            return operator(*arguments, **(options or {}))
+
+    loss = objective(module(batch), objective.sample_targets(2))
+    if loss.requires_grad:
+        with Recorder():
+            loss.backward()
+        module.zero_grad()
+    return any(torch.Tag.nondeterministic_seeded in operator.tags for operator in operators)
+
+
+def _needs_two_samples(module: Any, batch: Tensor) -> bool:
+    import torch
+
+    if not any(hasattr(layer, 'track_running_stats') for layer in module.modules()):
+        return False
+    try:
+        with torch.no_grad():
+            module(batch[:1])
+    except ValueError:
+        return True
+    return False
+
+
+def _activation_bytes(module: Any, batch: Tensor) -> float:
+    import torch
+
+    sizes = dict[int, int]()
+
+    def keep(tensor: Tensor) -> Tensor:
+        sizes[tensor.untyped_storage().data_ptr()] = tensor.untyped_storage().nbytes()
+        return tensor.detach()
+
+    weights = {parameter.untyped_storage().data_ptr() for parameter in module.parameters()}
+    with torch.autograd.graph.saved_tensors_hooks(keep, lambda tensor: tensor):
+        module(batch)
+    return sum(size for address, size in sizes.items() if address not in weights) / len(batch)

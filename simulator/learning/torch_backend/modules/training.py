@@ -1,0 +1,116 @@
+"""Compute one worker's gradient or local steps with plain autograd, on the compute device."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import nullcontext
+from dataclasses import dataclass
+from math import prod
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from simulator.learning.arrays import Floats, freeze_array
+from simulator.learning.optimizers.descent import SgdUpdate
+from simulator.learning.requests import GRADIENT, GradientRequest, LoadBatches, ResultTuple
+from simulator.learning.torch_backend.device import Device, Tensor
+from simulator.learning.torch_backend.modules.inputs import InputFormat
+from simulator.learning.torch_backend.modules.inspection import Behavior
+from simulator.learning.torch_backend.modules.objective import Objective, convert_targets
+from simulator.learning.torch_backend.modules.optimizers import on_device
+from simulator.learning.torch_backend.modules.replica import Replica
+from simulator.learning.torch_backend.seeding import restoring_generators, seed_of, seeded
+
+if TYPE_CHECKING:
+    from simulator.learning.regularization import Regularization
+
+__all__ = ['Trainer']
+
+
+@dataclass(frozen=True)
+class Trainer:
+    """The training loop of a module.
+
+    A task uploads its parameters, optimizer state and samples, and downloads its results. Its steps
+    transfer nothing. The result depends only on the request, and not on the replica's history.
+    """
+
+    device: Device
+    inputs: InputFormat
+    objective: Objective
+    behavior: Behavior
+
+    def run(
+        self,
+        replica: Replica,
+        request: GradientRequest,
+        statistics: Floats,
+        load: LoadBatches,
+        rules: Regularization | None,
+    ) -> ResultTuple:
+        """Compute *request*, starting from the running *statistics*."""
+        device, update, state = self.device, request.optimizer.update, request.state
+        replica.load(request.parameters, statistics, training=True)
+        is_plain = isinstance(update, SgdUpdate) and not update.weight_decay and rules is None
+        optimizer = None if request.optimizer is GRADIENT else on_device(update, state, device)
+        losses = []
+        with restoring_generators() if self.behavior.is_random else nullcontext():
+            for step, batch in enumerate(self._batches(request, load)):
+                noise = None if request.noise is None else request.noise[step]
+                factor = 1.0 if request.factors is None else float(request.factors[step])
+                loss, gradients = self._backpropagate(replica, *batch, noise)
+                losses.append(loss)
+                if is_plain and isinstance(update, SgdUpdate):
+                    replica.descend(gradients, update.lr * factor)
+                    continue
+                gradient = replica.concatenate(gradients)
+                if rules is not None:
+                    _regularize(rules, replica, loss, gradient)
+                if optimizer is not None:
+                    optimizer.step(replica.vector, gradient, factor)
+        if optimizer is not None and state:
+            state = type(state)(*map(freeze_array, optimizer.state()))
+        value = device.array(gradient if optimizer is None else replica.vector.clone())
+        mean_loss = losses[0] if len(losses) == 1 else device.torch.stack(losses).mean()
+        remains = (1 - self.behavior.momentum) ** len(losses)
+        added = replica.statistics() - remains * statistics
+        return freeze_array(value), mean_loss.item(), state, freeze_array(added), remains
+
+    def _batches(self, request: GradientRequest, load: LoadBatches) -> Iterator[list[Tensor]]:
+        """Yield the inputs and targets of each step, which are uploaded in large blocks."""
+        batches = request.batches
+        if self.behavior.needs_two_samples and batches.shape[1] == 1:
+            # The last batch of an epoch. Repeating its sample changes neither mean nor variance.
+            batches = np.repeat(batches, 2, axis=1)
+        batch_bytes = 4 * batches.shape[1] * prod(self.inputs.task.inputs)
+        steps = max(1, self.device.data_bytes // batch_bytes)
+        for start in range(0, len(batches), steps):
+            inputs, targets = load(batches[start : start + steps])
+            arrays = self.inputs.convert(inputs), convert_targets(targets)
+            blocks = [self.device.tensor(array) for array in arrays]
+            for step in range(len(inputs)):
+                yield [block[step] for block in blocks]
+
+    def _backpropagate(
+        self, replica: Replica, inputs: Tensor, targets: Tensor, noise: Floats | None
+    ) -> tuple[Tensor, list[Tensor]]:
+        # Other threads wait while a block is seeded, so it ends before the backward pass if it can.
+        with seeded(seed_of(noise)) if self.behavior.is_random else nullcontext():
+            loss = self.objective(replica.module(inputs), targets)
+            if self.behavior.samples_in_backward:
+                return loss.detach(), replica.gradients(loss)
+        return loss.detach(), replica.gradients(loss)
+
+
+def _regularize(rules: Regularization, replica: Replica, loss: Tensor, gradient: Tensor) -> None:
+    """Add the weight penalties to the loss and the flat gradient, and clip the gradient."""
+    if rules.l1 or rules.l2:
+        for leaf, part in zip(replica.leaves, replica.split(gradient), strict=True):
+            if leaf.ndim > 1:
+                weights = leaf.detach()
+                loss += rules.l1 * weights.abs().sum() + rules.l2 / 2 * weights.square().sum()
+                part.add_(weights.sign(), alpha=rules.l1).add_(weights, alpha=rules.l2)
+    if rules.clip_value is not None:
+        gradient.clamp_(-rules.clip_value, rules.clip_value)
+    if rules.max_grad_norm is not None:
+        gradient.mul_((rules.max_grad_norm / gradient.square().sum().sqrt()).clamp_(max=1))

@@ -1,0 +1,69 @@
+"""Choose the faster way to compute a module.
+
+The choices follow from the module's structure and never from a timing, so that they and the
+rounding that comes with them are the same in every run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from simulator.learning.models.model import Part
+from simulator.learning.torch_backend.modules.copying import copy_module
+from simulator.learning.torch_backend.modules.objective import Objective
+from simulator.learning.torch_backend.modules.template import Template
+from simulator.learning.torch_backend.seeding import seeded
+
+__all__ = ['favors_channels_last', 'favors_vmap', 'use_channels_last']
+
+VMAP_WORKERS = 6
+"""The number of workers from which `vmap` makes up for its own overhead."""
+
+VMAP_FLOPS = 500_000
+"""Forward FLOPs per batch and layer below which a step's time is mostly overhead."""
+
+VMAP_PARAMETERS = 20_000
+"""Parameters per layer above which stacking the workers' vectors costs more than it saves."""
+
+
+def favors_vmap(module: Any, layers: Sequence[Part], workers: int, batch: int) -> bool:
+    """Return whether one `vmap` call is faster than a loop over the workers."""
+    import torch
+
+    return (
+        workers >= VMAP_WORKERS
+        and batch * sum(layer.flops for layer in layers) <= VMAP_FLOPS * len(layers)
+        and sum(layer.parameters for layer in layers) <= VMAP_PARAMETERS * len(layers)
+        and not any(isinstance(layer, torch.nn.RNNBase) for layer in module.modules())
+    )
+
+
+def favors_channels_last(template: Template, objective: Objective) -> bool:
+    """Return whether a module's convolutions work, and are faster, in channels-last memory."""
+    import torch
+
+    if not any(isinstance(layer, torch.nn.Conv2d) for layer in template.module.modules()):
+        return False
+    trial = copy_module(template.module).train()
+    use_channels_last(trial)
+    try:
+        with seeded(0), torch.enable_grad():
+            objective(trial(template.inputs.sample(2)), objective.sample_targets(2)).backward()
+    except RuntimeError:  # `view` requires the default layout
+        return False
+    return True
+
+
+def use_channels_last(module: Any) -> None:
+    """Make the convolutions of *module* compute in channels-last memory. Shapes are unchanged."""
+    import torch
+
+    def convert(_: Any, arguments: tuple[Any, ...]) -> Any:
+        if not arguments or arguments[0].ndim != 4:
+            return None
+        return arguments[0].to(memory_format=torch.channels_last), *arguments[1:]
+
+    for layer in module.modules():
+        if isinstance(layer, torch.nn.Conv2d):
+            layer.register_forward_pre_hook(convert)

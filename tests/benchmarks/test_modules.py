@@ -1,0 +1,197 @@
+"""A user's PyTorch module against a plain eager loop over the same module, on one thread."""
+
+import sys
+from copy import deepcopy
+from itertools import pairwise
+from time import process_time
+
+import numpy as np
+import pytest
+
+from simulator.learning import Task, requests
+from simulator.learning.data import Samples
+from simulator.learning.models.foreign import build_plugin_model
+from simulator.learning.optimizers.descent import sgd
+from simulator.learning.pool import GradientPool
+
+torch = pytest.importorskip('torch')
+nn, functional = torch.nn, torch.nn.functional
+
+GRAY, COLOR = Task((28, 28), 10), Task((32, 32, 3), 10)
+TEXT = Task((80,), 90, tokens=90, steps=80, causal=True)
+TARGET = 1.15
+
+
+class Block(nn.Module):
+    def __init__(self, inputs, outputs, stride):
+        super().__init__()
+        self.body = nn.Sequential(
+            *normalized(inputs, outputs, stride), nn.ReLU(), *normalized(outputs, outputs, 1)
+        )
+        same = stride == 1 and inputs == outputs
+        self.skip = nn.Sequential(*([] if same else normalized(inputs, outputs, stride, size=1)))
+
+    def forward(self, images):
+        return (self.body(images) + self.skip(images)).relu()
+
+
+def normalized(inputs, outputs, stride, size=3):
+    return nn.Conv2d(inputs, outputs, size, stride, size // 2, bias=False), nn.BatchNorm2d(outputs)
+
+
+def resnet(*widths):
+    pairs = zip((widths[0], *widths), widths, strict=False)
+    blocks = [Block(before, after, after // before) for before, after in pairs]
+    head = nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(widths[-1], 10)
+    return nn.Sequential(*normalized(3, widths[0], 1), nn.ReLU(), *blocks, *head)
+
+
+def mlp(*widths):
+    layers = [nn.Flatten()]
+    for before, after in pairwise(widths):
+        layers += nn.Linear(before, after), nn.ReLU()
+    return nn.Sequential(*layers[:-1])
+
+
+def lenet():
+    return nn.Sequential(
+        *(nn.Conv2d(1, 6, 5), nn.ReLU(), nn.MaxPool2d(2)),
+        *(nn.Conv2d(6, 16, 5), nn.ReLU(), nn.MaxPool2d(2)),
+        mlp(256, 120, 84, 10),
+    )
+
+
+def group_norm_cnn():
+    return nn.Sequential(
+        *(nn.Conv2d(3, 32, 3, padding=1), nn.GroupNorm(2, 32), nn.ReLU(), nn.MaxPool2d(2)),
+        *(nn.Conv2d(32, 64, 3, padding=1), nn.GroupNorm(2, 64), nn.ReLU(), nn.MaxPool2d(2)),
+        mlp(4096, 10),
+    )
+
+
+class Recurrent(nn.Module):
+    def __init__(self, kind):
+        super().__init__()
+        self.embed, self.body = nn.Embedding(90, 8), kind(8, 256, 2, batch_first=True)
+        self.head = nn.Linear(256, 90)
+
+    def forward(self, tokens):
+        return self.head(self.body(self.embed(tokens))[0])
+
+
+def transformer():
+    layers = [nn.TransformerEncoderLayer(128, 4, 512, batch_first=True) for _ in range(2)]
+    return nn.Sequential(nn.Embedding(90, 128), *layers, nn.Linear(128, 90))
+
+
+MODULES = {  # the module, its task, the batch size and the steps per task
+    'MLP': (lambda: mlp(784, 200, 200, 10), GRAY, 32, 20),
+    'LeNet': (lenet, GRAY, 32, 10),
+    'CNN with group norm': (group_norm_cnn, COLOR, 32, 3),
+    'ResNet-8': (lambda: resnet(16, 32, 64), COLOR, 32, 3),
+    'ResNet-18': (lambda: resnet(64, 64, 128, 128, 256, 256, 512, 512), COLOR, 8, 2),
+    'LSTM': (lambda: Recurrent(nn.LSTM), TEXT, 10, 2),
+    'GRU': (lambda: Recurrent(nn.GRU), TEXT, 10, 2),
+    'transformer': (transformer, TEXT, 10, 2),
+}
+
+
+@pytest.fixture(autouse=True)
+def one_thread_of_torch(one_thread, monkeypatch):
+    monkeypatch.setattr(requests, '_threads', lambda: None)
+    threads = torch.get_num_threads()
+    torch.set_num_threads(1)
+    yield
+    torch.set_num_threads(threads)
+
+
+def random_samples(task, count):
+    rng = np.random.default_rng(0)
+    if task.tokens:
+        return Samples(*rng.integers(task.tokens, size=(2, count, *task.inputs)))
+    return Samples(rng.random((count, *task.inputs), np.float32), rng.integers(10, size=count))
+
+
+def least_seconds(*calls, budget=2.0):
+    """Return the least CPU time of each call. They take turns, so all meet the same noise."""
+    rows, end = [], process_time() + budget
+    while len(rows) < 3 or process_time() < end:
+        rows.append([])
+        for call in calls:
+            start = process_time()
+            call()
+            rows[-1].append(process_time() - start)
+    return np.min(rows, axis=0)
+
+
+@pytest.mark.parametrize('name', MODULES)
+def test_step_of_a_module_against_an_eager_loop(benchmark, name):
+    """Local steps, and single gradients with the optimizer outside, as in data-parallel SGD."""
+    build, task, batch, steps = MODULES[name]
+    module, samples = build(), random_samples(task, steps * batch)
+    model = build_plugin_model(lambda: module, task)
+    pool, optimizer = GradientPool(model, samples), sgd(lr=0.01)
+    start = model.init(np.random.default_rng(0))
+    start.setflags(write=False)
+    batches = np.arange(steps * batch).reshape(steps, batch)
+    noise = np.zeros((steps, batch, 1), np.float32) if model.noise else None
+
+    def local_steps():
+        return pool.request_steps(0, start, batches, optimizer, noise=noise).value
+
+    def gradients():
+        parameters = start
+        for rows in batches:
+            gradient = pool.request(0, parameters, rows, None if noise is None else noise[0]).value
+            parameters = optimizer.update(gradient, (), parameters)[0]
+            parameters.setflags(write=False)
+
+    peer = deepcopy(module)
+    descent = torch.optim.SGD(peer.parameters(), lr=0.01)
+    inputs, targets = map(torch.from_numpy, samples)
+    if not task.tokens:
+        inputs = (inputs[:, None] if task is GRAY else inputs.movedim(-1, 1)).contiguous()
+
+    def eager():
+        for rows in torch.from_numpy(batches):
+            descent.zero_grad()
+            outputs = peer(inputs[rows]).flatten(0, -2)
+            functional.cross_entropy(outputs, targets[rows].flatten()).backward()
+            descent.step()
+
+    local, single, loop = least_seconds(local_steps, gradients, eager)
+    benchmark.pedantic(local_steps, rounds=1)
+    benchmark.extra_info['time relative to an eager loop'] = local / loop
+    sys.stdout.write(
+        f'\n{name}: {1e3 * loop / steps:.1f} ms per eager step; a local step takes '
+        f'{local / loop:.2f} x, and a gradient with its update {single / loop:.2f} x\n'
+    )
+    assert local <= TARGET * loop
+
+
+def test_100_workers_with_a_tiny_module_against_vmap(benchmark):
+    """The peer is `vmap` of `grad` over flat parameter vectors, without any bookkeeping."""
+    task, module = Task((8, 8), 10), mlp(64, 32, 10)
+    model = build_plugin_model(lambda: module, task)
+    inputs, targets = (a.reshape(100, 32, *a.shape[1:]) for a in random_samples(task, 3200))
+    parameters = np.stack([model.init(np.random.default_rng(0))] * 100)
+    places = {
+        f'{layer.name}.{name}': array
+        for layer in model.layers
+        for name, array in layer.arrays.items()
+    }
+
+    def loss(vector, images, labels):
+        views = {name: vector[place].view(shape) for name, (place, shape) in places.items()}
+        return functional.cross_entropy(torch.func.functional_call(module, views, images), labels)
+
+    vectorized = torch.func.vmap(torch.func.grad_and_value(loss))
+    ours, peer = least_seconds(
+        lambda: model.losses_and_gradients(parameters, inputs, targets),
+        lambda: vectorized(*map(torch.tensor, (parameters, inputs, targets))),
+        budget=0.5,
+    )
+    benchmark.pedantic(model.losses_and_gradients, (parameters, inputs, targets), rounds=3)
+    benchmark.extra_info['time relative to vmap'] = ours / peer
+    sys.stdout.write(f'\n100 workers with a tiny module: {ours / peer:.2f} x the time of vmap\n')
+    assert ours <= TARGET * peer
