@@ -15,6 +15,17 @@ from simulator.training.plans.step import simulate_step
 from topologies.boxes import gpu_nodes
 
 SCENARIO = Path(__file__).parents[2] / 'scenarios' / 'parallelism' / 'llama3_70b.yaml'
+DEEPSEEK_V3 = (
+    'cluster.device.preset=GB200',
+    'cluster.topology.gpu_nodes.gpus_per_node=64',
+    'parallelism={precision: fp8, global_batch_size: 8192}',
+    (
+        'learning.simulate_as={transformer: {num_layers: 61, hidden_size: 7168, num_heads: 128, '
+        'head_dim: 128, ffn_size: 18432, vocab_size: 129280, seq_length: 4096, gated: true, '
+        'experts: 256, top_k: 8, expert_ffn_size: 2048, shared_experts: 1, dense_layers: 3, '
+        'latent_attention: {q_rank: 1536, kv_rank: 512, rope_dim: 64}}}'
+    ),
+)
 
 
 def timed(call):
@@ -38,9 +49,10 @@ def test_step_on_1024_gpus(benchmark):
     assert full_seconds > 5 * seconds
 
 
-def test_search_for_512_gpus(benchmark):
-    """Target: 60 s."""
-    search = partial(best_plans, load_open_scenario(SCENARIO), 10)
+@pytest.mark.parametrize('settings', [(), DEEPSEEK_V3], ids=['dense', 'experts'])
+def test_search_for_512_gpus(benchmark, settings):
+    """Target: 60 s, or 120 s with experts."""
+    search = partial(best_plans, load_open_scenario(SCENARIO, settings), 10)
     seconds, (result, _) = benchmark.pedantic(timed, args=(search,), rounds=1)
     print(f'\n512 GPUs: {seconds:.1f} s, {result.simulated} of {result.fitting} plans simulated')
     print(result.ranking[0].plan)

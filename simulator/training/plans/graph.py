@@ -198,11 +198,11 @@ class StepGraph:
         """Add each pass's computation and tensor-parallel collectives; return their final tasks."""
         builder, layout = self._builder, self._layout
         device = layout.grid[self._replicas, stage, :1]
-        if not layout.tensor:
+        if self._plan.tensor == 1:
             work = builder.compute(device, seconds)
             builder.link(ready, work)
             return work
-        rings, exposed = layout.tensor[stage], tensor_exposed(self._plan, self._profile)
+        rings, exposed = layout.group('tensor', stage), tensor_exposed(self._plan, self._profile)
         chosen, row = self._replica_flows(rings.flows)
         calls = [cost.tensor for cost in costs]
         sizes, delay = self._traffic('tensor', rings, chosen, calls, index)
@@ -236,7 +236,7 @@ class StepGraph:
         builder, stream = self._builder, self._layout.gpus.first_stream + stage
         traffic = []
         for group in dict.fromkeys(call.group for sequence in calls for call in sequence):
-            rings = self._layout.groups[group][stage]
+            rings = self._layout.group(group, stage)
             chosen: Integers = np.arange(len(rings.flows.source))
             if self._symmetry:
                 chosen = distinct_flows(rings.flows, chosen)

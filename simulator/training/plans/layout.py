@@ -5,7 +5,7 @@ Equivalent replicas and flows are detected, so that only one of each has to be s
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 import numpy as np
@@ -23,57 +23,63 @@ __all__ = ['Layout', 'distinct_flows', 'remaining_bandwidth']
 class Layout:
     """The communication groups of a multi-GPU worker.
 
-    *top_k* is the model's number of experts per token, or 0 for a dense model.
+    *top_k* is the model's number of experts per token, or 0 for a dense model. Each group is
+    routed on first use, because a search rejects most plans by their first stage.
 
     Attributes
     ----------
     grid : int array, shape (replicas, pipeline, tensor)
         The GPU of each rank.
-    tensor, data : list of Rings
-        The groups of each stage; empty if that degree is 1.
-    groups : dict of str to list
-        Those two, and likewise the groups `context`, `expert` and `expert_data`.
-    sends : dict of (int, int) to Flows
-        The transfers from one stage to another.
     """
 
     def __init__(self, gpus: GpuNetwork, plan: ParallelPlan, first_gpu: int = 0, top_k: int = 0):
-        self.gpus = gpus
-        self.grid = grid = first_gpu + plan.ranks()
-        stages = range(plan.pipeline)
-        self.tensor = [Rings(gpus, grid[:, stage]) for stage in stages if plan.tensor > 1]
-        self.data = [Rings(gpus, grid[:, stage].T) for stage in stages if plan.replicas > 1]
-        self.groups: dict[Group, Sequence[Rings | Exchanges]] = {
-            'tensor': self.tensor,
-            'data': self.data,
-            'context': [
-                Rings(gpus, grid[:, stage].T.reshape(-1, plan.context))
-                for stage in stages
-                if plan.context > 1
-            ],
-        }
-        sets = [grid[:, stage].reshape(-1, plan.expert_gpus) for stage in stages if top_k]
-        self.groups['expert'] = [
-            Exchanges(gpus, members, plan, top_k) for members in sets if plan.expert_gpus > 1
-        ]
-        self.groups['expert_data'] = [
-            Rings(gpus, members.T) for members in sets if plan.expert_replicas > 1
-        ]
+        self.gpus, self._plan, self._top_k = gpus, plan, top_k
+        self.grid = first_gpu + plan.ranks()
+        self._groups: dict[tuple[Group, int], Rings | Exchanges] = {}
+        self._idle_seconds: dict[tuple[int, Call, Algorithm], float] = {}
+
+    def group(self, name: Group, stage: int) -> Rings | Exchanges:
+        """Return the groups of one dimension in a stage. They must have more than one member."""
+        if (name, stage) not in self._groups:
+            self._groups[name, stage] = self._build_group(name, self.grid[:, stage])
+        return self._groups[name, stage]
+
+    def _build_group(self, name: Group, ranks: Integers) -> Rings | Exchanges:
+        plan = self._plan
+        if name == 'tensor':
+            return Rings(self.gpus, ranks)
+        if name == 'data':
+            return Rings(self.gpus, ranks.T)
+        if name == 'context':
+            return Rings(self.gpus, ranks.T.reshape(-1, plan.context))
+        members = ranks.reshape(-1, plan.expert_gpus)
+        if name == 'expert':
+            return Exchanges(self.gpus, members, plan, self._top_k)
+        return Rings(self.gpus, members.T)
+
+    @cached_property
+    def sends(self) -> dict[tuple[int, int], Flows]:
+        """The transfers from one stage to another."""
+        plan, grid = self._plan, self.grid
         pairs = {
             ((chunk + back) % plan.pipeline, (chunk + 1 - back) % plan.pipeline)
             for chunk in range(plan.chunks - 1)
             for back in (0, 1)
         }
-        self.sends = {
-            (source, target): Flows.between(gpus, grid[:, source], grid[:, target])
+        return {
+            (source, target): Flows.between(self.gpus, grid[:, source], grid[:, target])
             for source, target in sorted(pairs)
             if source != target
         }
-        kinds = [np.zeros((plan.replicas, 1), np.bool_)]
+
+    @cached_property
+    def _replica_kind(self) -> Integers:
+        replicas = len(self.grid)
+        kinds = [np.zeros((replicas, 1), np.bool_)]
         for flows in self._replica_flows():
-            kinds.append(np.zeros((plan.replicas, flows.kind.max() + 1), np.bool_))
+            kinds.append(np.zeros((replicas, flows.kind.max() + 1), np.bool_))
             kinds[-1][flows.group, flows.kind] = True
-        self._replica_kind = np.unique(np.hstack(kinds), axis=0, return_inverse=True)[1].ravel()
+        return np.unique(np.hstack(kinds), axis=0, return_inverse=True)[1].ravel()
 
     @property
     def is_uniform(self) -> bool:
@@ -105,19 +111,32 @@ class Layout:
         """Return the time of a stage's collective *calls*, one after another on an idle network."""
         seconds = 0.0
         for call in calls:
-            rings = self.groups[call.group][stage]
-            seconds += rings.seconds(rings.volume([call], algorithm))
+            key = stage, call, algorithm
+            if key not in self._idle_seconds:
+                rings = self.group(call.group, stage)
+                self._idle_seconds[key] = rings.seconds(rings.volume([call], algorithm))
+            seconds += self._idle_seconds[key]
         return seconds
 
     def links(self) -> Integers:
         """Return the indices of all network links that a training step uses."""
-        flows = [rings.flows for stages in self.groups.values() for rings in stages]
-        flows += self.sends.values()
+        plan = self._plan
+        sizes: dict[Group, int] = {'data': plan.replicas, 'context': plan.context}
+        if self._top_k:
+            sizes |= {'expert': plan.expert_gpus, 'expert_data': plan.expert_replicas}
+        flows = [
+            self.group(name, stage).flows
+            for name, size in sizes.items()
+            for stage in range(plan.pipeline)
+            if size > 1
+        ]
+        flows += self._replica_flows()
         links = np.unique(np.concatenate([[-1], *(flow_set.links.ravel() for flow_set in flows)]))
         return links[1:]
 
     def _replica_flows(self) -> Iterator[Flows]:
-        yield from (rings.flows for rings in self.tensor)
+        if self._plan.tensor > 1:
+            yield from (self.group('tensor', stage).flows for stage in range(self._plan.pipeline))
         yield from self.sends.values()
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -96,9 +97,6 @@ class Flows:
         Its route, padded with -1.
     byte_seconds : float array, shape (flows,)
         Seconds per byte of the volume on the flow's busiest link.
-    kind : int array, shape (flows,)
-        Flows of the same kind have the same size, latency and contention on every hop, and the
-        same TCP settings and packet loss.
     """
 
     def __init__(
@@ -113,10 +111,20 @@ class Flows:
             load = np.bincount(link, load.ravel())[link].reshape(self.links.shape)
         seconds = np.where(self.links >= 0, load / gpus.network.bandwidth[self.links], 0.0)
         self.byte_seconds = seconds.max(axis=1)
-        features = np.column_stack([weight, self.crosses, self.latency, seconds])
-        if (tcp := gpus.network.tcp) is not None:
-            features = np.column_stack([features, tcp.describe(source, target, self.links)])
-        self.kind = np.unique(features.astype(np.float32), axis=0, return_inverse=True)[1].ravel()
+        self._hop_seconds, self._tcp = seconds, gpus.network.tcp
+
+    @cached_property
+    def kind(self) -> Integers:
+        """The class of each flow.
+
+        Flows of the same kind have the same size, latency and contention on every hop, and the
+        same TCP settings and packet loss.
+        """
+        columns = [self.weight, self.crosses, self.latency, self._hop_seconds]
+        if self._tcp is not None:
+            columns.append(self._tcp.describe(self.source, self.target, self.links))
+        features = np.column_stack(columns).astype(np.float32)
+        return np.unique(features, axis=0, return_inverse=True)[1].ravel()
 
     @classmethod
     def between(cls, gpus: GpuNetwork, source: Integers, target: Integers) -> Flows:

@@ -8,7 +8,7 @@ ranking is therefore exact.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from heapq import heapify, heappop, heappush
 from itertools import chain, product
@@ -23,9 +23,9 @@ from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.graph import stage_costs
 from simulator.training.plans.kernels import Kernels
 from simulator.training.plans.layout import Layout
-from simulator.training.plans.memory import peak_memory, stage_memory
+from simulator.training.plans.memory import peak_memory
 from simulator.training.plans.patterns import GpuNetwork
-from simulator.training.plans.plan import ParallelPlan, Recompute
+from simulator.training.plans.plan import ParallelPlan, RankOrder, Recompute
 from simulator.training.plans.step import StepResult, simulate_layout
 from simulator.training.plans.validity import divisors, plan_errors, precision_errors
 
@@ -89,10 +89,9 @@ def candidates(
             continue
         sizes = [size for size in divisors(max(batch // data, 1)) if size <= MAX_MICRO_BATCH]
         most = min(MAX_VIRTUAL_STAGES, num_layers // pipeline) if pipeline > 1 else 1
-        orders = ['tp-dp-pp', 'tp-pp-dp'] if min(pipeline, data) > 1 else ['tp-dp-pp']
         zeros = (1, 3) if experts else range(4)
         options = {
-            'order': values('order', *orders),
+            'order': _orders(pipeline, data, given),
             'virtual_stages': values('virtual_stages', *range(1, max(most, 1) + 1)),
             'micro_batch_size': values('micro_batch_size', *sizes),
             'zero': values('zero', *(zeros if data * context > 1 else [0])),
@@ -102,6 +101,13 @@ def candidates(
         }
         for chosen in product(*options.values()):
             yield ParallelPlan(**{**given, **degrees, **dict(zip(options, chosen, strict=True))})
+
+
+def _orders(pipeline: int, data: int, given: Mapping[str, Any]) -> tuple[RankOrder, ...]:
+    """Return the rank orders to try."""
+    if 'order' in given:
+        return (given['order'],)
+    return ('tp-dp-pp', 'tp-pp-dp') if min(pipeline, data) > 1 else ('tp-dp-pp',)
 
 
 def lower_bound(
@@ -143,7 +149,7 @@ def _pass_bound(
 ) -> float:
     """Return a lower bound on the time of one pass, given the idle-network time of collectives."""
     busy = slowdown * cost.seconds
-    if layout.is_uniform:
+    if cost.tensor and layout.is_uniform:
         busy += tensor_exposed(plan, profile) * traffic(cost.tensor)
     busy += profile.context_exposed * traffic(cost.context) + traffic(cost.expert)
     sharded = traffic(cost.data)
@@ -176,38 +182,28 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
     settings in *given* are fixed. ``deployment.plan`` is ignored.
     """
     model, profile = deployment.model, deployment.profile
-    capacity = float(deployment.devices.memory[:gpus].min()) if deployment.checks_memory else inf
     network = GpuNetwork(deployment.network, profile, deployment.settings, streams=gpus)
     layouts: dict[tuple[Any, ...], Layout] = {}
-    result, bounded = SearchResult(), []
-    for plan in candidates(model.num_layers, gpus, given, model):
-        if error := next(
-            chain(plan_errors(model, plan), precision_errors(model, plan, profile)), None
-        ):
-            result.rejection = result.rejection or f'{error[0]}: {error[1]}'
-            continue
-        result.possible += 1
-        smallest = inf if result.smallest is None else result.smallest[0]
-        if stage_memory(model, plan, profile, 0).total > max(capacity, smallest):
-            continue
-        needed = peak_memory(model, plan, profile).total
-        if needed < smallest:
-            result.smallest = needed, plan
-        if needed <= capacity:
-            bounded.append((_compute_bound(deployment, plan), result.possible, 0, plan))
+    result = SearchResult()
+    bounded = []
+    for number, plan in enumerate(_fitting_plans(deployment, gpus, given, result)):
+        bound = _compute_bound(deployment, plan)
+        orders = _orders(plan.pipeline, plan.data, given)
+        bounded += [(bound, number, order, 0, plan) for order in orders]
     result.fitting = len(bounded)
     slowest = inf
     heapify(bounded)
     while bounded and bounded[0][0] <= slowest:
-        bound, number, refinements, plan = heappop(bounded)
+        bound, number, order, refinements, plan = heappop(bounded)
+        plan = replace(plan, order=order)
         degrees = plan.tensor, plan.pipeline, plan.context, plan.expert
-        key = *degrees, plan.order, plan.virtual_stages > 1
+        key = *degrees, order, plan.virtual_stages > 1
         if key not in layouts:
             layouts[key] = Layout(network, plan, top_k=model.top_k)
         layout = layouts[key]
         if refinements < 2:  # with the first stage, then with all stages
             refined = lower_bound(deployment, plan, layout, None if refinements else 1)
-            heappush(bounded, (max(bound, refined), number, refinements + 1, plan))
+            heappush(bounded, (max(bound, refined), number, order, refinements + 1, plan))
             continue
         step = simulate_layout(model, plan, profile, layout, slowdown=deployment.slowdown)
         result.simulated += 1
@@ -216,6 +212,29 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
         if len(ranking) >= top:
             slowest = result.ranking[-1].step.seconds
     return result
+
+
+def _fitting_plans(
+    deployment: Deployment, gpus: int, given: Mapping[str, Any], result: SearchResult
+) -> Iterator[ParallelPlan]:
+    """Yield the valid plans that fit in memory, and record the other candidates in *result*.
+
+    The rank order affects neither, so each plan stands for all its orders.
+    """
+    model, profile = deployment.model, deployment.profile
+    capacity = float(deployment.devices.memory[:gpus].min()) if deployment.checks_memory else inf
+    for plan in candidates(model.num_layers, gpus, {'order': 'tp-dp-pp', **given}, model):
+        if error := next(
+            chain(plan_errors(model, plan), precision_errors(model, plan, profile)), None
+        ):
+            result.rejection = result.rejection or f'{error[0]}: {error[1]}'
+            continue
+        result.possible += len(_orders(plan.pipeline, plan.data, given))
+        needed = peak_memory(model, plan, profile).total
+        if result.smallest is None or needed < result.smallest[0]:
+            result.smallest = needed, plan
+        if needed <= capacity:
+            yield plan
 
 
 def _rank(ranked: Ranked) -> tuple[float, float]:
