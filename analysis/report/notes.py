@@ -83,8 +83,8 @@ def proxy_notice(study: Study) -> Markup:
     if all('model' not in group.scenario['learning'] for group in groups):
         return say(
             'The runs are timing-only: compute time, traffic and memory are simulated for '
-            '{}. Convergence is not simulated, so higher throughput does not imply a shorter '
-            'time to a target loss.',
+            '{}. The optimizer is assumed to be Adam. Convergence is not simulated, so higher '
+            'throughput does not imply a shorter time to a target loss.',
             shortlist([*dict.fromkeys(map(_simulated_model, groups))], MAX_ITEMS),
         )
     groups = [group for group in groups if 'model' in group.scenario['learning']]

@@ -275,7 +275,7 @@ def _sustained_flops(rows: Sequence[TrainingRow]) -> float:
     The estimate is the upper quartile of the measured model FLOP/s per GPU.
     """
     rates = [
-        row.model.flops_per_token
+        row.model.training_flops(frozen=row.plan.lora)
         * row.model.seq_length
         * row.plan.global_batch_size
         / (row.plan.gpus * (row.step_seconds or np.inf))

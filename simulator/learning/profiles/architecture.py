@@ -64,6 +64,8 @@ class Architecture:
         Bytes per parameter and per activation: 2 for half precision.
     mtp_layers : int
         Layers for multi-token prediction. Each is one more block followed by the output layer.
+    moments : int
+        Values of optimizer state per parameter: 2 for Adam.
 
     Examples
     --------
@@ -92,6 +94,7 @@ class Architecture:
     latent_attention: LatentAttention | None = None
     global_heads: GlobalHeads | None = None
     mtp_layers: int = 0
+    moments: int = 2
 
     def validate(self) -> None:
         """Raise a `ValueError` if the dimensions contradict each other."""
@@ -212,9 +215,14 @@ class Architecture:
 
     @property
     def flops_per_token(self) -> float:
-        """The FLOPs per token for one forward and backward pass, as used to compute MFU.
+        """The `training_flops` with all weights trained."""
+        return self.training_flops(frozen=False)
 
-        Recomputation is not counted, and the causal mask is not deducted.
+    def training_flops(self, *, frozen: bool) -> float:
+        """Return the FLOPs per token of one forward and backward pass, as used to compute MFU.
+
+        Recomputation is not counted, and the causal mask is not deducted. *frozen* weights need no
+        gradients.
         """
         logits = (1 + self.mtp_layers) * self.vocab_size * self.hidden_size
         scores = sum(
@@ -222,7 +230,8 @@ class Architecture:
             for kind in self.attentions
         )
         depth = 1 + self.mtp_layers / self.num_layers
-        return 6.0 * (self._block_parameters(self.top_k) + logits + depth * scores)
+        weights = self._block_parameters(self.top_k) + logits
+        return (4.0 if frozen else 6.0) * weights + 6.0 * depth * scores
 
     def _block_parameters(self, routed: int) -> int:
         """Return the weights of all blocks, counting *routed* experts per expert layer."""

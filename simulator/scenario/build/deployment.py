@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from math import lcm
 
 import networkx as nx
 
 from simulator.cluster.cluster import Devices
 from simulator.cluster.network import Network
+from simulator.errors import Problem, ScenarioError
 from simulator.learning.profiles.architecture import Architecture
 from simulator.scenario.build.cluster import device_profile_of, link_settings_of
 from simulator.scenario.schema import Scenario
 from simulator.scenario.sections.parallelism import Parallelism
+from simulator.training.memory import moments_of
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.run_info import nodes_with
@@ -52,8 +55,10 @@ def deployment_of(
         return None
     cluster = scenario.cluster
     model, profile = architecture_of(scenario), device_profile_of(cluster)
-    assert model is not None  # noqa: S101 - see `check_requirements`
-    assert profile is not None  # noqa: S101
+    if model is None or profile is None:  # `check_requirements` reports the details
+        raise ScenarioError([Problem('Expected a transformer and a GPU preset.', 'parallelism')])
+    if scenario.learning is not None and not scenario.timing_only:
+        model = replace(model, moments=moments_of(scenario.learning.optimizer()))
     plan = plan_of(scenario.parallelism, site_size(graph))
     return Deployment(
         model,

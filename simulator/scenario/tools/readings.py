@@ -69,6 +69,8 @@ def cluster_reading(cluster: Cluster, world: ClusterSetup) -> dict[str, Any]:
     notes = [graph.graph['merged']] if 'merged' in graph.graph else []
     notes += _ignored_trace_devices(cluster, world.workers)
     notes += cluster.device.notes(has_plan=world.deployment is not None)
+    if world.deployment is not None and world.deployment.timing_only:
+        notes.append('memory and the optimizer step of a timing-only run are those of Adam')
     notes += _links_between_sites(network)
     return {
         'nodes': dict(Counter(_role(node) for _, node in graph.nodes(data=True))),

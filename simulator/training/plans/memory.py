@@ -1,4 +1,4 @@
-"""Peak memory of one GPU under a parallel plan, with mixed-precision Adam."""
+"""Peak memory of one GPU under a parallel plan."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ class GpuMemory(NamedTuple):
 
 def peak_memory(model: Architecture, plan: ParallelPlan, profile: DeviceProfile) -> GpuMemory:
     """Return the memory breakdown of the GPU with the highest peak usage."""
-    stages = (stage_memory(model, plan, profile, stage) for stage in range(plan.pipeline))
+    chunks = model_chunks(model, plan)
+    # Of the stages with equal contents, the first has the most micro-batches in flight.
+    first = {chunks[stage :: plan.pipeline]: stage for stage in reversed(range(plan.pipeline))}
+    stages = (stage_memory(model, plan, profile, stage) for stage in sorted(first.values()))
     return max(stages, key=lambda memory: memory.total)
 
 
@@ -58,12 +61,14 @@ def stage_memory(
     logits = 0.0
     if stage == plan.pipeline - 1:  # in the model's precision, and as float32 for the loss
         columns = plan.padded_vocabulary(model.vocab_size) / plan.tensor
-        logits = (element + 4) * plan.tokens(model.seq_length) * columns
+        in_flight = plan.micro_batches if plan.schedule == 'gpipe' else 1
+        logits = (element + 4 * in_flight) * plan.tokens(model.seq_length) * columns
     trained = not plan.lora
+    state_bytes = 4 * (model.moments + (element < 4))  # half precision needs a float32 master copy
     return GpuMemory(
         parameters=profile.state_factor * element * (held(3) + gathered),
         gradients=profile.gradient_factor * element * held(2) * trained,
-        optimizer=profile.state_factor * (12 if element < 4 else 8) * held(1) * trained,
+        optimizer=profile.state_factor * state_bytes * held(1) * trained,
         activations=_activation_bytes(model, plan, profile, stage),
         logits=profile.logits_factor * logits,
         reserve=profile.reserved_bytes,

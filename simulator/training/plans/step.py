@@ -145,10 +145,11 @@ def simulate_layout(
     _, ends = rows.times(launched)
     seconds = float(ends.max())
     tokens_per_second = plan.global_batch_size * model.seq_length / seconds
+    flops_per_token = model.training_flops(frozen=plan.lora)
     return StepResult(
         seconds=seconds,
         tokens_per_second=tokens_per_second,
-        mfu=tokens_per_second * model.flops_per_token / (plan.gpus * profile.peak_flops),
+        mfu=tokens_per_second * flops_per_token / (plan.gpus * profile.peak_flops),
         breakdown=_breakdown(graph, ends),
         memory=peak_memory(model, plan, profile),
         bytes=graph.bytes,

@@ -48,10 +48,11 @@ def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
     if board.steps and board.last_round_at and charged:
         step_seconds = _elapsed(experiment) / board.steps
         tokens = plan.global_batch_size * model.seq_length / step_seconds
+        flops = tokens * model.training_flops(frozen=plan.lora)
         summary = {
             'step_seconds': step_seconds,
             'tokens_per_second': deployment.workers * tokens,
-            'mfu': tokens * model.flops_per_token / (plan.gpus * deployment.profile.peak_flops),
+            'mfu': flops / (plan.gpus * deployment.profile.peak_flops),
         }
         parts = Breakdown(
             *(np.sum([group.totals for group in groups if group.steps], 0) / charged).tolist()

@@ -11,7 +11,7 @@ from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.network import Network
 from simulator.learning.profiles.architecture import Architecture, LatentAttention
 from simulator.learning.profiles.transformers import transformer
-from simulator.training.plans.memory import stage_memory
+from simulator.training.plans.memory import peak_memory, stage_memory
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.step import simulate_step
 from simulator.training.plans.validity import plan_errors, precision_errors
@@ -127,6 +127,11 @@ def test_model_flops_count_active_experts_and_unmasked_attention():
     assert result.mfu == pytest.approx((BLOCKS + 2 * SCORES + LOGITS) / (BLOCKS + SCORES + LOGITS))
 
 
+def test_mfu_with_lora_counts_no_weight_gradients():
+    counted, computed = (2 * (BLOCKS + LOGITS) + scores * SCORES for scores in (6, 3))
+    assert step(lora=True).mfu == pytest.approx(counted / computed)
+
+
 def test_the_layer_profile_agrees_with_the_architecture():
     profile = transformer(
         num_layers=61,
@@ -228,6 +233,26 @@ def test_state_of_experts_float32_lora_and_pipeline_stages():
     weights = [memory(tied, stage, pipeline=4, tensor=2).parameters for stage in range(4)]
     assert weights == [LAYER + V * H, LAYER, LAYER, LAYER + V * H]
     assert memory(tensor=2).logits == 6 * S * V / 2
+
+
+def test_optimizer_state_is_the_master_copy_and_the_moments():
+    states = [memory(replace(DENSE, moments=moments)).optimizer for moments in (0, 1, 2)]
+    assert states == [4 * WEIGHTS, 8 * WEIGHTS, 12 * WEIGHTS]
+
+
+def test_gpipe_keeps_the_softmax_of_every_micro_batch():
+    settings = {'stage': 1, 'pipeline': 2, 'global_batch_size': 8}
+    assert memory(**settings).logits == (2 + 4) * S * V
+    assert memory(**settings, schedule='gpipe').logits == (2 + 8 * 4) * S * V
+
+
+@pytest.mark.parametrize('layers', [(), (1, 3, 3, 1, 3, 1), (0, 1, 1, 1, 1, 8), (1,) * 12])
+def test_peak_memory_is_that_of_the_fullest_stage(layers):
+    model = replace(MOE, num_layers=12, dense_layers=2)
+    virtual = max(len(layers) // 6, 1)
+    plan = ParallelPlan(pipeline=6, virtual_stages=virtual, layers=layers, global_batch_size=12)
+    totals = [stage_memory(model, plan, IDEAL, stage).total for stage in range(6)]
+    assert peak_memory(model, plan, IDEAL).total == max(totals)
 
 
 def test_the_optimizer_updates_only_its_shard():

@@ -9,6 +9,8 @@ from simulator.errors import ScenarioError
 from simulator.recording import Identity, RunFolder
 from simulator.runner import execute
 from simulator.scenario import RunSpec
+from simulator.scenario.build.predictions import memory_requirements
+from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.load import load_text
 from simulator.scenario.sections.parallelism import Parallelism
 from simulator.training.plans import single_worker
@@ -312,3 +314,41 @@ def test_training_algorithms_run_between_groups(run, training):
     assert summary['rounds'] == 3
     assert summary['bytes'] > 1e7
     assert 0 < summary['mfu'] < 0.6
+
+
+@pytest.mark.parametrize(
+    ('optimizer', 'state'),  # bytes per parameter: a float32 master copy, and 4 per moment
+    [
+        (None, 12),
+        ('adam', 12),
+        ({'sgd': {'lr': 0.1}}, 4),
+        ({'sgd': {'lr': 0.1, 'momentum': 0.9}}, 8),
+    ],
+)
+def test_memory_follows_the_optimizer_and_includes_the_outer_state(optimizer, state):
+    settings = {'training': 'diloco'}
+    if optimizer:
+        settings |= SMALL_MODEL | {'learning.optimizer': optimizer}
+    scenario = spec_of(SITES, settings).scenario
+    memory = memory_requirements(scenario, build_run_info(scenario))[0].bytes
+    assert memory['optimizer'] == state * memory['parameters'] / 2
+    # The outer momentum in float32 and the starting point in half precision, over 8 GPUs
+    assert memory['algorithm state'] == pytest.approx(6 * 1.316e9 / 8, rel=0.01)
+
+
+@pytest.mark.parametrize(
+    ('settings', 'message'),
+    [
+        ({'parallelism.pipeline': 3, 'parallelism.data': 1}, 'does not divide'),
+        ({'parallelism.data': 64}, 'does not divide'),
+        ({'learning.simulate_as': 'resnet50'}, 'decoder-only transformer'),
+        ({'cluster.device': None}, 'requires a device profile'),
+    ],
+)
+def test_a_default_f_does_not_hide_an_invalid_plan(settings, message):
+    robust = {
+        'training': {'all_reduce': {'aggregation': 'trimmed_mean'}},
+        'adversary': {'workers': {'count': 1, 'attack': 'sign_flip'}},
+    }
+    with pytest.raises(ScenarioError, match=message):
+        spec_of(SITES, robust | settings)
