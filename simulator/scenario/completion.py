@@ -1,6 +1,7 @@
-"""Validate a scenario and fill in the settings derived from its `adversary` section.
+"""Validate a scenario and fill in the settings that derive from its other sections.
 
-These are the number of workers, if Byzantine ones are added, and the `f` of aggregation rules.
+These are the number of workers, if Byzantine ones are added, the speed of a device preset for a
+float32 model, and the `f` of aggregation rules.
 Resolved scenarios hold the results, so completing them again changes nothing.
 """
 
@@ -12,8 +13,10 @@ from typing import Any, NamedTuple
 
 from simulator.catalogue import Shape, format_path
 from simulator.errors import BosphorusError
-from simulator.scenario.schema import WORKER_ROLES, Scenario
+from simulator.scenario.schema import WORKER_ROLES, Learning, Scenario
+from simulator.scenario.sections.devices import WithPreset
 from simulator.scenario.spelling import scenario_shape
+from simulator.units import FlopsPerSecond, format_quantity
 
 __all__ = ['Completed', 'complete_scenario']
 
@@ -45,35 +48,20 @@ def complete_scenario(data: Mapping[str, Any]) -> Completed:
     places = list(_missing_f(data.get('training'), scenario_shape().at('training'), ('training',)))
     # f depends on the rest of the scenario, which can only be read if f has some value
     scenario = Scenario.model_validate(_with_f(data, places, 1))
-    if changes := _added_workers(scenario):
+    if changes := _added_workers(scenario) | _float32_speeds(data, scenario):
         data = _with_values(data, changes)
         scenario = Scenario.model_validate(_with_f(data, places, 1))
     if not places:
         return Completed(scenario, {})
     from simulator.scenario.build.default_f import default_f
 
-    # The checks report an invalid plan, which has no workers to count.
-    f, meaning = (0, '') if _has_invalid_plan(scenario) else default_f(scenario)
+    f, meaning = default_f(scenario)
     note = {
         'value': f,
         'meaning': meaning,
         'keys': [format_path((*place, 'f')) for place in places],
     }
     return Completed(Scenario.model_validate(_with_f(data, places, f)), note)
-
-
-def _has_invalid_plan(scenario: Scenario) -> bool:
-    """Return whether the `parallelism` section cannot group the cluster's GPUs into workers."""
-    if scenario.parallelism is None:
-        return False
-    from simulator.scenario.build.setup import build_setup
-    from simulator.scenario.checks.parallelism import check_plan, check_requirements
-
-    try:
-        graph = build_setup(scenario).hardware.graph
-        return any(check_requirements(scenario, graph)) or any(check_plan(scenario, graph))
-    except BosphorusError:
-        return True
 
 
 def _missing_f(data: Any, shape: Shape, place: Place) -> Iterator[Place]:
@@ -123,6 +111,37 @@ def _added_workers(scenario: Scenario) -> dict[Place, Any]:
             resolved = section.model_dump(by_alias=True, exclude_none=True, exclude={'added'})
             changes['adversary', role] = {'holds_data': False, **resolved}
     return changes
+
+
+def _float32_speeds(data: Mapping[str, Any], scenario: Scenario) -> dict[Place, Any]:
+    """Return the overrides that give device presets their speed for a float32 model.
+
+    A `speed` in the scenario stays as it is. A parallel plan accounts for the precision itself.
+    """
+    cluster, learning = scenario.cluster, scenario.learning
+    if learning is None or scenario.parallelism is not None:
+        return {}
+    sections: list[tuple[Place, Any, WithPreset]] = [
+        (('cluster', 'device'), data['cluster'].get('device'), cluster.device)
+    ]
+    overrides = data['cluster'].get('overrides', {}).get('devices', {})
+    sections += [
+        (('cluster', 'overrides', 'devices', name), written, cluster.overrides.devices[str(name)])
+        for name, written in overrides.items()
+    ]
+    changes: dict[Place, Any] = {}
+    for place, written, section in sections:
+        keys = written if isinstance(written, Mapping) else {'preset': written}
+        if 'speed' not in keys and (speed := section.float32_speed()):
+            changes[place] = {**keys, 'speed': format_quantity(speed, FlopsPerSecond)}
+    return changes if changes and _is_float32(learning) else {}
+
+
+def _is_float32(learning: Learning) -> bool:
+    try:
+        return learning.simulate_as is None or learning.simulate_as().precision == 'float32'
+    except BosphorusError:  # reported by the scenario checks, with its source position
+        return False
 
 
 def _with_values(data: Mapping[str, Any], values: Mapping[Place, Any]) -> Mapping[str, Any]:

@@ -21,13 +21,14 @@ from simulator.scenario.build.cluster import (
     link_settings_of,
     shared_builder,
 )
-from simulator.scenario.build.deployment import deployment_of
+from simulator.scenario.build.deployment import deployment_of, plan_of, site_size
 from simulator.scenario.build.learning import load_and_partition, load_dataset
 from simulator.scenario.build.run_info import describe_run
 from simulator.scenario.schema import Scenario
 from simulator.seeds import Seeds
 from simulator.training import RunInfo
 from simulator.training.adversary import Adversary
+from simulator.training.plans.deployment import grouped_graph
 
 __all__ = [
     'LearningSetup',
@@ -92,12 +93,15 @@ class RunSetup:
         """The cluster as the algorithm sees it: with `parallelism`, a group of GPUs is a worker."""
         return group_gpus(self.scenario, self.hardware)
 
-    @property
+    @cached_property
     def graph(self) -> nx.Graph[int]:
         """The topology of `cluster`, which is cheaper to build than its links."""
-        if self.scenario.parallelism is None and 'cluster' not in vars(self):
-            return self._builder.graph
-        return self.cluster.graph
+        if 'cluster' in vars(self):
+            return self.cluster.graph
+        graph, section = self._builder.graph, self.scenario.parallelism
+        if section is None:
+            return graph
+        return grouped_graph(graph, plan_of(section, site_size(graph)).gpus)
 
     @cached_property
     def link_settings(self) -> LinkSettings:

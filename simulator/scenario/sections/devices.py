@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from math import isclose
 from typing import Annotated, Any, ClassVar
 
 from pydantic import AfterValidator, GetJsonSchemaHandler, WithJsonSchema, model_validator
@@ -38,7 +39,6 @@ def _known_preset(written: str) -> str:
 
 
 _NAMES: dict[str, Any] = {'type': 'string', 'examples': [*PRESETS]}
-_WITHOUT_PLAN = 'a rough speed for large half-precision models; uncalibrated without `parallelism`'
 
 
 class WithPreset(Section):
@@ -64,6 +64,15 @@ class WithPreset(Section):
         written = data.get('preset')
         name = preset_name(written) if isinstance(written, str) else None
         return PRESETS[name].settings if name else {}
+
+    def device_profile(self) -> DeviceProfile | None:
+        """Return the device profile of the preset, or None."""
+        return PRESETS[self.preset].profile if self.preset else None
+
+    def float32_speed(self) -> float | None:
+        """Return the sustained FLOP/s of a float32 model according to the profile, or None."""
+        profile = self.device_profile()
+        return profile.sustained_flops * profile.float32_speed if profile else None
 
     @classmethod
     def __get_pydantic_json_schema__(
@@ -124,9 +133,15 @@ class Device(WithPreset):
 
     def is_supplied(self, key: str) -> bool:
         """Return whether the setting *key* matches the value in the device preset or profile."""
+        if key == 'speed' and self._has_float32_speed():
+            return True
         defaults = Device(preset=self.preset, profile=self.profile)
         supplied = defaults.model_fields_set - {'preset', 'profile'}
         return key in supplied and getattr(self, key) == getattr(defaults, key)
+
+    def _has_float32_speed(self) -> bool:
+        speed = self.float32_speed()
+        return speed is not None and isinstance(self.speed, float) and isclose(self.speed, speed)
 
     def notes(self, *, has_plan: bool = False) -> Iterator[str]:
         """Yield a one-line summary of the device preset or profile for `bosphorus check`."""
@@ -136,7 +151,11 @@ class Device(WithPreset):
                 assumed = '' if self.stack else ' assumed (set `cluster.device.stack`)'
                 source = f'stack {profile.stack}{assumed}, {source}'
             elif self.preset:
-                source = _WITHOUT_PLAN
+                precision = 'float32' if self._has_float32_speed() else 'half-precision'
+                source = (
+                    f'a rough speed for large {precision} models; uncalibrated without '
+                    '`parallelism`'
+                )
         elif self.preset:
             name, source = self.preset, PRESETS[self.preset].description
         else:

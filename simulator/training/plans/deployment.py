@@ -21,15 +21,25 @@ from simulator.cluster.network import Network
 from simulator.learning.profiles.architecture import Architecture
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.stripes import Stripes, find_stripes
+from simulator.training.run_info import nodes_with
 
 if TYPE_CHECKING:
     from simulator.training.plans.layout import Layout
     from simulator.training.plans.patterns import GpuNetwork
     from simulator.training.plans.step import StepResult
 
-__all__ = ['Deployment', 'Floats']
+__all__ = ['Deployment', 'Floats', 'grouped_graph']
 
 Floats = NDArray[np.float64]
+
+
+def grouped_graph(graph: nx.Graph[int], size: int) -> nx.Graph[int]:
+    """Return a copy of a topology in which only the first of every *size* GPUs is a worker."""
+    graph = graph.copy()
+    for number, gpu in enumerate(nodes_with(graph, 'worker')):
+        if number % size:
+            graph.nodes[gpu]['role'] = 'gpu'
+    return graph
 
 
 @dataclass(frozen=True, eq=False)
@@ -107,10 +117,6 @@ class Deployment:
     def grouped(self, graph: nx.Graph[int]) -> tuple[nx.Graph[int], Network, Devices]:
         """Return the cluster description with each worker's GPUs merged into one device."""
         size, gpus = self.plan.gpus, self.workers * self.plan.gpus
-        graph = graph.copy()
-        for gpu in range(gpus):
-            if gpu % size:
-                graph.nodes[gpu]['role'] = 'gpu'
 
         def pooled(rates: Floats) -> Floats:
             rates = rates.copy()
@@ -120,7 +126,11 @@ class Deployment:
         speed, reduce = pooled(self.devices.speed), pooled(self.devices.reduce)
         bandwidth = self.stripes.bandwidth(self.network.bandwidth, self.network.loss)
         network = replace(self.network, bandwidth=bandwidth)
-        return graph, network, replace(self.devices, speed=speed, reduce=reduce)
+        return (
+            grouped_graph(graph, size),
+            network,
+            replace(self.devices, speed=speed, reduce=reduce),
+        )
 
     @cached_property
     def _gpus(self) -> GpuNetwork:

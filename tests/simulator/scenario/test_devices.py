@@ -6,6 +6,7 @@ import pytest
 
 from simulator.cluster.device_presets import GPUS, preset_name, stack_profile
 from simulator.errors import ScenarioError
+from simulator.scenario import RunSpec
 from simulator.scenario.build.cluster import build_devices, build_graph, device_profile_of
 from simulator.scenario.load import load_text
 from simulator.scenario.schema import Scenario
@@ -50,10 +51,27 @@ def test_names_as_people_and_drivers_write_them(written, name):
 
 def test_a_preset_supplies_speed_and_memory():
     spec = spec_with('A100')
-    assert devices(spec).speed.tolist() == [GPUS['a100_80gb'].sustained_flops] * 3
+    assert devices(spec).speed.tolist() == [80e12] * 3  # TF32 has half the peak of bfloat16
     assert devices(spec).memory.tolist() == [80 * GIB] * 3
     assert not spec.warnings
     assert Scenario.model_validate(spec.resolved).cluster == spec.scenario.cluster
+
+
+@pytest.mark.parametrize(
+    ('device', 'settings', 'tflops'),
+    [
+        ('A100', ['learning.simulate_as=gpt2'], [80, 80, 80]),
+        ('A100', ['learning.simulate_as={gpt2: {precision: bfloat16}}'], [160, 160, 160]),
+        ('V100', [], [64 * 15.7 / 125] * 3),  # its data sheet's FP32 and tensor peaks
+        ('{preset: A100, speed: 160 TFLOPS}', [], [160, 160, 160]),
+        ('{speed: 1 TFLOPS}', ['cluster.overrides.devices={1: H100}'], [1, 200, 1]),
+        ('A100', ['cluster.overrides.devices={0..1: {preset: H100, speed: 9 TFLOPS}}'], [9, 9, 80]),
+    ],
+)
+def test_a_preset_has_the_speed_of_the_models_precision(device, settings, tflops):
+    spec = spec_with(device, *settings)
+    assert (devices(spec).speed / 1e12).tolist() == pytest.approx(tflops, rel=0.005)
+    assert RunSpec.of(spec.resolved).resolved == spec.resolved
 
 
 def test_setting_one_key_keeps_the_preset():
@@ -61,7 +79,7 @@ def test_setting_one_key_keeps_the_preset():
     assert device_profile_of(cluster) == replace(
         stack_profile('h100_80gb', 'megatron'), memory=32 * GIB
     )
-    assert cluster.device.speed == GPUS['h100_80gb'].sustained_flops
+    assert cluster.device.speed == 200e12
 
 
 def test_the_stack_selects_the_constants_and_an_assumed_one_is_named():
@@ -99,9 +117,9 @@ def test_a_profile_file_round_trips_and_supplies_the_device(tmp_path):
     path.write_text(format_profile(profile))
     spec = spec_with(f'{{profile: {path}}}')
     assert device_profile_of(spec.scenario.cluster) == profile
-    assert devices(spec).speed[0] == 3e14
+    assert devices(spec).speed[0] == 1.5e14
     path.unlink()
-    assert Scenario.model_validate(spec.resolved).cluster.device.speed == 3e14
+    assert Scenario.model_validate(spec.resolved).cluster.device.speed == 1.5e14
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,6 @@ cluster: {topology: {star: {workers: 2, servers: 1}}, device: A100}
 learning: {data: digits, model: linear, optimizer: {sgd: {lr: 0.1}}, simulate_as: gpt2}
 training: parameter_server
 """
-WIDE = {'mlp': {'hidden': [1000, 1000]}}
 
 
 def warnings_with(phrase, text, settings):
@@ -37,25 +36,6 @@ def warnings_with(phrase, text, settings):
 def test_an_assumed_stack_is_reported_if_the_step_time_depends_on_it(device, count):
     settings = {'cluster.device': device}
     assert len(warnings_with('megatron is assumed', ONE_WORKER, settings)) == count
-
-
-@pytest.mark.parametrize(
-    ('settings', 'remedy'),
-    [
-        ({}, '`cluster.device.speed: 80 Tflop/s`'),  # TF32 has half the peak of bfloat16
-        ({'learning.simulate_as': None, 'learning.model': WIDE}, 'speed: 80 Tflop/s`.'),
-        ({'learning.simulate_as': None}, None),
-        (
-            {'cluster.device': {'speed': '1 TFLOPS'}, 'cluster.overrides.devices': {'1': 'H100'}},
-            '`cluster.overrides.devices.1.speed: 200 Tflop/s`',
-        ),
-        ({'cluster.device': {'preset': 'A100', 'speed': '80 Tflop/s'}}, None),
-        ({'learning.simulate_as': {'gpt2': {'precision': 'bfloat16'}}}, None),
-    ],
-)
-def test_float32_at_a_half_precision_speed_is_reported(settings, remedy):
-    messages = warnings_with('half-precision speed', WITHOUT_PLAN, settings)
-    assert [remedy in message for message in messages] == ([True] if remedy else [])
 
 
 def test_the_note_admits_how_much_longer_metas_run_took():
