@@ -46,6 +46,9 @@ class Alias:
         depend on the name keep using it.
     parts : tuple of str, optional
         For a list-valued option, names that set one element each, such as `beta1` and `beta2`.
+    preferred : str, optional
+        For a key of a scenario section, a name that listings, editors and error messages offer
+        instead of the standard one. Resolved scenarios keep the standard name.
 
     Examples
     --------
@@ -53,10 +56,24 @@ class Alias:
     ('learning_rate', 'rate')
     """
 
-    def __init__(self, *synonyms: str, was: str = '', parts: tuple[str, ...] = ()):
+    def __init__(
+        self, *synonyms: str, was: str = '', parts: tuple[str, ...] = (), preferred: str = ''
+    ):
         self.was = was
         self.parts = parts
-        self.names = (*synonyms, was) if was else synonyms
+        self.preferred = preferred
+        self.names = tuple(name for name in (preferred, *synonyms, was) if name)
+
+    def listing(self, standard: str) -> tuple[str, list[str]]:
+        """Return the name to offer for the key *standard*, and the key's other names.
+
+        Examples
+        --------
+        >>> Alias(preferred='message_loss').listing('loss')
+        ('message_loss', ['loss'])
+        """
+        name = self.preferred or standard
+        return name, [other for other in (standard, *self.names, *self.parts) if other != name]
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Alias) and vars(self) == vars(other)
@@ -163,6 +180,10 @@ class Spellings:
         if key in self.aliases:
             return key
         return self._standard.get(key) or (self._fallback and self._fallback(key)) or key
+
+    def preferred(self, key: str) -> str:
+        """Return the name to offer for the standard key *key*."""
+        return self.aliases[key].listing(key)[0] if key in self.aliases else key
 
     def rename(self, data: Mapping[str, Any]) -> dict[str, Any]:
         """Return a copy of *data* in which aliases are replaced by standard keys.

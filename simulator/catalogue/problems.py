@@ -126,7 +126,7 @@ def _message(detail: ErrorDetails, place: Place, parent: Shape) -> tuple[str, bo
         cause = context['error']  # a custom pydantic error holds only the text
         return cause if isinstance(cause, str) else message_of(cause), False
     if kind in ('model_type', 'dict_type'):
-        keys = parent.at(place[-1]).names if place else ()
+        keys = parent.at(place[-1]).preferred_names if place else ()
         return _mismatch('a mapping', detail, valid('keys', keys)), False
     if kind == 'list_type':  # the usual mistake is a single value
         return _mismatch(f'a list such as [{_format_input(detail)}]', detail), False
@@ -143,7 +143,7 @@ def _unknown(key: str | int, parent: Shape) -> str:
         return f'This key is an alias of `{standard}`, which is also set. Remove one of them.'
     if key in parent.without:
         return unknown_key(f' {_sentence(parent.without[str(key)])}')
-    listing = valid('keys', parent.names) or ' This component has no options.'
+    listing = valid('keys', parent.preferred_names) or ' This component has no options.'
     return unknown_key(f'{question(parent.closest(str(key)))}{listing}')
 
 

@@ -67,12 +67,16 @@ def _with_aliases(schema: Schema, spellings: Spellings) -> Schema:
 
     Editors validate pattern properties but do not suggest them.
     """
-    for key, alias in spellings.aliases.items():
-        if names := [*alias.names, *alias.parts]:
+    for standard, alias in spellings.aliases.items():
+        key, names = alias.listing(standard)
+        if key != standard:
+            properties = schema['properties'].items()
+            schema['properties'] = {key if k == standard else k: v for k, v in properties}
+        if names:
             same_value = {} if alias.parts else schema['properties'][key]
             schema.setdefault('patternProperties', {})[f'^({"|".join(names)})$'] = same_value
-            if key in schema.get('required', ()):
-                schema['required'].remove(key)
+            if standard in schema.get('required', ()):
+                schema['required'].remove(standard)
                 any_spelling = [{'required': [name]} for name in (key, *names)]
                 schema.setdefault('allOf', []).append({'anyOf': any_spelling})
     return schema

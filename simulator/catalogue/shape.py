@@ -72,6 +72,11 @@ class Shape:
         return [name for model in self._models for name in _fields(model)]
 
     @property
+    def preferred_names(self) -> list[str]:
+        """The keys in `names`, spelled as listings and error messages offer them."""
+        return [self.spellings.preferred(name) for name in self.names]
+
+    @property
     def without(self) -> dict[str, str]:
         """Explanations for unsupported keys that users are likely to try, indexed by key."""
         tables = (getattr(model, 'without', {}) for model in self._models)
@@ -123,7 +128,11 @@ class Shape:
     def closest(self, key: str) -> str | None:
         """Return the valid key that is closest to the misspelled *key*, or None."""
         aliases = self.spellings.aliases.items()
-        spellings = {name: known for known, alias in aliases for name in (known, *alias.names)}
+        spellings = {
+            name: alias.preferred or known
+            for known, alias in aliases
+            for name in (known, *alias.names)
+        }
         return closest(key, spellings)
 
     def former_name(self, key: str) -> str:

@@ -126,7 +126,8 @@ def loss(
     links : str or list
         Affected links, such as 0-16, 0>16 (one direction) or 0..7-16.
     probability : float
-        Probability that a message is lost on the link. It replaces the link's usual loss rate.
+        Probability that a whole message is lost on the link. It replaces the link's
+        `message_loss`, and is not a packet loss rate.
     at, until : time
         Start and end of the loss. Without *until*, it is permanent.
     up, down : time

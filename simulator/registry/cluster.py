@@ -150,7 +150,7 @@ FAULTS = Catalogue(
     {
         'link_down': 'simulator.cluster.faults:link_down',
         'slow_link': 'simulator.cluster.faults:slow_link',
-        'loss': 'simulator.cluster.faults:loss',
+        'loss': ('simulator.cluster.faults:loss', Alias('message_loss')),
         'device_down': 'simulator.cluster.faults:device_down',
         'churn': 'simulator.cluster.churn:churn',
         'node_failures': 'simulator.cluster.node_failures:node_failures',

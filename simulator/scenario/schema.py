@@ -131,11 +131,8 @@ class Link(Section):
     """One-way link latency: a value, or a distribution that is sampled once per link."""
     jitter: Annotated[Choice, TIME_LAWS] | None = None
     """Distribution of an extra delay that is added to each message. By default there is none."""
-    loss: Annotated[ChanceOrLaw, Alias('message_loss')] = 0.0
-    """Probability that a whole message is lost on the link. Write it as `message_loss`.
-
-    Lost messages are retransmitted.
-    """
+    loss: Annotated[ChanceOrLaw, Alias(preferred='message_loss')] = 0.0
+    """Probability that a whole message is lost on the link. Lost messages are retransmitted."""
     packet_loss: ChanceOrLaw | None = None
     """Fraction of packets that the link loses, which slows down TCP. Requires `transport: tcp`."""
 

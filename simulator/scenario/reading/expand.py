@@ -16,7 +16,7 @@ from simulator.scenario.completion import Completed, complete_scenario
 from simulator.scenario.document import Node
 from simulator.scenario.inputs import RUNS, resolve_paths
 from simulator.scenario.reading.comparison import misfits, read_comparison
-from simulator.scenario.reading.hints import with_suggestions, written_path
+from simulator.scenario.reading.hints import preferred_path, with_suggestions, written_path
 from simulator.scenario.reading.key_scope import applies_to, replaced_component
 from simulator.scenario.reading.merge import drop_null_keys, merge, nest_node
 from simulator.scenario.reading.tuning import read_tuning
@@ -403,7 +403,12 @@ class _Expansion:
             self.problems.append(misfit._replace(message=message))
 
     def _note(self, tree: Node, violation: Violation) -> None:
-        self.problems.append(_problem(tree, violation))
+        """Record an error. It names the key by its preferred alias if the user wrote that."""
+        problem, preferred = _problem(tree, violation), preferred_path(violation.place)
+        written = (key for keys in (*self._written.values(), self._grid.axes) for key in keys)
+        if preferred != format_path(violation.place) and preferred in written:
+            problem = problem._replace(path=preferred)
+        self.problems.append(problem)
 
 
 def _problem(tree: Node, violation: Violation) -> Problem:

@@ -18,7 +18,7 @@ from simulator.scenario.document import Node
 from simulator.scenario.reading.merge import merge, nest_node
 from simulator.scenario.spelling import scenario_shape, standardize_names
 
-__all__ = ['with_suggestions', 'written_path']
+__all__ = ['preferred_path', 'with_suggestions', 'written_path']
 
 Place = tuple[str | int, ...]
 Validate = Callable[[Node], list[Violation]]
@@ -186,7 +186,7 @@ def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair
     key, parent = str(violation.place[-1]), _shape_at(violation.place[:-1])
     if key in parent.without:
         return violation
-    destinations = ' or '.join(format_path(repair.destination) for repair in repairs)
+    destinations = ' or '.join(preferred_path(repair.destination) for repair in repairs)
     if not repairs:
         owners = _components_with(key, violation.place)
         advice = f' It is an option of {", ".join(owners)}.' if owners else ''
@@ -196,8 +196,14 @@ def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair
         advice = f' It belongs in {destinations}, which is already set.'
     else:
         advice = f' Move it to {destinations}.'
-    listing = valid('keys', parent.names) or ' This component has no options.'
+    listing = valid('keys', parent.preferred_names) or ' This component has no options.'
     return violation._replace(message=unknown_key(f'{advice}{listing}'))
+
+
+def preferred_path(place: Place) -> str:
+    """Format the path of a key, with the name that listings offer for that key."""
+    last = [_shape_at(place[:-1]).spellings.preferred(str(key)) for key in place[-1:]]
+    return format_path((*place[:-1], *last))
 
 
 def _components_with(key: str, place: Place) -> list[str]:

@@ -29,8 +29,8 @@ class LinkOverride(Section):
     """Link bandwidth."""
     latency: TimeOrLaw | None = None
     """One-way link latency."""
-    loss: Annotated[ChanceOrLaw | None, Alias('message_loss')] = None
-    """Probability that a whole message is lost on the link. Write it as `message_loss`."""
+    loss: Annotated[ChanceOrLaw | None, Alias(preferred='message_loss')] = None
+    """Probability that a whole message is lost on the link."""
     packet_loss: ChanceOrLaw | None = None
     """Fraction of packets that the link loses. Requires `cluster.transport: tcp`."""
 
