@@ -185,12 +185,12 @@ class Fabric:
         count = int(self._world['dropped'][0])
         return count, self._store.arrays['dropped'][:count]
 
-    def compare_with_tcp(self) -> None:
-        """Estimate in `connections` how long default TCP would take on long routes.
+    def compare_with_tcp(self, tcp: TcpModel) -> None:
+        """Estimate in `connections` how long *tcp* would take on long routes.
 
         Call this before the first message of an ideal network.
         """
-        self._store.compare_with(TcpModel.of(self.network))
+        self._store.compare_with(tcp)
 
     def send(
         self,

@@ -100,13 +100,24 @@ class TcpModel:
         *links* has the links of each route, padded with -1. A route without TCP has only zeros.
         """
         is_hop = links >= 0
-        sender = [self.hosts[name][source] for name in self.hosts.dtype.names or ()]
+        names = (name for name in self.hosts.dtype.names or () if name != 'shards')
+        sender = [self.hosts[name][source] for name in names]
         loss = (self.packet_loss[links] * is_hop).sum(axis=1)
         rows = np.column_stack([*sender, self.hosts['window'][target], loss])
         return np.where((self.links[links] & is_hop).any(axis=1, keepdims=True), rows, 0.0)
 
-    def sharded(self, hosts: ArrayLike, shards: int) -> TcpModel:
-        """Return a model in which each of *hosts* stands for *shards* GPUs with own streams."""
+    def sharded(self, workers: int, gpus: int) -> TcpModel:
+        """Return a model in which the first of each worker's *gpus* hosts stands for all of them.
+
+        Every GPU sends its shard on streams of its own. A message waits for its slowest shard, so
+        the first GPU gets the slowest value of each setting.
+        """
         endpoints = self.hosts.copy()
-        endpoints['shards'][np.asarray(hosts)] = shards
+        by_worker = self.hosts[: workers * gpus].reshape(workers, gpus)
+        leaders = endpoints[: workers * gpus : gpus]
+        for name in ('window', 'streams', 'is_bbr'):
+            leaders[name] = by_worker[name].min(axis=1)
+        for name in ('overhead', 'overhead_per_byte', 'restarts', 'samples_losses'):
+            leaders[name] = by_worker[name].max(axis=1)
+        leaders['shards'] = gpus
         return replace(self, hosts=endpoints)

@@ -8,7 +8,7 @@ from simulator.cluster.tcp_summary import measured_slowdown, tcp_limits
 from simulator.scenario.checks.transport import (
     plan_slowdown,
     warn_of_ideal_transport,
-    warn_of_tcp_limitations,
+    warn_of_transport_limitations,
 )
 from simulator.scenario.schema import Scenario
 from simulator.training import Experiment
@@ -19,10 +19,10 @@ __all__ = ['transport_summary']
 def transport_summary(scenario: Scenario, experiment: Experiment) -> dict[str, Any]:
     """Return the TCP entries of the summary, and warn if `ideal` transport is much too fast."""
     fabric = experiment.cluster.fabric
+    warn_of_transport_limitations(experiment.info)
     if scenario.cluster.transport is None:
         factor = max(measured_slowdown(fabric), plan_slowdown(experiment.info))
         return {'tcp_slowdown': factor} if warn_of_ideal_transport(factor) else {}
-    warn_of_tcp_limitations(experiment.info)
     limits, deployment = tcp_limits(fabric), experiment.info.deployment
     if not limits and deployment is not None and deployment.network.tcp is not None:
         limits = deployment.simulate(0).tcp_limits

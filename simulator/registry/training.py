@@ -43,6 +43,10 @@ class TrainingProperties(Properties):
         ``(info, **options)``: yields the problems with a run; see `simulator.training.RunInfo`.
     predict : callable, optional
         ``(info, **options) -> mapping``: closed-form predictions for a run.
+    traffic : callable, optional
+        ``(info, **options)``: yields the steps of one round, each as ``(repeats, sources, targets,
+        bytes)`` with one device id per concurrent transfer. `check` estimates the cost of TCP from
+        them. The default infers them from the `bytes` and `messages` that `predict` returns.
     memory : callable
         ``(info, **options)``: yields the devices' memory needs; see `simulator.training.memory`.
     promises : callable, optional
@@ -127,6 +131,7 @@ class TrainingProperties(Properties):
 
     check: Callable[..., Iterable[str]] = nothing
     predict: Callable[..., Mapping[str, float]] | None = None
+    traffic: Callable[..., Iterable[tuple[float, Any, Any, Any]]] | None = None
     memory: Callable[..., Iterable[Holding]] = nothing
     promises: Callable[..., dict[str, Any]] | None = None
     aggregated: Callable[..., int] = lambda info, **_: info.workers

@@ -121,6 +121,7 @@ class Algorithm:
             resolve=self._resolve,
             check=self._with_settings_names(self._check),
             predict=properties.predict and self._with_settings_names(properties.predict),
+            traffic=properties.traffic and self._with_settings_names(properties.traffic),
             memory=self._with_settings_names(self._memory),
             roles=self._with_settings_names(properties.roles if has_roles else self._roles),
             promises=self._with_settings_names(properties.promises or self._promises),

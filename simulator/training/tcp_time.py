@@ -6,9 +6,9 @@ on its busiest link. The connections are new at the first step.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
@@ -16,7 +16,11 @@ from simulator.cluster.tcp import FAR_LATENCY, PAYLOAD_FRACTION, TcpModel
 from simulator.learning.arrays import Floats, Integers
 from simulator.training.run_info import RunInfo
 
-__all__ = ['Traffic', 'tcp_seconds', 'tcp_slowdown']
+if TYPE_CHECKING:
+    from simulator.cluster.network import Network
+    from simulator.training.plans.deployment import Deployment
+
+__all__ = ['Traffic', 'default_tcp', 'tcp_seconds', 'tcp_slowdown']
 
 MAX_REPEATS = 32  # of a step; further repeats are assumed to take as long as the last of these
 
@@ -39,44 +43,67 @@ class _Times(NamedTuple):
     tcp: Floats
 
 
+def default_tcp(network: Network, deployment: Deployment | None) -> TcpModel:
+    """Return the settings that `transport: tcp` would give to the messages between workers."""
+    tcp = TcpModel.of(network)
+    return tcp if deployment is None else tcp.sharded(deployment.workers, deployment.plan.gpus)
+
+
 def tcp_seconds(info: RunInfo, steps: Iterable[Traffic]) -> float:
     """Return the duration of consecutive *steps* under the run's TCP settings."""
     tcp = info.routes.network.tcp
     assert tcp is not None  # noqa: S101  # callers have checked
-    return sum(times.repeats * float(times.tcp.max()) for times in _time_steps(info, tcp, steps))
+    timed = _Connections(info, tcp).time_steps(steps)
+    return sum(times.repeats * float(times.tcp.max()) for times in timed)
 
 
-def tcp_slowdown(info: RunInfo, steps: Iterable[Traffic]) -> float:
-    """Return how many times longer the transfers on long routes take under default TCP."""
+def tcp_slowdown(info: RunInfo, steps: Sequence[Traffic], rounds: int, pause: float) -> float:
+    """Return how many times longer the transfers on long routes take under default TCP.
+
+    Each of *rounds* consists of *steps*, and follows the previous one after *pause* seconds. The
+    second round stands for all later ones, whose connections may have left slow start.
+    """
+    connections = _Connections(info, default_tcp(info.routes.network, info.deployment))
     ideal = tcp = 0.0
-    for times in _time_steps(info, TcpModel.of(info.routes.network), steps):
-        is_far = times.latency >= FAR_LATENCY
-        ideal += times.repeats * float(times.ideal[is_far].sum())
-        tcp += times.repeats * float(times.tcp[is_far].sum())
+    for count in filter(None, (1, rounds - 1)):
+        for times in connections.time_steps(steps):
+            is_far = times.latency >= FAR_LATENCY
+            ideal += count * times.repeats * float(times.ideal[is_far].sum())
+            tcp += count * times.repeats * float(times.tcp[is_far].sum())
+        connections.now += pause
     return tcp / ideal if ideal else 1.0
 
 
-def _time_steps(info: RunInfo, tcp: TcpModel, steps: Iterable[Traffic]) -> Iterator[_Times]:
-    from simulator.cluster.kernel.estimates import time_alone
-    from simulator.cluster.store import Store
+class _Connections:
+    """TCP connections that keep their windows from one step to the next."""
 
-    table = info.routes
-    store = Store(replace(table.network, tcp=tcp), table, fifo=False, traces=())
-    now = 0.0
-    for step in steps:
-        routes = table.between(np.arange(table.network.nodes), step.source, step.target)
-        store.take_routes()
-        size = np.ascontiguousarray(step.size, float)
-        latency, sending = info.travel(step.source, step.target, size)
-        alone, left = np.empty(len(routes)), step.repeats
-        for repeat in range(1, MAX_REPEATS + 1):
-            time_alone(store.address, now, routes, size, alone)
-            is_tcp = store.arrays['connections']['is_tcp'][routes] != 0
-            shared = latency + sending / np.where(is_tcp, PAYLOAD_FRACTION, 1.0)
-            count = left if repeat == MAX_REPEATS else min(left, 1.0)
-            times = _Times(count, latency, latency + sending, np.maximum(alone, shared))
-            yield times
-            now += float(times.tcp.max())
-            left -= count
-            if left <= 0:
-                break
+    def __init__(self, info: RunInfo, tcp: TcpModel):
+        from simulator.cluster.store import Store
+
+        table = info.routes
+        self._info = info
+        self._store = Store(replace(table.network, tcp=tcp), table, fifo=False, traces=())
+        self.now = 0.0
+
+    def time_steps(self, steps: Iterable[Traffic]) -> Iterator[_Times]:
+        """Yield the times of consecutive *steps* and of their repeats, advancing `now`."""
+        from simulator.cluster.kernel.estimates import time_alone
+
+        info, store, table = self._info, self._store, self._info.routes
+        for step in steps:
+            routes = table.between(np.arange(table.network.nodes), step.source, step.target)
+            store.take_routes()
+            size = np.ascontiguousarray(step.size, float)
+            latency, sending = info.travel(step.source, step.target, size)
+            alone, left = np.empty(len(routes)), step.repeats
+            for repeat in range(1, MAX_REPEATS + 1):
+                time_alone(store.address, self.now, routes, size, alone)
+                is_tcp = store.arrays['connections']['is_tcp'][routes] != 0
+                shared = latency + sending / np.where(is_tcp, PAYLOAD_FRACTION, 1.0)
+                count = left if repeat == MAX_REPEATS else min(left, 1.0)
+                times = _Times(count, latency, latency + sending, np.maximum(alone, shared))
+                yield times
+                self.now += float(times.tcp.max())
+                left -= count
+                if left <= 0:
+                    break

@@ -25,6 +25,7 @@ from simulator.scenario.schema import Learning as LearningSection
 from simulator.seeds import Seeds
 from simulator.training import Experiment, Scoreboard
 from simulator.training.adversary import attack_test_samples
+from simulator.training.tcp_time import default_tcp
 
 __all__ = ['build_cluster', 'build_experiment', 'build_learning']
 
@@ -83,7 +84,7 @@ def build_cluster(setup: RunSetup, recorder: Recorder) -> Cluster:
         seeds=seeds,
     )
     if section.transport is None:
-        cluster.fabric.compare_with_tcp()
+        cluster.fabric.compare_with_tcp(default_tcp(network, setup.cluster.deployment))
     if scenario.checkpoint is not None:
         cluster.checkpointing = scenario.checkpoint.settings()
         cluster.spare_nodes = scenario.checkpoint.spare_nodes

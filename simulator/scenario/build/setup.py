@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -172,9 +171,6 @@ def group_gpus(scenario: Scenario, world: ClusterSetup) -> ClusterSetup:
     if deployment is None:
         return world
     graph, network, devices = deployment.grouped(world.graph)
-    if network.tcp is not None:  # every GPU of a worker sends its shard on streams of its own
-        leaders = [deployment.worker_gpus(worker).start for worker in range(deployment.workers)]
-        network = replace(network, tcp=network.tcp.sharded(leaders, deployment.plan.gpus))
     return ClusterSetup(graph, network, devices, deployment.workers, {}, deployment)
 
 

@@ -56,7 +56,7 @@ from simulator.scenario.checks.transport import (
     check_transport,
     estimate_slowdown,
     warn_of_ideal_transport,
-    warn_of_tcp_limitations,
+    warn_of_transport_limitations,
 )
 from simulator.scenario.schema import Cluster, Learning, Overrides, Scenario
 from simulator.scenario.sections.base import Section
@@ -453,8 +453,11 @@ def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
             failed = True
             yield Violation(place, message, at_key=True)
         if predictions is not None and not failed:
-            warn_of_tcp_limitations(info)
-            warn_of_ideal_transport(estimate_slowdown(scenario, info, predictions))
+            warn_of_transport_limitations(info)
+            factor = yield from _try_build(
+                place, lambda: estimate_slowdown(scenario, info, predictions)
+            )
+            warn_of_ideal_transport(factor or 1.0)
 
 
 def _try_build(

@@ -8,18 +8,15 @@ from typing import Any
 
 import numpy as np
 
-from simulator.catalogue import Choice, Violation
+from simulator.catalogue import Violation
 from simulator.cluster.tcp import FAR_LATENCY, MAX_SLOWDOWN, TcpModel
-from simulator.learning.arrays import Integers
 from simulator.notices import warn
-from simulator.registry import CollectiveProperties
+from simulator.scenario.checks.traffic import compute_seconds, typical_traffic
 from simulator.scenario.schema import Cluster, Scenario
 from simulator.training import RunInfo
-from simulator.training.collective_plan import Collective
 from simulator.training.plans.deployment import Deployment
-from simulator.training.run_info import nodes_with
-from simulator.training.scale import ELEMENT
-from simulator.training.tcp_time import Traffic, tcp_slowdown
+from simulator.training.plans.stripes import ShardRoutes
+from simulator.training.tcp_time import tcp_slowdown
 
 __all__ = [
     'check_transport',
@@ -27,11 +24,12 @@ __all__ = [
     'has_long_routes',
     'plan_slowdown',
     'warn_of_ideal_transport',
-    'warn_of_tcp_limitations',
+    'warn_of_transport_limitations',
 ]
 
 MAX_PACKET_LOSS = 0.03  # per link; beyond it, timeouts dominate, which the model leaves out
-MAX_SAMPLED_PAIRS = 256  # of neighboring workers
+TYPICAL_ROUNDS = 100  # of a run without `stop.rounds`
+MIN_DELAY = 1e-3  # seconds of additional latency that matter in an exchange between workers
 
 
 def check_transport(cluster: Cluster) -> Iterator[Violation]:
@@ -54,26 +52,50 @@ def check_transport(cluster: Cluster) -> Iterator[Violation]:
             yield Violation(place, message, at_key=True)
 
 
-def warn_of_tcp_limitations(info: RunInfo) -> None:
-    """Warn of settings that the TCP model follows only in part."""
-    if info.network is None or (tcp := info.network.tcp) is None:
+def warn_of_transport_limitations(info: RunInfo) -> None:
+    """Warn of link and TCP settings that the simulation follows only in part."""
+    if info.network is None:
         return
-    _warn_of_heavy_loss(tcp)
     if info.deployment is not None:
-        _warn_of_plan_limitations(info.deployment, tcp)
+        _warn_of_unequal_shards(info.deployment)
+    if (tcp := info.network.tcp) is not None:
+        _warn_of_heavy_loss(tcp)
+        if info.deployment is not None:
+            _warn_of_repeated_steps(info.deployment, tcp)
 
 
-def _warn_of_plan_limitations(deployment: Deployment, tcp: TcpModel) -> None:
-    """Warn of TCP settings that are lost when GPUs are merged, or when one step stands for all."""
-    gpus = tcp.hosts[: deployment.workers * deployment.plan.gpus].copy()
-    gpus['shards'] = 1
-    by_worker = gpus.reshape(deployment.workers, -1)
-    if deployment.workers > 1 and (by_worker != by_worker[:, :1]).any():
+def _warn_of_unequal_shards(deployment: Deployment) -> None:
+    """Warn if the one message that stands for all shards between two workers is a poor proxy."""
+    messages = deployment.stripes.routes
+    is_late = (routes.latency.max() > 1.1 * routes.latency[0] + MIN_DELAY for routes in messages)
+    if any(is_late):
         warn(
-            'The GPUs of a worker have different TCP settings, but traffic between workers uses '
-            "those of the worker's first GPU. Give all GPUs of a worker the same settings.",
+            "Traffic between workers has the latency of the route between the workers' first "
+            'GPUs, but other GPUs have longer routes, so real exchanges are slower. Give the links '
+            'of all GPUs of a worker the same latency, and keep each worker within one site.',
             kind='approximate_costs',
         )
+    tcp, grouped = deployment.network.tcp, deployment.grouped_tcp
+    if tcp and grouped and not all(_matches_a_shard(tcp, grouped, routes) for routes in messages):
+        warn(
+            'The GPUs of a worker differ in their TCP settings or packet loss, and none is the '
+            'slowest in every respect. Traffic between workers uses the slowest value of each '
+            'setting, so its time is approximate. Give all GPUs of a worker the same settings.',
+            kind='approximate_costs',
+        )
+
+
+def _matches_a_shard(tcp: TcpModel, grouped: TcpModel, routes: ShardRoutes) -> bool:
+    """Return whether the simulated connection has the settings of some shard that uses TCP."""
+    shards = tcp.describe(routes.source, routes.target, routes.links)
+    shards = shards[shards.any(axis=1)]
+    merged = grouped.describe(routes.source[:1], routes.target[:1], routes.links[:1])
+    return not len(shards) or bool(np.isclose(shards, merged, 0.1, 0.0).all(axis=1).any())
+
+
+def _warn_of_repeated_steps(deployment: Deployment, tcp: TcpModel) -> None:
+    """Warn of TCP settings that are lost because one simulated step stands for all steps."""
+    gpus = tcp.hosts[: deployment.workers * deployment.plan.gpus]
     keeps_state = not gpus['restarts'].all() or gpus['samples_losses'].any()
     if keeps_state and _spans_long_links(deployment):
         warn(
@@ -130,7 +152,10 @@ def estimate_slowdown(scenario: Scenario, info: RunInfo, figures: Mapping[str, f
     """
     if scenario.cluster.transport is not None or not has_long_routes(info):
         return 1.0
-    return max(tcp_slowdown(info, _typical_traffic(scenario, info, figures)), plan_slowdown(info))
+    steps = typical_traffic(scenario, info, figures)
+    rounds = (info.rounds or TYPICAL_ROUNDS) if scenario.learning is not None else 1
+    slowdown = tcp_slowdown(info, steps, rounds, compute_seconds(scenario, info))
+    return max(slowdown, plan_slowdown(info))
 
 
 def plan_slowdown(info: RunInfo) -> float:
@@ -141,49 +166,3 @@ def plan_slowdown(info: RunInfo) -> float:
     network = deployment.network
     with_tcp = deployment.simulate(0, network=replace(network, tcp=TcpModel.of(network)))
     return with_tcp.seconds / deployment.simulate(0).seconds
-
-
-def _typical_traffic(
-    scenario: Scenario, info: RunInfo, figures: Mapping[str, float]
-) -> list[Traffic]:
-    """Return the transfers of one round, or an empty list if their sizes are unknown."""
-    training = scenario.training
-    options = {} if training.is_custom else training.options
-    size = options.get('bytes') or _vector_bytes(info, options)
-    algorithm: Any = options.get('algorithm')
-    is_collective = isinstance(algorithm, Choice) and isinstance(
-        algorithm.properties, CollectiveProperties
-    )
-    if isinstance(size, float) and is_collective and info.workers > 1:
-        return Collective.of(info, algorithm, size).traffic(size, options.get('repeat', 1))
-    if figures.get('messages') and figures.get('bytes'):
-        size = figures['bytes'] / figures['messages']
-    if not isinstance(size, float) or info.graph is None:
-        return []
-    workers = np.array(info.hosts)
-    if servers := nodes_with(info.graph, 'server'):
-        source, target = workers, np.resize(servers, len(workers))
-    elif len(workers) > 1:
-        source, target = _neighbors(info, workers)
-    else:
-        return []
-    return [Traffic(1, source, target, np.full(len(source), size))]
-
-
-def _neighbors(info: RunInfo, workers: Integers) -> tuple[Integers, Integers]:
-    """Return some pairs of workers that share a link or, if none do, that are consecutive."""
-    network = info.routes.network
-    is_direct = np.isin(network.source, workers) & np.isin(network.target, workers)
-    source, target = workers, np.roll(workers, -1)
-    if is_direct.any():
-        source, target = network.source[is_direct], network.target[is_direct]
-    stride = -(-len(source) // MAX_SAMPLED_PAIRS)
-    return source[::stride], target[::stride]
-
-
-def _vector_bytes(info: RunInfo, options: Mapping[str, Any]) -> float | None:
-    """Return the size of the vectors that an algorithm exchanges, or None if it is unknown."""
-    if info.parameters is None or 'compression' not in options or options['compression']:
-        return None
-    pieces = options.get('fragments') or 1
-    return float(info.parameters * ELEMENT * info.scale.bytes / pieces)

@@ -23,6 +23,7 @@ from simulator.training.experiment import Experiment
 from simulator.training.memory import Holding, of_part
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.run_info import RunInfo
+from simulator.training.tcp_time import Traffic
 from simulator.training.workloads.repeated import Executions, Program
 from topologies.order import ring_order
 
@@ -120,6 +121,7 @@ class Plan:
         properties = TrainingProperties(
             check=cls.check,
             predict=lambda info, **options: make_plan(info, **options).predict(),
+            traffic=lambda info, **options: make_plan(info, **options).traffic(),
             memory=lambda info, **options: make_plan(info, **options).memory(),
             shards=lambda workers, **options: max(1, workers // (options[cls.width] or workers)),
             splits_model=True,
@@ -141,6 +143,11 @@ class Plan:
                 cls(info, **options)
             except PlacementError as error:
                 yield str(error)
+
+    def traffic(self) -> Iterator[Traffic]:
+        """Yield the transfers of one step. Subclasses add those within a replica."""
+        for group, _ in self.replicas.values():
+            yield from group.traffic(group.size)
 
     def memory(self) -> Iterator[Holding]:
         """Yield the per-device memory requirement for each model shard or pipeline stage."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from typing import Annotated, Any, Literal
@@ -24,6 +24,7 @@ from simulator.training.parallel import parts
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.schedules import pipeline_passes, stage_order
 from simulator.training.run_info import RunInfo
+from simulator.training.tcp_time import Traffic
 from simulator.training.workloads.repeated import Program
 
 __all__ = ['leaving', 'order_of', 'pipeline', 'stages_of']
@@ -292,6 +293,16 @@ class Pipeline(parts.Plan):
         starts, ends = (column[: np.prod(self.shape)].reshape(self.shape) for column in times)
         whole = self.shape[1] * float((ends.max(axis=(1, 2)) - began).sum())
         return starts, ends, 1 - float((ends - starts).sum()) / whole if whole else 0.0
+
+    def traffic(self) -> Iterator[Traffic]:
+        """Yield the transfers of one step: activations, their gradients, and the all-reduce."""
+        element = self.info.layered_profile.element
+        for stage, profile in enumerate(self.stages[1:]):
+            earlier, later = self.grid[:, stage], self.grid[:, stage + 1]
+            size = np.full(len(earlier), element * profile.inputs * self.samples.mean())
+            yield Traffic(self.micro_batches, earlier, later, size)
+            yield Traffic(self.micro_batches, later, earlier, size)
+        yield from super().traffic()
 
     def predict(self) -> dict[str, float]:
         """Predict the bubble fraction without stragglers."""

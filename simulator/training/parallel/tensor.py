@@ -24,6 +24,7 @@ from simulator.training.collective_plan import Collective, predict_collectives
 from simulator.training.experiment import Experiment
 from simulator.training.parallel import parts
 from simulator.training.run_info import RunInfo
+from simulator.training.tcp_time import Traffic
 from simulator.training.workloads.repeated import Program
 
 __all__ = ['Call', 'split_over', 'tensor_parallel']
@@ -311,6 +312,14 @@ class TensorParallel(parts.Plan):
         return {
             call: self.teams[call.kind][0].sizes(call.numbers, self._bytes) for call in self.calls
         }
+
+    def traffic(self) -> Iterator[Traffic]:
+        """Yield the transfers of one step: those of the first replica, and the all-reduce."""
+        for call, times in self.calls.items():
+            group = self.teams[call.kind][0]
+            size = float(self.sizes[call].max()) * group.schedule.chunks
+            yield from group.traffic(size, times)
+        yield from super().traffic()
 
     def predict(self) -> dict[str, float]:
         """Predict the step time and, if the number of rounds is known, the total traffic.

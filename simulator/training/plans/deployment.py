@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from simulator.cluster.cluster import Devices, LinkSettings
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.network import Network
+from simulator.cluster.tcp import TcpModel
 from simulator.learning.profiles.architecture import Architecture
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.stripes import Stripes, find_stripes
@@ -125,12 +126,20 @@ class Deployment:
 
         speed, reduce = pooled(self.devices.speed), pooled(self.devices.reduce)
         bandwidth = self.stripes.bandwidth(self.network.bandwidth, self.network.loss)
-        network = replace(self.network, bandwidth=bandwidth)
+        network = replace(self.network, bandwidth=bandwidth, tcp=self.grouped_tcp)
         return (
             grouped_graph(graph, size),
             network,
             replace(self.devices, speed=speed, reduce=reduce),
         )
+
+    @cached_property
+    def grouped_tcp(self) -> TcpModel | None:
+        """The TCP settings of messages between workers, which wait for their slowest shard."""
+        if (tcp := self.network.tcp) is None:
+            return None
+        tcp = replace(tcp, packet_loss=self.stripes.packet_loss(tcp.packet_loss))
+        return tcp.sharded(self.workers, self.plan.gpus)
 
     @cached_property
     def _gpus(self) -> GpuNetwork:

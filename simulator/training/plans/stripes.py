@@ -18,7 +18,24 @@ from simulator.cluster.network import Network
 from simulator.cluster.outages import fail, mend
 from simulator.learning.arrays import Floats, Integers
 
-__all__ = ['StripedLinks', 'Stripes', 'find_stripes']
+__all__ = ['ShardRoutes', 'StripedLinks', 'Stripes', 'find_stripes']
+
+
+class ShardRoutes(NamedTuple):
+    """The routes of the shards of one message. The simulated message takes the first.
+
+    Attributes
+    ----------
+    source, target : int arrays, shape (shards,)
+    links : int array, shape (shards, hops)
+        Padded with -1.
+    latency : float array, shape (shards,)
+    """
+
+    source: Integers
+    target: Integers
+    links: Integers
+    latency: Floats
 
 
 class Stripes(NamedTuple):
@@ -29,11 +46,14 @@ class Stripes(NamedTuple):
     carrier, link : int arrays, shape (pairs,)
     gain : float array, shape (pairs,)
         Bytes of a message per byte that crosses *link*.
+    routes : sequence of ShardRoutes
+        The routes from which the pairs were derived.
     """
 
     carrier: Integers
     link: Integers
     gain: Floats
+    routes: Sequence[ShardRoutes]
 
     def bandwidth(self, bandwidth: Floats, loss: Floats) -> NDArray[np.float64]:
         """Return bandwidths at which one message takes as long as its slowest shard would.
@@ -45,6 +65,12 @@ class Stripes(NamedTuple):
         striped = np.full(len(bandwidth), np.inf)
         np.minimum.at(striped, self.carrier, self.gain * bandwidth[self.link] * penalty)
         return np.where(np.isfinite(striped), striped, bandwidth)
+
+    def packet_loss(self, packet_loss: Floats) -> NDArray[np.float64]:
+        """Return the highest packet loss among the links that each link stands for."""
+        striped = np.array(packet_loss, float)
+        np.maximum.at(striped, self.carrier, packet_loss[self.link])
+        return striped
 
 
 def find_stripes(
@@ -65,15 +91,17 @@ def find_stripes(
     pairs += [(gpus, np.full(size, server)) for gpus in members for server in servers]
     table = RouteTable(network, settings.routing)
     rows = [np.empty((0, 3), np.int64)]
+    routes = []
     for source, target in [*pairs, *(pair[::-1] for pair in pairs)] if size > 1 else ():
-        links, _ = padded_routes(table, source, target)
+        links, latency = padded_routes(table, source, target)
+        routes.append(ShardRoutes(source, target, links, latency))
         _, link, shards = np.unique(links.ravel(), return_inverse=True, return_counts=True)
         sharing = np.ones_like(link) if settings.sharing == 'none' else shards[link]
         first_route = links[0, links[0] >= 0]  # the hops of longer routes go to its last link
         carrier = np.broadcast_to(first_route.take(range(links.shape[1]), mode='clip'), links.shape)
         rows.append(np.column_stack([carrier.ravel(), links.ravel(), sharing])[links.ravel() >= 0])
     carrier, link, sharing = np.unique(np.vstack(rows), axis=0).T
-    return Stripes(carrier, link, size / sharing)
+    return Stripes(carrier, link, size / sharing, routes)
 
 
 class StripedLinks:

@@ -1,12 +1,18 @@
 """The transport, loss and latency of a scenario, from its keys to its results and warnings."""
 
+import json
+import re
+
 import pytest
 
 import bosphorus
+from simulator.catalogue.describe import described_keys
 from simulator.errors import ScenarioError, StalledError
+from simulator.registry.plugins import use_plugins
 from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.build.setup import build_setup
-from simulator.scenario.load import load_text
+from simulator.scenario.load import load, load_text
+from simulator.scenario.spelling import scenario_shape
 from simulator.scenario.tools.readings import cluster_reading
 from tests.simulator.training.conftest import run
 
@@ -61,6 +67,101 @@ def test_there_is_no_warning_if_the_transport_is_set_near_or_fast_enough(tmp_pat
     spec = spec_of(cluster)
     assert not spec.warnings
     assert 'doubts' not in run(spec.scenario, tmp_path)
+
+
+TRAINING = """
+stop: {rounds: 2}
+cluster:
+  topology: {star: {workers: 4, servers: 1}}
+  link: {bandwidth: 10 Gb/s, latency: 25 ms}
+  device: {speed: 100 Tflop/s}
+learning: {data: iris, model: mlp, optimizer: sgd, batch_size: 8, simulate_as: gpt2}
+"""
+NO_SERVER = 'cluster.topology.star.servers=0'
+
+
+@pytest.mark.parametrize(
+    'sets',
+    [
+        ['training={all_reduce: {compression: [float16]}}', NO_SERVER],
+        ['training={all_reduce: {compression: [{top_k: {fraction: 0.01}}]}}', NO_SERVER],
+        ['training={gossip: {compression: [int8]}}', NO_SERVER],
+        ['training={parameter_server: {compression: [sign]}}'],
+        [
+            'training={fedavg: {compression: [int8], compression_down: [int8]}}',
+            'training.fedavg.clients_per_round=1',
+        ],
+        ['training={pipeline: {stages: 2, micro_batches: 8}}', NO_SERVER],
+        ['training=tensor_parallel', NO_SERVER],
+    ],
+)
+def test_check_predicts_the_factor_of_a_compressed_or_split_run(tmp_path, sets):
+    [spec] = load_text(TRAINING, sets=sets)
+    [warning] = spec.warnings
+    predicted = float(re.search(r'about (\S+) times', warning)[1])
+    assert predicted == pytest.approx(run(spec.scenario, tmp_path)['tcp_slowdown'], rel=0.25)
+
+
+def test_check_knows_that_short_rounds_keep_their_connections_warm():
+    sets = ['training={all_reduce: {compression: [powersgd]}}', NO_SERVER, 'stop.rounds=100']
+    sets += ['cluster.link.bandwidth=300 Mb/s']
+    assert 'ideal_transport' not in kinds(load_text(TRAINING, sets=sets)[0])
+    [slow] = load_text(TRAINING, sets=[*sets, 'cluster.device.speed=1 Tflop/s'])
+    assert 'ideal_transport' in kinds(slow)
+
+
+@pytest.mark.parametrize(
+    'training',
+    [
+        '{model_parallel: {placement: hash}}',
+        '{all_reduce: {compression: [{threshold: {value: 1e-9}}]}}',
+    ],
+)
+def test_a_run_warns_of_traffic_that_check_cannot_predict(tmp_path, training):
+    [spec] = load_text(TRAINING, sets=[f'training={training}', NO_SERVER])
+    assert 'ideal_transport' in run(spec.scenario, tmp_path)['doubt_kinds']
+
+
+PLUGIN = """
+from bosphorus.plugin import algorithm
+
+@algorithm(PROPERTIES)
+def pass_on(node):
+    for _ in node.rounds():
+        node.send(node.workers[(node.number + 1) % 4], model=node.model)
+        yield node.receive('model')
+        node.apply(node.model * 0.0)
+
+BOSPHORUS = {'training': {'pass_on': pass_on}}
+"""
+
+
+def load_with_plugin(tmp_path, properties):
+    """Return the warnings of `check` and the summary of a plug-in's run."""
+    file = tmp_path / 'pass_on.py'
+    file.write_text(PLUGIN.replace('PROPERTIES', properties))
+    with use_plugins([file]):
+        [spec] = load_text(TRAINING, sets=['training=pass_on', NO_SERVER])
+        return spec.warnings, run(spec.scenario, tmp_path / 'run')
+
+
+def test_a_plugin_is_warned_by_its_run_and_by_check_if_it_declares_its_traffic(tmp_path):
+    """The 498 MB of GPT-2 take 17.3 s at 3 MB per 100 ms with slow start, and 0.45 s ideally."""
+    warnings, summary = load_with_plugin(tmp_path, '')
+    assert not warnings
+    assert summary['tcp_slowdown'] == pytest.approx(17.3 / 0.45, rel=0.05)
+    declared = tmp_path / 'declared'
+    declared.mkdir()
+    [warning], _ = load_with_plugin(declared, 'traffic=lambda *_, **__: [(1, 0, 1, 498e6)]')
+    assert 'about 38 times' in warning
+
+
+@pytest.mark.parametrize(
+    'step', ['(1, 0, 9, 1)', '(1, [0, 1], [1, 2, 3], 1)', '(1, 0, 1, -1)', '7']
+)
+def test_invalid_traffic_of_a_plugin_is_rejected(tmp_path, step):
+    with pytest.raises(ScenarioError, match='`traffic` must yield'):
+        load_with_plugin(tmp_path, f'traffic=lambda *_, **__: [{step}]')
 
 
 @pytest.mark.parametrize('algorithm', ['ring', 'auto', 'butterfly', FLAT])
@@ -124,6 +225,41 @@ def test_the_old_name_of_message_loss_works_and_is_explained(place):
     old, new = (spec_of(cluster.replace('KEY', key)) for key in ('loss', 'message_loss'))
     assert old.scenario == new.scenario
     assert (kinds(old), kinds(new)) == (['ambiguous_key'], [])
+    assert '"loss": 0.01' in json.dumps(new.resolved)  # what programs read since the first release
+
+
+@pytest.mark.parametrize(
+    ('setting', 'expected'),
+    [
+        (
+            'link: {los: 1%}',
+            "Did you mean 'message_loss'? Valid keys: bandwidth, jitter, latency, m",
+        ),
+        ('message_loss: 1%', 'Move it to cluster.link.message_loss.'),
+        ('link: {message_loss: 2}', 'cluster.link.message_loss: Expected'),
+        ('overrides: {links: {0-2: {message_loss: 2}}}', '0-2.message_loss: Expected'),
+        ('link: {loss: 2}', 'cluster.link.loss: Expected'),
+    ],
+)
+def test_errors_offer_the_name_message_loss(setting, expected):
+    with pytest.raises(ScenarioError, match=re.escape(expected)):
+        spec_of(f'topology: {{star: {{workers: 2}}}}, {setting}')
+
+
+def test_listings_offer_the_name_message_loss():
+    keys = described_keys(scenario_shape().at('cluster').at('link'))
+    assert [(key['name'], key['aliases']) for key in keys if key['aliases']] == [
+        ('message_loss', ['loss'])
+    ]
+
+
+def test_a_stored_scenario_draws_no_reminder_of_a_name_that_its_author_did_not_write(tmp_path):
+    file = tmp_path / 'lossy.yaml'
+    file.write_text(text_of('topology: {star: {workers: 2}}, link: {message_loss: 1%}'))
+    [stored] = bosphorus.run(file, out=tmp_path / 'runs', progress=False).runs
+    assert not load(stored.folder / 'scenario.yaml')[0].warnings
+    [changed] = load(stored.folder / 'scenario.yaml', sets=['cluster.link.loss=2%'])
+    assert kinds(changed) == ['ambiguous_key']
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,7 @@
 """TCP settings that differ between the GPUs and the links of a parallel plan."""
 
+import re
+
 import pytest
 
 from simulator.scenario.build.setup import build_setup
@@ -8,6 +10,12 @@ from tests.simulator.scenario.test_transport import PLAN, kinds
 from tests.simulator.training.conftest import run
 
 SPANNING = ['parallelism.data=2', 'parallelism.global_batch_size=16', 'cluster.transport=tcp']
+WORKERS = ['training=all_reduce', 'cluster.transport=tcp']
+
+
+def on_link(gpu, setting):
+    """Return an override of the links from a GPU of the first site to its switches."""
+    return f'cluster.overrides.links={{"{gpu}-*": {{{setting}}}}}'
 
 
 def small_window(gpus):
@@ -21,6 +29,40 @@ def test_a_plan_waits_for_the_gpu_with_the_smallest_window_and_names_the_limit(t
     assert summary['simulated_seconds'] / 2 == pytest.approx(2 * 1.315e9 / 8 / 3e6, rel=0.1)
     assert summary['tcp_limits']['window'] > 0.9
     assert not spec.warnings
+
+
+def step_seconds(folder, *sets):
+    [spec] = load_text(PLAN, sets=[*WORKERS, *sets])
+    assert not spec.warnings
+    return run(spec.scenario, folder)['simulated_seconds'] / 2
+
+
+def test_workers_wait_for_the_shard_of_the_gpu_with_the_smallest_window(tmp_path):
+    """GPU 3 sends its eighth of the gradient at 300 kB per 100 ms."""
+    assert step_seconds(tmp_path, small_window(3)) == pytest.approx(2 * 1.315e9 / 8 / 3e6, rel=0.1)
+
+
+def test_workers_wait_for_the_shard_that_loses_packets(tmp_path):
+    """At 1 % loss, a stream sends 12.2 segments per 100 ms (Mathis et al.)."""
+    seconds = step_seconds(tmp_path, on_link(5, 'packet_loss: 1%'))
+    assert seconds == pytest.approx(2 * 1.315e9 / 8 / (12.2 * 1448 / 0.1), rel=0.1)
+
+
+def test_one_fast_gpu_does_not_speed_up_its_worker(tmp_path):
+    streams = '{transport: {tcp: {streams: 8}}}'
+    fast = f'cluster.overrides.devices={{0: {streams}, 8: {streams}}}'
+    assert step_seconds(tmp_path / 'fast', fast) == step_seconds(tmp_path / 'plain')
+
+
+def test_the_factor_of_the_warning_counts_one_stream_per_gpu(tmp_path):
+    """An eighth of half the gradient takes 5.5 s at 3 MB per 100 ms, and 0.7 s of slow start."""
+    [spec] = load_text(PLAN, sets=['training=all_reduce'])
+    ideal = 0.05 + 1.315e9 / 125e9
+    expected = (1.315e9 / 8 / 3e7 + 0.7 / 2) / ideal
+    assert run(spec.scenario, tmp_path)['tcp_slowdown'] == pytest.approx(expected, rel=0.15)
+    assert float(re.search(r'about (\S+) times', spec.warnings[0])[1]) == pytest.approx(
+        expected, rel=0.15
+    )
 
 
 def test_a_plan_waits_for_the_one_link_between_sites_that_loses_packets():
@@ -42,7 +84,10 @@ def test_a_plan_waits_for_the_one_link_between_sites_that_loses_packets():
 @pytest.mark.parametrize(
     ('sets', 'warns'),
     [
-        (['training=all_reduce', 'cluster.transport=tcp', small_window(3)], True),
+        ([*WORKERS, small_window(3)], False),
+        ([*WORKERS, small_window(3), on_link(5, 'packet_loss: 0.1%')], True),
+        ([*WORKERS, on_link(5, 'latency: 20 ms')], True),
+        ([*WORKERS, on_link(5, 'latency: 20 ms'), 'cluster.transport=ideal'], True),
         (['training=all_reduce', 'cluster.transport=tcp', small_window('0..7')], False),
         (['training=all_reduce', 'cluster.transport={tcp: {congestion: bbr}}'], False),
         ([*SPANNING, 'cluster.transport={tcp: {restart_after_idle: false}}'], True),
