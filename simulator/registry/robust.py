@@ -205,9 +205,6 @@ class AttackProperties(Properties):
     needs_deadline : callable
         ``(**options) -> bool``: whether it requires the receivers to have a deadline, because its
         option `by` is not set.
-    harmless_defaults : callable
-        ``(**ranges)`` yields warnings after a run. It gets the minimum and the maximum of each
-        option whose default a built-in attack has computed during the run.
     withholds : bool
         Whether it stops nodes from sending. Algorithms that use collectives reject such an attack.
     """
@@ -223,7 +220,6 @@ class AttackProperties(Properties):
     measures: Callable[..., Shard | None] = lambda samples, **_: None
     fits: Callable[..., Iterable[str]] = nothing
     needs_deadline: Callable[..., bool] = lambda **_: False
-    harmless_defaults: Callable[..., Iterable[str]] = nothing
     withholds: bool = False
 
     def changes(self, what: ActsOn) -> bool:

@@ -20,7 +20,7 @@ from simulator.learning.data import Samples
 from simulator.notices import warn
 from simulator.robust.attacks import Shard, View, apply_attack, poison_samples
 from simulator.robust.attacks.attack import ActsOn, Knowledge
-from simulator.robust.attacks.defaults import Ranges, collect_defaults
+from simulator.robust.attacks.defaults import Defaults, collect_defaults
 from simulator.seeds import Seeds
 
 __all__ = ['Adversary', 'AttackPeriod', 'AttackTime', 'Attackers', 'Role', 'attack_test_samples']
@@ -170,7 +170,7 @@ class Adversary:
     def __init__(self, attackers: Sequence[Attackers] = (), seeds: Seeds | None = None):
         self.by_role = {party.role: party for party in attackers}
         self._seeds = seeds or Seeds(0)
-        self._defaults = defaultdict[Choice, Ranges](dict)
+        self._defaults = defaultdict[Choice, Defaults](Defaults)
         self.by_device = {device: party for party in attackers for device in party.devices}
         self.hosts = {  # the physical device of each node; Sybil identities may share one
             device: party.devices[number % (party.machines or len(party.devices))]
@@ -242,14 +242,15 @@ class Adversary:
                 view = view.with_own(apply_attack(choice, replace(view, memory=memory)))
         return view.own
 
-    def computed_defaults(self) -> dict[str, Ranges]:
+    def computed_defaults(self) -> dict[str, dict[str, list[float]]]:
         """Return the range of each option that an attack has computed, by the attack's name."""
-        return {attack.name: ranges for attack, ranges in self._defaults.items() if ranges}
+        by_attack = self._defaults.items()
+        return {attack.name: defaults.ranges for attack, defaults in by_attack if defaults.ranges}
 
     def warn_of_harmless_defaults(self) -> None:
         """Warn about attacks whose computed defaults have made them harmless."""
-        for attack, ranges in self._defaults.items():
-            for message in attack.properties.harmless_defaults(**ranges):
+        for defaults in self._defaults.values():
+            for message in defaults.warnings.values():
                 warn(message, kind='ineffective_attack')
 
     def poison(self, learning: Learning, workers: Sequence[int]) -> None:

@@ -5,37 +5,62 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TypeAlias
+from dataclasses import dataclass, field
 
-__all__ = ['Ranges', 'collect_defaults', 'record_default']
-
-Ranges: TypeAlias = dict[str, list[float]]
-"""The minimum and the maximum value of each option."""
-
-_RANGES: ContextVar[Ranges | None] = ContextVar('attack_defaults', default=None)
+__all__ = ['Defaults', 'collect_defaults', 'record_default']
 
 
-def record_default(option: str, value: float) -> None:
-    """Record the value that an attack uses for *option*, if `collect_defaults` is active."""
-    if (ranges := _RANGES.get()) is not None:
-        lowest, highest = ranges.get(option, (value, value))
-        ranges[option] = [min(lowest, value), max(highest, value)]
+@dataclass
+class Defaults:
+    """The defaults that one attack has computed during a run.
+
+    Attributes
+    ----------
+    ranges : dict
+        The minimum and the maximum value of each option.
+    warnings : dict
+        The warning for each option whose values have all made the attack harmless.
+    """
+
+    ranges: dict[str, list[float]] = field(default_factory=dict)
+    warnings: dict[str, str] = field(default_factory=dict)
+
+
+_DEFAULTS: ContextVar[Defaults | None] = ContextVar('attack_defaults', default=None)
+
+
+def record_default(option: str, value: float, warning: str = '') -> None:
+    """Record the value that an attack uses for *option*, if `collect_defaults` is active.
+
+    Pass a *warning* if this value makes the attack harmless.
+    """
+    defaults = _DEFAULTS.get()
+    if defaults is None:
+        return
+    if not warning:
+        defaults.warnings.pop(option, None)
+    elif option not in defaults.ranges:
+        defaults.warnings[option] = warning
+    lowest, highest = defaults.ranges.get(option, (value, value))
+    defaults.ranges[option] = [min(lowest, value), max(highest, value)]
 
 
 @contextmanager
-def collect_defaults(ranges: Ranges) -> Iterator[None]:
-    """Extend *ranges* by the values that attacks record inside a `with` block.
+def collect_defaults(defaults: Defaults) -> Iterator[None]:
+    """Add the values that attacks record inside a `with` block to *defaults*.
 
     Examples
     --------
-    >>> ranges = {'z': [0.5, 0.5]}
-    >>> with collect_defaults(ranges):
+    >>> defaults = Defaults()
+    >>> with collect_defaults(defaults):
+    ...     record_default('z', 0.0, 'The attack is harmless.')
     ...     record_default('z', 0.25)
-    >>> ranges
-    {'z': [0.25, 0.5]}
+    ...     record_default('z', 0.0, 'The attack is harmless.')
+    >>> defaults
+    Defaults(ranges={'z': [0.0, 0.25]}, warnings={})
     """
-    token = _RANGES.set(ranges)
+    token = _DEFAULTS.set(defaults)
     try:
         yield
     finally:
-        _RANGES.reset(token)
+        _DEFAULTS.reset(token)

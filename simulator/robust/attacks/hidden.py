@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable
 from statistics import NormalDist
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge
@@ -28,6 +28,11 @@ __all__ = [
 ]
 
 Direction = Literal['deviation', 'sign', 'unit']
+
+ZERO_SHIFT = (
+    'The default `z` of ALIE is 0 for so few attackers, so they send the honest mean. Set `z`, for '
+    'example to 1.5, or use `alie_optimized`.'
+)
 
 
 def largest_shift(n: int, f: int) -> float:
@@ -56,15 +61,7 @@ def largest_shift(n: int, f: int) -> float:
     return max(0.0, NormalDist().inv_cdf(quantile)) if quantile > 0 else 0.0
 
 
-def _harmless_default(*, z: Sequence[float] = (), **_: Any) -> Iterator[str]:
-    if z and max(z) == 0:
-        yield (
-            'The default `z` of ALIE is 0 for so few attackers, so they send the honest mean. Set '
-            '`z`, for example to 1.5, or use `alie_optimized`.'
-        )
-
-
-@attack(harmless_defaults=_harmless_default)
+@attack()
 def alie(view: View, *, z: float | None = None) -> Vector:
     """ALIE (A Little Is Enough): send the honest mean plus z standard deviations per coordinate.
 
@@ -96,7 +93,7 @@ def alie(view: View, *, z: float | None = None) -> Vector:
     """
     if z is None:
         z = largest_shift(view.n, view.f)
-        record_default('z', z)
+        record_default('z', z, '' if z else ZERO_SHIFT)
     return view.mean + z * view.deviation
 
 
