@@ -100,6 +100,15 @@ with-torch: $(READY)
 torch: with-torch
 	$(BIN)/pytest -m torch $$(grep -rl --include='*.py' 'mark\.torch' tests)
 
+# Run the tests of `--track` against the real libraries, which `make test` does not install.
+.PHONY: test-trackers trackers
+test-trackers:
+	$(MAKE) VENV=.venv-torch trackers
+
+trackers: $(READY)
+	$(BIN)/python -m pip install -qq -c .ci/constraints.txt --editable '.[tensorboard,wandb,mlflow]'
+	$(BIN)/pytest -m trackers tests/simulator/tracking
+
 # Pin one set of versions that has wheels for Python 3.11 to 3.14. Existing pins are kept unless
 # upgrade=1. PyTorch is left out, because its CUDA requirements depend on the build.
 lock: $(BIN)/uv
@@ -108,6 +117,7 @@ lock: $(BIN)/uv
 		$(BIN)/uv pip compile --quiet $(if $(upgrade),--upgrade) --excludes $(VENV)/unlocked.txt \
 		--universal --fork-strategy fewest \
 		--python-version 3.11 --extra dev --extra docs --only-binary :all: --no-annotate \
+		--extra tensorboard --extra wandb --extra mlflow \
 		--custom-compile-command 'make lock' --output-file .ci/constraints.txt pyproject.toml -
 	for version in 3.11 3.12 3.13 3.14; do \
 		$(BIN)/uv pip compile --quiet --no-python-downloads --python-version $$version --no-deps \

@@ -15,6 +15,8 @@ nav:
   - Guides:
       - guides/python.md
       - guides/sweeps.md
+      - guides/batch-clusters.md
+      - guides/tracking.md
       - guides/extending.md
       - guides/algorithms.md
       - guides/rules.md

@@ -29,6 +29,7 @@ from analysis.statistics import (
 )
 from simulator.errors import BosphorusError
 from simulator.notices import BosphorusWarning
+from simulator.shards import missing_runs
 
 __all__ = ['Comparing', 'compare']
 
@@ -206,6 +207,8 @@ def compare(folders: Sequence[Path] | Path, *, by: str | None = None) -> Compari
     )
     if warning := mixed_versions_warning(runs):
         warn(warning, BosphorusWarning, stacklevel=2)
+    for missing in missing_runs([folders] if isinstance(folders, Path) else folders):
+        warn(missing, BosphorusWarning, stacklevel=2)
     comparison = Comparing(group(runs), (*loaded.skipped, *unfinished, *older), by)
     if by is not None and comparison.table()['mean'].isna().all():
         valid = ', '.join(comparison._table_measures())  # noqa: SLF001

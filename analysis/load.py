@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 import pandas as pd
 import pyarrow as pa
 import pyarrow.dataset as ds
+import pyarrow.parquet as pq
 
 from analysis.migration import has_averaged_accuracy, migrate_metrics, migrate_summary
 from simulator import traces
@@ -304,7 +305,11 @@ class Run:
         if not paths:
             return None
         with self._wrap_read_errors(table):
-            dataset = ds.dataset(paths, format='parquet')
+            if table == 'metrics' and not self.finished:  # a running process replaces the last part
+                parts = [pq.read_table(pa.BufferReader(Path(path).read_bytes())) for path in paths]
+                dataset = ds.dataset(parts)
+            else:
+                dataset = ds.dataset(paths, format='parquet')
         if missing := set(traces.TABLES[table].names) - set(dataset.schema.names):
             raise DamagedRunError(
                 self.folder,

@@ -31,11 +31,13 @@ if TYPE_CHECKING:
         ScenarioError,
     )
     from simulator.notices import BosphorusWarning
+    from simulator.sweep.observers import EvaluationEvent
 
 __all__ = [
     'BosphorusError',
     'BosphorusWarning',
     'DataError',
+    'EvaluationEvent',
     'PluginError',
     'Results',
     'RunFolderError',
@@ -51,6 +53,7 @@ _SOURCES = {
     'BosphorusError': 'simulator.errors:BosphorusError',
     'BosphorusWarning': 'simulator.notices:BosphorusWarning',
     'DataError': 'simulator.errors:DataError',
+    'EvaluationEvent': 'simulator.sweep.observers:EvaluationEvent',
     'PluginError': 'simulator.errors:PluginError',
     'Results': 'simulator.api:Results',
     'RunFolderError': 'simulator.errors:RunFolderError',

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from analysis.compare import Comparing
     from analysis.load import Run
     from simulator.sweep import Outcome
+    from simulator.sweep.observers import EvaluationEvent
 
 __all__ = ['Results', 'load', 'run']
 
@@ -263,6 +264,8 @@ def run(
     on: str | None = None,
     plugins: Sequence[str | Path | Callable[..., Any]] = (),
     progress: bool = True,
+    callbacks: Sequence[Callable[[EvaluationEvent], object]] = (),
+    track: str | Sequence[str] = (),
 ) -> Results:
     """Run a scenario and return its results. Runs that are already finished are not repeated.
 
@@ -293,6 +296,11 @@ def run(
     progress : bool
         Print progress and warnings on stderr. If false, warnings are issued as Python warnings of
         category `BosphorusWarning`.
+    callbacks : sequence of callable
+        Called in this process with an `EvaluationEvent` after each evaluation, and with the stored
+        evaluations of reused runs. An exception becomes a warning. Search trials are not reported.
+    track : str or sequence of str
+        The trackers to log to: ``'tensorboard'``, ``'wandb'`` or ``'mlflow'``.
 
     Raises
     ------
@@ -321,11 +329,15 @@ def run(
     from simulator.scenario.reading.python_values import Converter
     from simulator.sweep import write_summaries
     from simulator.sweep.launch import planner_for, print_warnings, run_jobs, warn_about_reuse
+    from simulator.sweep.observers import Observers
     from simulator.sweep.reuse import note_changed_components
+    from simulator.sweep.sharding import forget_shards
     from simulator.sweep.tune import tune
 
     _check_arguments(overrides, sets, plugins, jobs)
+    _check_observers(callbacks, track)
     out = Path(out)
+    observers = Observers.of(callbacks, [track] if isinstance(track, str) else track, out)
     files = [Path(item) for item in plugins if isinstance(item, str | Path)]
     with ExitStack() as stack:
         with Converter(out) as converter:
@@ -354,8 +366,9 @@ def run(
         specs = tune(specs, out, installed, execute, planner=planner, progress=progress)
         home = out / specs[0].scenario.name
         make_folder(home)
-        outcomes = execute(planner(specs, out, installed))
+        outcomes = execute(planner(specs, out, installed), observers=observers)
     write_summaries(home / 'summary.csv', outcomes)
+    forget_shards(home, outcomes)
     if not progress:
         messages = [message for spec in specs for message in spec.warnings]
         messages += [text for outcome in outcomes for text in stored_warnings(outcome.summary)]
@@ -379,6 +392,17 @@ def _check_arguments(overrides: object, sets: object, plugins: object, jobs: obj
         )
     if jobs != 'auto' and not (isinstance(jobs, Integral) and int(jobs) >= 1):
         raise BosphorusError(f"`jobs` must be a positive integer or 'auto', found {jobs!r}.")
+
+
+def _check_observers(callbacks: object, track: object) -> None:
+    if not isinstance(callbacks, Sequence) or not all(map(callable, callbacks)):
+        raise BosphorusError(
+            f'`callbacks` must be a list of functions such as [print], found {callbacks!r:.60}.'
+        )
+    if not isinstance(track, Sequence) or not all(isinstance(name, str) for name in track):
+        raise BosphorusError(
+            f"`track` must be a name such as 'wandb', or a list of names, found {track!r:.60}."
+        )
 
 
 def _processes(
@@ -446,6 +470,7 @@ def load(folder: str | Path, **options: Any) -> Results:
     from analysis.load import load as read
     from analysis.revisions import mixed_versions_warning
     from simulator.provenance import stale_data_error
+    from simulator.shards import missing_runs
 
     loaded = read(path)
     runs, _ = split_superseded(loaded.runs)
@@ -456,6 +481,8 @@ def load(folder: str | Path, **options: Any) -> Results:
     for run in runs:
         if error := stale_data_error(run.folder, run.manifest):
             warn(f'{run.folder}: {error}', BosphorusWarning, stacklevel=3)
+    for missing in missing_runs([path]):
+        warn(missing, BosphorusWarning, stacklevel=3)
     if warning := mixed_versions_warning(runs):
         warn(f'{folder}: {warning}', BosphorusWarning, stacklevel=3)
     finished, _ = split_superseded(run for run in loaded.runs if run.finished)

@@ -26,6 +26,7 @@ def test_the_lock_holds_one_fitting_version_of_all_that_is_asked_for():
     extras = about['project']['optional-dependencies']
     asked = [*about['build-system']['requires'], *about['project']['dependencies']]
     asked += [*extras['cluster'], *extras['dev'], *extras['docs']]
+    asked += [*extras['tensorboard'], *extras['wandb'], *extras['mlflow']]
     asked += ['safetensors', 'transformers', 'peft']  # for `make test-torch`
     for wanted in map(Requirement, asked):
         if wanted.name != 'bosphorus':

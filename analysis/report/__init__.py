@@ -10,11 +10,14 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
 
 from simulator.errors import RunFolderError, as_sentence
+from simulator.shards import missing_runs
+from simulator.traces import part_paths
 
 if TYPE_CHECKING:
     from analysis.load import Loaded
@@ -69,20 +72,23 @@ def write(runs: Sequence[Path], out: Path, *, form: Format = 'html') -> Path:
             '\\. Choose another file name.'
         )
     folders = [Path(folder) for folder in runs]
-    state = _input_digest(folders, out)
+    missing = missing_runs(folders)
+    state = _input_digest(folders, missing, out)
     before = _read(out) if form == 'html' else ''
     if f'name="state" content="{state}"' in before[:2000] and answer_file(out).exists():
         return out
     from analysis.load import load
 
     try:
-        _save(load(folders), out, form, state, before)
+        _save(load(folders), missing, out, form, state, before)
     except OSError as error:
         raise RunFolderError(f'{out}: Cannot write the report: {error}') from error
     return out
 
 
-def _save(loaded: Loaded, out: Path, form: Format, state: str, before: str) -> None:
+def _save(
+    loaded: Loaded, missing: Sequence[str], out: Path, form: Format, state: str, before: str
+) -> None:
     from analysis.load import DamagedRunError
     from analysis.report.files import save
     from analysis.report.page import content
@@ -90,7 +96,7 @@ def _save(loaded: Loaded, out: Path, form: Format, state: str, before: str) -> N
 
     loaded = loaded.without_stale()
     while loaded.runs:
-        study = Study.of(loaded)
+        study = Study.of(loaded, missing)
         if not study.groups:
             raise RunFolderError(
                 'There are no runs to report on, because every run failed before its first '
@@ -116,12 +122,15 @@ def code_digest() -> str:
     return digest.hexdigest()[:16]
 
 
-def _input_digest(folders: Sequence[Path], out: Path) -> str:
-    """Return a hash of the run manifests and the analysis code, to detect outdated reports."""
-    digest = hashlib.sha256(code_digest().encode())
+def _input_digest(folders: Sequence[Path], missing: Sequence[str], out: Path) -> str:
+    """Return a hash of the runs' state and the analysis code, to detect outdated reports."""
+    digest = hashlib.sha256(' '.join([code_digest(), *missing]).encode())
     for manifest in sorted(file for folder in folders for file in folder.rglob('manifest.json')):
         name = os.path.relpath(manifest, out.parent)
         digest.update(name.encode() + manifest.read_bytes())
+        for part in part_paths(manifest.parent, 'metrics'):  # they grow while a run is running
+            with suppress(OSError):
+                digest.update(str(part.stat().st_size).encode())
     return digest.hexdigest()[:16]
 
 

@@ -161,7 +161,8 @@ def _digest(content: Any) -> str:
 def _fingerprint(value: Any) -> str:
     """Serialize a figure's inputs as a cache key, identifying runs by id rather than by content."""
     if isinstance(value, Run):
-        return f'{value.id} {value.manifest.get("ended")} {value.status}'
+        rows = '' if value.finished else value.rows('metrics')
+        return f'{value.id} {value.manifest.get("ended")} {value.status}{rows}'
     if isinstance(value, Group):
         return f'{value.label} {value.index} {_fingerprint(value.runs)}'
     if isinstance(value, partial):

@@ -36,14 +36,15 @@ def save(report: Content, out: Path, form: str, *, state: str = '', before: str 
         with replacing(out) as temporary:
             write_pdf(report, temporary)
     else:
-        played = form == 'html' and _save_player(report.study.examples, folder / 'watch.html')
+        finished = [group for group in report.study.examples if group.first.finished]
+        played = form == 'html' and _save_player(finished, folder / 'watch.html')
         text = render(report, form, out, picture=pictures, state=state, played=played)
         with replacing(out) as temporary:
             temporary.write_text(text, encoding='utf-8', newline='\n')
     _save_data(folder, data)
     table = folder / 'table.tex'
     table.unlink(missing_ok=True)
-    if report.study.worst_case or report.study.design.worst:
+    if report.study.exports_table:
         text = template('table.tex.j2').module.grid(report.table, report.title)
         table.write_text(text, encoding='utf-8', newline='\n')
     answer = {

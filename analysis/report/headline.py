@@ -150,6 +150,8 @@ def _no_winner(criterion: Criterion, verdict: Verdict) -> Markup:
 
 
 def _describe_untested(seeds: int) -> str:
+    if not seeds:
+        return 'the variants share no seed, so significance was not tested'
     return f'with {count(str(seeds), "seeds")}, significance was not tested ({SEEDS} are needed)'
 
 

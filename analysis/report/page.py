@@ -40,6 +40,13 @@ from analysis.report.tables import (
     settings,
 )
 from analysis.report.template import script, template
+from analysis.report.unfinished import (
+    partial_curves,
+    partial_headline,
+    partial_notice,
+    progress_table,
+    single_runs,
+)
 from analysis.totals import find_varied_settings, totals
 from simulator.provenance import plugin_file
 from simulator.traces import IN_MEMORY
@@ -76,6 +83,45 @@ def content(study: Study) -> Content:
     """Build the text, figures and tables of the report on *study*."""
     questions = [q for q in dict.fromkeys(run.question for run in study.runs) if q]
     names = ', '.join(dict.fromkeys(run.name for run in study.runs))
+    title = _first_question(questions[0]) if len(questions) == 1 else names
+    questions = [_rest(questions[0])] if len(questions) == 1 else questions
+    unfinished = single_runs(study)
+    if study.unfinished:
+        return Content(
+            title=title,
+            name=names,
+            questions=questions,
+            headline=partial_headline(unfinished),
+            figure=partial_curves(unfinished),
+            table=progress_table(unfinished),
+            notes=[],
+            sections=[],
+            study=study,
+            notice=_notice(study),
+        )
+    sections = _sections(study)
+    if unfinished:
+        table, curves = progress_table(unfinished), partial_curves(unfinished)
+        sections.insert(0, Section(table.title, [curves] if curves else [], [table]))
+    return Content(
+        title=title,
+        name=names,
+        questions=questions,
+        headline=[*headline(study.worst_case or study), *backdoor_sentence(study)],
+        figure=heat_maps(study.worst_case) if study.worst_case else answer(study),
+        table=_first_table(study),
+        notes=notes(study),
+        sections=sections,
+        study=study,
+        notice=_notice(study),
+    )
+
+
+def _notice(study: Study) -> Markup:
+    return Markup(' ').join(filter(None, [partial_notice(study), proxy_notice(study)]))
+
+
+def _sections(study: Study) -> list[Section]:
     figures = details(study)
     tables = {
         'Learning': rules(study),
@@ -99,18 +145,7 @@ def content(study: Study) -> Content:
         for title in dict.fromkeys([*figures, *tables])
         if figures.get(title) or tables.get(title)
     ]
-    return Content(
-        title=_first_question(questions[0]) if len(questions) == 1 else names,
-        name=names,
-        questions=[_rest(questions[0])] if len(questions) == 1 else questions,
-        headline=[*headline(study.worst_case or study), *backdoor_sentence(study)],
-        figure=heat_maps(study.worst_case) if study.worst_case else answer(study),
-        table=_first_table(study),
-        notes=notes(study),
-        sections=sections,
-        study=study,
-        notice=proxy_notice(study),
-    )
+    return sections
 
 
 def _first_table(study: Study) -> Table:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
@@ -29,25 +30,28 @@ class Study:
     Attributes
     ----------
     groups : tuple of Group
-        All groups. They include unfinished runs only if a variant has no finished run.
+        All groups. They include unfinished runs only if no run has finished.
     aside : tuple of Run
         The remaining unfinished runs.
     skipped : tuple of Skipped
         Folders that were skipped, with the reason.
+    missing : sequence of str
+        One sentence per sharded scenario that lacks some of its runs.
     """
 
     groups: tuple[Group, ...]
     aside: tuple[Run, ...]
     skipped: tuple[Skipped, ...]
+    missing: Sequence[str] = field(default=(), kw_only=True)
 
     @classmethod
-    def of(cls, found: Loaded) -> Study:
+    def of(cls, found: Loaded, missing: Sequence[str] = ()) -> Study:
         """Group the loaded runs, skipping older duplicates of the same scenario and seed."""
         runs, older = split_superseded(found.runs)
-        kept = {run for g in group(runs) for run in _select_finished_runs(g)}
+        kept = {run for run in runs if run.finished} or set(filter(_has_progress, runs))
         aside = tuple(run for run in runs if run not in kept)
         groups = with_rule_names(group(run for run in runs if run in kept))
-        return cls(groups, aside, (*found.skipped, *older))
+        return cls(groups, aside, (*found.skipped, *older), missing=missing)
 
     @property
     def runs(self) -> list[Run]:
@@ -139,6 +143,11 @@ class Study:
         return WorstCase(tuple(pooled.design.groups), self.aside, self.skipped, pooled)
 
     @property
+    def exports_table(self) -> bool:
+        """Whether the main table is a worst-case benchmark, which is also saved as LaTeX."""
+        return not self.unfinished and bool(self.worst_case or self.design.worst)
+
+    @property
     def _baseline(self) -> Any:
         options = (g.first.manifest.get('compare') or {} for g in self.groups)
         return next((option['baseline'] for option in options if 'baseline' in option), None)
@@ -213,7 +222,6 @@ class WorstCase(Study):
         return Criterion(self.groups, 'worst_accuracy')
 
 
-def _select_finished_runs(g: Group) -> tuple[Run, ...]:
-    """Return a group's finished runs or, if there are none, its runs that recorded metrics."""
-    finished = tuple(run for run in g.runs if run.finished)
-    return finished or tuple(run for run in g.runs if run.rows('metrics'))
+def _has_progress(run: Run) -> bool:
+    """Return whether an unfinished run has recorded metrics, or may still do so."""
+    return run.status != 'failed' or bool(run.rows('metrics'))

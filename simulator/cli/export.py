@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from simulator.cli.options import with_trackers
 from simulator.cli.watch import format_run_folders, load_replay_runs, runs_below
 
 if TYPE_CHECKING:
@@ -47,6 +48,7 @@ FILE = click.Path(dir_okay=False, path_type=Path)
     type=FILE,
     help='Write an animated GIF of the first round, showing the variants side by side.',
 )
+@with_trackers
 @click.option(
     '--since',
     metavar='TIME',
@@ -62,22 +64,23 @@ def export(
     tables: Path | None,
     weights: Path | None,
     animation: Path | None,
+    track: tuple[str, ...],
     since: str,
     until: str | None,
 ) -> None:
-    """Export runs as a timeline, CSV files, model weights or a GIF.
+    """Export runs as a timeline, CSV files, model weights or a GIF, or to a tracker.
 
     RUN is a run folder, or a folder that contains runs. --timeline and --weights require exactly
     one run. With multiple runs, --csv writes one subfolder per run. --gif shows up to four
     variants.
     """
-    from analysis.export import write_tables, write_timeline
+    from analysis.export import write_timeline
 
-    reads_runs = timeline or tables or weights
+    reads_runs = timeline or tables or weights or track
     if not (reads_runs or animation):
         raise click.UsageError(
-            'No output was specified. Pass --timeline FILE, --csv DIR, --weights FILE or '
-            '--gif FILE.'
+            'No output was specified. Pass --timeline FILE, --csv DIR, --weights FILE, '
+            '--gif FILE or --track TOOL.'
         )
     window = (
         _seconds('--since', since),
@@ -102,13 +105,23 @@ def export(
         write_weights(read_model(_only(runs, folders).folder / MODEL), weights)
         click.echo(weights)
     if tables is not None:
-        from analysis.groups import split_superseded
+        _write_csv(runs, tables)
+    for name in dict.fromkeys(track):
+        from simulator.cli.export_tracking import export_to_tracker
 
-        for folder, reason in split_superseded(runs)[1]:
-            click.echo(f'{folder}: {reason}', err=True)
-        for run in runs:
-            for path in write_tables(run, tables if len(runs) == 1 else tables / _subfolder(run)):
-                click.echo(path)
+        for location in export_to_tracker(name, runs):
+            click.echo(location)
+
+
+def _write_csv(runs: Sequence[Run], tables: Path) -> None:
+    from analysis.export import write_tables
+    from analysis.groups import split_superseded
+
+    for folder, reason in split_superseded(runs)[1]:
+        click.echo(f'{folder}: {reason}', err=True)
+    for run in runs:
+        for path in write_tables(run, tables if len(runs) == 1 else tables / _subfolder(run)):
+            click.echo(path)
 
 
 def _seconds(option: str, text: str) -> float:

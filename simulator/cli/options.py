@@ -6,7 +6,9 @@ from pathlib import Path
 
 import click
 
-__all__ = ['with_plugins', 'with_seed', 'with_sets']
+from simulator.tracking import TRACKERS
+
+__all__ = ['with_plugins', 'with_seed', 'with_sets', 'with_trackers']
 
 with_plugins = click.option(
     '--plugin',
@@ -28,4 +30,10 @@ with_seed = click.option(
     type=click.IntRange(min=0),
     metavar='N',
     help='Random seed. Shorthand for --set seed=N.',
+)
+with_trackers = click.option(
+    '--track',
+    multiple=True,
+    type=click.Choice([*TRACKERS]),
+    help='Log the settings and learning curves to this experiment tracker. Can be repeated.',
 )

@@ -44,9 +44,28 @@ def report(folders: tuple[Path, ...], out: Path | None, form: Format | None) -> 
     The underlying data is saved as CSV files in a folder named after the report, such as
     report-data for report.html. Markdown and LaTeX reports also store their figures in that folder,
     as SVG and PDF files respectively.
+
+    Unfinished runs are shown with their curves so far, and are not ranked. For a sweep that ran in
+    shards, the command also writes summary.csv and names the shards that have not finished.
     """
     from analysis.report import format_of, write
 
+    _merge_shards(folders)
     home = folders[0] if len(folders) == 1 else Path()
     form = form or format_of(out)
     click.echo(write(folders, out or home / f'report.{form}', form=form))
+
+
+def _merge_shards(folders: tuple[Path, ...]) -> None:
+    from simulator.errors import RunFolderError
+    from simulator.shards import find_plans
+
+    for plan, folder in find_plans(folders):
+        from simulator.sweep.sharding import merge_tables
+
+        if missing := plan.describe_missing(folder):
+            click.echo(f'warning: {missing}', err=True)
+        try:
+            merge_tables(plan)
+        except RunFolderError as error:  # the report can go elsewhere if the runs are read-only
+            click.echo(f'warning: {error}', err=True)

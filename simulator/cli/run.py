@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from simulator.cli.options import with_plugins, with_seed, with_sets
+from simulator.cli.options import with_plugins, with_seed, with_sets, with_trackers
 
 if TYPE_CHECKING:
     from simulator.catalogue import Plugin
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from simulator.scenario import RunSpec
     from simulator.sweep import Job, Outcome
     from simulator.sweep.plan import Planner
+    from simulator.sweep.sharding import Part, Shard
 
 __all__ = ['run']
 
@@ -31,6 +33,23 @@ def _parse_jobs(context: click.Context, option: click.Parameter, value: str) -> 
     if not value.isdecimal() or int(value) < 1:
         raise click.BadParameter(f"Expected a positive integer or 'auto', found {value!r}.")
     return int(value)
+
+
+def _parse_shard(
+    context: click.Context, option: click.Parameter, value: str | None
+) -> Shard | None:
+    """Parse `--shard I/N`."""
+    if value is None:
+        return None
+    from simulator.sweep.sharding import Shard
+
+    match = re.fullmatch(r'([0-9]{1,9})/([0-9]{1,9})', value)
+    if match is None or not 1 <= int(match[1]) <= int(match[2]):
+        raise click.BadParameter(
+            f'Expected I/N with I from 1 to N, such as 1/4, found {value!r}. On SLURM, use '
+            '--array=1-N.'
+        )
+    return Shard(int(match[1]), int(match[2]))
 
 
 @click.command()
@@ -64,6 +83,16 @@ def _parse_jobs(context: click.Context, option: click.Parameter, value: str) -> 
     metavar='ADDRESS',
     help='Run on a Dask cluster. ADDRESS is the scheduler address, such as tcp://scheduler:8786.',
 )
+@click.option(
+    '--shard',
+    metavar='I/N',
+    callback=_parse_shard,
+    help=(
+        'Execute only part I of N of the runs, counted from 1, and write no report. When all '
+        'parts have finished, `bosphorus report` merges them.'
+    ),
+)
+@with_trackers
 @with_plugins
 @click.option(
     '--dry-run',
@@ -79,6 +108,8 @@ def run(
     out: Path,
     jobs: int | None,
     address: str | None,
+    shard: Shard | None,
+    track: tuple[str, ...],
     plugins: tuple[Path, ...],
     dry_run: bool,
     no_report: bool,
@@ -105,10 +136,13 @@ def run(
     from simulator.scenario.tools.folders import sections
     from simulator.sweep.dependencies import in_order
     from simulator.sweep.launch import planner_for, print_warnings, run_jobs, warn_about_reuse
+    from simulator.sweep.observers import Observers
     from simulator.sweep.plan import plan
+    from simulator.sweep.sharding import split
     from simulator.sweep.tune import tune
 
     _check_jobs(jobs, address)
+    observers = Observers.of((), track, out)
     contents = [section for path in scenarios for section in sections(path)]
     files = list(dict.fromkeys(file for section in contents for file in section.files))
     with use_plugins(plugins) as installed:
@@ -120,23 +154,31 @@ def run(
         for specs in loaded:
             print_warnings(specs)
         warn_about_reuse([spec for specs in loaded for spec in specs], installed)
-        planned = finished or _plan_all(plan, loaded, out, installed)
+        planner = plan if dry_run else planner_for(address, plugins)
+        execute = partial(
+            run_jobs, processes=jobs, address=address, plugins=plugins, as_json=as_json
+        )
+        observe = partial(execute, observers=observers)  # search trials are not tracked
+        if shard is not None:
+            parts = split(loaded, shard, out, installed, planner)
+            if not dry_run:
+                _run_shard(parts, installed, execute, observe, planner, as_json=as_json)
+                return
+            loaded = [[job.spec for job in part.jobs] for part in parts]
+            planned = [job for part in parts for job in part.jobs]
+        else:
+            planned = finished or _plan_all(plan, loaded, out, installed)
         if dry_run:
             show_plan(planned, jobs, as_json=as_json, trials=trials_of(loaded))
             return
         for home in dict.fromkeys(map(_scenario_folder, planned)):
             make_folder(home)
-        planner = planner_for(address, plugins)
-        execute = partial(
-            run_jobs, processes=jobs, address=address, plugins=plugins, as_json=as_json
-        )
-        outcomes = execute(finished) if finished else []
+        outcomes = observe(finished) if finished else []
         for group in in_order([] if finished else loaded, out):
             tuned = [tune(specs, out, installed, execute, planner=planner) for specs in group]
-            outcomes += execute(_plan_all(planner, tuned, out, installed))
+            outcomes += observe(_plan_all(planner, tuned, out, installed))
     by_scenario = _by_scenario(outcomes)
-    for home, members in by_scenario.items():
-        _write_table(home, members)
+    _write_tables(by_scenario)
     homes = {file: out / specs[0].scenario.name for file, specs in zip(files, loaded, strict=True)}
     listed = [(title, [homes[file] for file in members]) for title, members in contents if title]
     measured = any(outcome.status != 'failed' for outcome in outcomes)
@@ -145,6 +187,33 @@ def run(
         click.echo(json.dumps(_json_output(report, outcomes), ensure_ascii=False, allow_nan=False))
     else:
         click.echo(report or (out if len(by_scenario) > 1 else next(iter(by_scenario))))
+    if any(outcome.status == 'failed' for outcome in outcomes):
+        sys.exit(1)
+
+
+def _run_shard(
+    parts: Sequence[Part],
+    installed: Sequence[Plugin],
+    execute: Callable[[list[Job]], list[Outcome]],
+    observe: Callable[[list[Job]], list[Outcome]],
+    planner: Planner,
+    *,
+    as_json: bool,
+) -> None:
+    """Execute one shard. It writes neither tables nor reports, which all shards would share."""
+    for part in parts:
+        part.record_plan()
+    own = sum(len(part.jobs) for part in parts)
+    total = sum(len(part.plan.runs) for part in parts)
+    number, shards = parts[0].shard
+    click.echo(f'shard {number} of {shards}: {own} of {total} runs', err=True)
+    jobs = [job for part in parts for job in part.final_jobs(installed, execute, planner)]
+    outcomes = observe(jobs) if jobs else []
+    if as_json:
+        click.echo(json.dumps(_json_output(None, outcomes), ensure_ascii=False, allow_nan=False))
+    else:
+        home = parts[0].plan.home
+        click.echo(home if len(parts) == 1 else home.parent)
     if any(outcome.status == 'failed' for outcome in outcomes):
         sys.exit(1)
 
@@ -248,10 +317,13 @@ def _by_scenario(outcomes: Sequence[Outcome]) -> dict[Path, list[Outcome]]:
     return groups
 
 
-def _write_table(home: Path, outcomes: Sequence[Outcome]) -> None:
+def _write_tables(by_scenario: dict[Path, list[Outcome]]) -> None:
     from simulator.sweep import write_summaries
+    from simulator.sweep.sharding import forget_shards
 
-    write_summaries(home / 'summary.csv', outcomes)
+    for home, outcomes in by_scenario.items():
+        write_summaries(home / 'summary.csv', outcomes)
+        forget_shards(home, outcomes)
 
 
 def _write_reports(

@@ -111,7 +111,7 @@ def _run_serially(
 ) -> Generator[Outcome, None, None]:
     for job in jobs:
         watcher.started(job, 1)
-        yield perform(job, execute, partial(watcher.progressed, job))
+        yield perform(job, execute, partial(watcher.receive, job))
 
 
 def _run_declined(

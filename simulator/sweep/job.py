@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Protocol
 
-from simulator.recording import Identity, Progress
+from simulator.recording import CurvePoint, Identity, Progress
 from simulator.traces import SUMMARY, Status
 
 __all__ = ['Execute', 'Job', 'Outcome', 'Watcher']
@@ -18,7 +18,12 @@ class Execute(Protocol):
     """The signature of a function that executes one run, such as `simulator.runner.execute`."""
 
     def __call__(
-        self, spec: Any, folder: Path, *, progress: Callable[[Progress], None] | None
+        self,
+        spec: Any,
+        folder: Path,
+        *,
+        progress: Callable[[Progress], None] | None,
+        evaluated: Callable[[CurvePoint], None] | None = None,
     ) -> dict[str, Any]:
         """Run *spec*, write its traces and model to *folder*, and return its metrics."""
 
@@ -37,12 +42,15 @@ class Job:
         The run's ID and labels, as stored in its manifest.
     fingerprint : tuple of str
         The library versions and plug-in digests from which the ID was computed.
+    observed : bool
+        Whether the run reports each evaluation to the watcher.
     """
 
     spec: Any
     folder: Path
     identity: Identity
     fingerprint: tuple[str, ...] = ()
+    observed: bool = False
 
     @property
     def configuration(self) -> str:
@@ -117,6 +125,16 @@ class Watcher:
 
         Reports arrive at most a few times per second.
         """
+
+    def evaluated(self, job: Job, point: CurvePoint) -> None:
+        """Handle an evaluation of an observed *job*. A run that restarts repeats its points."""
+
+    def receive(self, job: Job, message: Progress | CurvePoint) -> None:
+        """Pass a message from a running *job* to `progressed` or `evaluated`."""
+        if isinstance(message, CurvePoint):
+            self.evaluated(job, message)
+        else:
+            self.progressed(job, message)
 
     def ended(self, outcome: Outcome) -> None:
         """Handle the event that a run finishes, fails or is skipped."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import sys
 import warnings
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,6 +15,7 @@ from simulator.notices import BosphorusWarning
 from simulator.sweep import Elsewhere, Job, Outcome, Watcher, sweep
 from simulator.sweep.environment import Environment
 from simulator.sweep.inputs import stored_result
+from simulator.sweep.observers import Observers, observing
 from simulator.sweep.plan import Planner, plan
 from simulator.sweep.reuse import reuse_warnings
 from simulator.sweep.worker import JobFilter
@@ -100,6 +102,7 @@ def run_jobs(
     functions: Sequence[Any] = (),
     progress: bool = True,
     as_json: bool = False,
+    observers: Observers | None = None,
 ) -> list[Outcome]:
     """Execute *jobs* and return their outcomes in the same order.
 
@@ -118,6 +121,8 @@ def run_jobs(
         Show progress on stderr.
     as_json : bool
         The caller prints JSON, so limit plain progress output to one line per run.
+    observers : Observers, optional
+        The callbacks and trackers that receive each evaluation.
     """
     from rich.console import Console
 
@@ -126,7 +131,11 @@ def run_jobs(
 
     console = Console(stderr=True, quiet=not progress)
     display = watching(console, len(jobs), as_json=as_json) if progress else nullcontext(Watcher())
-    with display as watcher:
+    with ExitStack() as stack:
+        watcher = stack.enter_context(display)
+        if observers is not None:
+            watcher = stack.enter_context(observing(watcher, observers, progress=progress))
+            jobs = [replace(job, observed=True) for job in jobs]
         outcomes = sweep(
             jobs,
             execute,

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from time import monotonic
 
 from simulator._host import raised_by_handler
-from simulator.recording import Progress, RunFolder
+from simulator.recording import CurvePoint, Progress, RunFolder
 from simulator.recording.folder import reason
 from simulator.sweep._threads import one_thread
 from simulator.sweep.inputs import unchanged_inputs
@@ -20,7 +21,7 @@ _REPORT_INTERVAL = 0.2  # seconds of wall time between progress reports
 
 
 def perform(
-    job: Job, execute: Execute, tell: Callable[[Progress], None], attempt: int = 1
+    job: Job, execute: Execute, tell: Callable[[Progress | CurvePoint], None], attempt: int = 1
 ) -> Outcome:
     """Execute *job* in this process and return its outcome.
 
@@ -32,11 +33,14 @@ def perform(
     job : Job
     execute : Execute
     tell : callable
-        Called with the run's progress, at most five times per second.
+        Called with the run's progress, at most five times per second, and with each evaluation
+        if the job is observed.
     attempt : int
         The attempt number, counted from 1.
     """
     folder = RunFolder(job.folder)
+    if job.observed:
+        execute = partial(execute, evaluated=tell)
     try:
         with one_thread(), folder.writing(job.identity, attempt) as run:
             with unchanged_inputs(job), watched_memory():

@@ -17,7 +17,7 @@ from time import monotonic, process_time
 from typing import NamedTuple
 
 from simulator.memory import free_memory, peak_memory
-from simulator.recording import Progress
+from simulator.recording import CurvePoint, Progress
 from simulator.sweep.job import Execute, Job, Outcome, Watcher
 from simulator.sweep.one import perform
 from simulator.sweep.supervisor import supervise
@@ -197,9 +197,10 @@ def run_adaptively(
     run_bytes = cache(partial(memory, jobs))
     forecast = _Forecast(lambda: process_limit(run_bytes()))
 
-    def report(job: Job, waiting: int, progress: Progress) -> None:
-        watcher.progressed(job, progress)
-        forecast.observe(progress, waiting)
+    def report(job: Job, waiting: int, message: Progress | CurvePoint) -> None:
+        watcher.receive(job, message)
+        if isinstance(message, Progress):
+            forecast.observe(message, waiting)
 
     done = 0
     while done < len(jobs) and forecast.processes == 1:

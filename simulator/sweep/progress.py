@@ -1,4 +1,4 @@
-"""Display the progress of a sweep as progress bars or as one line per run."""
+"""Display the progress of a sweep as progress bars or as plain lines."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from importlib.util import find_spec
 from pathlib import Path
 from time import monotonic
-from typing import Any
+from typing import Any, NamedTuple
 
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedColumn
@@ -21,6 +21,9 @@ from simulator.sweep.job import Job, Outcome, Watcher
 __all__ = ['label', 'print_results', 'watching']
 
 COMPILING = 'compiling the simulator (first run only)'
+MIN_INTERVAL = 10.0
+MAX_INTERVAL = 60.0
+"""Seconds between plain progress lines. Within these limits, it is a tenth of the elapsed time."""
 
 
 def label(job: Job) -> str:
@@ -46,33 +49,92 @@ def watching(console: Console, runs: int, *, as_json: bool = False) -> Iterator[
     With *as_json*, the plain output is limited to one line per run.
     """
     if not (console.is_terminal or (console.is_jupyter and find_spec('ipywidgets'))):
-        yield Lines(runs_alone=as_json)
+        yield Lines(runs, runs_alone=as_json)
         return
     bars = Bars(console, runs)
     with bars.shown:
         yield bars
 
 
-class Lines(Watcher):
-    """A plain-text progress display that prints one line to stderr per finished run."""
+class _Sample(NamedTuple):
+    """The progress of a run at a wall-clock time."""
 
-    def __init__(self, *, runs_alone: bool = False) -> None:
+    time: float
+    progress: RunProgress
+
+
+class Lines(Watcher):
+    """A plain-text progress display on stderr.
+
+    It prints one line per finished run and, at intervals, one line per active run.
+    """
+
+    def __init__(self, runs: int = 1, *, runs_alone: bool = False) -> None:
+        self._runs = runs
         self._runs_alone = runs_alone
+        self._tally = Tally(runs)
+        self._began = monotonic()
+        self._due = self._began + MIN_INTERVAL
+        self._latest: dict[Path, tuple[Job, _Sample]] = {}
+        self._printed: dict[Path, _Sample] = {}  # or the first sample, before a run's first line
 
     def compiling(self) -> AbstractContextManager[object]:
         """Print a message that the simulator is being compiled."""
         if not self._runs_alone:
-            sys.stderr.write(f'{COMPILING} ...\n')
+            _print_line(f'{COMPILING} ...')
         return nullcontext()
 
     def parallelized(self, processes: int) -> None:
         """Print a message that the sweep has switched to parallel execution."""
         if not self._runs_alone:
-            sys.stderr.write(f'{_switching(processes)}\n')
+            _print_line(_switching(processes))
+
+    def started(self, job: Job, attempt: int) -> None:
+        """Count the run as active, and forget any previous attempt."""
+        self._forget(job)
+        self._tally.shares[job.folder] = 0.0
+
+    def progressed(self, job: Job, progress: RunProgress) -> None:
+        """Print the state of all active runs if the interval has elapsed."""
+        now = monotonic()
+        sample = _Sample(now, progress)
+        self._tally.shares[job.folder] = progress.share or 0.0
+        self._latest[job.folder] = (job, sample)
+        is_first = self._printed.setdefault(job.folder, sample) is sample
+        if self._runs_alone or now < self._due or is_first:  # one sample gives no speed
+            return
+        self._due = now + min(max((now - self._began) / 10, MIN_INTERVAL), MAX_INTERVAL)
+        for folder, (active, latest) in self._latest.items():
+            if latest is not self._printed[folder]:
+                parts = [*_state(latest.progress), _time_left(self._printed[folder], latest)]
+                _print_line(f'{label(active)}: {", ".join(parts)}')
+                self._printed[folder] = latest
+        if self._runs > 1:
+            _print_line(f'all runs: {self._tally.text(", ")}')
 
     def ended(self, outcome: Outcome) -> None:
         """Print the run's outcome."""
-        sys.stderr.write(f'{_outcome_text(outcome)}\n')
+        self._forget(outcome.job)
+        self._tally.ended(outcome)
+        _print_line(_outcome_text(outcome))
+
+    def _forget(self, job: Job) -> None:
+        self._latest.pop(job.folder, None)
+        self._printed.pop(job.folder, None)
+
+
+def _print_line(text: str) -> None:
+    sys.stderr.write(f'{text}\n')
+    sys.stderr.flush()
+
+
+def _time_left(earlier: _Sample, latest: _Sample) -> str:
+    """Extrapolate a run's recent speed, because a resumed run is much faster at first."""
+    done = latest.progress.share or 0.0
+    gained = done - (earlier.progress.share or 0.0)
+    if gained <= 0:
+        return 'time left unknown'
+    return f'{_clock((latest.time - earlier.time) * (1 - done) / gained)} left'
 
 
 class Bars(Watcher):
@@ -117,11 +179,12 @@ class Bars(Watcher):
     def progressed(self, job: Job, progress: RunProgress) -> None:
         """Update the run's progress bar."""
         self._tally.shares[job.folder] = progress.share or 0.0
+        rate = self._rates[job.folder].of(progress.messages)
         self.shown.update(
             self._rows[job.folder],
             total=None if progress.share is None else 1.0,
             completed=progress.share or 0.0,
-            state=_state(progress, self._rates[job.folder].of(progress.messages)),
+            state=' · '.join([*_state(progress), f'{_short(rate)} msg/s']),
         )
         self._refresh()
 
@@ -165,14 +228,14 @@ class Tally:
         self._skipped += outcome.skipped
         self._failed += outcome.status == 'failed'
 
-    def text(self) -> str:
+    def text(self, separator: str = ' · ') -> str:
         """Format the run counts and the estimated remaining time as a status line."""
         parts = [f'{self._done}/{self._runs}']
         parts += [f'{len(self.shares)} running'] if self.shares else []
         parts += [f'{self._failed} failed'] if self._failed else []
         left = self.seconds_left()
         parts += [f'{_clock(left)} left'] if left else []
-        return ' · '.join(parts)
+        return separator.join(parts)
 
     def seconds_left(self) -> float | None:
         """Estimate the remaining time in seconds, or return None if there is no progress yet."""
@@ -212,13 +275,13 @@ class Rate:
         return self._rate
 
 
-def _state(progress: RunProgress, rate: float) -> str:
+def _state(progress: RunProgress) -> list[str]:
     parts = [f'round {progress.rounds}', f'{progress.simulated_seconds:.4g} s']
     if progress.loss is not None:
         parts.append(f'loss {progress.loss:.3g}')
     if progress.accuracy is not None:
         parts.append(f'accuracy {progress.accuracy:.1%}')
-    return ' · '.join([*parts, f'{_short(rate)} msg/s'])
+    return parts
 
 
 def _switching(processes: int) -> str:

@@ -11,7 +11,7 @@ from time import monotonic
 from typing import Any
 
 from simulator.errors import RunFolderError
-from simulator.recording import Progress, RunFolder
+from simulator.recording import CurvePoint, Progress, RunFolder
 from simulator.sweep.job import Job, Outcome, Watcher
 from simulator.sweep.worker import Task, Worker
 
@@ -90,7 +90,7 @@ def _read_messages(worker: Worker, watcher: Watcher) -> Iterator[Outcome]:
     """Read a worker's pending messages, forwarding progress reports and yielding outcomes."""
     with suppress(EOFError, OSError):
         while worker.pipe.poll():
-            message: Progress | Outcome = worker.pipe.recv()
+            message: Progress | CurvePoint | Outcome = worker.pipe.recv()
             task = worker.task
             if task is None:
                 continue
@@ -98,7 +98,7 @@ def _read_messages(worker: Worker, watcher: Watcher) -> Iterator[Outcome]:
                 worker.task = None
                 yield replace(message, job=task.job)
             else:
-                watcher.progressed(task.job, message)
+                watcher.receive(task.job, message)
 
 
 def _requeue_crashed(worker: Worker, waiting: deque[Task]) -> Iterator[Outcome]:

@@ -26,6 +26,7 @@ def tune(
     *,
     planner: Planner = plan,
     progress: bool = True,
+    trials_file: Path | None = None,
 ) -> list[RunSpec]:
     """Run a scenario's hyperparameter search, and return its runs with the tuned values.
 
@@ -46,6 +47,8 @@ def tune(
         Assigns ids and folders to the trials.
     progress : bool
         Report the trials and the chosen values on stderr.
+    trials_file : Path, optional
+        Where to list the trials instead of `search.csv`.
 
     Raises
     ------
@@ -72,7 +75,7 @@ def tune(
         return [outcomes[job.folder] for job in jobs]
 
     results, trials = run_searches(specs, run_trials)
-    write_trials(home / 'search.csv', trials)
+    write_trials(trials_file or home / 'search.csv', trials)
     changed = [spec for spec in results if spec.tuned]
     for line in dict.fromkeys(map(_describe_choice, changed)):
         log(line)

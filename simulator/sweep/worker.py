@@ -11,7 +11,7 @@ from multiprocessing.connection import Connection
 from multiprocessing.context import SpawnProcess
 from typing import NamedTuple
 
-from simulator.recording import Progress
+from simulator.recording import CurvePoint, Progress
 from simulator.sweep.job import Execute, Job, Outcome
 from simulator.sweep.one import one_thread, perform
 from simulator.sweep.signals import end_with_parent, obey_parent
@@ -32,7 +32,7 @@ class JobFilter(NamedTuple):
 class Task(NamedTuple):
     """A job and its attempt number, as sent to a worker process.
 
-    The worker replies with any number of `Progress` reports and one `Outcome`.
+    The worker replies with any number of `Progress` and `CurvePoint` reports and one `Outcome`.
     """
 
     job: Job
@@ -104,11 +104,11 @@ def _work(pipe: Connection, execute: Execute, prepare: Prepare | None) -> None:
             sys.stderr.write(f'{interruption(error)}\n')
 
 
-def _progress_sender(pipe: Connection) -> Callable[[Progress], None]:
+def _progress_sender(pipe: Connection) -> Callable[[Progress | CurvePoint], None]:
     return lambda progress: _send(pipe, progress)
 
 
-def _send(pipe: Connection, message: Progress | Outcome) -> None:
+def _send(pipe: Connection, message: Progress | CurvePoint | Outcome) -> None:
     try:
         pipe.send(message)
     except OSError as error:  # the parent has closed the pipe

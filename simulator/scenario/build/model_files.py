@@ -17,6 +17,7 @@ from simulator.provenance import stale_data_error
 from simulator.recording.frozen import find_frozen
 from simulator.recording.recency import read_manifests
 from simulator.scenario.build.weights import SUFFIX, read_weights
+from simulator.shards import missing_runs
 from simulator.traces import last_requested, read_manifest
 
 __all__ = ['MODEL', 'find_model_file', 'read_model']
@@ -38,12 +39,14 @@ def find_model_file(path: Path, seed: int) -> Path:
     Raises
     ------
     DataError
-        If no run matches, or more than one does.
+        If no run matches, or more than one does, or some shards of the scenario have not finished.
     """
     if not path.is_dir():
         return path
     if (path / MODEL).is_file():
         return path / MODEL
+    if missing := missing_runs([path]):  # the right run may be among them
+        raise DataError(f"{missing[0]} Run these shards first, or specify one run's folder.")
     runs = list(_finished_model_files(path))
     valid = [
         (file, manifest) for file, manifest in runs if not stale_data_error(file.parent, manifest)

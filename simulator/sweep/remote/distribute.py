@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import sys
 from collections.abc import Callable, Generator, Sequence
@@ -16,7 +17,7 @@ from uuid import uuid4
 
 from simulator._host import owns_process
 from simulator.errors import BosphorusError, RunFolderError, as_sentence
-from simulator.recording import Progress, RunFolder
+from simulator.recording import CurvePoint, Progress, RunFolder
 from simulator.sweep.environment import Environment
 from simulator.sweep.job import Job, Outcome, Watcher
 from simulator.sweep.remote.code_archive import CodeArchive, plugin_names, unpack_files
@@ -188,6 +189,8 @@ def _outcomes(
         if kind == 'done':
             waiting.remove(key)
             yield _store(by_key[key], content, max(attempts[key], 1))
+        elif 'point' in content:
+            watcher.evaluated(by_key[key], CurvePoint(**json.loads(content['point'])))
         elif 'progress' not in content:
             attempts[key] += 1
             watcher.started(by_key[key], attempts[key])

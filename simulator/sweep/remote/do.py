@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from simulator.errors import BosphorusError
+from simulator.recording import CurvePoint, Progress
 from simulator.recording.files import plain
 from simulator.recording.folder import reason
 from simulator.registry.plugins import use_plugins
@@ -59,7 +60,14 @@ def main(place: Path | None) -> None:
 def _execute(place: Path, environment: Environment, send: Send) -> dict[str, Any]:
     job, attempt = job_in(place)
     _check_fingerprint(job.fingerprint, environment.fingerprint(job.spec))
-    outcome = perform(job, execute, lambda progress: send({'progress': asdict(progress)}), attempt)
+
+    def report(message: Progress | CurvePoint) -> None:
+        if isinstance(message, CurvePoint):
+            send({'point': json.dumps(asdict(message))})  # as a string, which preserves NaN
+        else:
+            send({'progress': asdict(message)})
+
+    outcome = perform(job, execute, report, attempt)
     return {'status': outcome.status, 'summary': outcome.summary, 'error': outcome.error}
 
 

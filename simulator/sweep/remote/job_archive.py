@@ -47,6 +47,7 @@ def archive_of(job: Job, attempt: int = 1) -> bytes:
         'vary': dict(spec.vary),
         'identity': asdict(job.identity),
         'fingerprint': job.fingerprint,
+        'observed': job.observed,
         'places': places,
         'attempt': attempt,
     }
@@ -83,7 +84,8 @@ def job_in(place: Path) -> tuple[Job, int]:
     data = pickle.loads((place / JOB).read_bytes())  # noqa: S301 - written by `archive_of`
     places = {name: str(place / relative) for name, relative in data['places'].items()}
     spec = RunSpec.of(_relocate_paths(data['resolved'], places), data['variant'], data['vary'])
-    job = Job(spec, place / 'folder', Identity(**data['identity']), data['fingerprint'])
+    identity = Identity(**data['identity'])
+    job = Job(spec, place / 'folder', identity, data['fingerprint'], data['observed'])
     return job, data['attempt']
 
 

@@ -106,3 +106,39 @@ def test_a_notebook_shows_bars_if_it_has_widgets(monkeypatch, widgets, watcher):
     monkeypatch.setattr(progress.Progress, '__exit__', lambda *how: None)
     with watching(Console(file=io.StringIO(), force_jupyter=True), 1) as shown:
         assert isinstance(shown, watcher)
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    now = [0.0]
+    monkeypatch.setattr(progress, 'monotonic', lambda: now[0])
+    return now
+
+
+def test_plain_lines_report_round_metric_and_time_left_of_each_active_run(clock, capsys):
+    lines = Lines(2)
+    first, second = job(0, 'a'), job(1, 'b')
+    for run in (first, second):
+        lines.started(run, 1)
+        lines.progressed(run, Progress(0, share=0.0))
+    clock[0] = 8.0
+    lines.progressed(second, Progress(10, 0.5, loss=2.0, share=0.1))
+    assert capsys.readouterr().err == ''
+    clock[0] = 10.0
+    lines.progressed(first, Progress(40, 1.5, loss=0.25, accuracy=0.9, share=0.4))
+    assert capsys.readouterr().err.splitlines() == [
+        'a: round 40, 1.5 s, loss 0.25, accuracy 90.0%, 0:15 left',
+        'b: round 10, 0.5 s, loss 2, 1:12 left',
+        'all runs: 0/2, 2 running, 0:30 left',
+    ]
+
+
+@pytest.mark.parametrize(
+    ('shares', 'left'), [([0.0, 0.9, 0.91], '1:30 left'), ([None] * 3, 'time left unknown')]
+)
+def test_time_left_follows_the_recent_speed(clock, capsys, shares, left):
+    lines = Lines()
+    for step, share in enumerate(shares):
+        clock[0] = 10.0 * step
+        lines.progressed(job(0), Progress(step, share=share))
+    assert capsys.readouterr().err.splitlines()[-1] == f'Multi-Krum: round 2, 0 s, {left}'

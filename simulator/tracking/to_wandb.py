@@ -1,0 +1,76 @@
+"""Write runs to Weights & Biases."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import wandb
+
+from simulator.recording import CurvePoint
+from simulator.recording.files import make_folder
+from simulator.traces import Status
+from simulator.tracking.base import Writer, final_values, safe_name, values_of
+
+__all__ = ['WandbWriter']
+
+_FINISHED = 'bosphorus-finished'
+
+
+class WandbWriter(Writer):
+    """Resumes a run on the server. An offline run cannot be resumed, so it is replaced."""
+
+    def is_complete(self) -> bool:
+        """Return whether the finished run is stored offline. The server is asked in `open`."""
+        stored = self._offline_folders() if _is_offline() else []
+        return any((folder / _FINISHED).exists() for folder in stored)
+
+    def open(self) -> None:
+        """Start the run, next to any other runs of this process."""
+        make_folder(self.folder)
+        is_offline = _is_offline()
+        for folder in self._offline_folders() if is_offline else ():
+            shutil.rmtree(folder)
+        self._client = wandb.init(
+            project=os.environ.get('WANDB_PROJECT') or safe_name(self.run.scenario),
+            id=self.run.key,
+            name=self.run.name,
+            group=self.run.group,
+            config=self.run.config,
+            dir=self.folder,
+            resume=None if is_offline else 'allow',
+            reinit='create_new',
+            # The console and the hardware belong to the sweep's main process, not to the run.
+            settings=wandb.Settings(console='off', silent=True, x_disable_stats=True),
+        )
+        self._logged = self._client.step if self._client.resumed else 0
+        self._client.define_metric('round')
+        self._client.define_metric('*', step_metric='round')
+
+    def write(self, points: Sequence[CurvePoint]) -> None:
+        """Log the points that the server does not have, with their index as the step."""
+        for point in points:
+            if point.index >= self._logged:
+                self._client.log(values_of(point), step=point.index, commit=True)
+
+    def close(self, status: Status, summary: Mapping[str, Any]) -> None:
+        """Log the summary, and finish the run."""
+        self._client.summary.update({**final_values(summary), 'status': status})
+        self._client.finish(exit_code=int(status != 'finished'))
+        if status == 'finished' and _is_offline():
+            for folder in self._offline_folders():
+                (folder / _FINISHED).touch()
+
+    def location(self) -> str:
+        """Return the folder of W&B's local files."""
+        return str(self.folder / 'wandb')
+
+    def _offline_folders(self) -> list[Path]:
+        return sorted(self.folder.glob(f'wandb/offline-run-*-{self.run.key}'))
+
+
+def _is_offline() -> bool:
+    return wandb.setup().settings.mode in ('offline', 'dryrun')
