@@ -15,6 +15,7 @@ nav:
   - Guides:
       - guides/python.md
       - guides/sweeps.md
+      - guides/long-runs.md
       - guides/batch-clusters.md
       - guides/tracking.md
       - guides/extending.md

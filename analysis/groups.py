@@ -50,7 +50,7 @@ NAMES: Final = {
 }
 """Display names for key suffixes whose last part is ambiguous on its own."""
 
-_IGNORED_KEYS = ('seed', 'name', 'question')  # keys that do not affect the simulated configuration
+_IGNORED_KEYS = ('seed', 'name', 'question', 'resume')  # not part of the simulated configuration
 
 
 @dataclass(frozen=True, eq=False)

@@ -30,6 +30,7 @@ __all__ = [
     'ScenarioError',
     'ScheduleError',
     'StalledError',
+    'Terminated',
     'TopologyError',
     'as_sentence',
     'did_you_mean',
@@ -40,6 +41,10 @@ __all__ = [
 
 MAX_LISTED = 200
 """Maximum number of names in a hint. Registries have fewer, but a file may have more columns."""
+
+
+class Terminated(KeyboardInterrupt):
+    """Raised on SIGTERM, which stops a sweep like Ctrl-C but has its own exit code."""
 
 
 class BosphorusError(Exception):

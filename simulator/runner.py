@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -18,11 +19,12 @@ from simulator.learning.profiles import Profile
 from simulator.memory import rare_collections
 from simulator.notices import collect_warnings, summarize_warnings, warn
 from simulator.postprocessing.randomness import randomness_notes
-from simulator.postprocessing.training_warnings import warn_about_training
+from simulator.postprocessing.training_warnings import warn_about_schedule, warn_about_training
 from simulator.postprocessing.transport import transport_summary
 from simulator.recording import CurvePoint, Progress, Recorder
 from simulator.recording.folder import note, save_model
 from simulator.recording.identity import file_digest
+from simulator.resume import Resumption
 from simulator.scenario.build.experiment import build_experiment
 from simulator.scenario.build.formulas import formulas
 from simulator.scenario.build.lineage import lineage_notes
@@ -36,6 +38,7 @@ from simulator.seeds import WatchedSeeds
 from simulator.traces import TABLES
 from simulator.training import Experiment
 from simulator.training.approximate import approximate_names
+from simulator.training.resume.diagnostics import Diagnostics
 from simulator.training.usage import Findings, ReplayNeededError
 
 if TYPE_CHECKING:
@@ -57,6 +60,8 @@ def execute(
 ) -> dict[str, Any]:
     """Execute the run *spec*, write its traces and model to *folder*, and return its summary.
 
+    If this run or a shorter one has left a snapshot, the work up to that point is skipped.
+
     Parameters
     ----------
     spec : RunSpec
@@ -72,22 +77,31 @@ def execute(
     dict
         Keys of ``simulator.traces.SUMMARY``.
     """
-    findings = Findings()
-    while True:
-        try:
-            return _attempt(spec.scenario, folder, progress, evaluated, findings)
-        except ReplayNeededError as error:  # see `simulator.training.usage`
-            if error.findings == findings:
-                raise
-            findings = error.findings
-        for table in TABLES:
-            rmtree(folder / table, ignore_errors=True)
+    with closing(Resumption(spec, folder, progress)) as resumption:
+        evaluated = resumption.interruptible(evaluated)
+        findings = resumption.findings
+        while True:
+            try:
+                summary = _attempt(spec.scenario, folder, resumption, evaluated, findings)
+            except Exception as error:
+                if resumption.abandon(error):
+                    findings = Findings()
+                elif isinstance(error, ReplayNeededError) and error.findings != findings:
+                    findings = error.findings  # see `simulator.training.usage`
+                    resumption.discard()
+                else:
+                    raise
+            else:
+                resumption.finish()
+                return summary
+            for table in TABLES:
+                rmtree(folder / table, ignore_errors=True)
 
 
 def _attempt(
     scenario: Scenario,
     folder: Path,
-    progress: Callable[[Progress], None] | None,
+    resumption: Resumption,
     evaluated: Callable[[CurvePoint], None] | None,
     findings: Findings,
 ) -> dict[str, Any]:
@@ -102,7 +116,7 @@ def _attempt(
         collect_warnings() as warnings,
     ):
         setup = build_setup(scenario, seeds)
-        experiment = build_experiment(setup, recorder, progress)
+        experiment = build_experiment(setup, recorder, resumption.round_done)
         learning = experiment.scoreboard.learning
         experiment.findings = findings
         if learning is not None and not scenario.timing_only:
@@ -120,8 +134,9 @@ def _attempt(
         warn_of_limitations(setup, experiment.info)
         stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
         with (
-            collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}'),
+            collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}') as doubts,
             reusing_large_blocks(stack_bytes),
+            resumption.attempt(experiment, Diagnostics(warnings, doubts, overflows)),
         ):
             algorithm_metrics = dict(scenario.training(experiment) or {})
         randomness = randomness_notes(scenario, experiment, seeds)
@@ -132,6 +147,7 @@ def _attempt(
         for message in [returned] if isinstance(returned, str) else returned:
             warn(message)
         warn_about_training(scenario, experiment.scoreboard)
+        warn_about_schedule(experiment)
         _report_attack_defaults(folder, experiment)
         if 'detection_recall' in algorithm_metrics:
             warn_of_diluted_detection(scenario)

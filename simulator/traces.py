@@ -405,6 +405,11 @@ NOTES: Final[dict[str, str]] = {
     'default_aggregation': 'the aggregation that a custom algorithm used if none was set',
     'traceback': "traceback of a failure: the plug-in's frames only, or all for a simulator bug",
     'reused': 'wall-clock time at which the run was last reused in place of a newer run',
+    'resume_key': 'a hash that runs share if they differ only in stop',
+    'resumed_from': 'the snapshot that the run continued from: id, round and wall_seconds',
+    'restarted': 'why the run started from round 1 although an earlier one had done part of it',
+    'snapshots_stopped': 'why the run saved no further snapshots',
+    'model_round': 'in an unfinished run, the round after which model.npz was saved',
     'sums': 'size and sha256 of each file of a finished run, by path',
 }
 """Optional keys of a manifest. A run may also add its own."""

@@ -11,11 +11,13 @@ from importlib import import_module
 import click
 
 from simulator import __version__
-from simulator.errors import BosphorusError, ScenarioError
+from simulator.errors import BosphorusError, ScenarioError, Terminated
 from simulator.shadowing import import_from_installation, require_unshadowed
 from simulator.tracebacks import interruption
 
 __all__ = ['COMMANDS', 'main']
+
+TRY_AGAIN = 75  # EX_TEMPFAIL in sysexits.h, on which a job script can requeue
 
 # Command name to location. The modules import heavy libraries inside their functions, which keeps
 # `bosphorus --help` fast.
@@ -65,7 +67,7 @@ class Commands(click.Group):
             sys.exit(2)
         except KeyboardInterrupt as error:
             click.echo(interruption(error), err=True)
-            sys.exit(130)
+            sys.exit(TRY_AGAIN if isinstance(error, Terminated) else 130)
         except MemoryError as error:
             from simulator.memory import out_of_memory_message
 

@@ -99,10 +99,13 @@ def export(
         write_timeline(_only(runs, folders), timeline, since=window[0], until=window[1])
         click.echo(timeline)
     if weights is not None:
-        from simulator.scenario.build.model_files import MODEL, read_model
+        from simulator.scenario.build.model_files import MODEL, read_model, unfinished_model
         from simulator.scenario.build.weights import write_weights
 
-        write_weights(read_model(_only(runs, folders).folder / MODEL), weights)
+        file = _only(runs, folders).folder / MODEL
+        write_weights(read_model(file), weights)
+        if message := unfinished_model(file):
+            click.echo(message, err=True)
         click.echo(weights)
     if tables is not None:
         _write_csv(runs, tables)

@@ -121,11 +121,11 @@ def run(
     command runs every scenario that is in the folder or linked from its README, and creates an
     index page that links to the reports.
 
-    Finished runs are skipped, so you can resume an interrupted sweep by running the same command
-    again.
+    Run the same command again to resume: finished runs are skipped, and interrupted ones continue
+    from their last snapshot.
 
-    Exit codes: 0 on success, 1 if a run failed, 2 for an invalid command or scenario, 130 if
-    interrupted.
+    Exit codes: 0 on success, 1 if a run failed, 2 for an invalid command or scenario, 130 on
+    Ctrl-C, and 75 on SIGTERM, so that a job script can requeue.
     """
     from functools import partial
 
@@ -139,8 +139,10 @@ def run(
     from simulator.sweep.observers import Observers
     from simulator.sweep.plan import plan
     from simulator.sweep.sharding import split
+    from simulator.sweep.signals import stoppable
     from simulator.sweep.tune import tune
 
+    click.get_current_context().with_resource(stoppable())  # also before and between the sweeps
     _check_jobs(jobs, address)
     observers = Observers.of((), track, out)
     contents = [section for path in scenarios for section in sections(path)]

@@ -56,5 +56,6 @@ OLD_BEHAVIOR: dict[str, Any] = {
     'learning.augmentation.flip': False,
     'partitions:column.in_order': False,
     'learning.validation.by': 'loss',
+    'resume': None,
     'training:fedavg|fedprox|scaffold|fednova|ditto|hierarchical_fedavg.min_clients': 1,
 }

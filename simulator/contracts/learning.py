@@ -132,9 +132,43 @@ def check_evaluation(tried: Tried, rng: np.random.Generator) -> None:
     )
 
 
+def check_stateless_model(tried: Tried, rng: np.random.Generator) -> None:
+    """Check that results do not depend on earlier calls, which a resumed run skips."""
+    model, task = tried
+    calls = [
+        (model.init(rng)[None], *samples(task, 1, 6, rng=rng), draws(model, 1, 6, rng=rng))
+        for _ in range(2)
+    ]
+    test = samples(task, 6, rng=rng)
+
+    def results(arguments: Any) -> list[Any]:
+        losses, gradients, _ = model.losses_and_gradients(*arguments)
+        return [losses.copy(), gradients.copy(), model.evaluate(arguments[0], *test).loss]
+
+    first = results(calls[0])
+    results(calls[1])
+    _require_same_results(first, results(calls[0]), 'model', 'parameters or buffers')
+
+
+def _require_same_results(first: Any, repeated: Any, kind: str, place: str) -> None:
+    for before, after in zip(first, repeated, strict=True):
+        due(
+            np.array_equal(before, after, equal_nan=True),
+            f'The same inputs gave {format_array(before)} and later {format_array(after)}, so the '
+            f'{kind} keeps hidden state or uses unseeded randomness. Its runs cannot be resumed. '
+            f'Keep all state in {place}.',
+        )
+
+
 MODEL = Contract(
     _build_for_first_task,
-    lambda _: [check_initialization, check_gradient, check_batched, check_evaluation],
+    lambda _: [
+        check_initialization,
+        check_gradient,
+        check_batched,
+        check_evaluation,
+        check_stateless_model,
+    ],
 )
 
 
@@ -182,7 +216,23 @@ def check_elementwise(optimizer: Optimizer, rng: np.random.Generator) -> None:
     same(shard, together[0, 2:5], 'parameters 2 to 4 of 7, updated as a separate shard', within=0)
 
 
-OPTIMIZER = Contract(lambda choice: choice(), lambda _: [check_descent, check_elementwise])
+def check_stateless_optimizer(optimizer: Optimizer, rng: np.random.Generator) -> None:
+    """Check that a step depends only on its arguments, because a resumed run skips earlier ones."""
+    gradients, start = _gradients(rng), np.ones((4, 7), np.float32)
+    parameters, state = _take_steps(optimizer, start, gradients[:2])
+
+    def step() -> list[Any]:
+        updated, new_state = optimizer.update(gradients[2], state, parameters, 0.5)
+        return [np.array(part) for part in (updated, *new_state)]
+
+    first = step()
+    _take_steps(optimizer, start, gradients[3:])
+    _require_same_results(first, step(), 'optimizer', 'the state that `update` returns')
+
+
+OPTIMIZER = Contract(
+    lambda choice: choice(), lambda _: [check_descent, check_elementwise, check_stateless_optimizer]
+)
 
 
 def check_arrays(choice: Choice, rng: np.random.Generator) -> None:

@@ -6,9 +6,11 @@ from simulator.learning.data.text import unknown
 from simulator.learning.models.ngram import Ngram
 from simulator.notices import warn
 from simulator.scenario.schema import Scenario
-from simulator.training import Scoreboard
+from simulator.training import Experiment, Scoreboard
 
-__all__ = ['warn_about_training']
+__all__ = ['warn_about_schedule', 'warn_about_training']
+
+IDLE_FRACTION = 0.05  # of the rounds; a schedule is often a little shorter than a limit in epochs
 
 
 def warn_about_training(scenario: Scenario, scoreboard: Scoreboard) -> None:
@@ -25,6 +27,18 @@ def warn_about_training(scenario: Scenario, scoreboard: Scoreboard) -> None:
     _warn_about_ngram_counts(scoreboard)
     for message in unknown(scoreboard.learning.data):
         warn(message, kind='unknown_tokens')
+
+
+def warn_about_schedule(experiment: Experiment) -> None:
+    """Warn if a run has gone on after its schedule had reduced the learning rate to 0."""
+    rounds = experiment.scoreboard.rounds
+    near_end = min(rounds - 1, (1 - IDLE_FRACTION) * rounds)
+    if near_end > 0 and experiment.rate_factor(near_end) == 0 == experiment.rate_factor(rounds):
+        warn(
+            f'`learning.lr_schedule` had reduced the learning rate to 0 before the last of the '
+            f"{rounds:,} rounds. Increase the schedule's `rounds`, which does not follow `stop`.",
+            kind='zero_learning_rate',
+        )
 
 
 def _warn_about_ngram_counts(scoreboard: Scoreboard) -> None:

@@ -36,6 +36,7 @@ from simulator.recording.files import (
 from simulator.recording.frozen import store_frozen
 from simulator.recording.identity import Identity, versions
 from simulator.recording.lock import lock_folder
+from simulator.recording.store import STORE, Store
 from simulator.tracebacks import described_error, own_traceback, place_of
 from simulator.traces import (
     FORMAT,
@@ -47,7 +48,7 @@ from simulator.traces import (
     read_summary,
 )
 
-__all__ = ['RunFolder', 'note', 'reason', 'save_model']
+__all__ = ['RunFolder', 'note', 'reason', 'remove_notes', 'save_model']
 
 _FILES = ('scenario.yaml', 'manifest.json', 'summary.json', 'model.npz')
 
@@ -116,8 +117,9 @@ class RunFolder:
     def writing(self, identity: Identity, attempt: int = 1) -> Iterator[RunWriter]:
         """Lock the folder and yield a `RunWriter` for a new attempt at the run.
 
-        The files of an earlier attempt are removed; unrelated files are kept. An exception in the
-        block marks the run as failed, and Ctrl-C marks it as interrupted.
+        The files of an earlier attempt are removed, except for its snapshot and its latest model.
+        Unrelated files are kept. An exception in the block marks the run as failed, and Ctrl-C
+        marks it as interrupted.
 
         Raises
         ------
@@ -151,6 +153,7 @@ class RunFolder:
         make_folder(self.path)
         with lock_folder(self.path):
             _clear(self.path)
+            Store(self.path / STORE).remove()
             for name in sorted(files, key=lambda name: (name == 'manifest.json', name)):
                 path = self.path / name
                 make_folder(path.parent)
@@ -183,8 +186,9 @@ class RunWriter:
     def __init__(self, path: Path, identity: Identity, attempt: int) -> None:
         self.path = path
         self._begun = monotonic()
-        _clear(path)
-        write_json(path / 'manifest.json', _initial_manifest(identity, attempt))
+        inherited = _notes_of_earlier_attempt(path, identity)
+        _clear(path, keep_model='model_round' in inherited)
+        write_json(path / 'manifest.json', _initial_manifest(identity, attempt) | inherited)
         write_text(path / 'scenario.yaml', identity.resolved)
 
     def finish(self, figures: Mapping[str, Any]) -> dict[str, Any]:
@@ -206,7 +210,8 @@ class RunWriter:
         traceback: str | None = None,
     ) -> dict[str, Any]:
         """Write the run's summary, then record its final status in the manifest."""
-        wall = monotonic() - self._begun
+        manifest = read_manifest(self.path)
+        wall = monotonic() - self._begun + manifest.get('resumed_from', {}).get('wall_seconds', 0)
         summary: dict[str, Any] = {**dict.fromkeys(SUMMARY), **(figures or {}), 'status': status}
         if summary['wall_seconds'] is None:
             summary['wall_seconds'] = wall
@@ -217,7 +222,9 @@ class RunWriter:
         keys: dict[str, Any] = {} if traceback is None else {'traceback': traceback}
         if status == 'finished':
             keys['sums'] = checksums(self.path)
-        note(self.path, **keys, status=status, error=error, ended=_now(), wall_seconds=wall)
+            manifest.pop('model_round', None)
+        keys |= {'status': status, 'error': error, 'ended': _now(), 'wall_seconds': wall}
+        write_json(self.path / 'manifest.json', manifest | keys)
         return stored
 
 
@@ -241,6 +248,12 @@ def _format_traceback(error: BaseException) -> str | None:
 def note(folder: Path, **keys: Any) -> None:
     """Add or update keys in the manifest of the run in *folder*."""
     write_json(folder / 'manifest.json', {**read_manifest(folder), **keys})
+
+
+def remove_notes(folder: Path, *keys: str) -> None:
+    """Remove keys from the manifest of the run in *folder*, where they are present."""
+    kept = {key: value for key, value in read_manifest(folder).items() if key not in keys}
+    write_json(folder / 'manifest.json', kept)
 
 
 def save_model(folder: Path, **arrays: NDArray[Any]) -> Path:
@@ -286,6 +299,20 @@ def _initial_manifest(identity: Identity, attempt: int) -> dict[str, Any]:
     }
 
 
+def _notes_of_earlier_attempt(path: Path, identity: Identity) -> dict[str, Any]:
+    """Return the manifest keys that a run takes over from an unfinished attempt in its folder."""
+    try:
+        earlier = read_manifest(path)
+    except RunFolderError:
+        return {}
+    if earlier['id'] != identity.id:
+        return {}
+    notes = {key: earlier[key] for key in ('model_round',) if key in earlier}
+    if earlier['status'] in ('running', 'interrupted'):  # resuming replaces this
+        notes['restarted'] = 'the earlier attempt left no snapshot'
+    return notes
+
+
 def _processor() -> str:
     """Return the LLVM name of the CPU, which can affect floating-point rounding."""
     from llvmlite.binding import get_host_cpu_name
@@ -309,14 +336,15 @@ def _now() -> str:
     return datetime.now(UTC).isoformat(timespec='microseconds')
 
 
-def _clear(path: Path) -> None:
+def _clear(path: Path, *, keep_model: bool = False) -> None:
     """Delete the output files left in a run folder by a previous attempt.
 
     The manifest is removed first, so that it never lists files that are missing.
     """
     try:
         for name in ('manifest.json', *_FILES):
-            (path / name).unlink(missing_ok=True)
+            if not (keep_model and name == 'model.npz'):
+                (path / name).unlink(missing_ok=True)
         for table in TABLES:
             if (path / table).is_dir():
                 shutil.rmtree(path / table)

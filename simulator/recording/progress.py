@@ -25,6 +25,9 @@ class Progress:
         Latest test accuracy, 0..1.
     share : float, optional
         The completed fraction of the run, 0..1, according to the nearest stop criterion.
+    notice, notice_kind : str
+        A message about resuming the run, and its kind: ``'resumed'``, ``'restarted'`` if recorded
+        work is lost, or ``'no_snapshot'``. Both are empty in an ordinary report.
     """
 
     rounds: int = 0
@@ -33,3 +36,5 @@ class Progress:
     loss: float | None = None
     accuracy: float | None = None
     share: float | None = None
+    notice: str = ''
+    notice_kind: str = ''

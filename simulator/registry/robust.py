@@ -207,6 +207,9 @@ class AttackProperties(Properties):
         option `by` is not set.
     withholds : bool
         Whether it stops nodes from sending. Algorithms that use collectives reject such an attack.
+    keeps_state : bool
+        Whether its vectors depend on earlier calls, through `view.memory`. A resumed run repeats
+        such an attack, and every plug-in attack, instead of skipping it.
     """
 
     knows: Knowledge = 'all'
@@ -221,6 +224,7 @@ class AttackProperties(Properties):
     fits: Callable[..., Iterable[str]] = nothing
     needs_deadline: Callable[..., bool] = lambda **_: False
     withholds: bool = False
+    keeps_state: bool = False
 
     def changes(self, what: ActsOn) -> bool:
         """Return whether the attack tampers with the given target: 'values', 'data' or 'time'."""

@@ -21,7 +21,7 @@ from simulator.traces import FORMAT, stored_format
 
 __all__ = ['load', 'load_text']
 
-_SAME_VARIANT_KEYS = ('seed', 'vary.seed', 'name', 'question')
+_SAME_VARIANT_KEYS = ('seed', 'vary.seed', 'name', 'question', 'resume')
 _OLD_LOSS_KEY = re.compile(r'cluster\.(link|overrides\.links\..+)\.loss(\.|$)')
 
 

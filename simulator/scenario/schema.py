@@ -56,6 +56,7 @@ from simulator.scenario.sections.interval import AUTO, Interval
 from simulator.scenario.sections.one_or_more import OneOrMore
 from simulator.scenario.sections.overrides import LinkOverride, Overrides
 from simulator.scenario.sections.parallelism import PLACEHOLDER, Parallelism, with_defaults
+from simulator.scenario.sections.resume import Resume
 from simulator.scenario.sections.search import Search
 from simulator.scenario.sections.transport import TRANSPORTS
 from simulator.training import Stop
@@ -524,6 +525,11 @@ class Scenario(Section):
     """Byzantine nodes and their attacks."""
     record: RecordOptions = RecordOptions()
     """Traces to record. Totals are always recorded."""
+    resume: Resume | bool | None = None
+    """Snapshots of long runs; `false` turns them off. This does not affect the run ID.
+
+    By default, a run is recorded unless its training is too cheap to be worth skipping.
+    """
 
     @model_validator(mode='before')
     @classmethod

@@ -46,8 +46,8 @@ def sweep(
 ) -> list[Outcome]:
     """Execute *jobs* and return their outcomes in the same order.
 
-    A job whose folder holds a finished run is skipped; any other starts from scratch. Results do
-    not depend on *processes* or on the order in which runs finish.
+    A job whose folder holds a finished run is skipped, and any other continues from its snapshot if
+    it has one. Results do not depend on *processes* or on the order in which runs finish.
 
     Parameters
     ----------

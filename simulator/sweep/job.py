@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Protocol
 
+from simulator._diagnostics import Diagnostic
 from simulator.recording import CurvePoint, Identity, Progress
 from simulator.traces import SUMMARY, Status
 
@@ -129,10 +130,15 @@ class Watcher:
     def evaluated(self, job: Job, point: CurvePoint) -> None:
         """Handle an evaluation of an observed *job*. A run that restarts repeats its points."""
 
+    def noticed(self, job: Job, message: Diagnostic) -> None:
+        """Handle a message about resuming *job*. `Progress` lists the kinds."""
+
     def receive(self, job: Job, message: Progress | CurvePoint) -> None:
-        """Pass a message from a running *job* to `progressed` or `evaluated`."""
+        """Pass a message from a running *job* to `progressed`, `evaluated` or `noticed`."""
         if isinstance(message, CurvePoint):
             self.evaluated(job, message)
+        elif message.notice:
+            self.noticed(job, Diagnostic(message.notice, message.notice_kind))
         else:
             self.progressed(job, message)
 

@@ -11,6 +11,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from simulator._diagnostics import Diagnostic
 from simulator.notices import BosphorusWarning
 from simulator.sweep import Elsewhere, Job, Outcome, Watcher, sweep
 from simulator.sweep.environment import Environment
@@ -39,6 +40,17 @@ _DECLINED = (
     'data for their components. This happens if a file is edited after it was imported, or if a '
     'global variable is changed after import. Pass such values as options to run in parallel.'
 )
+
+
+class _Silent(Watcher):
+    """Shows nothing, and collects the messages about snapshots that could not be used."""
+
+    def __init__(self) -> None:
+        self.restarts: list[Diagnostic] = []
+
+    def noticed(self, job: Job, message: Diagnostic) -> None:
+        if message.kind == 'restarted':
+            self.restarts.append(Diagnostic(f'Run {job.identity.id}: {message}', message.kind))
 
 
 def is_finished(job: Job) -> bool:
@@ -130,7 +142,8 @@ def run_jobs(
     from simulator.sweep.progress import print_results, watching
 
     console = Console(stderr=True, quiet=not progress)
-    display = watching(console, len(jobs), as_json=as_json) if progress else nullcontext(Watcher())
+    silent = _Silent()
+    display = watching(console, len(jobs), as_json=as_json) if progress else nullcontext(silent)
     with ExitStack() as stack:
         watcher = stack.enter_context(display)
         if observers is not None:
@@ -147,6 +160,8 @@ def run_jobs(
         )
     if progress and console.is_terminal:
         print_results(console, outcomes)
+    for message in silent.restarts:
+        _show_warning(message, progress=False)
     if any(outcome.declined for outcome in outcomes):
         _show_warning(_DECLINED, progress=progress)
     return outcomes

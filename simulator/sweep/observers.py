@@ -160,6 +160,9 @@ class _ObservingWatcher(Watcher):
         if (run := self._runs.get(job.folder)) is not None:
             self._write_if_due(run)
 
+    def noticed(self, job: Job, message: Diagnostic) -> None:
+        self._display.noticed(job, message)
+
     def evaluated(self, job: Job, point: CurvePoint) -> None:
         run = self._active(job)
         if point.index > len(run.points):

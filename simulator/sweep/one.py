@@ -60,7 +60,9 @@ def _throttle_callback(callback: Callable[[Progress], None]) -> Callable[[Progre
     def throttled(progress: Progress) -> None:
         nonlocal next_report
         now = monotonic()
-        if now >= next_report:
+        if progress.notice:
+            callback(progress)
+        elif now >= next_report:
             next_report = now + _REPORT_INTERVAL
             callback(progress)
 

@@ -66,10 +66,14 @@ def _identity(spec: RunSpec, order: int, variant: str, fingerprint: Sequence[str
     files = content_digests(input_files(spec.resolved), rehash=True)
     # the id depends on the content of input files, but not on their folders or on the question
     bare = without_folders(spec.resolved)
+    bare.pop('resume', None)
     settings = {key: value for key, value in bare.items() if key != 'question'}
     code = [source_digest(), *(item.encode() for item in fingerprint)]
-    identifier = run_id(json.dumps(settings).encode(), code, map(bytes.fromhex, files.values()))
+    data = [*map(bytes.fromhex, files.values())]
+    identifier = run_id(json.dumps(settings).encode(), code, data)
     notes: dict[str, Any] = {'order': order, 'question': spec.scenario.question}
+    without_stop = {key: value for key, value in settings.items() if key != 'stop'}
+    notes['resume_key'] = run_id(json.dumps(without_stop).encode(), code, data)
     notes['compare'] = dict(spec.compare)
     notes['chosen'] = drop_default_options(bare)
     if standard_keys := spec.standard_keys:

@@ -15,6 +15,7 @@ from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedCo
 from rich.table import Table
 from rich.text import Text
 
+from simulator._diagnostics import Diagnostic
 from simulator.recording import Progress as RunProgress
 from simulator.sweep.job import Job, Outcome, Watcher
 
@@ -112,6 +113,12 @@ class Lines(Watcher):
         if self._runs > 1:
             _print_line(f'all runs: {self._tally.text(", ")}')
 
+    def noticed(self, job: Job, message: Diagnostic) -> None:
+        """Print a message about resuming the run."""
+        self._printed.pop(job.folder, None)  # a replay's speed says nothing about the rest
+        self._latest.pop(job.folder, None)
+        _print_line(f'{label(job)}: {message}')
+
     def ended(self, outcome: Outcome) -> None:
         """Print the run's outcome."""
         self._forget(outcome.job)
@@ -187,6 +194,10 @@ class Bars(Watcher):
             state=' · '.join([*_state(progress), f'{_short(rate)} msg/s']),
         )
         self._refresh()
+
+    def noticed(self, job: Job, message: Diagnostic) -> None:
+        """Print a message about resuming the run above the bars."""
+        self.shown.console.print(f'{label(job)}: {message}', markup=False, highlight=False)
 
     def ended(self, outcome: Outcome) -> None:
         """Remove the run's progress bar and print its outcome above the remaining bars."""

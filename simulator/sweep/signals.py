@@ -10,12 +10,13 @@ from contextlib import contextmanager
 from types import FrameType
 
 from simulator._host import claim_process
+from simulator.errors import Terminated
 
 __all__ = ['end_with_parent', 'obey_parent', 'stoppable']
 
 
 def _stop(_signal: int, _frame: FrameType | None) -> None:
-    raise KeyboardInterrupt
+    raise Terminated
 
 
 def _stop_once(number: int, frame: FrameType | None) -> None:

@@ -20,7 +20,7 @@ __all__ = ['ATTEMPTS', 'supervise']
 ATTEMPTS = 4
 """Maximum number of times a run is started if its process keeps dying."""
 
-_GRACE = 10.0  # seconds that workers get to flush their traces before they are killed
+_GRACE = 25.0  # seconds that workers get to save a snapshot and their traces; SLURM allows 30
 
 
 def supervise(

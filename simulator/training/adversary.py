@@ -170,7 +170,7 @@ class Adversary:
     def __init__(self, attackers: Sequence[Attackers] = (), seeds: Seeds | None = None):
         self.by_role = {party.role: party for party in attackers}
         self._seeds = seeds or Seeds(0)
-        self._defaults = defaultdict[Choice, Defaults](Defaults)
+        self.defaults = defaultdict[Choice, Defaults](Defaults)
         self.by_device = {device: party for party in attackers for device in party.devices}
         self.hosts = {  # the physical device of each node; Sybil identities may share one
             device: party.devices[number % (party.machines or len(party.devices))]
@@ -238,18 +238,18 @@ class Adversary:
         view = View(honest() if sees_honest else own, own, rng, **seen)
         for number, choice in enumerate(attacks):
             memory = self._memories[role, about, number]
-            with collect_defaults(self._defaults[choice]):
+            with collect_defaults(self.defaults[choice]):
                 view = view.with_own(apply_attack(choice, replace(view, memory=memory)))
         return view.own
 
     def computed_defaults(self) -> dict[str, dict[str, list[float]]]:
         """Return the range of each option that an attack has computed, by the attack's name."""
-        by_attack = self._defaults.items()
+        by_attack = self.defaults.items()
         return {attack.name: defaults.ranges for attack, defaults in by_attack if defaults.ranges}
 
     def warn_of_harmless_defaults(self) -> None:
         """Warn about attacks whose computed defaults have made them harmless."""
-        for defaults in self._defaults.values():
+        for defaults in self.defaults.values():
             for message in defaults.warnings.values():
                 warn(message, kind='ineffective_attack')
 
@@ -269,7 +269,7 @@ class Adversary:
                 shard = Shard(*samples, data.task.outputs)
                 for attack in attacks:
                     shard = replace(shard, attacker=index, attackers=len(attackers))
-                    with collect_defaults(self._defaults[attack]):
+                    with collect_defaults(self.defaults[attack]):
                         shard = poison_samples(attack, shard, rng)
                 replacements[number] = Samples(shard.inputs, shard.targets)
         if replacements:

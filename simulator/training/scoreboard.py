@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Protocol, TypeVar
 
 import numpy as np
 import simpy
@@ -19,6 +19,7 @@ from simulator.measures import Target, target_of
 from simulator.notices import warn
 from simulator.recording import Progress
 from simulator.training.divergence import DivergedUpdates
+from simulator.training.resume.journal import Journal, observe
 from simulator.training.stopping import Every, Stop
 from simulator.training.target_checks import TargetChecks
 
@@ -28,12 +29,27 @@ GLOBAL = -1  # the device number of a metric that describes the whole run
 ROUNDING = 1e-6  # tolerance for the sum of fractional steps
 
 
+Result = TypeVar('Result')
+
+
+class Held(Protocol):
+    """A model whose parameters a resumed run loads only if they are read, such as a `Vector`."""
+
+    @property
+    def value(self) -> Floats:
+        """The parameters, of shape (d,)."""
+
+
+class _Array(NamedTuple):
+    value: Floats
+
+
 class Best(NamedTuple):
     """The model with the best validation score so far, and its test metrics."""
 
     loss: float
     round: int
-    parameters: Floats
+    model: Held
     statistics: Floats
     tested: dict[str, float]
     accuracy: float = math.nan
@@ -67,12 +83,16 @@ class Scoreboard:
         Optimizer steps per worker that have been applied to the model, averaged over all workers.
     epochs : float
         Samples used so far, in multiples of the training set.
-    parameters : array, shape (d,), optional
+    held : Held, optional
         The current model: that of the server or of a rank, or the average of the peers.
+    journal : Journal, optional
+        Records the run, so that it can be resumed.
+    on_stop : callable
+        Called whenever *stop* is about to affect the run. Until then, a longer run is identical.
     figures, tested : dict of str to float
         Metrics for the summary, and the results of the last evaluation.
     evaluator : callable, optional
-        Evaluates parameters on the test set, instead of `Learning.evaluate`.
+        Evaluates the current model on the test set, instead of `score`.
     test_passes : int
         The number of models that one evaluation tests. *evaluator* sets it.
     observers : list of callable
@@ -98,8 +118,10 @@ class Scoreboard:
         self.samples = 0
         self.steps = 0.0
         self.epochs = 0.0
-        self.parameters = None if self.learning is None else self.learning.initial
-        self.evaluator: Callable[[Floats], Evaluation] | None = None
+        self.held: Held | None = None if self.learning is None else _Array(self.learning.initial)
+        self.journal: Journal | None = None
+        self.on_stop: Callable[[], None] = lambda: None
+        self.evaluator: Callable[[], Evaluation] | None = None
         self.observers: list[Callable[[], None]] = []
         self.best: Best | None = None
         self._evaluations_since_best = 0
@@ -126,13 +148,41 @@ class Scoreboard:
         """The current simulated time in seconds."""
         return self.cluster.clock.now
 
+    @property
+    def parameters(self) -> Floats | None:
+        """The current model's parameters, of shape (d,). Prefer to read them within `observe`."""
+        return None if self.held is None else self.held.value
+
+    @parameters.setter
+    def parameters(self, parameters: Floats | None) -> None:
+        self.held = None if parameters is None else _Array(parameters)
+
+    def observe(self, measure: Callable[[], Result]) -> Result:
+        """Return ``measure()``, which a resumed run takes from its journal instead.
+
+        See `Journal.observe` for what *measure* may do.
+        """
+        return observe(self.journal, measure)
+
+    def score(self, samples: Samples | None = None) -> Evaluation:
+        """Evaluate the current model on *samples*, by default the test set."""
+        learning, held = self.learning, self.held
+        assert learning is not None and held is not None  # noqa: S101 - only then is it called
+        if samples is None:
+            return self.observe(lambda: learning.evaluate(held.value))
+        return self.observe(lambda: learning.evaluate_on(samples, held.value))
+
     def wants(self, round_: int) -> bool:
         """Return whether round *round_* (1-based) is still within the run's limits."""
-        return not self.ended and (self.stop.rounds is None or round_ <= self.stop.rounds)
+        if self.stop.rounds is not None and round_ > self.stop.rounds:
+            self.on_stop()
+            return False
+        return not self.ended
 
     def end(self, _: object = None) -> None:
         """End the run now."""
         if not self.ended:
+            self.on_stop()
             self.ended = True
             self.over.succeed()
 
@@ -151,7 +201,7 @@ class Scoreboard:
 
     def round_done(
         self,
-        parameters: Floats | None = None,
+        parameters: Floats | Held | None = None,
         losses: Sequence[float] = (),
         samples: int = 0,
         steps: float = 1.0,
@@ -162,7 +212,8 @@ class Scoreboard:
         round's batches, and *samples* is their total size. *steps* is the mean number of optimizer
         steps per worker in the round.
         """
-        self.parameters = self.parameters if parameters is None else parameters
+        if parameters is not None:
+            self.held = _Array(parameters) if isinstance(parameters, np.ndarray) else parameters
         self.samples += samples
         self.steps += steps
         if self.learning is not None and not self.timing_only:
@@ -209,17 +260,17 @@ class Scoreboard:
 
         Evaluation takes no simulated time.
         """
-        if self.learning is None or self.parameters is None or self._evaluated == self.now:
+        if self.learning is None or self.held is None or self._evaluated == self.now:
             return
         if self.timing_only:
             return
         self._evaluated = self.now
         if (self._checked, self._tested_round) != (self.now, self.rounds):
-            self._test(self.learning, self.parameters)
+            self._test(self.held)
         if self.learning.data.validation is not None:
-            self._validate(self.learning, self.learning.data.validation, self.parameters)
-        for observe in self.observers:
-            observe()
+            self._validate(self.learning, self.learning.data.validation, self.held)
+        for observer in self.observers:
+            observer()
 
     def _is_check_due(self) -> bool:
         """Return whether to test the model now, although no evaluation is scheduled."""
@@ -234,17 +285,17 @@ class Scoreboard:
     @DIVERGENCE
     def _check_target(self) -> None:
         """Evaluate only the test set, so that early stopping and other metrics are unaffected."""
-        if self.learning is not None and self.parameters is not None:
+        if self.learning is not None and self.held is not None:
             self._checked = self.now
-            self._test(self.learning, self.parameters)
+            self._test(self.held)
 
-    def _test(self, learning: Learning, parameters: Floats) -> None:
+    def _test(self, model: Held) -> None:
         self.tested = {}
         rounds_since_test = self.rounds - self._tested_round
         self._tested_round = self.rounds
-        evaluation = (self.evaluator or learning.evaluate)(parameters)
+        evaluation = (self.evaluator or self.score)()
         self.figure('test_loss', float(evaluation.loss))
-        if math.isnan(evaluation.loss) or not np.isfinite(parameters).all():
+        if math.isnan(evaluation.loss) or not self.observe(lambda: np.isfinite(model.value).all()):
             self.figures.setdefault('diverged', self.rounds)
         totals = self.cluster.fabric.totals
         self.metric('bytes', totals['bytes'])
@@ -258,8 +309,8 @@ class Scoreboard:
             self.figures['bytes_to_target'] = totals['bytes']
             self.figures['target_resolution'] = max(1, rounds_since_test)
 
-    def _validate(self, learning: Learning, samples: Samples, parameters: Floats) -> None:
-        evaluation = learning.evaluate_on(samples, parameters)
+    def _validate(self, learning: Learning, samples: Samples, model: Held) -> None:
+        evaluation = self.score(samples)
         loss = float(evaluation.loss)
         if not math.isnan(accuracy := float(evaluation.accuracy)):
             self.figure('val_accuracy', accuracy)
@@ -269,7 +320,7 @@ class Scoreboard:
         if best is None or (accuracy > best.accuracy if by_accuracy else loss < best.loss):
             # `tested` is not copied, so that it also gets the observers' metrics of this model.
             statistics = learning.statistics()
-            self.best = Best(loss, self.rounds, parameters, statistics, self.tested, accuracy)
+            self.best = Best(loss, self.rounds, model, statistics, self.tested, accuracy)
             self._evaluations_since_best = 0
         self.metric('val_loss', loss)
 
@@ -286,7 +337,7 @@ class Scoreboard:
         if best is not None:
             self.figures |= {'val_loss': best.loss, 'best_round': best.round}
             if self.keep == 'best':
-                self.parameters = best.parameters
+                self.held = best.model
                 self.tested = self.tested | best.tested
                 if not best.round and self.rounds:
                     warn(_initial_model_kept(self.select_by), kind='initial_model_kept')
@@ -307,13 +358,22 @@ class Scoreboard:
 
         With ``keep='best'``, this is the model with the best validation score.
         """
-        if self.parameters is None or self.learning is None:
+        best = self.best if self.keep == 'best' else None
+        return self._checkpoint(best and best.statistics)
+
+    def latest_model(self) -> dict[str, NDArray[Any]]:
+        """Return the model after the latest round of an unfinished run, as `model` does."""
+        return self._checkpoint(None)
+
+    def _checkpoint(self, statistics: Floats | None) -> dict[str, NDArray[Any]]:
+        learning = self.learning
+        if self.held is None or learning is None:
             return {}
-        learning, best = self.learning, self.best if self.keep == 'best' else None
-        statistics = None
-        if learning.model.statistics.size:
-            statistics = best.statistics if best else learning.statistics()
-        arrays = checkpoint(learning.model, self.parameters, statistics)
+        if not learning.model.statistics.size:
+            statistics = None
+        elif statistics is None:
+            statistics = learning.statistics()
+        arrays = checkpoint(learning.model, self.held.value, statistics)
         if learning.data.vocabulary:
             arrays['vocabulary'] = np.array(learning.data.vocabulary)
         return arrays

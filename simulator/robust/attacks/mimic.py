@@ -15,7 +15,7 @@ from simulator.robust.attacks.attack import View, attack
 __all__ = ['mimic']
 
 
-@attack()
+@attack(keeps_state=True)
 @accepts_aliases
 def mimic(
     view: View,

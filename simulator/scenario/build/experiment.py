@@ -140,9 +140,7 @@ def track_attack_success(experiment: Experiment, learning: Learning) -> None:
     for samples in attack_test_samples(learning, attacks):
 
         def record(samples: Samples = samples) -> None:
-            if board.parameters is not None:
-                evaluation = learning.evaluate_on(samples, board.parameters)
-                board.figure('attack_success_rate', float(evaluation.accuracy))
+            board.figure('attack_success_rate', float(board.score(samples).accuracy))
 
         board.observers.append(record)
 
@@ -151,8 +149,8 @@ def track_extra_metrics(scoreboard: Scoreboard, probe: Probe) -> None:
     """Register a callback that records the `evaluate.also` metrics at every evaluation."""
 
     def record() -> None:
-        if scoreboard.parameters is not None:
-            for name, value in probe(scoreboard.parameters):
+        if (model := scoreboard.held) is not None:
+            for name, value in scoreboard.observe(lambda: [*probe(model.value)]):
                 scoreboard.metric(name, value)
 
     scoreboard.observers.append(record)

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from simulator.compatibility.format1_runs import release_order
 from simulator.errors import DataError, RunFolderError
 from simulator.learning.data.files import archive, read
+from simulator.notices import warn
 from simulator.provenance import stale_data_error
 from simulator.recording.frozen import find_frozen
 from simulator.recording.recency import read_manifests
@@ -20,7 +21,7 @@ from simulator.scenario.build.weights import SUFFIX, read_weights
 from simulator.shards import missing_runs
 from simulator.traces import last_requested, read_manifest
 
-__all__ = ['MODEL', 'find_model_file', 'read_model']
+__all__ = ['MODEL', 'find_model_file', 'read_model', 'unfinished_model']
 
 MODEL = 'model.npz'
 
@@ -88,6 +89,20 @@ def _require_latest(path: Path, finished: dict[str, Any]) -> None:
             )
 
 
+def unfinished_model(file: Path) -> str | None:
+    """Return a sentence if the checkpoint *file* is the latest model of an unfinished run."""
+    try:
+        manifest = read_manifest(file.parent) if file.name == MODEL else {}
+    except RunFolderError:
+        return None
+    if 'model_round' not in manifest:
+        return None
+    return (
+        f'Run {manifest["id"]} has not finished, so this is its model after round '
+        f'{manifest["model_round"]}. Run its scenario again to get the final model.'
+    )
+
+
 def read_model(file: Path) -> dict[str, NDArray[Any]]:
     """Read the arrays of an .npz or safetensors checkpoint, converting floats to float32.
 
@@ -103,6 +118,8 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
             error := stale_data_error(file.parent, read_manifest(file.parent))
         ):
             raise DataError(f'{file.parent}: {error}')
+    if message := unfinished_model(file):
+        warn(message, kind='unfinished_model')
     arrays = archive(str(file), read(str(file)))
     if 'parameters' not in arrays or any(array.dtype.kind not in 'fU' for array in arrays.values()):
         raise DataError(f'{file} contains no parameters. Expected the model.npz of a run.')

@@ -21,7 +21,10 @@ from simulator.scenario.spelling import standard_key
 
 __all__ = ['Tuning', 'read_tuning']
 
-_FIXED = ('name', 'question', 'seed', 'stop', 'variants', 'vary', 'search', 'compare', 'record')
+_FIXED = (
+    *('name', 'question', 'seed', 'stop', 'variants', 'vary', 'search', 'compare'),
+    *('record', 'resume'),
+)
 
 
 class _File(BaseModel):

@@ -41,7 +41,7 @@ PLUGIN_RULE = '$plugin_rule'
 """A variant whose name contains this placeholder is repeated per plug-in aggregation rule."""
 
 VARIANT = 'variant'
-_FIXED = ('name', 'question', 'variants', 'vary', 'search', 'compare')
+_FIXED = ('name', 'question', 'variants', 'vary', 'search', 'compare', 'resume')
 
 Cell = dict[str, Node]
 """The varied keys of one run, and their values."""

@@ -12,7 +12,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -60,6 +60,10 @@ def main(place: Path | None) -> None:
 def _execute(place: Path, environment: Environment, send: Send) -> dict[str, Any]:
     job, attempt = job_in(place)
     _check_fingerprint(job.fingerprint, environment.fingerprint(job.spec))
+
+    # The folder is temporary, so nothing could resume from a snapshot.
+    scenario = job.spec.scenario.model_copy(update={'resume': False})
+    job = replace(job, spec=replace(job.spec, scenario=scenario))
 
     def report(message: Progress | CurvePoint) -> None:
         if isinstance(message, CurvePoint):

@@ -21,6 +21,7 @@ from simulator.training.experiment import Experiment
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.server import Server
 from simulator.training.ledger import PrivacyLedger, Stage
+from simulator.training.resume import marks
 from simulator.training.runtime import Message, Node, Steps, Vector
 from simulator.training.runtime.node import experiment_of
 
@@ -235,6 +236,7 @@ def _reasons_for_no_epsilon(
         yield 'dp-accounting is not installed. Install it with `pip install dp-accounting`'
 
 
+@marks.pure
 def _clip(limit: float, change: Floats) -> Floats:
     norm = float(np.linalg.norm(change.astype(np.float64)))
     if not np.isfinite(norm):

@@ -19,6 +19,7 @@ from simulator.robust.aggregation import ALONE, Context, flops, problems, unwrap
 from simulator.robust.arrays import Indices
 from simulator.training.experiment import Experiment
 from simulator.training.options import MEAN, Settings
+from simulator.training.resume.marks import marked
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.intake import Intake, Intakes, Source
@@ -29,10 +30,12 @@ from simulator.training.runtime.rule_inputs import RuleInputs, matching_part
 from simulator.training.runtime.rules import (
     Inputs,
     Rule,
+    RuleCall,
     apply_stateless,
     check_weights,
     keeps_state,
     stateless,
+    stateless_mark,
     takes_context,
     weighted_mean,
 )
@@ -167,7 +170,7 @@ class Aggregation:
         first = vectors[0]
         key = label, first.start
         if not takes_context(rule.choice):
-            return partial(rule, key, senders, weights), [*vectors]
+            return RuleCall(rule, key, senders, weights), [*vectors]
         context = replace(self.inputs.context(node.round, senders, first), samples=weights)
         function = partial(rule.with_context, Inputs(key, context, first.is_model()))
         return function, [*vectors, matching_part(node.model, first), server_update]
@@ -343,7 +346,7 @@ class Aggregation:
             if weights is None and (own_rule is not None or first.is_model()):
                 return self._graph.derive(stateless(choice), *vectors, like=first, once=True)
             if own_rule is not None or (first.is_model() and self.sparse_form is not None):
-                weighted = partial(apply_stateless, choice, weights)
+                weighted = marked(partial(apply_stateless, choice, weights), stateless_mark(choice))
                 return self._graph.derive(weighted, *vectors, like=first, pure=False)
         rule = self.rule_at(node) if own_rule is None else self._program_rule(node, own_rule)
         function, operands = self.lazy_call(

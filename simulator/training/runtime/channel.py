@@ -25,6 +25,8 @@ from simulator.learning.arrays import chunks
 from simulator.registry.validators import not_finite
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
+from simulator.training.resume.journal import observe
+from simulator.training.resume.marks import Rows, Skippable, pure
 from simulator.training.runtime.attacks.compression import saturate, warn_if_overflowed
 from simulator.training.runtime.attacks.trial_compression import Encoder
 from simulator.training.runtime.attacks.values import ValueAttacks
@@ -46,6 +48,10 @@ class Packed(NamedTuple):
     packet: Packet
     state: State
 
+    def for_snapshot(self) -> Packed:
+        """Return a copy without the packet's encoding, which the simulation does not read."""
+        return Packed(self.packet._replace(form=None, content=None), self.state)
+
 
 class Place(NamedTuple):
     """A key that identifies an outgoing vector, used to look up its compressor state.
@@ -61,7 +67,7 @@ class Place(NamedTuple):
     target: int | None = None
 
 
-class Compression(Batched):
+class Compression(Batched, Skippable):
     """A batched function that compresses the vectors of many senders at once.
 
     Decoded model differences are multiplied by *factor*, which makes the compressor a contraction.
@@ -86,6 +92,10 @@ class Compression(Batched):
             compressed = self.compressor.apply_all(np.stack(vectors), states, rngs)
             results += [Packed(packet, state) for packet, state in compressed]
         return results
+
+    def generators(self, rows: Rows) -> Sequence[np.random.Generator]:
+        """Return the senders' generators."""
+        return [row[-1] for row in rows]
 
 
 class Channel:
@@ -157,6 +167,9 @@ class Channel:
                 self._casting_hosts.add(host)
             if host == 'worker':
                 self.kept_fraction = kept_fraction or 1.0
+        if any(stage.is_custom for stage in choices):
+            for (sender, _), compression in self._compressions.items():
+                compression.is_skippable &= sender != host
 
     def _compose(self, choices: Sequence[Choice]) -> Compressor | None:
         experiment = self._experiment
@@ -312,9 +325,9 @@ class Channel:
         else:
             decoded = round_trip()
         if size is None:  # it depends on the values, so evaluate them now
-            packet = node.outgoing['packed', place].value.packet
-            size = packet.bytes
-            kept = None if packet.indices is None else len(packet.indices)
+            packed = node.outgoing['packed', place]
+            self._graph.settle((packed,))
+            size, kept = observe(self._graph.journal, lambda: _size_and_kept(packed.value.packet))
         size = self._experiment.scale.packet(compressor, vector.length, size, kept, count)
         self._usage.applied.add(OPTION[node.host])
         if not self._sends_difference(node, vector):  # else counted in `catch_up_size`
@@ -346,7 +359,7 @@ class Channel:
         rng = self._stream(node, place)
         packed = graph.derive(compression, payload, previous, rng, like=payload, pure=False)
         node.outgoing['packed', place] = packed
-        decoded = graph.derive(lambda packed: packed.packet.vector, packed, like=payload)
+        decoded = graph.derive(_decoded, packed, like=payload)
         if is_attack:
             decoded = graph.derive(warn_if_overflowed, payload, decoded, like=payload)
         if compression.factor != 1.0:
@@ -364,6 +377,15 @@ class Channel:
             seeds = self._experiment.cluster.seeds
             node.streams[place] = seeds.stream('compression', sender=node.number, place=label)
         return node.streams[place]
+
+
+@pure
+def _decoded(packed: Packed) -> Any:
+    return packed.packet.vector
+
+
+def _size_and_kept(packet: Packet) -> tuple[float, int | None]:
+    return packet.bytes, None if packet.indices is None else len(packet.indices)
 
 
 def _without_feedback(choices: Sequence[Choice]) -> list[Choice]:

@@ -14,6 +14,7 @@ from simulator.learning import Optimizer
 from simulator.learning.arrays import Floats
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
+from simulator.training.resume.marks import pure
 from simulator.training.runtime.attacks.training import own_training
 from simulator.training.runtime.attacks.values import ValueAttacks
 from simulator.training.runtime.buckets import Buckets
@@ -332,6 +333,7 @@ def _check_model(method: str, model: Any) -> None:
         raise AlgorithmError(f'node.{method}: Expected a model, found {model!r}.')
 
 
+@pure
 def _running_mean(momentum: float, vector: Floats, previous: Floats | None = None) -> Floats:
     mean = vector * (1 - momentum)
     if previous is not None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import combinations
 
 import numpy as np
 
+from simulator.catalogue import Choice
 from simulator.errors import StalledError
 from simulator.learning import freeze_array
 from simulator.learning.arrays import Floats, chunks
@@ -14,9 +16,11 @@ from simulator.learning.models import Evaluation
 from simulator.notices import warn
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
+from simulator.training.resume.marks import PURE, marked
 from simulator.training.runtime.attacks.values import ValueAttacks
 from simulator.training.runtime.graph import Graph
 from simulator.training.runtime.peer_sample import other_peers, warn_if_unrepresentative
+from simulator.training.runtime.rules import is_stateless_builtin
 from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.vectors import Vector, statistics_of, trained_statistics
 from simulator.training.usage import Usage
@@ -65,6 +69,10 @@ class Evaluator:
         honest = [node for node in keepers if not node.byzantine]
         self.scored = dict.fromkeys(keepers if self.is_sharded else honest or keepers, 0)
         self.center_of = settings.center or average
+        center = settings.center
+        self._center_is_builtin = center is None or (
+            isinstance(center, Choice) and is_stateless_builtin(center)
+        )
         self._have_differed = False
         self._workers = workers = [roster.nodes[worker] for worker in roster.workers]
         self._honest_workers = [worker.number for worker in workers if not worker.byzantine]
@@ -82,11 +90,10 @@ class Evaluator:
         holders = [node for node in self.scored if node.model is not None]
         return [node for node in holders if node.device not in down] or holders
 
-    def models(self, also: Iterable[Vector] = ()) -> list[Floats]:
-        """Return the parameter arrays of the models that are being evaluated.
+    def settled_models(self, also: Iterable[Vector] = ()) -> list[Vector]:
+        """Compute the models, or shards of the model, that are being evaluated.
 
-        The list has one array per available node, or a single array if the nodes hold the same
-        model or are shards of one model. The vectors in *also* are evaluated in the same batch.
+        The vectors in *also* are computed in the same batch.
         """
         if self.is_sharded:
             nodes = sorted(self.scored, key=lambda node: node.initial.start)
@@ -98,7 +105,27 @@ class Evaluator:
         if all(vector is vectors[0] for vector in vectors):
             vectors = vectors[:1]
         self._graph.settle([*vectors, *also])
-        values = [vector.value for vector in vectors]
+        return vectors
+
+    def arrays(self, models: Sequence[Vector]) -> list[Floats]:
+        """Return the parameter arrays of `settled_models`.
+
+        The list has one array per available node, or a single array if the nodes hold the same
+        model or are shards of one model. Call this within `Scoreboard.observe`.
+        """
+        return self._distinct([model.value for model in models])
+
+    def center(self, models: Sequence[Vector]) -> Vector:
+        """Compute the global model from `settled_models`, as a vector that a replay can skip."""
+        function = marked(partial(self._center), PURE if self._center_is_builtin else None)
+        center = self._graph.derive(function, *models, length=len(self._initial), pure=False)
+        self._graph.settle((center,))
+        return center
+
+    def _center(self, *values: Floats) -> Floats:
+        return self.center_of(self._distinct([*values]))
+
+    def _distinct(self, values: list[Floats]) -> list[Floats]:
         if self.is_sharded:
             return [freeze_array(np.concatenate(values))]
         if self._are_replicas and all(np.array_equal(value, values[0]) for value in values[1:]):
@@ -142,17 +169,17 @@ class Evaluator:
         if trained and not are_local and any(model is not self._initial for model in models):
             warn(DETACHED_STATISTICS, kind='detached_statistics')
 
-    def evaluate(self, center: Floats) -> Evaluation:
+    def evaluate(self) -> Evaluation:
         """Evaluate the global model on the test set.
 
-        *center* is the global model. If the nodes hold different models, their mean scores are
-        returned instead, and both the lowest accuracy and the accuracy of *center* are recorded.
+        If the nodes hold different models, their mean scores are returned instead, and both the
+        lowest accuracy and the accuracy of the global model are recorded.
         """
-        learning = self._experiment.learning
         available = self.available()
-        models = self.models()
-        overall = learning.evaluate(center)
-        if len(models) == 1 and self._attacks is None:
+        models = self.settled_models()
+        overall = self._board.score()
+        are_equal = self._board.observe(lambda: len(self.arrays(models)) == 1)
+        if are_equal and self._attacks is None:
             return overall
         indices = spread_evenly(len(available), self._measured_peers)
         self._board.test_passes = 1 + len(indices)
@@ -161,7 +188,7 @@ class Evaluator:
         for node, accuracy in zip(nodes, separate.accuracy.tolist(), strict=True):
             if not np.isnan(accuracy):
                 self._board.metric('test_accuracy', accuracy, device=node.device)
-        if len(models) == 1:
+        if are_equal:
             return overall
         if not np.isnan(overall.accuracy):  # regression has no accuracy
             self._board.figure('lowest_accuracy', float(np.min(separate.accuracy)))
@@ -169,15 +196,20 @@ class Evaluator:
         perplexity = np.exp(np.mean(np.log(separate.perplexity)))  # of the mean cross-entropy
         return Evaluation(separate.loss.mean(), separate.accuracy.mean(), perplexity)
 
-    def _test_separately(self, models: Sequence[Floats], indices: Sequence[int]) -> Evaluation:
+    def _test_separately(self, models: Sequence[Vector], indices: Sequence[int]) -> Evaluation:
         """Return the test scores of the available nodes at *indices*."""
         learning = self._experiment.learning
         available = self.available()
-        stack = np.stack([models[index % len(models)] for index in indices])
         statistics = trained_statistics([available[index].model for index in indices])
-        return learning.evaluate_on(learning.data.test, stack, statistics)
 
-    def _check_measured_peers(self, models: Sequence[Floats]) -> None:
+        def test() -> Evaluation:
+            arrays = self.arrays(models)
+            stack = np.stack([arrays[index % len(arrays)] for index in indices])
+            return learning.evaluate_on(learning.data.test, stack, statistics)
+
+        return self._board.observe(test)
+
+    def _check_measured_peers(self, models: Sequence[Vector]) -> None:
         """Test further peers, and warn if the measured ones do not represent them."""
         measured = spread_evenly(len(models), self._measured_peers)
         has_accuracy = self._experiment.learning.data.task.labels and not self._board.timing_only
@@ -192,15 +224,15 @@ class Evaluator:
         Nothing is recorded if the models are identical replicas.
         """
         available = self.available()
-        models = self.models()
-        self._have_differed |= len(models) > 1
+        models = self.settled_models()
+        self._have_differed |= self._board.observe(lambda: len(self.arrays(models)) > 1)
         if self._are_replicas:
             return
         indices = spread_evenly(len(available), self._measured_peers)
         if not (self._usage.is_declared or self._have_differed or self._board.now):
             self._postponed = [available[index].device for index in indices]
             return
-        model_distances = distances(models, average(models))
+        model_distances = self._board.observe(lambda: _distances_to_mean(self.arrays(models)))
         self._board.figure('consensus', float(model_distances.mean()))
         for index in indices:
             distance = float(model_distances[index % len(model_distances)])
@@ -218,13 +250,18 @@ class Evaluator:
 
     def finish(self) -> dict[str, float]:
         """Store the final global model for evaluation, and return the final consensus distance."""
-        models = self.models()
-        if len(models) == 1:
+        models = self.settled_models()
+        arrays = self.arrays(models)
+        if len(arrays) == 1:
             return {}
         self.update_statistics()
         self._check_measured_peers(models)
-        center = self._board.parameters = self.center_of(models)
-        return {'consensus': float(distances(models, center).mean())}
+        center = self._board.parameters = self.center_of(arrays)
+        return {'consensus': float(distances(arrays, center).mean())}
+
+
+def _distances_to_mean(models: Sequence[Floats]) -> Floats:
+    return distances(models, average(models))
 
 
 def largest_distance(models: Sequence[Floats]) -> float:

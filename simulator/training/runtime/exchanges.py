@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
-from operator import getitem, itemgetter
+from operator import getitem
 from typing import Any, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary
 
@@ -23,6 +23,8 @@ from simulator.learning.arrays import Floats
 from simulator.training.exchange_rules import gathering
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
+from simulator.training.resume.journal import observe
+from simulator.training.resume.marks import Drawing, Skippable, marked, pure
 from simulator.training.run_info import ELEMENT
 from simulator.training.runtime.aggregation import Aggregation
 from simulator.training.runtime.attacks.forwarding import ForwardingAttacks, attacking_ranks
@@ -208,8 +210,14 @@ class Exchange:
         means = self._derive(function, count, template, *vectors)
         return [self._derive(getitem, means, rank, common=False) for rank in range(len(vectors))]
 
+    @pure
     def _mean(self, count: int, *vectors: Floats | None) -> Floats:
         return np.asarray(apply(self.schedule, stack_arrays(vectors))[0] / np.float32(count))
+
+    def _marked(self, function: Any, mark: Skippable) -> Any:
+        """Let a replay skip a function that calls the compressor, unless that is a plug-in."""
+        is_custom = any(stage.is_custom for stage in self.context.settings.compression)
+        return marked(function, None if is_custom else mark)
 
     def _derive(self, function: Any, *operands: Any, common: bool = True) -> Vector:
         """Return a lazy result vector computed from *operands*.
@@ -286,7 +294,7 @@ class Gathered(Exchange):
             aggregation.intakes.begin(Intake(receiver, 'all_reduce', sources), vectors)
         function: Callable[..., Floats]
         if aggregation.choice.properties.is_mean and self._sparse_form is not None:
-            function = lambda *decoded: mean_over_senders(decoded, self._sparse_form, counts)
+            function = pure(lambda *decoded: mean_over_senders(decoded, self._sparse_form, counts))
         elif aggregation.choice.properties.is_mean:
             function = partial(mean_of_means, counts)
         else:
@@ -321,7 +329,8 @@ class Scattered(Gathered):
         return chunk_sizes(self.context.channel.typical_size(self.length), self.schedule.chunks)
 
     def _results(self, call: Call) -> list[Vector]:
-        return [self._derive(self._recompress, *super()._results(call))]
+        recompress = self._marked(partial(self._recompress), Drawing(self._rng))
+        return [self._derive(recompress, *super()._results(call))]
 
     def _recompress(self, mean: Floats) -> Floats:
         compressor = self.context.channel.compressor
@@ -364,16 +373,19 @@ class Merged(Exchange):
             return super()._sizes(phase, counts, call)
         elements = self.schedule.count * (self.length / self.schedule.chunks)
         statistics = self.context.experiment.scale.statistics_bytes(1) * elements
-        return self._sum(call).value.sizes + statistics
+        graph, total = self.context.graph, self._sum(call)
+        graph.settle((total,))
+        return observe(graph.journal, lambda: total.value.sizes) + statistics
 
     def _results(self, call: Call) -> list[Vector]:
         count = np.float32(sum(entry.times for entry in call.by_rank))
-        return [self._derive(lambda sums: sums.vectors[0] / count, self._sum(call))]
+        return [self._derive(pure(lambda sums: sums.vectors[0] / count), self._sum(call))]
 
     def _sum(self, call: Call) -> Any:
         if call not in self._sums:
             packed = [entry.vector for entry in call.by_rank]
-            self._sums[call] = self._derive(partial(_merge, self.schedule, self._scale), *packed)
+            merge = partial(_merge, self.schedule, self._scale, self.context.channel.form)
+            self._sums[call] = self._derive(self._marked(merge, Skippable()), *packed)
         return self._sums[call]
 
 
@@ -410,8 +422,9 @@ class Factored(Exchange):
     def _results(self, call: Call) -> list[Vector]:
         factorize = partial(self._factorize, [entry.times for entry in call.by_rank])
         vectors = [entry.vector for entry in call.by_rank]
+        self._marked(factorize, Drawing(self._rng))
         self._previous = self._derive(factorize, *vectors, self._previous)
-        return [self._derive(itemgetter(0), self._previous)]
+        return [self._derive(getitem, self._previous, 0)]
 
     def _factorize(self, counts: Sequence[int], *values: Any) -> tuple[Floats, Any, Floats]:
         *vectors, previous = values
@@ -442,6 +455,7 @@ def exchange_of(context: ExchangeContext, members: tuple[int, ...], length: int)
     return kind(context, members, length)
 
 
+@pure
 def mean_of_means(counts: Sequence[int], *vectors: Floats) -> Floats:
     """Combine partial means into the overall mean, weighting each by its entry in *counts*."""
     total = np.zeros_like(vectors[0])
@@ -450,10 +464,14 @@ def mean_of_means(counts: Sequence[int], *vectors: Floats) -> Floats:
     return total / np.float32(sum(counts))
 
 
-def _merge(schedule: Schedule, scale: tuple[float, float], *inputs: Packed | None) -> Any:
-    template: Packet = next(packed.packet for packed in inputs if packed)
+def _merge(
+    schedule: Schedule, scale: tuple[float, float], form: Any, *inputs: Packed | None
+) -> Any:
+    # A packet that was loaded from a snapshot has no form.
+    packets = [packed and packed.packet._replace(form=form) for packed in inputs]
+    template: Packet = next(packet for packet in packets if packet)
     empty = template._replace(
         vector=np.zeros_like(template.vector),
         indices=None if template.indices is None else template.indices[:0],
     )
-    return merge_packets(schedule, [packed.packet if packed else empty for packed in inputs], scale)
+    return merge_packets(schedule, [packet or empty for packet in packets], scale)

@@ -18,7 +18,10 @@ from simulator.learning import GradientPool, Learning, Optimizer, freeze_array
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.batches import Indices
 from simulator.learning.requests import GRADIENT
+from simulator.training.resume.journal import Journal
+from simulator.training.resume.marks import Rows, Skippable, pure
 from simulator.training.runtime.optimizing import Stepped, has_state, parameters_of
+from simulator.training.runtime.skipping import evaluate
 from simulator.training.runtime.statistics import Statistics
 from simulator.training.runtime.vectors import DONE, OPEN, UNBOUND, Contribution, Vector
 
@@ -38,7 +41,7 @@ class Batched:
 
 
 @dataclass(eq=False)
-class Training(Batched):
+class Training(Batched, Skippable):
     """Computes gradients or local steps for many workers in one batch.
 
     All workers in the batch take the same number of steps on the same number of samples.
@@ -48,6 +51,7 @@ class Training(Batched):
     optimizer: Optimizer
     steps: int
     samples: int
+    user_code = 'model, dataset or optimizer'
 
     def __call__(self, rows: list[Any]) -> Iterator[Any]:
         """Yield a gradient or a trained model for each request in the batch.
@@ -61,20 +65,33 @@ class Training(Batched):
                 contribution.state = self._state(start, *optimizer_inputs)
             contributions.append(contribution)
         rows.clear()  # the values may be large
-        pool = self.pool
         is_stateful = has_state(self.optimizer)
         results = self._results(contributions)
         for contribution, result in zip(contributions, results, strict=True):
             value, loss, state, statistics, remains = result
-            contribution.parameters = EMPTY
-            contribution.state = ()
-            contribution.noise = None
-            contribution.loss = loss
-            contribution.computed = None
-            if statistics.size:
-                contribution.measured = statistics, remains
-                pool.take_in(contribution.worker, statistics, remains)
+            self._complete(contribution, loss, (statistics, remains) if statistics.size else None)
             yield Stepped(value, state) if is_stateful else value
+
+    def effects(self, rows: Rows) -> Any:
+        """Return the loss and the batch statistics of each request."""
+        return [row[-1].loss for row in rows], [row[-1].measured for row in rows]
+
+    def restore(self, rows: Rows, effects: Any) -> None:
+        """Complete skipped requests with their recorded losses and batch statistics."""
+        for row, loss, measured in zip(rows, *effects, strict=True):
+            self._complete(row[-1], loss, measured)
+
+    def _complete(
+        self, contribution: Contribution, loss: float, measured: tuple[Floats, float] | None
+    ) -> None:
+        contribution.parameters = EMPTY
+        contribution.state = ()
+        contribution.noise = None
+        contribution.loss = loss
+        contribution.computed = None
+        if measured is not None:
+            contribution.measured = measured
+            self.pool.take_in(contribution.worker, *measured)
 
     def _results(self, contributions: list[Contribution]) -> Iterable[Any]:
         return self.pool.results(contributions)
@@ -110,11 +127,19 @@ class Graph:
         Whether the run has attacks, whose vectors are deferred until they are used (see `later`).
     timing_only : bool
         Whether the model is only a placeholder, which is not trained.
+    journal : Journal, optional
+        Records the evaluations, or skips them if the run is resumed.
     """
 
     def __init__(
-        self, learning: Learning, *, has_adversary: bool = False, timing_only: bool = False
+        self,
+        learning: Learning,
+        *,
+        has_adversary: bool = False,
+        timing_only: bool = False,
+        journal: Journal | None = None,
     ):
+        self.journal = journal
         self._numbers = count()
         self._has_adversary = has_adversary
         self._learning = learning
@@ -131,6 +156,8 @@ class Graph:
         vector.level = DONE
         vector.result = freeze_array(value)
         vector.statistics = self._initial_statistics if weight else None
+        if self.journal is not None and self.journal.is_active:
+            self.journal.check_value(value)
         return vector
 
     def later(self, make: Callable[[], Vector], like: Vector) -> Vector:
@@ -312,6 +339,11 @@ class Graph:
         for level in sorted(levels):
             batches = levels.pop(level)
             singles = batches.pop(None, [])[::-1]
+            if (journal := self.journal) and (journal.is_active or journal.has_skipped):
+                while batches:
+                    evaluate(journal, batches.popitem()[1], _compute_together)
+                while singles:
+                    evaluate(journal, (singles.pop(),), _compute_alone)
             while batches:  # popping releases large intermediate results early
                 _compute_together(batches.popitem()[1])
             while singles:
@@ -332,6 +364,7 @@ class Graph:
         return pending
 
 
+@pure
 def _statistics_after_training(before: Floats, _: Any, contribution: Contribution) -> Floats:
     """Return the batch normalization statistics after a gradient computation or local training.
 
@@ -363,7 +396,11 @@ def _by_level(pending: list[Vector]) -> defaultdict[int, defaultdict[Any, list[V
     return levels
 
 
-def _compute_together(vectors: list[Vector]) -> None:
+def _compute_alone(vectors: Sequence[Vector]) -> None:
+    vectors[0].compute()
+
+
+def _compute_together(vectors: Sequence[Vector]) -> None:
     function = vectors[0].function
     rows = [vector.take_arguments() for vector in vectors]
     for vector, result in zip(vectors, function(rows), strict=True):

@@ -11,6 +11,8 @@ from simulator.catalogue.calls import defined_at, described_value
 from simulator.errors import AlgorithmError
 from simulator.learning import Learning
 from simulator.learning.batches import Indices
+from simulator.training.resume import marks
+from simulator.training.resume.journal import observe
 from simulator.training.runtime.costs import ComputeCosts
 from simulator.training.runtime.data import LocalData
 from simulator.training.runtime.graph import Graph
@@ -77,17 +79,26 @@ class Inspection:
             [model] if isinstance(model, Vector) else [check_vector('loss', item) for item in model]
         )
         self._graph.settle(models)
-        stack = np.stack([vector.value for vector in models])
         statistics = trained_statistics(models)
-        losses = self._learning.evaluate_on(self._data.samples(indices), stack, statistics).loss
-        result = float(losses[0]) if isinstance(model, Vector) else losses
+
+        def measure() -> Any:
+            stack = np.stack([vector.value for vector in models])
+            return self._learning.evaluate_on(self._data.samples(indices), stack, statistics).loss
+
+        if (journal := self._graph.journal) is not None:
+            journal.check_value([indices, *(vector.number for vector in models)])
+        losses = observe(journal, measure)
+        result = float(losses[0]) if isinstance(model, Vector) else losses.copy()
         return self._costs.forward_passes(node, len(models) * len(indices), 'evaluate', result)
 
     def evaluate(self, node: NodeState, model: Vector) -> Work:
         """Start evaluating *model* on the node's test split, and return a `Work` handle."""
         split = self._data.test_split(node)
         statistics = trained_statistics([check_vector('evaluate', model)])
-        evaluation = self._learning.evaluate_on(split, model.value, statistics)
+        self._graph.settle((model,))
+        evaluation = observe(
+            self._graph.journal, lambda: self._learning.evaluate_on(split, model.value, statistics)
+        )
         scores = Scores(float(evaluation.loss), float(evaluation.accuracy))
         return self._costs.forward_passes(node, len(split.inputs), 'evaluate', scores)
 
@@ -117,7 +128,8 @@ class Inspection:
         is_lazy = pure or isinstance(function, np.ufunc)
         others = [np.array(item) if isinstance(item, np.ndarray) else item for item in vectors[1:]]
         is_shared = is_lazy and size is None and kind is None
-        result = self._graph.derive(_call, first, *others, function, like=first, pure=is_shared)
+        call = _pure_call if _is_pure(function) else _call
+        result = self._graph.derive(call, first, *others, function, like=first, pure=is_shared)
         if kind is not None and kind != result.kind:
             result.weight = float(kind == 'model')
             result.is_gradient = kind == 'gradient'
@@ -135,6 +147,18 @@ class Inspection:
             self._graph.settle_with_honest_version(vector)
         else:
             self._graph.settle((vector,))
+
+
+def _is_pure(function: Callable[..., Any]) -> bool:
+    """Return whether *function* is NumPy's or the simulator's own, and has no side effect."""
+    if isinstance(function, np.ufunc):
+        return getattr(np, function.__name__, None) is function
+    return marks.mark_of(function) is marks.PURE
+
+
+@marks.pure
+def _pure_call(*operands: Any) -> Any:
+    return _call(*operands)
 
 
 def _call(*operands: Any) -> Any:

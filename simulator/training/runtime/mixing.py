@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Sequence
-from dataclasses import replace
-from functools import cache, partial
+from dataclasses import dataclass, replace
+from functools import cache
 from typing import Any
 
+from simulator.catalogue import Choice
 from simulator.errors import AlgorithmError
 from simulator.learning.arrays import Floats
 from simulator.notices import warn
 from simulator.robust.aggregation import ALONE, Context
 from simulator.training.gossip.mixing import median, mix_models, needs_context
 from simulator.training.options import Settings
+from simulator.training.resume.marks import PURE, Rows, Skippable, marked
 from simulator.training.runtime.aggregation import Aggregation
 from simulator.training.runtime.channel import Channel
 from simulator.training.runtime.costs import ComputeCosts
@@ -21,7 +23,7 @@ from simulator.training.runtime.messages import Message, first_vector
 from simulator.training.runtime.mix_monitor import MixMonitor
 from simulator.training.runtime.neighbors import Neighbors
 from simulator.training.runtime.public_copies import public_copy
-from simulator.training.runtime.rules import check_weights
+from simulator.training.runtime.rules import check_weights, is_stateless_builtin
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.statistics import combine_statistics
 from simulator.training.runtime.vectors import Vector, statistics_of
@@ -56,7 +58,11 @@ class Mixing:
         self._aggregation = aggregation
         self._monitor = monitor
         self._needs_context = needs_context(combine)
-        self._uses_weights = combine.properties.rule(**combine.options) is None
+        rule = combine.properties.rule(**combine.options)
+        self._uses_weights = rule is None
+        self._is_skippable = not (combine.is_custom or self._needs_context) and (
+            rule is None or is_stateless_builtin(rule)
+        )
         self._states: dict[tuple[Any, ...], dict[Any, Any]] = {}
         self._flops = cache(
             lambda count, length: float(combine.properties.flops(count, length, **combine.options))
@@ -95,6 +101,7 @@ class Mixing:
         def combine(own: Floats, *received: Floats) -> Floats:
             return self._combine(own, received, fixed_weights)  # type: ignore[no-any-return]
 
+        marked(combine, PURE if self._is_skippable else None)
         public = public_copy(self._channel, node, messages[0], name, own, step)
         function: Callable[..., Floats] = combine
         is_measured = self._aggregation.is_attacked and node.byzantine is None
@@ -106,7 +113,8 @@ class Mixing:
                 context = self._aggregation.inputs.context(node.round, senders, own)
                 context = replace(context, state=state)
             measured = senders[1:] if is_measured else ()
-            function = partial(self._apply_rule, context, measured, fixed_weights)
+            function = _RuleMix(self._combine, self._aggregation, context, measured, fixed_weights)
+            function.is_skippable = self._is_skippable
         mixed = self._graph.derive(
             function, public.vector, *vectors, like=public.vector, pure=False
         )
@@ -124,24 +132,36 @@ class Mixing:
         if any(sent.source != node.id and sent.source not in neighbors for sent in messages):
             warn(NOT_A_NEIGHBOR, kind='skipped_mixing')
 
-    def _apply_rule(
-        self,
-        context: Context,
-        measured: Sequence[int],
-        weights: Sequence[float],
-        own: Floats,
-        *received: Floats,
-    ) -> Floats:
-        """Apply the gossip aggregation rule, and update the Byzantine detection metrics.
 
-        *measured* lists the senders to include in these metrics.
-        """
-        if self._needs_context:
-            context = replace(context, model=own)
-        model, selected = mix_models(self._combine, own, received, weights, context)
-        if measured and selected is not None:
-            self._aggregation.record_detection(measured, selected[selected > 0] - 1)
+@dataclass(eq=False)
+class _RuleMix(Skippable):
+    """Applies a gossip rule, and updates the Byzantine detection metrics.
+
+    *measured* lists the senders to include in these metrics.
+    """
+
+    choice: Choice
+    aggregation: Aggregation
+    context: Context
+    measured: Sequence[int]
+    weights: Sequence[float]
+    selected: Any = None
+
+    def __call__(self, own: Floats, *received: Floats) -> Floats:
+        context = replace(self.context, model=own) if needs_context(self.choice) else self.context
+        model, self.selected = mix_models(self.choice, own, received, self.weights, context)
+        self._record_detection(self.selected)
         return model
+
+    def effects(self, rows: Rows) -> Any:
+        return self.selected
+
+    def restore(self, rows: Rows, effects: Any) -> None:
+        self._record_detection(effects)
+
+    def _record_detection(self, selected: Any) -> None:
+        if self.measured and selected is not None:
+            self.aggregation.record_detection(self.measured, selected[selected > 0] - 1)
 
 
 def _median(own: Floats, *received: Floats) -> Floats:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import operator
 from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import Any, NamedTuple, Self
@@ -16,6 +15,7 @@ from simulator.learning.arrays import Floats
 from simulator.learning.optimizers import State
 from simulator.learning.optimizers.optimizer import learning_rate, with_rule
 from simulator.learning.requests import GRADIENT
+from simulator.training.resume.marks import Skippable, marked, pure
 
 __all__ = [
     'ExtendedState',
@@ -27,7 +27,8 @@ __all__ = [
     'wrap_optimizer',
 ]
 
-parameters_of = operator.attrgetter('parameters')
+_OPTIMIZER_STEP = Skippable()
+_OPTIMIZER_STEP.user_code = 'optimizer'
 
 
 class Stepped(NamedTuple):
@@ -35,6 +36,12 @@ class Stepped(NamedTuple):
 
     parameters: Floats
     state: State
+
+
+@pure
+def parameters_of(stepped: Stepped) -> Floats:
+    """Return the parameters after an optimizer step."""
+    return stepped.parameters
 
 
 def checked_optimizer(optimizer: Any) -> Optimizer:
@@ -66,10 +73,14 @@ def stepping(optimizer: Optimizer, factor: float) -> tuple[Callable[..., Any], b
         return Stepped(*optimizer.update(gradient, state, start, factor))
 
     if has_state(optimizer):
-        return step, True
+        return marked(step, _OPTIMIZER_STEP), True
     update = optimizer.update
     no_state = optimizer.init(np.empty(0, np.float32))
-    return lambda start, gradient: update(gradient, no_state, start, factor)[0], False
+
+    def stateless_step(start: Floats, gradient: Floats) -> Floats:
+        return update(gradient, no_state, start, factor)[0]
+
+    return marked(stateless_step, _OPTIMIZER_STEP), False
 
 
 class ExtendedState(tuple[Any, ...]):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import Any
+
 import numpy as np
 
 from simulator.learning import Learning
@@ -74,24 +77,25 @@ class PersonalEvaluator:
             combined[part] = personal[part]
         return combined
 
-    def _main_score(self, global_model: Floats) -> Evaluation:
+    def _main_score(self) -> Evaluation:
         self._board.test_passes = 1 + len(self._workers)
-        accuracy = float(self._learning.evaluate(global_model).accuracy)
+        accuracy = float(self._board.score().accuracy)
         if not np.isnan(accuracy):
             self._board.figure('global_model_accuracy', accuracy)
-        return self._evaluate(global_model)
+        return self._evaluate()
 
     def _observe(self) -> None:
-        if self.in_use and self._board.parameters is not None:
-            self._evaluate(self._board.parameters)
+        if self.in_use and self._board.held is not None:
+            self._evaluate()
 
-    def _evaluate(self, global_model: Floats) -> Evaluation:
+    def _scores(self, statistics: Sequence[Floats | None]) -> Floats:
+        """Return each worker's loss, accuracy and perplexity, given its running *statistics*."""
         learning = self._learning
         splits = learning.held_out.client_tests
-        self._graph.settle(node.personal_model for node in self._workers if node.personal_model)
+        global_model: Any = self._board.parameters
         fallback = None if splits else learning.evaluate(global_model)
         scores = []
-        for node in self._workers:
+        for node, own_statistics in zip(self._workers, statistics, strict=True):
             if node.personal_model is None and fallback is not None:
                 scores.append(fallback)
                 continue
@@ -99,11 +103,17 @@ class PersonalEvaluator:
             if node.personal_model is not None:
                 model = self._personalize(global_model, node.personal_model.value)
             samples = splits[node.number] if splits else learning.data.test
-            statistics = None
-            if node.personal_model is not None and self._has_own_statistics:
-                statistics = trained_statistics([node.personal_model])
-            scores.append(learning.evaluate_on(samples, model, statistics))
-        losses, accuracies, perplexities = np.array(scores, float).T
+            scores.append(learning.evaluate_on(samples, model, own_statistics))
+        return np.array(scores, float)
+
+    def _evaluate(self) -> Evaluation:
+        models = [node.personal_model for node in self._workers]
+        self._graph.settle(filter(None, models))
+        statistics = [
+            trained_statistics([model]) if model and self._has_own_statistics else None
+            for model in models
+        ]
+        losses, accuracies, perplexities = self._board.observe(lambda: self._scores(statistics)).T
         self.accuracies = accuracies
         self._board.figure('personal_loss', float(losses.mean()))
         if not np.isnan(accuracies).any():  # regression has no accuracy

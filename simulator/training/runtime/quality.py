@@ -53,22 +53,41 @@ class Quality:
         senders: Sequence[int],
         outcome: Outcome,
         aggregator: Hashable = None,
-    ) -> None:
-        """Compare an aggregate with the honest vectors among its inputs.
+    ) -> Closeness | None:
+        """Compare an aggregate with the honest vectors among its inputs, and record the result.
 
         *vectors* has shape (n, d) and covers the slice of the model that begins at offset *start*.
         """
-        byzantine = {row for row, sender in enumerate(senders) if self._nodes[sender].byzantine}
+        byzantine = self._byzantine_rows(senders)
+        closeness = None
         if len(byzantine) < len(vectors):
             honest = np.delete(vectors, [*byzantine], axis=0) if byzantine else vectors
-            self._closeness[start][aggregator] = Closeness.of(outcome.vector, honest)
-        if outcome.selected is not None and len(outcome.selected):
-            self._byzantine_selected[start, aggregator] = byzantine_share(
-                outcome.selected, byzantine
-            )
-        if outcome.selected is not None and self._is_attacked:
-            is_byzantine = [row in byzantine for row in range(len(vectors))]
-            record_detection(self._summary, is_byzantine, outcome.selected)
+            closeness = Closeness.of(outcome.vector, honest)
+        self.record(start, senders, closeness, outcome.selected, aggregator)
+        return closeness
+
+    def record(
+        self,
+        start: int,
+        senders: Sequence[int],
+        closeness: Closeness | None,
+        selected: Indices | None,
+        aggregator: Hashable,
+    ) -> None:
+        """Record the measurements of one aggregation. See `measure` for the arguments."""
+        if closeness is not None:
+            self._closeness[start][aggregator] = closeness
+        if selected is None:
+            return
+        byzantine = self._byzantine_rows(senders)
+        if len(selected):
+            self._byzantine_selected[start, aggregator] = byzantine_share(selected, byzantine)
+        if self._is_attacked:
+            is_byzantine = [row in byzantine for row in range(len(senders))]
+            record_detection(self._summary, is_byzantine, selected)
+
+    def _byzantine_rows(self, senders: Sequence[int]) -> set[int]:
+        return {row for row, sender in enumerate(senders) if self._nodes[sender].byzantine}
 
     @cached_property
     def _is_attacked(self) -> bool:

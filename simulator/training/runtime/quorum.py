@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from math import inf
 from typing import Any
 
@@ -52,13 +52,13 @@ class QuorumLog:
                 'byzantine_in_quorum', sum(flags), device=node.device, step=messages.round
             )
 
-    def record_distance(self, models: Sequence[Floats]) -> None:
-        """Record the largest distance between the servers' models in this round."""
+    def record_distance(self, models: Callable[[], Sequence[Floats]]) -> None:
+        """Record the largest distance between the servers' *models* in this round."""
         if not self._is_detailed:
             return
         board = self._experiment.scoreboard
         values = self._summary.values
-        distance = largest_distance(models)
+        distance = board.observe(lambda: largest_distance(models()))
         values['server_distance'] = max(values.get('server_distance', distance), distance)
         board.metric('server_distance', distance, step=board.rounds + 1)
 

@@ -146,7 +146,7 @@ class Rounds:
         """
         board = self._board
         board.rounds, board.steps, board.samples, self._credited_unsent = tally
-        board.parameters = self._evaluator.center_of(self._evaluator.models())
+        board.held = self._evaluator.center(self._evaluator.settled_models())
         self._finished.update(dict.fromkeys(self._finished, tally.rounds))
         self._unfinished = len(self._finished)
         self._updates = dict.fromkeys(self._updates, tally.rounds * self._updates_per_round)
@@ -210,7 +210,7 @@ class Rounds:
         used = dict.fromkeys(chain.from_iterable(self._used.pop(round_, {}).values()))
         new = [contribution for contribution in used if not contribution.counted]
         pending = [item.computed for item in new if item.computed is not None]
-        models = self._evaluator.models(also=pending)
+        models = self._evaluator.settled_models(also=pending)
         self._evaluator.record_initial_consensus()
         for before in self.before_scoring:
             before(models)
@@ -220,7 +220,7 @@ class Rounds:
         steps = _steps_of(new) + unsent - self._credited_unsent
         self._credited_unsent = unsent
         self._board.round_done(
-            self._evaluator.center_of(models),
+            self._evaluator.center(models),
             [
                 contribution.loss
                 for contribution in new

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from copy import deepcopy
 from dataclasses import replace
-from functools import cache, reduce
+from functools import cache, partial, reduce
 from operator import add
 from typing import Any, NamedTuple, TypeAlias
 from zlib import crc32
@@ -28,17 +28,21 @@ from simulator.robust.aggregation import (
     unwrap_rules,
 )
 from simulator.robust.arrays import stacked_rows
+from simulator.training.resume.marks import Rows, Skippable, marked
 from simulator.training.runtime.quality import Quality
 from simulator.training.runtime.vectors import Vector, sum_vectors
 
 __all__ = [
     'Inputs',
     'Rule',
+    'RuleCall',
     'apply_stateless',
     'check_weights',
+    'is_stateless_builtin',
     'keeps_state',
     'needs_context',
     'stateless',
+    'stateless_mark',
     'takes_context',
     'weighted_mean',
 ]
@@ -69,6 +73,17 @@ def keeps_state(choice: Choice) -> bool:
     return uses_previous or takes_context(choice)
 
 
+@cache
+def is_stateless_builtin(choice: Choice) -> bool:
+    """Return whether a rule is known to depend only on its vectors, weights and generator."""
+    return not (keeps_state(choice) or any(rule.is_custom for rule in unwrap_rules(choice)))
+
+
+def stateless_mark(choice: Choice) -> Skippable | None:
+    """Return the mark of `apply_stateless` for a rule, which lets a replay skip a built-in one."""
+    return Skippable() if is_stateless_builtin(choice) else None
+
+
 class Inputs(NamedTuple):
     """Metadata for one aggregation, available before the input vectors are evaluated."""
 
@@ -93,12 +108,13 @@ class Rule:
         self._sparse_form = sparse_form if choice.properties.is_mean else None
         self.choice = choice
         self.quality = quality
-        self._rng = rng
+        self.rng = rng
         self._previous: dict[Key, Floats] = {}
         self._states: defaultdict[Key, dict[Any, Any]] = defaultdict(dict)
         self._latest: dict[Key, Inputs] = {}  # for trial runs of rules that take a context
         self._last_label: Any = None
         self._trial_rng = np.random.default_rng(0)
+        self.measured: Any = None  # the closeness and the selection of the latest aggregate
 
     def __call__(self, key: Key, senders: Sequence[int], weights: Any, *vectors: Floats) -> Floats:
         """Apply the aggregation rule to *vectors*, one per sender."""
@@ -112,7 +128,7 @@ class Rule:
             factors = None if weights is None else weights.tolist()
             result = Outcome(mean_over_senders(vectors, self._sparse_form, factors))
         else:
-            context = Context(self._previous.get(key), self._rng, weights, state=self._states[key])
+            context = Context(self._previous.get(key), self.rng, weights, state=self._states[key])
             result = outcome(self.choice, received, context)
         return self._record_outcome(key, senders, received, result)
 
@@ -126,7 +142,7 @@ class Rule:
         context = replace(inputs.context, model=model, server_update=server_update)
         self._latest[key] = inputs._replace(context=context)
         context = replace(
-            context, previous=self._previous.get(key), rng=self._rng, state=self._states[key]
+            context, previous=self._previous.get(key), rng=self.rng, state=self._states[key]
         )
         received = stacked_rows(vectors)
         result = self._outcome(received, context, are_models=inputs.are_models)
@@ -155,7 +171,8 @@ class Rule:
         self._last_label, start = key
         self._previous[key] = result.vector
         if self.quality is not None:
-            self.quality.measure(start, received, senders, result, aggregator=self)
+            closeness = self.quality.measure(start, received, senders, result, aggregator=self)
+            self.measured = closeness, result.selected
         return np.asarray(result.vector, received.dtype)
 
     def trial(self, vectors: Floats, known: Context = ALONE, start: int = 0) -> Floats:
@@ -194,6 +211,35 @@ class Rule:
         return self._outcome(vectors, context, are_models=are_models).vector
 
 
+class RuleCall(Skippable):
+    """One aggregation by a rule that takes no `Context`, as a function of the lazy graph."""
+
+    def __init__(self, rule: Rule, key: Key, senders: Sequence[int], weights: Floats | None):
+        self._rule = rule
+        self._key = key
+        self._senders = senders
+        self._weights = weights
+        self.is_skippable = is_stateless_builtin(rule.choice)
+
+    def __call__(self, *vectors: Floats) -> Floats:
+        """Aggregate *vectors*, one per sender."""
+        return self._rule(self._key, self._senders, self._weights, *vectors)
+
+    def generators(self, rows: Rows) -> Sequence[np.random.Generator]:
+        """Return the rule's generator, unless it is the mean."""
+        return () if self._rule.choice.properties.is_mean else (self._rule.rng,)
+
+    def effects(self, rows: Rows) -> Any:
+        """Return the measured quality of the aggregate."""
+        return self._rule.measured
+
+    def restore(self, rows: Rows, effects: Any) -> None:
+        """Record the quality of a skipped aggregate."""
+        if (quality := self._rule.quality) is not None:
+            closeness, selected = effects
+            quality.record(self._key[1], self._senders, closeness, selected, self._rule)
+
+
 def apply_stateless(choice: Choice, weights: Floats | None, *vectors: Floats) -> Floats:
     """Apply an aggregation rule without keeping state between calls.
 
@@ -210,7 +256,7 @@ def stateless(choice: Choice) -> Callable[..., Floats]:
 
     All nodes get the same function, so that nodes with equal inputs share the result.
     """
-    return lambda *vectors: apply_stateless(choice, None, *vectors)
+    return marked(partial(apply_stateless, choice, None), stateless_mark(choice))
 
 
 def check_weights(method: str, weights: Sequence[float], vectors: Sequence[Vector]) -> None:

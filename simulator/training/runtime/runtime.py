@@ -93,6 +93,7 @@ class Runtime:
             experiment.learning,
             has_adversary=bool(experiment.adversary),
             timing_only=self.board.timing_only,
+            journal=self.board.journal,
         )
         self.initial = self.graph.constant(experiment.learning.initial, weight=1.0)
         self.roster = create_roster(
@@ -148,7 +149,9 @@ class Runtime:
         )
         self.quorums = QuorumLog(experiment, self.settings, self.roster, self.summary)
         self.rounds = Rounds(experiment, self.roster, self.evaluator, self.usage)
-        self.rounds.before_scoring.append(self.quorums.record_distance)
+        self.rounds.before_scoring.append(
+            lambda models: self.quorums.record_distance(partial(self.evaluator.arrays, models))
+        )
         self.rounds.before_scoring.append(lambda _: self.evaluator.update_statistics())
         self.rounds.after_scoring.append(lambda _: self.aggregation.round_done())
         watchdog = Watchdog(self.board, is_federated=self.settings.federated)
@@ -316,7 +319,7 @@ class Runtime:
         for id_ in (*self.servers, *self.workers):
             if id_ in nodes:
                 self.lifecycle.start(nodes[id_])
-        self.board.parameters = self.evaluator.center_of(self.evaluator.models())
+        self.board.held = self.evaluator.center(self.evaluator.settled_models())
         try:
             experiment.run()
         except StalledError:

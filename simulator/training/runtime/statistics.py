@@ -25,6 +25,7 @@ from simulator.learning.arrays import Floats
 from simulator.learning.requests import MEMORY
 from simulator.notices import warn
 from simulator.robust.aggregation import Context, aggregate, inputs_of, problems, promises
+from simulator.training.resume.marks import pure
 
 __all__ = [
     'Statistics',
@@ -132,6 +133,7 @@ def median_instead_of(rule: Choice) -> Diagnostic | None:
     )
 
 
+@pure
 def _mean(weights: Any, *estimates: Floats) -> Floats:
     rows = np.stack(estimates)
     if weights is not None:

@@ -19,6 +19,9 @@ from simulator.errors import AlgorithmError
 from simulator.learning import freeze_array
 from simulator.learning.arrays import Floats
 from simulator.learning.requests import GradientRequest
+from simulator.training.resume.journal import Journal
+from simulator.training.resume.marks import pure
+from simulator.training.resume.values import UNTRACKED
 from simulator.training.run_info import ELEMENT, Scale
 from simulator.training.runtime.statistics import (
     Statistics,
@@ -74,6 +77,8 @@ def samples_of(contributions: Sequence[Contribution]) -> int:
 class LazyGraph(Protocol):
     """The subset of the `Graph` interface that `Vector` uses."""
 
+    journal: Journal | None
+
     def derive(
         self,
         function: Callable[..., Any],
@@ -117,6 +122,7 @@ class Vector:
     level: int = OPEN
     result: Any = None
     derived: dict[Any, Any] | None = None  # weak cache of the vectors derived from it
+    serial: int = UNTRACKED  # its number in the run's journal, if a replay can skip it
     __array_ufunc__ = None  # makes NumPy defer to the operators below
 
     @property
@@ -124,6 +130,8 @@ class Vector:
         """The values as a read-only array of shape (d,), evaluated on first access."""
         if self.level:
             self.graph.settle((self,))
+        if self.serial != UNTRACKED:
+            self.graph.journal.read(self)  # type: ignore[union-attr]
         return self.result  # type: ignore[no-any-return]
 
     @property
@@ -294,6 +302,7 @@ def joined(parts: Sequence[Vector]) -> Vector:
     return parts[0].graph.derive(_concatenate, *parts, length=length, like=parts[0])
 
 
+@pure
 def mean(*vectors: Floats) -> Floats:
     """Return the element-wise mean of arrays."""
     return np.asarray(np.mean(vectors, axis=0), np.float32)
@@ -305,12 +314,14 @@ def stack_arrays(vectors: Sequence[Floats | None]) -> Floats:
     return np.stack([np.zeros_like(template) if vector is None else vector for vector in vectors])
 
 
+@pure
 def _put(vector: Floats, place: tuple[int, int], new: Floats | float) -> Floats:
     result = vector.copy()
     result[slice(*place)] = new
     return result
 
 
+@pure
 def _concatenate(*parts: Floats) -> Floats:
     return np.concatenate(parts)
 

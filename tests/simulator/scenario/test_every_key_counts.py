@@ -40,7 +40,7 @@ BASES = {
 }
 
 # Keys that label a run or choose what is stored. The recorder's tests cover `record`.
-NOT_SIMULATED = ('name', 'question', 'record.')
+NOT_SIMULATED = ('name', 'question', 'record.', 'resume')
 # `training` and `topology` define the bases, the other roles share the fields of `workers`,
 # and the two backends must agree.
 COVERED_ELSEWHERE = (

@@ -8,6 +8,7 @@ from simulator.compression import Floats as FloatFormat
 from simulator.compression import Form
 from simulator.learning.arrays import Floats
 from simulator.notices import warn
+from simulator.training.resume.marks import pure, warning
 
 __all__ = ['saturate', 'warn_if_overflowed']
 
@@ -17,6 +18,7 @@ OVERFLOWED = (
 )
 
 
+@pure
 def saturate(form: Form | None, vector: Floats) -> Floats:
     """Clip the finite entries of an attack vector to the largest value that *form* can carry.
 
@@ -33,6 +35,7 @@ def saturate(form: Form | None, vector: Floats) -> Floats:
     return np.where(np.isfinite(vector), vector.clip(-numbers.largest, numbers.largest), vector)
 
 
+@warning
 def warn_if_overflowed(sent: Floats, decoded: Floats) -> Floats:
     """Return a decoded attack vector, with a warning if compression has made it non-finite."""
     if not np.isfinite(decoded).all() and np.isfinite(sent).all():

@@ -25,8 +25,10 @@ from simulator.notices import warn
 from simulator.robust.arrays import stacked_rows
 from simulator.training.adversary import Adversary, Attackers
 from simulator.training.gossip.mixing import mix_models
+from simulator.training.resume.marks import marked
 from simulator.training.runtime.aggregation import Aggregation
 from simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
+from simulator.training.runtime.attacks.skipping import AttackMark
 from simulator.training.runtime.attacks.trial_compression import (
     UNFORESEEN,
     Encoder,
@@ -99,6 +101,9 @@ class ValueAttacks:
         self._neighbors = neighbors
         self._aggregation = aggregation
         self._mixing = mixing
+        self._marks = {
+            role: AttackMark(adversary, party) for role, party in adversary.by_role.items()
+        }
         attacks = [
             attack.properties
             for party in adversary.by_role.values()
@@ -270,6 +275,7 @@ class ValueAttacks:
             attack = self._attack(party, own, slot, scene, [*map(itemgetter(0), encoders)])
             states = (encoder.previous for encoder in encoders)
             operands = receiver, model, *originals.values(), *scene.honest.values(), *states
+            marked(attack, self._marks[party.role])
             crafted = self._graph.derive(attack, *operands, length=len(own), pure=False)
             self._crafted[group] = originals, crafted
             if len(self._crafted) > 8 * len(self._adversary.by_role) * len(self._nodes):

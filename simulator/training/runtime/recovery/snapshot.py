@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from simulator.training.resume.journal import observe
 from simulator.training.runtime.optimizing import Stepped
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.vectors import Vector
@@ -70,7 +71,8 @@ def elements_of(state: Any) -> int:
     6
     """
     if isinstance(state, Vector):
-        state = state.value
+        state.graph.settle((state,))
+        return observe(state.graph.journal, lambda: elements_of(state.value))
     if isinstance(state, Stepped):  # its parameters are the model, which is counted separately
         state = tuple(state.state)
     if isinstance(state, dict):

@@ -32,7 +32,7 @@ def test_a_copy_is_no_other_model(play):
 
     runtime = play(program)
     assert len({id(runtime.nodes[each].model) for each in runtime.workers}) == 2
-    assert len(runtime.evaluator.models()) == 1
+    assert len(runtime.evaluator.arrays(runtime.evaluator.settled_models())) == 1
     assert 'lowest_accuracy' not in runtime.experiment.scoreboard.summary()
 
 

@@ -1,0 +1,127 @@
+"""Encode nested values as JSON and raw numbers, and decode them without running stored code."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from math import prod
+from typing import Any
+
+import numpy as np
+
+__all__ = ['decode', 'encode']
+
+_SCALARS = frozenset({type(None), bool, int, float, str})
+_NUMBER_KINDS = 'biufc'
+
+
+def encode(value: Any) -> tuple[str, bytes]:
+    """Return the structure of *value* as JSON, and the contents of its arrays.
+
+    A tuple whose class defines ``for_snapshot()`` is replaced by the result of that method.
+
+    Raises
+    ------
+    TypeError
+        If *value* holds anything but numbers, strings, numeric arrays, tuples, lists and
+        dictionaries with string keys.
+
+    Examples
+    --------
+    >>> decode(*encode({'state': (np.arange(3, dtype=np.float32), 7)}))
+    {'state': (array([0., 1., 2.], dtype=float32), 7)}
+    """
+    contents: list[bytes] = []
+    structure = _describe(value, contents)
+    return json.dumps(structure, separators=(',', ':')), b''.join(contents)
+
+
+def decode(structure: str, contents: bytes) -> Any:
+    """Rebuild a value from the result of `encode`.
+
+    Raises
+    ------
+    ValueError
+        If the input is not such a result, or names a tuple class that is not loaded.
+    """
+    try:
+        return _Decoder(contents).build(json.loads(structure))
+    except (TypeError, IndexError, AttributeError, RecursionError) as error:
+        raise ValueError(f'Not an encoded value: {error}') from error
+
+
+def _describe(value: Any, contents: list[bytes]) -> Any:
+    kind = type(value)
+    if kind in _SCALARS:
+        return value
+    if kind is list:
+        return ['list', [_describe(item, contents) for item in value]]
+    if kind is tuple:
+        return ['tuple', [_describe(item, contents) for item in value]]
+    if kind is np.ndarray and value.dtype.kind in _NUMBER_KINDS:
+        order = 'F' if np.isfortran(value) else 'C'  # it can affect how BLAS rounds
+        contents.append(value.tobytes(order))
+        return ['array', value.dtype.str, value.shape, order, value.flags.writeable]
+    if isinstance(value, np.generic) and value.dtype.kind in _NUMBER_KINDS:
+        contents.append(value.tobytes())
+        return ['scalar', value.dtype.str]
+    if isinstance(value, tuple) and not getattr(value, '__dict__', None):
+        items = value.for_snapshot() if hasattr(value, 'for_snapshot') else value
+        return ['record', _class_name(kind), [_describe(item, contents) for item in items]]
+    if kind is dict and all(type(key) is str for key in value):
+        return ['dict', {key: _describe(item, contents) for key, item in value.items()}]
+    raise TypeError(f'a value of type `{kind.__name__}` cannot be stored')
+
+
+def _class_name(kind: type) -> str:
+    return f'{kind.__module__}.{kind.__qualname__}({",".join(getattr(kind, "_fields", ()))})'
+
+
+def _subclasses(kind: type) -> Iterator[type]:
+    for subclass in type.__subclasses__(kind):
+        yield subclass
+        yield from _subclasses(subclass)
+
+
+class _Decoder:
+    def __init__(self, contents: bytes):
+        self._contents = contents
+        self._offset = 0
+        self._classes: dict[str, type] = {}
+
+    def build(self, structure: Any) -> Any:
+        match structure:
+            case ['list', items]:
+                return [*map(self.build, items)]
+            case ['tuple', items]:
+                return tuple(map(self.build, items))
+            case ['dict', items]:
+                return {key: self.build(item) for key, item in items.items()}
+            case ['record', name, items]:  # the class's own constructor is not called
+                return tuple.__new__(self._tuple_class(name), map(self.build, items))
+            case ['scalar', dtype]:
+                return self._numbers(dtype, 1)[0]
+            case ['array', dtype, shape, order, is_writeable]:
+                array = self._numbers(dtype, prod(shape)).reshape(shape, order=order).copy(order)
+                array.flags.writeable = is_writeable
+                return array
+            case list() | dict():
+                raise ValueError(f'Not an encoded value: {structure!r:.60}')
+        return structure
+
+    def _numbers(self, dtype: str, count: int) -> Any:
+        if np.dtype(dtype).kind not in _NUMBER_KINDS or count < 0:
+            raise ValueError(f'Expected an array of numbers, found {count} of type {dtype!r:.20}.')
+        numbers = np.frombuffer(self._contents, dtype, count, self._offset)
+        self._offset += numbers.nbytes
+        return numbers
+
+    def _tuple_class(self, name: str) -> Any:
+        if name not in self._classes:
+            module = name.partition('(')[0]
+            for kind in _subclasses(tuple):  # the latest wins, as a plug-in may have been reloaded
+                if module.endswith(kind.__qualname__) and _class_name(kind) == name:
+                    self._classes[name] = kind
+        if name not in self._classes:
+            raise ValueError(f'The class {name:.100} is not loaded.')
+        return self._classes[name]

@@ -1,0 +1,248 @@
+"""Choose the snapshot that each attempt at a run continues from, and report the outcome."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from time import monotonic
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from simulator._diagnostics import Diagnostic
+from simulator._host import raised_by_handler
+from simulator.errors import RunFolderError
+from simulator.learning import Learning
+from simulator.learning.data.on_demand import lazy_inputs
+from simulator.recording import Progress
+from simulator.recording.folder import note, reason, remove_notes
+from simulator.recording.store import STORE, Store, StoreError
+from simulator.resume.head import Head, read_head
+from simulator.resume.snapshots import STOPS_EARLIER, Snapshots
+from simulator.resume.sources import Source, Sources, find_sources
+from simulator.scenario.inputs import entries_used
+from simulator.scenario.sections.resume import Resume
+from simulator.traces import read_manifest
+from simulator.training import Experiment
+from simulator.training.resume.diagnostics import Diagnostics
+from simulator.training.resume.journal import Bookmark, Journal
+from simulator.training.usage import Findings
+
+if TYPE_CHECKING:
+    from simulator.scenario import RunSpec
+
+__all__ = ['Resumption']
+
+Report = TypeVar('Report')
+
+_ENVIRONMENT_ERRORS = RunFolderError, OSError, MemoryError  # they say nothing about the snapshot
+
+
+class Resumption:
+    """The snapshots of one run, over all attempts at simulating it.
+
+    Parameters
+    ----------
+    spec : RunSpec
+    folder : Path
+        The run's folder. Without a `resume_key` in its manifest, the run has no snapshots.
+    progress : callable, optional
+        Receives the run's progress, and the messages about resuming.
+    """
+
+    def __init__(self, spec: RunSpec, folder: Path, progress: Callable[[Progress], None] | None):
+        self._spec = spec
+        self._folder = folder
+        self._progress = self.interruptible(progress) or (lambda _: None)
+        self._began = monotonic()
+        self._earlier_seconds = 0.0
+        self._manifest: Mapping[str, Any] = read_manifest(folder)
+        chosen = spec.scenario.resume
+        self._settings: Resume | None = chosen if isinstance(chosen, Resume) else Resume()
+        self._store = Store(folder / STORE, self._settings.limit)
+        self._sources = Sources([], [])
+        if chosen is False or not self._manifest.get('resume_key'):
+            self._settings = None
+            if self._store.size:
+                self._sources.obstacles.append(Diagnostic('`resume` is false', 'no_snapshot'))
+        else:
+            self._sources = find_sources(folder, self._manifest, spec.scenario.stop)
+        if earlier := self._manifest.get('restarted'):
+            self._sources.obstacles.append(Diagnostic(earlier, 'no_snapshot'))
+        self._latest = Progress()
+        self._journal: Journal | None = None
+        self._snapshots: Snapshots | None = None
+        self._source: Source | None = None
+
+    @property
+    def findings(self) -> Findings:
+        """What the interrupted attempts at this run have detected about its algorithm."""
+        own = (source for source in self._sources.usable if source.folder == self._folder)
+        return next((source.head.findings for source in own), Findings())
+
+    def round_done(self, progress: Progress) -> None:
+        """Save a snapshot if one is due, and pass on the run's *progress*."""
+        self._latest = progress
+        if self._journal is not None and self._journal.is_active:
+            self._journal.check((progress.rounds, progress.simulated_seconds, progress.messages))
+        if self._snapshots is not None:
+            self._snapshots.round_done()
+        self._progress(progress)
+
+    def interruptible(
+        self, callback: Callable[[Report], None] | None
+    ) -> Callable[[Report], None] | None:
+        """Wrap a callback, so that a snapshot is saved if it raises `KeyboardInterrupt`."""
+        if callback is None:
+            return None
+
+        def call(report: Report) -> None:
+            try:
+                callback(report)
+            except KeyboardInterrupt:
+                if self._snapshots is not None:
+                    self._snapshots.save_for_interruption()
+                    self._snapshots.interrupted()
+                raise
+
+        return call
+
+    @contextmanager
+    def attempt(self, experiment: Experiment, diagnostics: Diagnostics) -> Iterator[None]:
+        """Record the simulation inside a `with` block, or replay it up to a snapshot.
+
+        Raises
+        ------
+        CannotResumeError
+            If the replay fails. Call `abandon`, and make another attempt.
+        """
+        board = experiment.scoreboard
+        learning = None if board.timing_only else board.learning
+        head = Head(
+            self._manifest.get('resume_key', ''),
+            self._manifest['platform']['processor'],
+            '' if learning is None else learning.data.sha256,
+            experiment.findings,
+        )
+        self._source = source = self._take_source(head)
+        if self._settings is not None and learning is not None:
+            bookmark = source.head.bookmark if source else Bookmark()
+            has_user_code = self._has_user_code(learning)
+            journal = Journal(self._store, diagnostics, bookmark, has_user_code=has_user_code)
+            journal.on_replayed = self._report_resumed
+            if source and source.head.at_stop:
+                journal.values.keep_stored()
+            self._journal = board.journal = journal
+        self._snapshots = snapshots = Snapshots(
+            *(self._folder, self._store, board, self._settings, source.head if source else head),
+            *(self._wall_seconds, self._notify),
+            is_optional=self._spec.scenario.resume is None,
+        )
+        board.on_stop = snapshots.stop_reached
+        try:
+            with snapshots.signals.installed():
+                yield
+        except KeyboardInterrupt:
+            snapshots.aborted()
+            raise
+        if self._journal is not None:
+            if self._journal.failure or self._journal.is_replaying:
+                self._journal.fail(STOPS_EARLIER)
+            self._journal.stop_recording()
+
+    def abandon(self, error: Exception) -> bool:
+        """Return whether the snapshot is to blame for *error*, and if so, stop using it."""
+        journal, source = self._journal, self._source
+        if source is None or raised_by_handler(error) is not None:
+            return False
+        if journal is None:  # it could not even be opened
+            cause = str(error)
+        elif journal.failure:
+            cause = journal.failure
+        elif journal.is_replaying and not isinstance(error, _ENVIRONMENT_ERRORS):
+            cause = f'the replay failed ({reason(error)})'
+        else:
+            return False
+        self._reject(source, cause)
+        self.discard()
+        return True
+
+    def discard(self) -> None:
+        """Forget the current attempt, because the simulation starts again."""
+        if self._source is not None:
+            remove_notes(self._folder, 'resumed_from')
+        self._store.remove()
+        self._journal = None
+        self._snapshots = None
+        self._source = None
+        self._earlier_seconds = 0.0
+
+    def finish(self) -> None:
+        """Keep or delete the store of the finished run."""
+        if self._snapshots is not None:
+            self._snapshots.finish()
+
+    def close(self) -> None:
+        """Close the store."""
+        self._store.close()
+
+    def _has_user_code(self, learning: Learning) -> bool:
+        """Whether training may call code that is not known to be free of hidden state."""
+        section = self._spec.scenario.learning
+        return (
+            (section is not None and section.backend == 'torch')
+            or lazy_inputs(learning.data.train.inputs) is not None
+            or any(entry.is_custom for entry in entries_used(self._spec.resolved))
+        )
+
+    def _take_source(self, head: Head) -> Source | None:
+        """Put the best snapshot for an attempt into the store, or report why there is none."""
+        usable, obstacles = self._sources
+        for source in [item for item in usable if item.head.findings == head.findings]:
+            usable.remove(source)
+            if source.head.data != head.data:
+                self._reject(source, 'the dataset has changed')
+                continue
+            try:
+                if source.folder != self._folder:
+                    source = self._copied(source)  # noqa: PLW2901 - its run may have continued
+            except StoreError as error:
+                self._reject(source, str(error))
+                continue
+            return source
+        self._store.remove()
+        if obstacles:
+            first = min(obstacles, key=lambda obstacle: obstacle.kind != 'restarted')
+            obstacles.clear()
+            note(self._folder, restarted=str(first))
+            self._notify(Diagnostic(f'Starting from round 1 because {first}.', first.kind))
+        return None
+
+    def _copied(self, source: Source) -> Source:
+        self._store.copy_from(Store(source.folder / STORE))
+        latest = read_head(self._store)
+        head = latest.at_stop or latest
+        if not head.bookmark.steps:
+            raise StoreError(head.obstacle)
+        self._store.write(head.items())
+        return source._replace(head=head)
+
+    def _reject(self, source: Source, cause: str) -> None:
+        where = '' if source.folder == self._folder else f' (run {source.folder.name})'
+        self._sources.obstacles.insert(0, Diagnostic(f'{cause}{where}', 'restarted'))
+
+    def _report_resumed(self) -> None:
+        assert self._source is not None  # noqa: S101 - only a replay calls this
+        folder, head = self._source
+        self._earlier_seconds = head.wall_seconds
+        origin = {'id': folder.name, 'round': head.rounds, 'wall_seconds': head.wall_seconds}
+        remove_notes(self._folder, 'restarted')
+        note(self._folder, resumed_from=origin)
+        of_run = '' if folder == self._folder else f' of run {folder.name}'
+        self._notify(Diagnostic(f'Resumed after round {head.rounds:,}{of_run}.', 'resumed'))
+
+    def _wall_seconds(self) -> float:
+        return self._earlier_seconds + monotonic() - self._began
+
+    def _notify(self, message: Diagnostic) -> None:
+        self._progress(replace(self._latest, notice=str(message), notice_kind=message.kind))

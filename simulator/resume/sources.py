@@ -1,0 +1,101 @@
+"""Find the snapshots that a run could continue from."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from simulator._diagnostics import Diagnostic
+from simulator.errors import RunFolderError
+from simulator.recording.store import STORE, Store, StoreError
+from simulator.resume.head import Head, read_head
+from simulator.traces import read_manifest
+from simulator.training.stopping import Stop
+
+__all__ = ['Source', 'Sources', 'announce_store', 'find_sources']
+
+_MARKER = '.snapshots'  # in a folder of runs; without it, no run there has a store
+
+
+class Source(NamedTuple):
+    """The folder of a run that has a snapshot, and the snapshot's description."""
+
+    folder: Path
+    head: Head
+
+
+class Sources(NamedTuple):
+    """The usable snapshots, best first, and the reasons why others are not usable.
+
+    A reason has the kind ``'restarted'`` if recorded work is lost, and else ``'no_snapshot'``.
+    """
+
+    usable: list[Source]
+    obstacles: list[Diagnostic]
+
+
+def announce_store(folder: Path) -> None:
+    """Let the runs next to *folder* know that they should look for snapshots."""
+    with suppress(OSError):  # they then start from round 1
+        (folder.parent / _MARKER).touch()
+
+
+def find_sources(folder: Path, manifest: Mapping[str, Any], stop: Stop) -> Sources:
+    """Return the snapshots for the run in *folder*: its own, then those of shorter runs."""
+    usable, obstacles = [], []
+    for other in _folders_with_stores(folder):
+        is_own = other == folder
+        try:
+            with closing(Store(other / STORE)) as store:
+                head = read_head(store)
+        except StoreError as error:
+            if is_own or _manifest_of(other).get('resume_key') == manifest['resume_key']:
+                obstacles.append(Diagnostic(_about(other, folder, str(error)), 'restarted'))
+            continue
+        if not is_own:
+            head = head.at_stop or head
+        if head.key != manifest['resume_key']:
+            if is_own or _is_superseded(_manifest_of(other), manifest):
+                reason = 'the code, data or settings have changed since the interruption'
+                kind = 'restarted' if head.bookmark.steps else 'no_snapshot'
+                obstacles.append(Diagnostic(_about(other, folder, reason), kind))
+        elif is_own or head.is_within(stop):
+            if not head.bookmark.steps:
+                obstacles.append(Diagnostic(_about(other, folder, head.obstacle), 'no_snapshot'))
+            elif head.processor != (processor := manifest['platform']['processor']):
+                reason = (
+                    f'the snapshot was taken on another processor type ({head.processor}, not '
+                    f'{processor}), which may round differently'
+                )
+                obstacles.append(Diagnostic(_about(other, folder, reason), 'restarted'))
+            else:
+                usable.append(Source(other, head))
+    usable.sort(key=lambda source: (source.folder != folder, -source.head.bookmark.steps))
+    return Sources(usable, obstacles)
+
+
+def _folders_with_stores(folder: Path) -> Iterator[Path]:
+    if (folder / STORE).exists():
+        yield folder
+    if (folder.parent / _MARKER).exists():
+        others = (file.parent for file in sorted(folder.parent.glob(f'*/{STORE}')))
+        yield from (other for other in others if other != folder)
+
+
+def _about(other: Path, folder: Path, reason: str) -> str:
+    return reason if other == folder else f'{reason} (run {other.name})'
+
+
+def _manifest_of(folder: Path) -> Mapping[str, Any]:
+    try:
+        return read_manifest(folder)
+    except RunFolderError:
+        return {}
+
+
+def _is_superseded(earlier: Mapping[str, Any], manifest: Mapping[str, Any]) -> bool:
+    """Return whether *earlier* is an unfinished run that has the same place in its sweep."""
+    is_same_cell = all(earlier.get(key) == manifest[key] for key in ('vary', 'seed'))
+    return is_same_cell and earlier['status'] != 'finished'

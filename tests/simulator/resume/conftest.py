@@ -1,0 +1,177 @@
+"""Run scenarios with interruptions at chosen points, and compare them with uninterrupted runs."""
+
+import json
+import signal
+import sys
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from simulator.contracts.optimum.lab import _as_document
+from simulator.learning import GradientPool
+from simulator.recording import RunFolder
+from simulator.runner import execute
+from simulator.scenario.checks import check
+from simulator.scenario.reading.expand import expand
+from simulator.sweep.plan import plan
+from simulator.traces import TABLES, part_paths, read_manifest
+
+RARELY = {'every': '1 h'}  # only an interruption saves a snapshot
+ALWAYS = {'every': '1 ns'}  # after every round
+
+
+class Killed(BaseException):
+    """Ends a run without a last snapshot, like `kill -9`."""
+
+
+@dataclass
+class Attempt:
+    """One execution of a run. `trainings` counts the requests that were really computed."""
+
+    folder: Path
+    trainings: int = 0
+    calls: int = 0
+    notices: list[str] = field(default_factory=list)
+    is_finished: bool = False
+
+    @property
+    def manifest(self):
+        return read_manifest(self.folder)
+
+    @property
+    def summary(self):
+        return json.loads((self.folder / 'summary.json').read_text())
+
+    @property
+    def resumed_round(self):
+        return self.manifest.get('resumed_from', {}).get('round')
+
+
+def digits(training='fedavg', rounds=6, servers=1, workers=5, learning=None, **sections):
+    """Return a small classification scenario."""
+    return {
+        'name': 'long',
+        'stop': {'rounds': rounds},
+        'cluster': {'topology': {'star': {'workers': workers, 'servers': servers}}}
+        | sections.pop('cluster', {}),
+        'learning': {
+            'data': 'digits',
+            'model': {'mlp': {'hidden': [8]}},
+            'batch_size': 16,
+            'optimizer': {'sgd': {'lr': 0.1}},
+            **(learning or {}),
+        },
+        'evaluate': {'every': '2 rounds'},
+        'training': training,
+        **sections,
+    }
+
+
+def job_of(scenario, out, resume, plugins=()):
+    document = _as_document(scenario if resume is None else {**scenario, 'resume': resume})
+    [job] = plan(expand(document, (), check), out, plugins)
+    return job
+
+
+def attempt(scenario, out, resume=RARELY, *, plugins=(), ctrl_c=None, kill=None, signal_at=None):
+    """Execute a run, and interrupt it if asked.
+
+    *ctrl_c* and *kill* are rounds. *signal_at* counts the Python calls after the first round, so a
+    real SIGINT arrives at an arbitrary but reproducible point.
+    """
+    job = job_of(scenario, out, resume, plugins)
+    result = Attempt(job.folder)
+
+    def count_call(_frame, event, _argument):
+        result.calls += event == 'call'
+        if result.calls == signal_at:
+            sys.setprofile(None)
+            signal.raise_signal(signal.SIGINT)
+
+    def progress(report):
+        if report.notice:
+            result.notices.append(report.notice)
+        elif report.rounds == ctrl_c:
+            raise KeyboardInterrupt
+        elif report.rounds == kill:
+            raise Killed
+        elif signal_at is not None:
+            sys.setprofile(count_call if (report.share or 0) < 1 else None)
+
+    is_interrupted = ctrl_c or kill or (signal_at and signal_at < float('inf'))
+    with (
+        _counting_trainings(result),
+        pytest.raises((KeyboardInterrupt, Killed)) if is_interrupted else nullcontext(),
+        RunFolder(job.folder).writing(job.identity) as run,
+    ):
+        try:
+            summary = execute(job.spec, job.folder, progress=progress)
+        finally:
+            sys.setprofile(None)
+        run.finish(summary)
+        result.is_finished = True
+    return result
+
+
+def uninterrupted(scenario, tmp_path, **options):
+    """Execute a run without any recording."""
+    return attempt(scenario, tmp_path / 'whole', resume=False, **options)
+
+
+@contextmanager
+def _counting_trainings(result):
+    compute = GradientPool.results
+
+    def counted(pool, requests):
+        result.trainings += len(requests)
+        return compute(pool, requests)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(GradientPool, 'results', counted)
+        yield
+
+
+def assert_same_results(folder, expected):
+    """Assert that two run folders have the same tables, model and summary, wall time aside."""
+    assert folder.name == expected.name
+    assert _summary(folder) == _summary(expected)
+    assert (folder / 'model.npz').read_bytes() == (expected / 'model.npz').read_bytes()
+    for table in TABLES:
+        parts = [part_paths(place, table) for place in (folder, expected)]
+        contents = [[part.read_bytes() for part in paths] for paths in parts]
+        if contents[0] != contents[1]:  # a slow machine flushes more parts
+            frames = [pd.concat(map(pd.read_parquet, paths), ignore_index=True) for paths in parts]
+            pd.testing.assert_frame_equal(*(f.astype(object) for f in frames), check_exact=True)
+
+
+def assert_resumes(scenario, tmp_path, round_=3, **options):
+    """Interrupt a run after a round, and assert that it resumes exactly and skips work."""
+    whole = uninterrupted(scenario, tmp_path, **options)
+    attempt(scenario, tmp_path / 'cut', ctrl_c=round_, **options)
+    resumed = attempt(scenario, tmp_path / 'cut', **options)
+    assert resumed.notices == [f'Resumed after round {round_}.']
+    assert resumed.trainings < whole.trainings
+    assert_same_results(resumed.folder, whole.folder)
+    return resumed
+
+
+def parameters_in(folder):
+    with np.load(folder / 'model.npz') as model:
+        return model['parameters']
+
+
+def _summary(folder):
+    summary = json.loads((folder / 'summary.json').read_text())
+    return {key: value for key, value in summary.items() if 'wall' not in key}
+
+
+@pytest.fixture(autouse=True)
+def _default_sigint_handler():
+    """A test runner in the background starts with SIGINT ignored."""
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, before)

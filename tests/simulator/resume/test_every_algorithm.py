@@ -1,0 +1,96 @@
+"""Interrupt every algorithm at random points, with random features, and extend it."""
+
+from dataclasses import replace
+from zlib import crc32
+
+import numpy as np
+import pytest
+
+from simulator.contracts.optimum.features import FEATURES, set_up
+from simulator.errors import BosphorusError
+from tests.combinations.subjects import NOT_TESTED, SUBJECTS
+from tests.simulator.resume.conftest import (
+    ALWAYS,
+    assert_same_results,
+    attempt,
+    digits,
+    job_of,
+    uninterrupted,
+)
+
+ROUNDS = 10
+SEEDS = range(3)
+SPLIT = {'pipeline', 'tensor_parallel', *NOT_TESTED}  # they do not train through the lazy graph
+RESUMABLE = [name for name in SUBJECTS if name not in SPLIT]
+FAST = np.random.default_rng(0).choice(RESUMABLE, 2, replace=False).tolist()
+
+
+def scenario_of(name, seed, folder, rng):
+    """Return the subject's scenario. Seed 0 has no features, and the others have up to three."""
+    subject = replace(SUBJECTS[name], gain=SUBJECTS[name].gain or 1.0)
+    applicable = [feature for feature in FEATURES.values() if feature.applies(subject)]
+    while True:
+        drawn = rng.choice(len(applicable), 3 if seed else 0, replace=False)
+        features = {applicable[index].group: applicable[index] for index in drawn}.values()
+        scenario = set_up(subject, features, ROUNDS).scenario(folder)
+        del scenario['record']
+        scenario |= {'seed': seed, 'evaluate': {'every': '3 rounds'}}
+        try:
+            job_of(scenario, folder, None)
+        except BosphorusError:
+            assert features
+        else:
+            return scenario
+
+
+def cases():
+    for name in RESUMABLE:
+        for seed in SEEDS:
+            is_fast = name in FAST and seed == 1
+            yield pytest.param(name, seed, marks=() if is_fast else pytest.mark.slow)
+
+
+@pytest.mark.parametrize(('name', 'seed'), [*cases()])
+def test_interrupted_and_extended_runs_equal_uninterrupted_ones(name, seed, tmp_path):
+    rng = np.random.default_rng([crc32(name.encode()), seed])
+    scenario = scenario_of(name, seed, tmp_path, rng)
+    whole = uninterrupted(scenario, tmp_path, signal_at=float('inf'))
+
+    attempt(scenario, tmp_path / 'once', signal_at=int(rng.integers(1, whole.calls)))
+    once = attempt(scenario, tmp_path / 'once')
+    assert once.notices == [f'Resumed after round {once.resumed_round}.']
+    assert once.trainings < whole.trainings
+    assert_same_results(once.folder, whole.folder)
+
+    out = tmp_path / 'repeatedly'
+    first, second, third = sorted(rng.choice(range(2, ROUNDS), 3, replace=False).tolist())
+    shorter = {**scenario, 'stop': scenario['stop'] | {'rounds': first}}
+    attempts = [
+        attempt(shorter, out, ALWAYS),
+        attempt(scenario, out, ALWAYS, kill=second),
+        attempt(scenario, out, signal_at=int(rng.integers(1, whole.calls // 2))),
+        attempt(scenario, out, ctrl_c=third),
+        attempt(scenario, out),
+    ]
+    notices = [notice for item in attempts for notice in item.notices]
+    assert all(notice.startswith('Resumed') for notice in notices), notices
+    assert attempts[-1].resumed_round >= third
+    assert attempts[-1].trainings < whole.trainings
+    assert_same_results(attempts[-1].folder, whole.folder)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('name', sorted(SPLIT))
+def test_split_models_start_again_and_say_why(name, tmp_path):
+    options = {
+        'pipeline': {'stages': 2},
+        'tensor_parallel': {'degree': 2},
+        'model_parallel': {'placement': 'single'},
+    }.get(name, {})
+    scenario = digits({name: options}, rounds=3, servers=0, workers=1 + (name != 'single_worker'))
+    attempt(scenario, tmp_path, ALWAYS, ctrl_c=2)
+    again = attempt(scenario, tmp_path)
+    [notice] = again.notices
+    assert notice.startswith('Starting from round 1 because the run has no training that a replay')
+    assert again.resumed_round is None
+    assert_same_results(again.folder, uninterrupted(scenario, tmp_path).folder)

@@ -1,0 +1,146 @@
+"""Resume runs whose skipped work has side effects, or whose evaluation needs earlier models."""
+
+import numpy as np
+import pytest
+
+from simulator.errors import BosphorusError
+from simulator.recording.store import STORE
+from simulator.registry import ATTACKS, RULES
+from tests.simulator.resume.conftest import (
+    ALWAYS,
+    assert_resumes,
+    assert_same_results,
+    attempt,
+    digits,
+    job_of,
+    parameters_in,
+    uninterrupted,
+)
+
+slow = pytest.mark.slow
+NOISY_MODEL = {'model': {'mlp': {'hidden': [8], 'batch_norm': True, 'dropout': 0.2}}}
+KRUM = {'parameter_server': {'aggregation': {'krum': {'f': 1}}}}
+
+
+def attacked(attack, role='workers'):
+    return {role: {'count': 1, 'attack': attack}}
+
+
+def server(**options):
+    return {'parameter_server': options}
+
+
+FAST = {
+    'statistics_dropout_and_best_model': digits(
+        learning={**NOISY_MODEL, 'validation': {'fraction': 0.2}, 'optimizer': {'adam': {'lr': 2}}}
+    ),
+    'krum_under_attack': digits(KRUM, adversary=attacked('alie')),
+}
+SLOW = {
+    'gossip_statistics': digits('gossip', servers=0, learning=NOISY_MODEL),
+    'robust_gossip': digits(
+        {'gossip': {'overlay': 'complete', 'aggregation': {'krum': {'f': 1}}}},
+        servers=0,
+        adversary=attacked('sign_flip', 'peers'),
+    ),
+    'personal_models': digits('ditto', learning={'client_test_fraction': 0.2}),
+    'personal_layers': digits(
+        {'fedavg': {'local_layers': ['normalization']}}, learning=NOISY_MODEL
+    ),
+    'backdoor': digits(adversary=attacked('backdoor')),
+    'probes': digits(evaluate={'every': '1 round', 'also': ['dead_units', 'gradient_norms']}),
+    'target_checks': digits(evaluate={'target': 0.3}),
+    'bucketing': digits(server(aggregation={'bucketing': {'rule': 'median'}})),
+    'power_sgd': digits({'all_reduce': {'compression': ['powersgd']}}, servers=0),
+    'cropping': digits(learning={'augmentation': {'crop': 1}}),
+    'tcp': digits(cluster={'transport': 'tcp', 'link': {'packet_loss': 0.01}}),
+}
+
+
+@pytest.mark.parametrize('name', [*FAST, *(pytest.param(name, marks=slow) for name in SLOW)])
+def test_a_resumed_run_equals_an_uninterrupted_one(name, tmp_path):
+    assert_resumes((FAST | SLOW)[name], tmp_path)
+
+
+def test_overflows_in_skipped_compression_are_counted(tmp_path):
+    scenario = digits(
+        {'fedavg': {'compression': ['float16']}}, learning={'optimizer': {'sgd': {'lr': 1e7}}}
+    )
+    assert assert_resumes(scenario, tmp_path).summary['overflows']['float16'] > 0
+
+
+@slow
+def test_epsilon_covers_the_skipped_rounds(tmp_path):
+    pytest.importorskip('dp_accounting')
+    privacy = {'clip': 1.0, 'noise_multiplier': 1.0}
+    options = {'privacy': privacy, 'sampling': 'poisson', 'clients_per_round': 3}
+    assert assert_resumes(digits({'fedavg': options}), tmp_path).summary['epsilon'] > 0
+
+
+@slow
+def test_early_stopping_counts_the_skipped_evaluations(tmp_path):
+    learning = {'validation': {'fraction': 0.2, 'patience': 2}, 'optimizer': {'sgd': {'lr': 30}}}
+    assert assert_resumes(digits(rounds=99, learning=learning), tmp_path).summary['rounds'] < 99
+
+
+@slow
+@pytest.mark.parametrize('key', ['time', 'accuracy', 'epochs', 'steps'])
+def test_any_limit_can_be_raised(key, tmp_path):
+    seconds = uninterrupted(digits(), tmp_path).summary['simulated_seconds']
+    limits = {
+        'time': [f'{0.6 * seconds:.9f} s', f'{1.4 * seconds:.9f} s'],
+        'accuracy': [0.25, 0.5],
+        'epochs': [1.5, 4.5],
+        'steps': [4, 9],
+    }[key]
+    short, long = (digits(stop={'rounds': 200, key: limit}) for limit in limits)
+    first = attempt(short, tmp_path, ALWAYS)
+    extended = attempt(long, tmp_path)
+    whole = uninterrupted(long, tmp_path)
+    assert extended.manifest['resumed_from']['id'] == first.folder.name
+    assert extended.trainings == whole.trainings - first.trainings
+    assert_same_results(extended.folder, whole.folder)
+
+
+@slow
+@pytest.mark.parametrize(
+    ('kind', 'name'), [*(('rule', name) for name in RULES), *(('attack', name) for name in ATTACKS)]
+)
+def test_no_skipped_rule_or_attack_keeps_state(kind, name, tmp_path):
+    sections = {'learning': {'server_samples': 32}, 'workers': 7}
+    rule, attack = (name, 'gaussian') if kind == 'rule' else ('median', name)
+    scenario = digits({'fedavg': {'aggregation': rule}}, adversary=attacked(attack), **sections)
+    try:
+        job_of(scenario, tmp_path, None)
+    except BosphorusError as error:
+        pytest.skip(f'It needs other settings: {error}')
+    assert_resumes(scenario, tmp_path)
+
+
+@slow
+def test_the_store_of_krum_does_not_grow_with_the_updates(tmp_path):
+    scenario = digits(KRUM, rounds=41, adversary=attacked('alie'))
+    runs = [attempt(scenario, tmp_path / str(round_), ctrl_c=round_) for round_ in (10, 40)]
+    early, late = ((run.folder / STORE).stat().st_size for run in runs)
+    assert late - early < 30 * parameters_in(runs[0].folder).nbytes / 2
+
+
+def test_an_interrupted_run_leaves_its_latest_model(tmp_path):
+    cut = attempt(digits(), tmp_path, ctrl_c=3)
+    expected = parameters_in(uninterrupted(digits(rounds=3), tmp_path).folder)
+    assert (cut.manifest['status'], cut.manifest['model_round']) == ('interrupted', 3)
+    np.testing.assert_array_equal(parameters_in(cut.folder), expected)
+    attempt(digits(), tmp_path, ctrl_c=1)  # during the replay
+    np.testing.assert_array_equal(parameters_in(cut.folder), expected)
+    finished = attempt(digits(), tmp_path)
+    assert finished.resumed_round == 3
+    assert 'model_round' not in finished.manifest
+    assert finished.summary['wall_seconds'] > finished.manifest['resumed_from']['wall_seconds']
+
+
+def test_a_run_warns_if_it_outlasts_its_schedule(tmp_path):
+    def warnings(rounds):
+        scenario = digits(rounds=rounds, learning={'lr_schedule': {'cosine': {'rounds': 2}}})
+        return uninterrupted(scenario, tmp_path).summary.get('doubt_kinds')
+
+    assert (warnings(2), warnings(4)) == (None, ['zero_learning_rate'])
