@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from simulator._diagnostics import Diagnostic
 from simulator.cluster.checkpointing import Checkpointing
 from simulator.cluster.clock import Clock, Completion
+from simulator.cluster.detours import Detours
 from simulator.cluster.device_profile import DeviceProfile
 from simulator.cluster.network import Network, Routing, Sharing
 from simulator.cluster.stragglers import Straggler, none
@@ -120,6 +121,8 @@ class Cluster:
         The devices that are currently down, with the time at which they went down.
     mortal : set of int
         Devices that may crash.
+    detours : Detours
+        Records failures, to report those that a real network would route around.
     outages : list of int
         The number of active faults on each link.
     diagnoses : list of callable
@@ -182,6 +185,7 @@ class Cluster:
         self.clock = Clock(self.fabric)
         self.down: dict[int, float] = {}
         self.mortal: set[int] = set()
+        self.detours = Detours(self.fabric.table)
         self.outages = [0] * len(network.source)
         self.diagnoses: list[Callable[[], Iterator[str]]] = []
         self.causes: list[Callable[[], Iterator[str]]] = []

@@ -74,6 +74,8 @@ class Fabric:
     ----------
     hands : pair of memoryviews, shape (1,)
         `now` and `next`, as views for fast access.
+    has_been_lossy : bool
+        Whether any link has had a probability of loss, which makes the run depend on the seed.
     route : callable
         Maps a pair of devices to the number of their route.
     run : callable
@@ -129,7 +131,7 @@ class Fabric:
         world['max_timeout'] = max(max_resend, resend)
         world['attempts'] = attempts
         world['jitter'] = jitter is not None
-        world['lossy'] = bool(np.any(network.loss > 0))
+        world['lossy'] = self.has_been_lossy = bool(np.any(network.loss > 0))
         self.hands = self._now, self._next = world['now'].data, world['next'].data
 
     @property
@@ -427,6 +429,7 @@ class Fabric:
         """Set the probability that *link* loses a message, from now on."""
         self._store.arrays['links']['loss'][link] = loss
         self._world['lossy'] = bool(self._store.arrays['links']['loss'].any())
+        self.has_been_lossy |= loss > 0
         self._link_changed(link)
 
     def restore(self, link: int, now: float | None = None) -> None:

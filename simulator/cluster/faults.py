@@ -26,6 +26,7 @@ from simulator.cluster.outages import (
     check_times,
     devices_in,
     fail,
+    fail_link,
     links_in,
     mend,
     resolve_nodes,
@@ -66,9 +67,12 @@ def link_down(
         Mean uptime and downtime of repeated, exponentially distributed outages; an alternative to
         *at*.
     """
-    for link in links_in(cluster, links):
+    selected = tuple(links_in(cluster, links))
+    together = () if at is None else selected
+    for link in selected:
         times = windows(seeds, 'link', link, at, until, up, down)
-        act(cluster, times, partial(fail, cluster, link), partial(mend, cluster, link))
+        begin = partial(fail_link, cluster, link, together)
+        act(cluster, times, begin, partial(mend, cluster, link))
 
 
 @Properties(valid=check_times, example={'links': '0-4', 'factor': 10, 'at': '1 s'})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from typing import Annotated, Any, TypeAlias
 
 import numpy as np
@@ -24,6 +24,7 @@ __all__ = [
     'check_times',
     'devices_in',
     'fail',
+    'fail_link',
     'links_in',
     'mend',
     'resolve_nodes',
@@ -57,6 +58,7 @@ class Outage:
         """Take the device down."""
         for link in self._links:
             fail(self._cluster, link)
+        self._cluster.detours.record_failure(self._links)
         self._cluster.stop(self._device, crashes=self._crashes)
 
     def end(self) -> None:
@@ -132,6 +134,12 @@ def fail(cluster: Cluster, link: int) -> None:
     cluster.outages[link] += 1
     if cluster.outages[link] == 1:
         cluster.fabric.fail(cluster.clock.now, link)
+
+
+def fail_link(cluster: Cluster, link: int, together: Sequence[int] = ()) -> None:
+    """Like `fail`, for a fault of the link itself. *together* lists all links that fail with it."""
+    fail(cluster, link)
+    cluster.detours.record_failure(together or (link,))
 
 
 def mend(cluster: Cluster, link: int) -> None:

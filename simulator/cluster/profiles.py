@@ -12,7 +12,7 @@ import numpy as np
 from simpy.events import Event
 
 from simulator.cluster.cluster import Cluster
-from simulator.cluster.outages import Outage, Window, act, fail, mend
+from simulator.cluster.outages import Outage, Window, act, fail_link, mend
 
 __all__ = ['apply_profiles']
 
@@ -35,7 +35,12 @@ def apply_profiles(cluster: Cluster) -> None:
             between = np.isin(network.source, nodes) & np.isin(network.target, nodes)
             for link in np.flatnonzero(between).tolist():
                 outages = _zero_windows(events, period)
-                act(cluster, outages, partial(fail, cluster, link), partial(mend, cluster, link))
+                act(
+                    cluster,
+                    outages,
+                    partial(fail_link, cluster, link),
+                    partial(mend, cluster, link),
+                )
                 setters.append(partial(_set_bandwidth, cluster, link))
         if quantity != 'state':
             cluster.clock.process(_run_profile(cluster, _timeline(events, period), setters))

@@ -82,7 +82,7 @@ class Codebook:
         return decoded
 
 
-@CompressorProperties(exchange='scatter')
+@CompressorProperties(exchange='scatter', biased=True)
 @accepts_aliases
 def float4(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256) -> Compressor:
     """Quantize each entry to a 4-bit float with one sign bit and three exponent bits.
@@ -126,6 +126,7 @@ def float4(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 256) -> Compres
     return quantizer(form, content, passes=6, promises=Promises(unbiased=False, error=error))
 
 
+@CompressorProperties(biased=True)
 @accepts_aliases
 def two_bit(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 4096) -> Compressor:
     """Quantize each entry to 2 bits, one for its sign and one for its magnitude.

@@ -40,7 +40,7 @@ def _unfit_dgc(**_: Any) -> str:
     return 'DGC already accumulates its own compression error. Remove the error feedback.'
 
 
-@CompressorProperties(stage='selection', unfit=_unfit_dgc)
+@CompressorProperties(stage='selection', unfit=_unfit_dgc, biased=True)
 @accepts_aliases
 def dgc(
     workers: int,
@@ -57,7 +57,8 @@ def dgc(
     applied here, use plain SGD as the optimizer. DGC accumulates its own error, so it cannot be
     combined with error_feedback. Entries that are inf or NaN are sent first and then cleared; a
     gradient that contains them is not clipped. Entries are selected from the whole vector, not per
-    layer.
+    layer. The masking damps the entries that a worker sends often, which biases training on non-IID
+    data, and the run warns.
 
     Parameters
     ----------

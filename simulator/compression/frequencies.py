@@ -97,7 +97,7 @@ class Frequencies:
         return np.concatenate(parts)
 
 
-@CompressorProperties(stage='selection')
+@CompressorProperties(stage='selection', biased=True)
 @accepts_aliases
 def dct(
     *, side: Annotated[int, Ge(2), Le(256)] = 64, k: Annotated[int, Ge(1), Alias(was='count')] = 32

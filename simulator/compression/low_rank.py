@@ -33,7 +33,7 @@ class LowRankState(NamedTuple):
     rights: tuple[Matrix | None, ...]
 
 
-@CompressorProperties(stage='selection', exchange='merge', needs_whole_layers=True)
+@CompressorProperties(stage='selection', exchange='merge', needs_whole_layers=True, biased=True)
 def powersgd(shapes: Shapes, *, rank: Annotated[int, Ge(1)] = 2) -> Compressor:
     """PowerSGD: send each weight matrix as a product of two low-rank factors.
 

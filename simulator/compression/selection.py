@@ -51,7 +51,7 @@ def check_amount(
         )
 
 
-@CompressorProperties(stage='selection', valid=check_amount)
+@CompressorProperties(stage='selection', valid=check_amount, biased=True)
 @accepts_aliases
 def top_k(
     *,
@@ -199,7 +199,7 @@ def random_k(
     return Compressor(no_state, apply, Sparse(), kept, flops=flops, promises=promises)
 
 
-@CompressorProperties(stage='selection')
+@CompressorProperties(stage='selection', biased=True)
 def threshold(*, value: Annotated[float, Gt(0)]) -> Compressor:
     """Send the entries whose magnitude is at least *value*.
 

@@ -52,7 +52,7 @@ class Signs:
 
 
 # Scattering is signSGD's majority vote. Its second rounding would bypass error feedback.
-@CompressorProperties(exchange='scatter', exchange_with_feedback='gather')
+@CompressorProperties(exchange='scatter', exchange_with_feedback='gather', biased=True)
 @accepts_aliases
 def sign(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 'whole') -> Compressor:
     """Scaled signSGD: send one sign bit per entry, and the mean magnitude as a scale.

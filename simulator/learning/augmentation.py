@@ -87,7 +87,7 @@ def augment_shards(
     columns = {name: np.tile(values, times) for name, values in data.columns.items()}
     starts = len(inputs) * np.arange(times)
     shards = [(starts[:, None] + shard).ravel() for shard in shards]
-    return data._replace(train=train, columns=columns), shards
+    return data._replace(train=train, columns=columns, copies=data.copies * times), shards
 
 
 def check_images(data: Dataset) -> None:

@@ -52,6 +52,11 @@ class Batches:
         self._batches = shard[:0].reshape(0, self.size)  # the complete batches in `_drawn`
         self._taken, self._ahead = 0, MIN_PREFETCH
 
+    @property
+    def surplus(self) -> int:
+        """The samples per batch beyond the size of the shard, or 0 if no batch has been taken."""
+        return max(0, self.size - len(self._shard)) if len(self._batches) else 0
+
     def __iter__(self) -> Batches:
         return self
 

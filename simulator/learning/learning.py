@@ -198,6 +198,10 @@ class Learning:
         sizes = {batches.size for batches in self._batches}
         return sizes.pop() if len(sizes) == 1 else None
 
+    def batch_surpluses(self) -> list[int]:
+        """Return for each worker by how many samples its sampled batches exceeded its shard."""
+        return [batches.surplus for batches in self._batches]
+
     def gradient_flops(self, worker: int) -> float:
         """Estimate the FLOPs for one mini-batch gradient on *worker*, as three forward passes."""
         return 3.0 * self.model.forward_flops * self._batches[worker].size

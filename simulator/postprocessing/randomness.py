@@ -21,9 +21,10 @@ def randomness_notes(
     """Return the manifest entries `drawn` and `times_drawn`."""
     learning = experiment.scoreboard.learning
     learns = learning is not None and not scenario.timing_only
-    # Message losses are sampled inside the kernel, and some faults cause them.
-    loses_messages = bool(experiment.cluster.network.loss.any() or scenario.cluster.faults)
-    is_random = seeds.drawn or loses_messages or _samples_losses(experiment)
+    # Losses are sampled inside the kernel. A custom fault may also use the seed without a stream.
+    has_losses = experiment.cluster.fabric.has_been_lossy or _samples_losses(experiment)
+    has_custom_fault = any(fault.is_custom for fault in scenario.cluster.faults)
+    is_random = seeds.drawn or has_losses or has_custom_fault
     is_timing_random = is_random or (
         learning is not None and timing_depends_on_values(scenario, learning)
     )

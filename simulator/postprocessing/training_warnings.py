@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from simulator.learning import Learning
 from simulator.learning.data.text import unknown
 from simulator.learning.models.ngram import Ngram
 from simulator.notices import warn
@@ -11,6 +12,8 @@ from simulator.training import Experiment, Scoreboard
 __all__ = ['warn_about_schedule', 'warn_about_training']
 
 IDLE_FRACTION = 0.05  # of the rounds; a schedule is often a little shorter than a limit in epochs
+
+MAX_SURPLUS = 0.1  # fraction of the samples in all batches that may be repeats without a warning
 
 
 def warn_about_training(scenario: Scenario, scoreboard: Scoreboard) -> None:
@@ -24,6 +27,8 @@ def warn_about_training(scenario: Scenario, scoreboard: Scoreboard) -> None:
             'transfer an update.',
             kind='no_updates',
         )
+    if trains:
+        _warn_about_oversized_batches(scoreboard.learning)
     _warn_about_ngram_counts(scoreboard)
     for message in unknown(scoreboard.learning.data):
         warn(message, kind='unknown_tokens')
@@ -39,6 +44,22 @@ def warn_about_schedule(experiment: Experiment) -> None:
             f"{rounds:,} rounds. Increase the schedule's `rounds`, which does not follow `stop`.",
             kind='zero_learning_rate',
         )
+
+
+def _warn_about_oversized_batches(learning: Learning) -> None:
+    """Warn if batches that exceed their shards make up a noticeable part of the computation."""
+    surpluses = learning.batch_surpluses()
+    total = sum(map(learning.batch, range(len(surpluses))))
+    if sum(surpluses) <= MAX_SURPLUS * total:
+        return
+    sizes = [len(learning.shards[worker]) for worker, extra in enumerate(surpluses) if extra]
+    warn(
+        f'{len(sizes):,} of {len(surpluses):,} workers have fewer samples than a batch (the '
+        f'smallest has {min(sizes):,}), so their batches were sampled with replacement, and the '
+        'repeated samples count toward time and epochs. Reduce `learning.batch_size`, or set it '
+        'to `full`.',
+        kind='oversized_batch',
+    )
 
 
 def _warn_about_ngram_counts(scoreboard: Scoreboard) -> None:

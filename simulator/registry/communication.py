@@ -116,6 +116,9 @@ class CompressorProperties(Properties):
         the residual.
     needs_whole_layers : bool
         Whether it compresses weight matrices, and so cannot work on shards, buckets or fragments.
+    biased : bool
+        Whether it distorts each worker's update in its own way, so that without error feedback
+        training on non-IID data settles away from the optimum. Such a run warns.
     """
 
     stage: Literal['selection', 'code', 'wrapper'] = 'code'
@@ -124,6 +127,7 @@ class CompressorProperties(Properties):
     exchange_with_feedback: ExchangeKind | None = None
     keeps_residual: bool = False
     needs_whole_layers: bool = False
+    biased: bool = False
 
 
 COMPRESSORS = Catalogue(

@@ -100,6 +100,8 @@ class RuleProperties(Properties):
         The smallest n for which it differs from the mean. Gossip rejects smaller neighborhoods.
     uses_previous : bool
         Whether it reads `context.previous`. This is assumed of a custom rule that takes `context`.
+    selects_by_norm : bool
+        Whether it selects vectors by their norms alone. An algorithm that equalizes them warns.
     """
 
     tolerance: Callable[..., int] | None = None
@@ -115,6 +117,7 @@ class RuleProperties(Properties):
     fixed_flops: bool = False
     equals_mean_below: int = 0
     uses_previous: bool = False
+    selects_by_norm: bool = False
 
     def __post_init__(self) -> None:
         if not set(self.uses) <= set(RULE_INPUTS):

@@ -20,6 +20,7 @@ from simulator.robust.aggregation import describe_guarantees, problems
 from simulator.training.adversary import Role
 from simulator.training.algorithm_checks import check_common
 from simulator.training.attack_roles import attack_roles, attack_warnings
+from simulator.training.compression_bias import compression_bias
 from simulator.training.exchange_rules import fits_exchange, resolve_exchange
 from simulator.training.experiment import Experiment
 from simulator.training.memory import of_programs
@@ -151,7 +152,7 @@ class Algorithm:
         participation = Participation(runtime.roster, experiment.learning)
         runtime.rounds.after_scoring.append(participation.round_done)
         results = self._run(runtime, programs, settings)
-        results['doubts'] += self._participation_warnings(runtime, participation, results['doubts'])
+        results['doubts'] += self._bias_warnings(runtime, participation, results['doubts'])
         if clients is not None:
             results |= clients.results()
         usage = runtime.usage
@@ -179,10 +180,10 @@ class Algorithm:
         """Run the programs. Subclasses can check the finished run."""
         return runtime.run()
 
-    def _participation_warnings(
+    def _bias_warnings(
         self, runtime: Runtime, participation: Participation, earlier: Iterable[str]
     ) -> list[str]:
-        """Return the warnings about unused and absent workers that *earlier* does not cover."""
+        """Return the warnings about a biased model that *earlier* does not cover."""
         if runtime.board.timing_only:
             return []
         declared = self._declared
@@ -192,6 +193,8 @@ class Algorithm:
             warnings += participation.unused_workers(offline, is_federated=declared.federated)
         if 'client_drift' in declared.corrects:
             warnings += participation.stale_clients(offline)
+        elif runtime.channel.compressed_updates:  # corrected updates vanish at the optimum
+            warnings += compression_bias(runtime.settings.compression, runtime.experiment.learning)
         return warnings
 
     def _resolve(self, **options: Any) -> dict[str, Any]:

@@ -20,6 +20,7 @@ from simulator.training.plans.group import GpuGroup
 from simulator.training.plans.stripes import StripedLinks
 from simulator.training.run_info import ELEMENT, RunInfo, Scale
 from simulator.training.scoreboard import Scoreboard
+from simulator.training.subrounds import WHOLE_ROUND, Subround
 from simulator.training.usage import Findings
 from simulator.transport import Transport
 
@@ -93,15 +94,18 @@ class Experiment:
         """Return the learning rate multiplier for the given number of completed rounds."""
         return 1.0 if self.schedule is None else self.schedule(done)
 
-    def rate_factors(self, round_: int, steps: range, whole: int) -> Floats | None:
+    def rate_factors(
+        self, round_: int, steps: range, whole: int, subround: Subround = WHOLE_ROUND
+    ) -> Floats | None:
         """Return the learning rate multipliers for local *steps* of round *round_* (1-based).
 
-        The round is divided evenly among *whole* steps, and any additional step uses the multiplier
-        of the last one. Returns None if there is no schedule.
+        The round, or its *subround*, is divided evenly among *whole* steps, and any additional step
+        uses the multiplier of the last one. Returns None if there is no schedule.
         """
         if self.schedule is None:
             return None
-        return np.array([self.schedule(round_ - 1 + min(k, whole - 1) / whole) for k in steps])
+        fractions = (subround.progress(min(step, whole - 1) / whole) for step in steps)
+        return np.array([self.schedule(round_ - 1 + fraction) for fraction in fractions])
 
     @property
     def info(self) -> RunInfo:
@@ -169,6 +173,7 @@ class Experiment:
                     raise StalledError(self.cluster.diagnosis()) from None
 
     def finish(self) -> None:
-        """Flush all traces to the recorder."""
+        """Flush all traces to the recorder, and report failures that blocked avoidable routes."""
+        self.cluster.detours.warn_if_unused()
         self.cluster.fabric.flush()
         self.cluster.record_world(self.participants)

@@ -9,13 +9,13 @@ import numpy as np
 
 from simulator._diagnostics import Diagnostic
 from simulator.learning import Learning
+from simulator.learning.heterogeneity import is_heterogeneous
 from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.vectors import Contribution
 
 __all__ = ['Participation']
 
 SIGNIFICANCE = 1e-3  # probability below which an observation is not put down to chance
-TARGET_BINS = 10
 # Ages at which a client's state is stale, in mean intervals between two updates of a client.
 STALE_IF_OFFLINE = 5
 STALE_IF_ONLINE = 20
@@ -42,7 +42,7 @@ class Participation:
         """Yield a warning if more honest workers trained in vain than chance explains.
 
         Outside federated learning, dropping slow workers is harmless if their data is like the
-        others', so the warning also requires that their targets differ.
+        others', so the warning also requires that their labels or inputs differ.
         """
         unused = [
             worker
@@ -53,7 +53,7 @@ class Participation:
         ]
         if not unused or not self._exceeds_chance(len(unused)):
             return
-        if is_federated or self._targets_differ(unused):
+        if is_federated or self._data_differs(unused):
             noun = 'clients' if is_federated else 'workers'
             yield Diagnostic(
                 f'{len(unused):,} of {len(self._workers):,} {noun} trained, but none of their '
@@ -91,23 +91,11 @@ class Participation:
         # The probability is at most expected ** count / count!.
         return not expected or count * log(expected) - lgamma(count + 1) < log(SIGNIFICANCE)
 
-    def _targets_differ(self, workers: Sequence[NodeState]) -> bool:
-        """Return whether the targets of *workers* are distributed unlike those that were used."""
-        from scipy.stats import chi2_contingency
-
-        learning = self._learning
-        targets = learning.data.train.targets
-        bins = targets.reshape(len(targets), -1)[:, 0]
-        if not learning.data.task.labels:
-            bins = np.digitize(bins, np.quantile(bins, np.linspace(0, 1, TARGET_BINS + 1)[1:-1]))
-        values, bins = np.unique(bins, return_inverse=True)
-        counts = np.array(
-            [
-                np.bincount(
-                    bins[np.concatenate([learning.shards[number] for number in numbers])],
-                    minlength=len(values),
-                )
-                for numbers in ([worker.number for worker in workers], self._last_used)
-            ]
-        )
-        return bool(chi2_contingency(counts[:, counts.any(axis=0)]).pvalue < SIGNIFICANCE)
+    def _data_differs(self, workers: Sequence[NodeState]) -> bool:
+        """Return whether *workers* hold other data than the workers whose updates were used."""
+        shards = self._learning.shards
+        groups = [
+            np.concatenate([shards[number] for number in numbers])
+            for numbers in ([worker.number for worker in workers], self._last_used)
+        ]
+        return is_heterogeneous(self._learning.data, groups)

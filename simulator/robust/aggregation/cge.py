@@ -25,6 +25,7 @@ def _smallest_norms(vectors: Vectors, *, f: int) -> Indices:
     promises=Promises(translation_equivariant=False, returns_unanimous=False),
     selects=_smallest_norms,
     on_updates=True,
+    selects_by_norm=True,
 )
 def cge(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
     """Average the n - f updates with the smallest norms (comparative gradient elimination, CGE).

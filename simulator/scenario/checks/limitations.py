@@ -8,6 +8,8 @@ from math import isfinite
 from simulator._diagnostics import Diagnostic
 from simulator.catalogue import Choice
 from simulator.compression import Compressor, Factors, compose_stages, is_sparse
+from simulator.learning.models.foreign import TorchModel
+from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
 from simulator.notices import warn
 from simulator.registry import RULES
 from simulator.scenario.build.predictions import memory_requirements
@@ -32,6 +34,8 @@ WEAK_COMPRESSION = 0.25
 MEMORY_MARGIN = 4.0
 """An incomplete memory estimate is trusted if the device holds this many times as much."""
 
+ADAM_MOMENTS = 2
+
 
 def warn_of_limitations(setup: RunSetup, info: RunInfo) -> None:
     """Warn about each limitation that the run is known to meet before it starts."""
@@ -47,6 +51,9 @@ def warn_of_limitations(setup: RunSetup, info: RunInfo) -> None:
         *_incomplete_memory(scenario, info),
         *_compression(scenario, setup.learning, info),
         *_running_statistics(scenario.training, setup.learning),
+        *_unattacked_statistics(scenario, setup.learning),
+        *_frozen_parameters(scenario, setup.learning, info),
+        *_optimizer_of_plan(scenario, info),
         *_capped_steps(scenario),
         *_capped_receivers(scenario.training, info),
         *(distant_edge_servers(info) if has_edge_servers else ()),
@@ -184,6 +191,55 @@ def _running_statistics(training: Choice, learning: LearningSetup) -> Iterator[s
     is_rule = isinstance(rule, Choice) and rule.catalogue is RULES
     if learning.model.statistics.size and is_shared and is_rule:
         yield from filter(None, [median_instead_of(rule)])
+
+
+def _unattacked_statistics(scenario: Scenario, learning: LearningSetup) -> Iterator[str]:
+    """Yield a warning if attackers send honest running statistics with their attack vectors."""
+    attacks = [attack for _, nodes in scenario.adversary or () if nodes for attack in nodes.attacks]
+    names = [attack.name for attack in attacks if attack.properties.acts_on == 'values']
+    is_local = 'normalization' in (scenario.training.options.get('local_layers') or ())
+    if names and learning.model.statistics.size and not is_local:
+        yield Diagnostic(
+            f'The attack {names[0]} does not alter the running statistics of batch normalization, '
+            'so the run understates what the adversary could do. To attack everything that is '
+            'sent, use a model without batch normalization.',
+            'ineffective_attack',
+        )
+
+
+def _frozen_parameters(scenario: Scenario, learning: LearningSetup, info: RunInfo) -> Iterator[str]:
+    """Yield a warning if a model with frozen parameters is charged for whole gradients."""
+    model, training = learning.model, scenario.training
+    if not isinstance(model, TorchModel) or model.gradient_passes >= PASSES_PER_GRADIENT:
+        return
+    if info.scale.large is not None:
+        if scenario.parallelism is None or not scenario.parallelism.lora:
+            yield Diagnostic(
+                'The trained model has frozen parameters, but the model of `learning.simulate_as` '
+                'is charged as if all were trained, so its compute time, traffic and memory are '
+                'too high. For the costs of LoRA, use `parallelism.lora`.',
+                'approximate_costs',
+            )
+    elif training.properties.splits_model:
+        yield Diagnostic(
+            f'The model has frozen parameters, but {training.name} charges a whole backward pass '
+            f'for every layer: {PASSES_PER_GRADIENT:g} forward passes per gradient instead of '
+            f'{model.gradient_passes:.2g}. Its times are too long.',
+            'approximate_costs',
+        )
+
+
+def _optimizer_of_plan(scenario: Scenario, info: RunInfo) -> Iterator[str]:
+    """Yield a warning if a parallel plan is charged for another optimizer than the one in use."""
+    if scenario.parallelism is None or scenario.timing_only or info.optimizer is None:
+        return
+    if info.moments != ADAM_MOMENTS:
+        yield Diagnostic(
+            'With `parallelism`, memory and the optimizer step are those of Adam, which keeps '
+            f'{ADAM_MOMENTS} values per parameter, but {info.optimizer.name} keeps {info.moments}. '
+            'To train with the optimizer that is charged, use `adam` or `adamw`.',
+            'approximate_costs',
+        )
 
 
 def _capped_steps(scenario: Scenario) -> Iterator[str]:

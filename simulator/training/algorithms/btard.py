@@ -10,6 +10,7 @@ import numpy as np
 from annotated_types import Ge, Gt
 
 from simulator.learning.arrays import Floats
+from simulator.notices import warn
 from simulator.robust.aggregation import clean_vectors
 from simulator.training.algorithm import algorithm
 from simulator.training.run_info import RunInfo
@@ -58,6 +59,12 @@ def centered_clip(radius: float, *parts: Floats) -> Floats:
         center += clipped / factors.mean()
         if not np.linalg.norm(clipped) > PRECISION * min(1.0, radius):
             break
+    else:
+        warn(
+            f'Centered clipping did not converge within {MAX_ITERATIONS:,} iterations, so some '
+            'aggregates are approximate. Increase `radius`.',
+            kind='limit_reached',
+        )
     return center.astype(np.float32)
 
 

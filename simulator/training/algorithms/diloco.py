@@ -10,6 +10,7 @@ import numpy as np
 from annotated_types import Ge, Le, Lt
 
 from simulator.aliases import Alias
+from simulator.notices import warn
 from simulator.registry import COMPRESSORS, OPTIMIZERS
 from simulator.training.algorithm import algorithm
 from simulator.training.algorithm_checks import uses_low_rank
@@ -298,7 +299,14 @@ def learner(
                 continue
             if due in in_transit:  # submit it on its next turn
                 is_rushing = node.now == start  # a rushing attacker skips the computation
-                if is_rushing or steps_taken - max(submitted_at) >= MAX_LEAD * interval:
+                is_far_ahead = steps_taken - max(submitted_at) >= MAX_LEAD * interval
+                if is_far_ahead and not is_rushing:
+                    warn(
+                        f'A learner trained for {MAX_LEAD:,} fragment intervals without a reply '
+                        'from the server, and then waited for it. Increase `inner_steps`.',
+                        kind='limit_reached',
+                    )
+                if is_rushing or is_far_ahead:
                     yield in_transit[due]
                 continue
             request = node.ask(

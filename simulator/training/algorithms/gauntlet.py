@@ -8,8 +8,10 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
+from simulator.catalogue import Choice
 from simulator.learning.arrays import Floats
-from simulator.robust.aggregation import problems
+from simulator.notices import warn
+from simulator.robust.aggregation import problems, unwrap_rules
 from simulator.training.algorithm import algorithm
 from simulator.training.algorithms.all_reduce import InnerSteps
 from simulator.training.algorithms.diloco import SPARSE
@@ -122,6 +124,18 @@ def best_contributions(
     return sorted(best, key=lambda message: message.source)
 
 
+def warn_if_rule_needs_norms(aggregation: Choice) -> None:
+    """Warn if the aggregation rule cannot tell contributions of equal norm apart."""
+    for rule in unwrap_rules(aggregation):
+        if rule.properties.selects_by_norm:
+            warn(
+                f'aggregation: {rule.name} selects updates by their norms, but gauntlet first '
+                'scales them to one norm, so the rule cannot find an attacker. Use a rule that '
+                'compares directions, such as `multi_krum`.',
+                kind='rule_bypassed',
+            )
+
+
 def check(info: RunInfo, **_: Any) -> Iterator[str]:
     """Yield an error unless the topology has exactly one server, which is the validator."""
     if info.servers != 1:
@@ -194,6 +208,7 @@ def gauntlet(
     ----------
     .. [1] "Covenant-72B", report on a public run of 72B parameters, 2026, arXiv:2603.08163.
     """
+    warn_if_rule_needs_norms(node.rule)
     ratings = node.memory.setdefault('ratings', np.tile(INITIAL_RATING, (len(node.workers), 1)))
     for _ in node.rounds():
         changes = yield from collect_updates(node, timeout)
@@ -212,7 +227,13 @@ def gauntlet(
         best = best_contributions(ratings, good, counted=counted, guarded=guarded)
         for message in good:
             node.metric('counted', float(message in best), of=message.source)
-        if best and not any(problems(node.rule, len(best))):
+        if best and any(problems(node.rule, len(best))):
+            warn(
+                f'In some rounds, the validator accepted too few contributions for {node.rule.name}'
+                ', so it applied no update. Reduce `f`, or increase `timeout`.',
+                kind='empty_rounds',
+            )
+        elif best:
             median_norm = float(np.median([norms[message.source] for message in best]))
             scaled = [
                 message.replace(

@@ -24,6 +24,8 @@ from simulator.training.runtime import Node, Steps, Vector, cut
 
 __all__ = ['hierarchical_fedavg']
 
+UNEQUAL_EDGES = 1.1  # ratio of two edge servers' weights above which ignoring them is reported
+
 
 @dataclass(frozen=True, kw_only=True)
 class HierarchicalOptions(RoundOptions):
@@ -75,7 +77,7 @@ class EdgeServer(Server):
         node.model = model
         total = None
         yield from self.pool.wait_for_start()
-        for done in range(rounds):
+        for done in node.subrounds(rounds):
             if not self._has_enough_clients():
                 self._fail_round()
                 return total, done > 0
@@ -147,7 +149,7 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
     available clients skips its edge rounds. An edge server's weight is its total sample count, or
     its number of clients with `weighting: uniform`, unless clients are sampled `by_size`.
     `compression_down` applies to everything that servers send, including messages from edge to
-    cloud.
+    cloud. A learning rate schedule counts the cloud's rounds, and advances through the edge rounds.
 
     References
     ----------
@@ -161,6 +163,15 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
         edge: sizes[part].sum() if by_samples else len(sizes[part])
         for edge, part in zip(edges, cut(len(sizes), len(edges)), strict=True)
     }
+    supports_weights = rule.properties.promises.weighted_by_samples
+    if not supports_weights and max(weight_of.values()) > UNEQUAL_EDGES * min(weight_of.values()):
+        warn(
+            f'cloud_aggregation: {rule.name} does not support weights, so all edge servers count '
+            f'equally, although they have {min(weight_of.values()):,} to '
+            f'{max(weight_of.values()):,} {"samples" if by_samples else "clients"}. Use a rule '
+            'that supports weights, such as `geometric_median`.',
+            kind='biased_objective',
+        )
     for _ in node.rounds():
         updates = yield _collect_from_edges(node, edges)
         if not updates or any(problems(rule, len(updates))):
@@ -168,7 +179,5 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
             warn(EMPTY_ROUNDS, kind='empty_rounds')
             continue
         updates.sort(key=attrgetter('source'))
-        weights = None
-        if rule.properties.promises.weighted_by_samples:
-            weights = [weight_of[update.source] for update in updates]
+        weights = [weight_of[update.source] for update in updates] if supports_weights else None
         node.apply((yield node.aggregate(updates, 'change', rule=rule, weights=weights)))

@@ -129,8 +129,19 @@ class Server:
         if self._options.weighting != 'uniform':
             return [self.pool.sample_count(update.source) for update in updates]
         weights = [self.pool.sampling_weight(update.source) for update in updates]
-        supports_weights = self._node.rule.properties.promises.weighted_by_samples
-        return weights if supports_weights and len(set(weights)) > 1 else None
+        if len(set(weights)) <= 1:
+            return None
+        rule = self._node.rule
+        if rule.properties.promises.weighted_by_samples:
+            return weights
+        warn(
+            'Some clients are too large to be selected in proportion to their size, and '
+            f'{rule.name} does not support the weights that make up for it, so the model '
+            'underweights their data. Reduce `clients_per_round`, or use a rule that supports '
+            'weights.',
+            kind='biased_objective',
+        )
+        return None
 
     def average(self, updates: Sequence[Message], name: str = 'change') -> Steps:
         """Aggregate the field *name* of the clients' updates with the aggregation rule.

@@ -14,6 +14,7 @@ import numpy as np
 from annotated_types import Ge
 
 from simulator.catalogue import Choice
+from simulator.notices import warn
 from simulator.registry import TOPOLOGIES, OverlayProperties
 from simulator.seeds import Seeds
 from simulator.training.run_info import RunInfo
@@ -205,9 +206,16 @@ def exponential(
     return _build_digraph(peers, ((n, (n + s) % peers) for n in range(peers) for s in strides))
 
 
+DEFAULT_OUT_DEGREE = 2
+
+
 @OverlayProperties(directed=True, counted=True)
 def random_out(
-    peers: int, rng: np.random.Generator, period: int, *, degree: Annotated[int, Ge(1)] = 2
+    peers: int,
+    rng: np.random.Generator,
+    period: int,
+    *,
+    degree: Annotated[int, Ge(1)] = DEFAULT_OUT_DEGREE,
 ) -> Graph:
     """Build a directed ring in which each peer also sends to *degree* random other peers.
 
@@ -225,6 +233,12 @@ def random_out(
     ([3, 3, 3, 3, 3, 3], True)
     """
     check_size('random_out', nodes=peers, edges=peers * (degree + 1))
+    if degree >= max(peers, DEFAULT_OUT_DEGREE + 1):
+        warn(
+            f'random_out: `degree: {degree}` exceeds the number of other peers, so each peer sends '
+            f'to all {peers - 1:,}. Reduce `degree`.',
+            kind='limit_reached',
+        )
     graph = directed_ring(peers, rng, 0)
     for peer in range(peers):
         # Exclude the peer itself and its successor.

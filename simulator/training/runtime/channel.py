@@ -117,6 +117,8 @@ class Channel:
         The workers' compressor without its error feedback stage, which is used for models.
     sizes_vary : bool
         Whether packet sizes depend on the values or on the step.
+    compressed_updates : bool
+        Whether a worker has compressed a gradient or a model update, as opposed to a model.
     """
 
     def __init__(
@@ -151,6 +153,7 @@ class Channel:
         if attacks is not None:
             is_cast = 'worker' in self._casting_hosts
             attacks.use_compression(self.compressor, self.without_feedback, is_cast=is_cast)
+        self.compressed_updates = False
         self.sizes_vary = False
         if self.compressor:
             sizes = {self.compressor.size(experiment.parameters, step) for step in (0, 10**6)}
@@ -332,6 +335,7 @@ class Channel:
         self._usage.applied.add(OPTION[node.host])
         if not self._sends_difference(node, vector):  # else counted in `catch_up_size`
             self.count(node, vector.length, size)
+            self.compressed_updates |= node.host == 'worker'
         node.outgoing['sent', place] = count + 1, total + size
         return decoded, size
 

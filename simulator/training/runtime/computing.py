@@ -261,7 +261,9 @@ class LocalTraining:
         first = taken if round_steps and round_ == node.round else 0
         node.round_steps = node.round, first + steps
         positions = range(first, first + steps)
-        return self._experiment.rate_factors(node.round, positions, round_steps or steps)
+        return self._experiment.rate_factors(
+            node.round, positions, round_steps or steps, node.subround
+        )
 
     def _rushed_result(self, node: NodeState, method: str, model: Vector) -> Work | None:
         """Return a substitute result if the node is a rushing attacker that skips this computation.

@@ -13,6 +13,7 @@ import numpy as np
 
 from simulator.learning.models.foreign import TorchModel
 from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT, passes_to_train
+from simulator.notices import warn
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.state import NodeState
 from simulator.training.runtime.work import Work, finished_work
@@ -69,6 +70,13 @@ class ComputeCosts:
         """
         experiment = self._experiment
         if experiment.scale.large is not None:
+            if passes_to_train(experiment.learning.model.layers, layers) < PASSES_PER_GRADIENT:
+                warn(
+                    'The algorithm trains only some layers, but the model of '
+                    '`learning.simulate_as` is charged for whole gradients, so compute times are '
+                    'too long. Remove `simulate_as` to count only the trained layers.',
+                    kind='approximate_costs',
+                )
             self.run_steps(node, work, steps, samples)
             return
         passes = passes_to_train(experiment.learning.model.layers, layers)

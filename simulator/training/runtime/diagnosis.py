@@ -132,8 +132,8 @@ def behavior_warnings(
     aggregates = any('aggregate' in calls for calls in usage.calls.values())
     if settings.weighted and aggregates and not summary.weights_differed:
         yield Diagnostic(
-            f'`weighted` {NO_EFFECT}, because all workers processed the same number of '
-            'samples in every aggregation. To weight updates by dataset size, use `training: '
+            f'`weighted` {NO_EFFECT}, because every aggregation had a single update, or updates '
+            'from equal numbers of samples. To weight updates by dataset size, use `training: '
             'fedavg`.',
             'no_effect',
         )

@@ -46,6 +46,7 @@ from simulator.training.runtime.updates import ModelUpdates
 from simulator.training.runtime.vectors import Contribution, Vector, check_vector, cut
 from simulator.training.runtime.wire import Wire
 from simulator.training.runtime.work import NUMBERS, Steps, Work
+from simulator.training.subrounds import WHOLE_ROUND, Subround
 from simulator.training.usage import Usage
 
 __all__ = ['Node', 'Services', 'experiment_of']
@@ -277,6 +278,21 @@ class Node:
             yield state.round
             self.finish()
 
+    def subrounds(self, count: int) -> Iterator[int]:
+        """Yield 0 to *count* - 1, and divide the current round into that many equal parts.
+
+        Use it for an inner loop such as the rounds of an edge server. The learning rate schedule
+        then advances from part to part, also on the clients that receive this node's messages.
+        """
+        if not isinstance(count, int | np.integer) or count < 1:
+            raise AlgorithmError(
+                f'node.subrounds: `count` must be a positive integer, found {count!r}.'
+            )
+        for number in range(count):
+            self._state.subround = Subround(number, count)
+            yield number
+        self._state.subround = WHOLE_ROUND
+
     def finish(self) -> None:
         """End the node's current round.
 
@@ -505,7 +521,9 @@ class Node:
 
     def lr_factors(self, steps: int) -> np.ndarray:
         """Return the learning rate multiplier for each of this round's local steps."""
-        factors = self._services.experiment.rate_factors(self._state.round, range(steps), steps)
+        state = self._state
+        experiment = self._services.experiment
+        factors = experiment.rate_factors(state.round, range(steps), steps, state.subround)
         return np.ones(steps) if factors is None else factors
 
     @property
@@ -638,7 +656,7 @@ class Node:
         anchor : Vector, optional
             The center of the proximal term. The default is *model*.
         layers : iterable of str, optional
-            The layers to train. All other layers are frozen, and the cost of a step is unchanged.
+            The layers to train. All other layers are frozen, which shortens the backward pass.
         reset_optimizer : bool
             Start from a fresh optimizer state, and discard it afterwards, as FedAvg does.
         drift : Vector, optional

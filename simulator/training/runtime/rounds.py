@@ -9,8 +9,10 @@ from typing import Any, NamedTuple
 
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.evaluation import Evaluator
+from simulator.training.runtime.messages import Message
 from simulator.training.runtime.state import NodeState, Roster
 from simulator.training.runtime.vectors import Contribution, samples_of
+from simulator.training.subrounds import WHOLE_ROUND
 from simulator.training.usage import Usage
 
 __all__ = ['Rounds', 'Tally']
@@ -76,6 +78,7 @@ class Rounds:
             if not self._unfinished or self._cluster.down or self.joining():
                 self.advance()
         node.done = node.round
+        node.subround = WHOLE_ROUND
         node.round = max(node.round + 1, skip_to)
         self.on_node_round(node)
 
@@ -105,6 +108,8 @@ class Rounds:
         is_later = message.round > node.round
         node.round = message.round
         node.done = message.round - 1
+        if node.host == 'worker' and isinstance(message, Message):
+            node.subround = message.remarks.get('subround', WHOLE_ROUND)
         if is_later:
             self.on_node_round(node)
 

@@ -135,7 +135,7 @@ class RuleInputs:
         batches, noise = self._data.next_batches(node, steps, 'aggregate')
         if kind == 'gradient':
             return self._graph.gradient(owner, node.model, batches, noise)
-        factors = experiment.rate_factors(node.round, range(steps), steps)
+        factors = experiment.rate_factors(node.round, range(steps), steps, node.subround)
         trained, _ = self._graph.local_steps(
             owner, node.model, batches, noise, experiment.optimizer, factors=factors
         )

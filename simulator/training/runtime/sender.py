@@ -27,6 +27,7 @@ from simulator.training.runtime.state import Nodes, NodeState
 from simulator.training.runtime.vectors import Vector, wire_size
 from simulator.training.runtime.wire import Wire
 from simulator.training.runtime.work import NUMBERS
+from simulator.training.subrounds import WHOLE_ROUND
 from simulator.training.usage import Usage
 
 __all__ = ['Sender', 'as_ids']
@@ -96,6 +97,8 @@ class Sender:
             return Sent()
         if lost is not None:
             remarks = {**remarks, 'lost': (node.life, lost)}
+        if node.subround is not WHOLE_ROUND:
+            remarks = {**remarks, 'subround': node.subround}
         if remarks and not self._sent_once.isdisjoint(remarks):
             remarks = {**remarks, 'once': True}
         message = message_from(node, kind, content, round_, remarks)

@@ -17,6 +17,7 @@ from simulator.robust.attacks.attack import ActsOn
 from simulator.training.adversary import Attackers
 from simulator.training.runtime.vectors import Contribution, Vector
 from simulator.training.runtime.work import Work
+from simulator.training.subrounds import WHOLE_ROUND
 
 __all__ = ['MAX_SPINS', 'ById', 'NodeState', 'Nodes', 'Roster']
 
@@ -37,7 +38,7 @@ class NodeState:
         *('is_running', 'in_main', 'spins', 'unclaimed', 'uniform_draws'),
         *('contributions', 'handed_out', 'used', 'heard'),
         *('round_steps', 'optimizer_states', 'optimizers_in_use'),
-        *('collective_calls', 'backward_pass'),
+        *('collective_calls', 'backward_pass', 'subround'),
     )  # fmt: skip
 
     def __init__(self, id_: int, device: int, number: int, host: str, clock: Clock, model: Vector):
@@ -87,6 +88,7 @@ class NodeState:
         self.used: list[Sequence[Contribution]] = []  # aggregated since its last round
         self.heard: list[Any] = []  # messages that a server has read since its last round
         self.round_steps = (0, 0)  # a round, and the local steps taken in it
+        self.subround = WHOLE_ROUND
         self.optimizers_in_use: set[Any] = set()  # keys of the states that its programs have read
         self.collective_calls: Any = (0, None)  # a round, and its all-reduce counters
         self.backward_pass: Any = None  # a gradient, and its remaining buckets

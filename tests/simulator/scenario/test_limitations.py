@@ -10,6 +10,7 @@ import bosphorus
 from bosphorus.plugin import algorithm
 from simulator.notices import collect_warnings
 from simulator.scenario.load import load_text
+from simulator.training.algorithms import btard
 from simulator.training.runtime.peer_sample import warn_if_unrepresentative
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
@@ -48,6 +49,16 @@ def resilience(partition):
 def epidemic(receivers):
     training = {'gossip': {'protocol': {'epidemic': {'receivers': receivers}}}}
     return scenario(training, cluster={'topology': {'ring': {'workers': 6}}})
+
+
+def attacked(content, attack):
+    return {**content, 'adversary': {'workers': {'nodes': [0], 'attack': attack}}}
+
+
+def planned(optimizer):
+    cluster = {'topology': {'gpu_nodes': {'workers': 1}}, 'device': {'preset': 'A100'}}
+    content = scenario('single_worker', cluster=cluster, optimizer=optimizer, simulate_as='gpt2')
+    return {**content, 'parallelism': {'global_batch_size': 8}}
 
 
 SIZE = {'parameters': '25M', 'flops': '4 Gflop'}
@@ -105,6 +116,13 @@ CASES = {
         'rule_bypassed',
         'cge is not defined for the running statistics',
     ),
+    'attack on a model with running statistics': (
+        attacked(scenario(model=NORMALIZED), 'sign_flip'),
+        attacked(scenario(model=NORMALIZED), 'label_flip'),
+        'ineffective_attack',
+        'does not alter the running statistics',
+    ),
+    'plan without Adam': (planned('sgd'), planned('adamw'), 'approximate_costs', 'sgd keeps 0'),
     'capped local steps': (  # 2^14 > 10,000 > 2^13
         scenario(server(local_steps=1, local_growth=2), rounds=15),
         scenario(server(local_steps=1, local_growth=2), rounds=14),
@@ -139,6 +157,126 @@ def test_check_warns_only_where_the_limitation_applies(limited, unaffected, kind
 def test_run_stores_the_warning_of_check_once(case, tmp_path):
     limited = CASES[case][0]
     assert summary_of(limited, tmp_path)['doubts'] == list(checked(limited))
+
+
+@algorithm
+def train_head(node):
+    """Train only the last layer."""
+    for _ in node.rounds():
+        trained = yield node.train(node.model, 1, layers=list(node.layers)[-1:])
+        node.apply((yield node.all_reduce(trained - node.model)))
+
+
+def outage(topology, fault, **selection):
+    faults = [{fault: {**selection, 'at': '0 s', 'until': '1 s'}}]
+    return {
+        'cluster': {'topology': {topology: {'workers': 5}}, 'faults': faults},
+        'training': {'collective': {'algorithm': 'master_worker', 'bytes': '1 kB'}},
+    }
+
+
+def gauntlet(rule, **options):
+    return scenario({'gauntlet': {'inner_steps': 1, 'aggregation': rule, **options}})
+
+
+def random_out(degree):
+    overlay = {'random_out': {'degree': degree}}
+    return scenario({'gossip': {'protocol': 'push_sum', 'overlay': overlay}})
+
+
+def returning(attack):
+    faults = [{'churn': {'devices': 1, 'at': '0 s', 'until': '1 s'}}]
+    cluster = {'topology': {'star': {'workers': 2}}, 'faults': faults}
+    return attacked(scenario('all_reduce', cluster=cluster), attack)
+
+
+def partly_silent(timeout):
+    content = gauntlet({'trimmed_mean': {'f': 1}}, timeout=timeout, guarded=False)
+    content['cluster']['overrides'] = {'devices': {'0..1': {'speed': '10 kflop/s'}}}
+    return content
+
+
+RUN_CASES = {  # each of the four workers has about 360 samples
+    'batch above the shard': (
+        scenario(batch_size=512),
+        scenario(batch_size=360),
+        'oversized_batch',
+    ),
+    'batch above the shard, by epochs': (
+        scenario({'fedavg': {'local_steps': 1}}, batch_size=512),
+        scenario({'fedavg': {'local_epochs': 1}}, batch_size=512),
+        'oversized_batch',
+    ),
+    'frozen layers of a proxy': (
+        scenario(train_head, model='mlp', simulate_as=SIZE),
+        scenario(train_head, model='mlp'),
+        'approximate_costs',
+    ),
+    'failed link with a detour': (
+        outage('ring', 'link_down', links='0-1'),
+        outage('star', 'link_down', links='0-5'),
+        'not_rerouted',
+    ),
+    'failed link without traffic': (
+        outage('ring', 'link_down', links='1-2'),
+        outage('ring', 'link_down', links='2-3'),
+        'not_rerouted',
+    ),
+    'failed host that forwards': (
+        outage('ring', 'device_down', devices=1),
+        outage('ring', 'device_down', devices=2),
+        'not_rerouted',
+    ),
+    'norms that gauntlet equalizes': (
+        gauntlet({'cge': {'f': 0}}),
+        gauntlet('median'),
+        'rule_bypassed',
+    ),
+    'too few contributions': (partly_silent('1 s'), partly_silent('1 h'), 'empty_rounds'),
+    'more out-neighbors than peers': (random_out(4), random_out(3), 'limit_reached'),
+    'state from an attacker': (
+        returning('sign_flip'),
+        returning('label_flip'),
+        'ineffective_attack',
+    ),
+}
+
+
+@pytest.mark.parametrize(('limited', 'unaffected', 'kind'), RUN_CASES.values(), ids=RUN_CASES)
+def test_run_warns_only_where_the_limitation_applies(limited, unaffected, kind, tmp_path):
+    assert kind in summary_of(limited, tmp_path / 'limited')['doubt_kinds']
+    assert 'doubts' not in summary_of(unaffected, tmp_path / 'unaffected')
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(
+    ('training', 'learning'),
+    [('all_reduce', {'simulate_as': SIZE}), ({'pipeline': {'stages': 2}}, {}), ('all_reduce', {})],
+)
+def test_frozen_parameters_that_are_charged_as_trained(training, learning, tmp_path):
+    def frozen_base(task):
+        """Build two layers, of which only the second is trained."""
+        from torch import nn
+
+        base = nn.Linear(64, 8).requires_grad_(False)
+        return nn.Sequential(nn.Flatten(), base, nn.Linear(8, 8), nn.Linear(8, 10))
+
+    cluster = {'topology': {'star': {'workers': 2}}}
+    summary = summary_of(
+        scenario(training, cluster=cluster, model=frozen_base, **learning), tmp_path
+    )
+    warns = training != 'all_reduce' or bool(learning)
+    assert ['frozen parameters' in text for text in summary.get('doubts', [])] == [True] * warns
+
+
+def test_centered_clipping_that_does_not_converge(monkeypatch):
+    parts = np.float32([[0.0], [0.2], [0.1], [50.0]])
+    with collect_warnings() as messages:
+        btard.centered_clip(1.0, *parts)
+        assert not messages
+        monkeypatch.setattr(btard, 'MAX_ITERATIONS', 1)
+        btard.centered_clip(1.0, *parts)
+    assert [message.kind for message in messages] == ['limit_reached']
 
 
 def test_custom_algorithm_with_running_statistics_and_little_memory(tmp_path):

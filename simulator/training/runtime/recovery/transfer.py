@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from simulator.notices import warn
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.lifecycle import Lifecycle
 from simulator.training.runtime.recovery.redelivery import Redelivery
@@ -45,6 +46,13 @@ class StateTransfer:
         If *snapshot* is None, the state of *source* at the time of arrival is used. The transfer is
         canceled by a later transfer to the same node, or if the node crashes again.
         """
+        if not node.byzantine and source.attacks('values'):
+            warn(
+                'A worker that returned from a crash copied the state of a Byzantine worker. '
+                'Attacks do not alter such a transfer, so the run understates what the adversary '
+                'could do.',
+                kind='ineffective_attack',
+            )
         pending = self._roster.receiving_state
         round_ = None if snapshot is None else snapshot.round
 

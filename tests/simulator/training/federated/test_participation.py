@@ -9,6 +9,7 @@ SLOW = {'overrides': {'devices': {'0..1': {'speed': '1 kflop/s'}}}}
 RANDOM = {'stragglers': {'lognormal': {'sigma': 0.5}}}
 OVER_SELECTION = {'fedavg': {'clients_per_round': 4, 'over_selection': 2, 'local_steps': 1}}
 BACKUP = {'parameter_server': {'sync': {'backup': {'wait_for': 6}}}}
+BY_CLASS = {'shards': {'per_worker': 1}}
 TOP_K = {'top_k': {'fraction': 0.2}}
 
 
@@ -23,6 +24,7 @@ def kinds(result):
         ({'fedavg': {'deadline': '50 ms', 'local_steps': 1}}, SLOW, 'iid', True),
         (OVER_SELECTION, RANDOM, 'iid', False),
         (BACKUP, SLOW, {'shards': {'per_worker': 1}}, True),
+        (BACKUP, SLOW, {'feature_skew': {'noise': 5.0}}, True),
         (BACKUP, SLOW, 'iid', False),
         (BACKUP, RANDOM, {'shards': {'per_worker': 1}}, False),
     ],
@@ -38,8 +40,10 @@ def test_workers_that_are_always_late_are_reported(simulate, training, cluster, 
 )
 def test_rarely_sampled_clients_that_are_late_again_are_reported(simulate, cluster, warns):
     options = {'clients_per_round': 6, 'over_selection': 1.5, 'local_steps': 2}
+    data = {'blobs': {'samples': 1000, 'dimensions': 5, 'classes': 3}}
+    learning = {'data': data, 'partition': 'iid'}
     result = simulate(
-        {'fedavg': options}, clients=100, cluster=cluster, rounds=25, learning={'partition': 'iid'}
+        {'fedavg': options}, clients=100, cluster=cluster, rounds=25, learning=learning
     )
     assert ('were late again' in result.warnings) == warns
     assert kinds(result) == ['excluded_workers'] * warns
@@ -63,6 +67,44 @@ def test_the_control_variate_of_a_departed_client_is_reported(simulate, name, ou
 def test_an_all_reduce_of_models_that_drops_training_is_reported(simulate, compression, warns):
     result = simulate({'moshpit': {'inner_steps': 2, 'compression': compression}}, servers=0)
     assert ('lagging_copies' in kinds(result)) == warns
+
+
+@pytest.mark.parametrize(
+    ('algorithm_name', 'compression', 'partition', 'warns'),
+    [
+        ('fedavg', ['dgc'], BY_CLASS, True),
+        ('fedavg', [TOP_K], BY_CLASS, True),
+        ('fedavg', ['dgc'], 'iid', False),
+        ('fedavg', [TOP_K, 'error_feedback'], BY_CLASS, False),
+        ('fedavg', ['qsgd'], BY_CLASS, False),
+        ('gossip', [TOP_K], BY_CLASS, False),  # it sends differences of models
+    ],
+)
+def test_a_biased_compressor_on_non_iid_data_is_reported(
+    simulate, algorithm_name, compression, partition, warns
+):
+    training = {algorithm_name: {'compression': compression}}
+    result = simulate(training, rounds=1, learning={'partition': partition})
+    assert kinds(result) == ['biased_objective'] * warns
+
+
+@pytest.mark.parametrize(('rule', 'warns'), [('median', True), ('geometric_median', False)])
+@pytest.mark.parametrize('level', ['aggregation', 'cloud_aggregation'])
+def test_weights_that_a_rule_cannot_apply_are_reported(simulate, level, rule, warns):
+    training = {'fedavg': {level: rule, 'sampling': 'by_size', 'clients_per_round': 7}}
+    if level == 'cloud_aggregation':
+        training = {'hierarchical_fedavg': {level: rule}}
+    result = simulate(training, rounds=1, servers=4 if level == 'cloud_aggregation' else 1)
+    assert kinds(result) == ['biased_objective'] * warns
+
+
+def test_a_schedule_advances_through_the_edge_rounds(simulate):
+    def final_model(training, servers, rounds):
+        learning = {'lr_schedule': {'cosine': {'rounds': rounds}}}
+        return simulate(training, servers=servers, rounds=rounds, learning=learning).models[-1]
+
+    one_edge = final_model({'hierarchical_fedavg': {'edge_rounds': 3, 'local_steps': 2}}, 2, 2)
+    assert one_edge == pytest.approx(final_model({'fedavg': {'local_steps': 2}}, 1, 6), abs=1e-6)
 
 
 @algorithm

@@ -1,0 +1,94 @@
+"""Test whether groups of training samples come from different distributions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from simulator.learning.batches import Indices
+from simulator.learning.data import Dataset
+
+__all__ = ['is_heterogeneous']
+
+SIGNIFICANCE = 1e-3  # the probability that IID groups are reported as different
+MAX_COLUMNS = 32  # of the inputs, and of the targets
+MAX_SAMPLES = 20_000
+
+
+def is_heterogeneous(data: Dataset, groups: Sequence[Indices]) -> bool:
+    """Return whether the labels or inputs of *groups* differ more than chance explains.
+
+    Class labels get a chi-squared test. Other values get a Kruskal-Wallis test of their location
+    and their spread, column by column, with a Bonferroni correction.
+
+    Examples
+    --------
+    >>> from simulator.learning.data.shipped import digits
+    >>> data = digits()
+    >>> is_even = data.train.targets % 2 == 0
+    >>> is_heterogeneous(data, [np.flatnonzero(is_even), np.flatnonzero(~is_even)])
+    True
+    >>> is_heterogeneous(data, np.array_split(np.random.default_rng(0).permutation(1400), 7))
+    False
+    """
+    samples = np.concatenate(groups)
+    owners = np.repeat(np.arange(len(groups)), [len(group) for group in groups])
+    # Augmented copies of a sample are not independent evidence.
+    originals = np.flatnonzero(samples < len(data.train.inputs) // data.copies)
+    tested = np.random.default_rng(0).permutation(originals)[:MAX_SAMPLES]
+    samples = samples[tested]
+    _, owners = np.unique(owners[tested], return_inverse=True)
+    if not owners.any():
+        return False
+    inputs, targets = (_columns(values, samples) for values in data.train)
+    if data.task.labels:
+        target_p_value = _label_p_value(targets[:, 0], owners)
+    else:
+        target_p_value = _rank_p_value(targets, owners)
+    return min(target_p_value, _rank_p_value(inputs, owners)) < SIGNIFICANCE / 2
+
+
+def _columns(values: NDArray[Any], samples: Indices) -> NDArray[Any]:
+    """Return evenly spaced entries of the given samples, with shape (samples, columns)."""
+    shape = values.shape[1:]
+    if not shape:
+        return values[samples, None]
+    size = int(np.prod(shape))
+    places = np.linspace(0, size - 1, min(size, MAX_COLUMNS)).round().astype(int)
+    return np.asarray(values[(samples[:, None], *np.unravel_index(places, shape))])
+
+
+def _label_p_value(labels: NDArray[Any], owners: Indices) -> float:
+    from scipy.special import chdtrc
+
+    _, classes, class_sizes = np.unique(labels, return_inverse=True, return_counts=True)
+    group_sizes = np.bincount(owners)
+    # Only the cells that occur are counted, because the full table can be huge.
+    cells, counts = np.unique(owners * len(class_sizes) + classes, return_counts=True)
+    group, label = np.divmod(cells, len(class_sizes))
+    expected = group_sizes[group] * class_sizes[label] / len(labels)
+    statistic = (counts**2 / expected).sum() - len(labels)
+    degrees = (len(group_sizes) - 1) * (len(class_sizes) - 1)
+    return float(chdtrc(degrees, max(statistic, 0.0))) if degrees else 1.0
+
+
+def _rank_p_value(columns: NDArray[Any], owners: Indices) -> float:
+    """Return the corrected p-value of the column that differs most between the groups.
+
+    The statistic has no correction for ties, which keeps nearly constant columns from failing.
+    """
+    from scipy.special import chdtrc
+
+    group_sizes = np.bincount(owners)
+    count = len(owners)
+    spreads = np.abs(columns - np.median(columns, axis=0))
+    statistics = []
+    for column in (*columns.T, *spreads.T):
+        _, values, ties = np.unique(column, return_inverse=True, return_counts=True)
+        centered_ranks = (ties.cumsum() - (ties + count) / 2)[values]
+        sums = np.bincount(owners, centered_ranks)
+        statistics.append(12 * (sums**2 / group_sizes).sum() / (count * (count + 1)))
+    return float(len(statistics) * chdtrc(len(group_sizes) - 1, max(statistics)))

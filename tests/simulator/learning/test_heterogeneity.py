@@ -1,0 +1,37 @@
+"""Different data is recognized, and random parts of one dataset are not."""
+
+import numpy as np
+import pytest
+
+from simulator.learning.augmentation import Augmentation
+from simulator.learning.data.shipped import digits
+from simulator.learning.heterogeneity import is_heterogeneous
+from simulator.learning.learning import deal
+from simulator.registry import PARTITIONS
+from simulator.seeds import Seeds
+
+
+def partitioned(partition, workers, seed=0, **options):
+    return deal(digits(), PARTITIONS.read(partition), workers=workers, seeds=Seeds(seed), **options)
+
+
+@pytest.mark.parametrize('workers', [2, 10, 500])
+def test_random_parts_are_alike(workers):
+    assert not any(is_heterogeneous(*partitioned('iid', workers, seed)) for seed in range(5))
+
+
+def test_augmented_copies_are_no_evidence():
+    assert not is_heterogeneous(*partitioned('iid', 10, augmentation=Augmentation(copies=5)))
+
+
+@pytest.mark.parametrize(
+    'partition',
+    [
+        {'dirichlet': {'alpha': 1.0}},
+        {'feature_skew': {'noise': 0.05}},
+        {'feature_skew': {'rotation': 20}},
+    ],
+)
+def test_the_last_workers_of_a_skewed_partition_differ(partition):
+    data, shards = partitioned(partition, 10)
+    assert is_heterogeneous(data, [np.concatenate(shards[:8]), np.concatenate(shards[8:])])
