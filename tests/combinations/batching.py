@@ -8,7 +8,7 @@ from itertools import combinations
 
 from simulator.contracts.optimum.features import FEATURES, NOISY, QUICK
 from simulator.contracts.optimum.verdict import Verdict, check_optimum
-from tests.combinations.cells import feature_sets, label, optimum_cell
+from tests.combinations.cells import feature_sets, label, names_of, optimum_cell
 from tests.combinations.exemptions import exemption_for, expected_warnings
 from tests.combinations.subjects import SUBJECTS
 
@@ -17,7 +17,7 @@ MOST_ROUNDS = 4 * NOISY
 
 # These would hide a fault in another pair, because they make the workers' weights unobservable,
 # remove the workers that other features act on, or change what those features promise.
-HIDING = {'adam', 'trimmed_mean', 'deadline', 'client_drift'}
+HIDING = {'adam', 'biased_top_k', 'trimmed_mean', 'deadline', 'client_drift'}
 # The second features of these sets override or remove what the first ones are meant to test.
 OVERRIDES = [
     ({'sampling', 'min_clients', 'by_size', 'privacy'}, {'other_weighting'}),
@@ -29,10 +29,6 @@ OVERRIDES = [
 ]
 # Momentum at several levels, and stale updates, need smaller steps and so longer runs.
 MOMENTUM = {'momentum', 'nesterov', 'worker_momentum', 'server_momentum'}
-
-
-def names_of(features):
-    return {feature.name for feature in features}
 
 
 def stands_for(subject, batch, pair):

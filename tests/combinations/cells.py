@@ -10,6 +10,7 @@ from tests.combinations.batch_norm import FEATURES_TESTED, check_statistics
 from tests.combinations.components import component_cells
 from tests.combinations.exact import SAME, check_same, check_unchanged
 from tests.combinations.exemptions import exemption_for, expected_warnings
+from tests.combinations.refusals import failing_if_refused
 from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
 
 # These checks run without features, and with a sample of this many single features.
@@ -29,14 +30,24 @@ def label(features):
     return '+'.join(feature.name for feature in features) or 'plain'
 
 
+def names_of(features):
+    return {feature.name for feature in features}
+
+
+def make_cell(check, subjects, features, **arguments):
+    """Return ``check(lab)`` for *features*, in which only the expected rejections pass."""
+    check = partial(check, features=features, **arguments)
+    return failing_if_refused(check, subjects, names_of(features))
+
+
 def optimum_cell(name, features):
-    names = {feature.name for feature in features}
-    return partial(
+    return make_cell(
         check_optimum,
+        [name],
+        features,
         subject=SUBJECTS[name],
-        features=features,
-        exemption=exemption_for(name, names),
-        warns=expected_warnings(name, names),
+        exemption=exemption_for(name, names_of(features)),
+        warns=expected_warnings(name, names_of(features)),
     )
 
 
@@ -64,8 +75,8 @@ def seeded_sample(names, count):
 
 def unchanged_cells(name, size):
     cells = {
-        f'unchanged/{name}/{label(features)}': partial(
-            check_unchanged, name=name, subject=SUBJECTS[name], features=features
+        f'unchanged/{name}/{label(features)}': make_cell(
+            check_unchanged, [name], features, name=name, subject=SUBJECTS[name]
         )
         for features in feature_sets(size, SUBJECTS[name])
     }
@@ -74,8 +85,8 @@ def unchanged_cells(name, size):
 
 def statistics_cells(name, size):
     cells = {
-        f'statistics/{name}/{label(features)}': partial(
-            check_statistics, name=name, subject=SUBJECTS[name], features=features
+        f'statistics/{name}/{label(features)}': make_cell(
+            check_statistics, [name], features, name=name, subject=SUBJECTS[name]
         )
         for features in feature_sets(size, SUBJECTS[name])
         if all(feature.name in FEATURES_TESTED for feature in features)
@@ -92,8 +103,8 @@ def same_cells(name, size):
         return case if case in SUBJECTS else next(same_algorithm)
 
     return {
-        f'same/{first}={second}/{label(features)}': partial(
-            check_same, first=known[first], second=known[second], features=features
+        f'same/{first}={second}/{label(features)}': make_cell(
+            check_same, [first, second], features, first=known[first], second=known[second]
         )
         for first, second, differ_under in SAME
         if owner(first) == name

@@ -7,11 +7,12 @@ cover the rest, so that a new compressor, rule or attack is tested without being
 from functools import partial
 
 from simulator.catalogue import example
-from simulator.contracts.optimum.features import FEATURES, Feature, sample_clients, use_rule
+from simulator.contracts.optimum.features import FEATURES, TOP_K, Feature, sample_clients, use_rule
 from simulator.contracts.optimum.verdict import check_optimum
 from simulator.registry import CATALOGUES, RULES
 from simulator.robust.aggregation import inputs_of
 from tests.combinations.exemptions import exemption_for, expected_warnings
+from tests.combinations.refusals import failing_if_refused
 from tests.combinations.subjects import SUBJECTS
 
 
@@ -24,6 +25,13 @@ def use_compressor(setup, choice):
         setup.options['compression'] = [choice]
     else:
         setup.options['compression'] = [choice, 'error_feedback']
+
+
+def use_compressor_alone(setup, choice):
+    """Compress without error feedback. A run that then misses the optimum must warn."""
+    setup.options['compression'] = [choice]
+    if choice == TOP_K[0]:  # most of each update is dropped
+        setup.gain /= 2
 
 
 def use_robust_rule(setup, choice):
@@ -118,20 +126,51 @@ NOT_TESTED = {
 }
 
 
+def example_of(category, name):
+    options = OPTIONS.get(f'{category}.{name}')
+    return {name: options} if options else example(CATALOGUES[category], name)
+
+
+def cells_without_feedback(subject):
+    """Return the cells in which a compressor has no error feedback and the targets differ.
+
+    Every subject meets top-k, and those in which compressors are tested meet all of them.
+    """
+    compressors = CATALOGUES['compressors']
+    choices = {'top_k': TOP_K[0]} if SUBJECTS[subject].has('compression') else {}
+    if subject in TESTED_IN['compressors'][0]:
+        names = (
+            name for name in compressors if compressors.entry(name).properties.stage != 'wrapper'
+        )
+        choices = {name: example_of('compressors', name) for name in names} | choices
+    cells = {}
+    for name, choice in choices.items():
+        feature = Feature(name, 'compression', partial(use_compressor_alone, choice=choice))
+        check = partial(
+            check_optimum,
+            subject=SUBJECTS[subject],
+            features=[feature],
+            warns=('biased_objective', 'lagging_copies'),
+        )
+        cell_name = f'component/{subject}/without_feedback.{name}'
+        cells[cell_name] = failing_if_refused(check, [subject], {name})
+    return cells
+
+
 def component_cells(subject):
     """Return the cells of the components that are tested in *subject*."""
-    cells = {}
+    cells = cells_without_feedback(subject)
     for category, (subjects, enable) in TESTED_IN.items():
         for name in CATALOGUES[category] if subject in subjects else ():
             label = f'{category}.{name}'
-            options = OPTIONS.get(label)
-            choice = {name: options} if options else example(CATALOGUES[category], name)
+            choice = example_of(category, name)
             feature = Feature(label, category, partial(enable, choice=choice))
-            cells[f'component/{subject}/{label}'] = partial(
+            check = partial(
                 check_optimum,
                 subject=SUBJECTS[subject],
                 features=[feature],
                 exemption=exemption_for(subject, {label}),
                 warns=expected_warnings(subject, {label}),
             )
+            cells[f'component/{subject}/{label}'] = failing_if_refused(check, [subject], {label})
     return cells

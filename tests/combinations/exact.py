@@ -63,8 +63,7 @@ SAME = [
     ('scaffold', 'uniform_fedavg', PACKING | CRASHES | COHORTS | {'deadline', 'epochs'}),
     # A fast client can fill two places of the buffer.
     ('full_fedbuff', 'uniform_fedavg', COHORTS | LATE | {'attacker_training'}),
-    # A schedule counts cloud rounds, so the edge rounds in one of them share a learning rate.
-    ('one_edge', 'fedavg', RELAYED | CRASHES | COHORTS | OWN_MOMENTUM | {'schedule'}),
+    ('one_edge', 'fedavg', RELAYED | CRASHES | COHORTS | OWN_MOMENTUM),
     # Each edge has a fixed weight and applies the rule to its own clients.
     ('two_edges', 'fedavg', RELAYED | CRASHES | COHORTS | {'attacker', 'attacker_training'}),
 ]

@@ -30,20 +30,12 @@ EXEMPTIONS = [
         Exemption('Weight decay acts after the sign, so it does not add an L2 term.', 'finishes'),
     ),
     (
-        Cells({'gauntlet'}, {'attacker', 'attacker_training'}),
-        Exemption('Updates are scaled to one norm, so CGE cannot find the attacker.', 'finishes'),
-    ),
-    (
         Cells({'demo'}, {'random_k', 'churn', 'trimmed_mean'}),
         Exemption('The sign of a noisy or trimmed mean is biased.', 'shared'),
     ),
     (
         Cells({'sparse_loco', 'gauntlet'}, {'trimmed_mean'}),
         Exemption('The trimmed mean of coarsely rounded values is biased.', 'shared'),
-    ),
-    (
-        Cells({'scaffold'}, {'leave'}),
-        Exemption('SCAFFOLD keeps the last control variate of a client that left.', 'finishes'),
     ),
     (
         Cells({'bsp'}, {'aggregation.foolsgold'}),
@@ -79,6 +71,12 @@ EXEMPTIONS = [
 WARNINGS = [
     # A server optimizer that receives gradients takes the place of the scenario's optimizer.
     (Cells(GRADIENTS, {'server_momentum'}, {'momentum', 'nesterov', 'weight_decay'}), 'no_effect'),
+    # Each update has one gradient, so there is nothing to weight.
+    (Cells({'ssp'}, {'weighted'}, {'batch_sizes'}), 'no_effect'),
+    # Updates are scaled to one norm, so CGE cannot find the attacker.
+    (Cells({'gauntlet'}, {'attacker'}), 'rule_bypassed'),
+    # SCAFFOLD keeps the last control variate of a client that left.
+    (Cells({'scaffold'}, {'leave'}), 'biased_objective'),
     # A robust rule does not keep the server's control variate at the mean of the clients'.
     (
         Cells({'scaffold'}, {'wide_clipping', 'trimmed_mean', 'attacker', 'attacker_training'}),

@@ -9,6 +9,7 @@ from simulator import contracts
 from simulator.cli import main
 from simulator.contracts.optimum import findings
 from simulator.contracts.optimum.features import FEATURES
+from simulator.registry import KINDS
 
 # If an update is missing, it uses only one of the others.
 CARELESS = '''
@@ -45,6 +46,11 @@ def check(tmp_path, monkeypatch):
 
 def outcomes(found):
     return [(finding['outcome'], finding['what']) for finding in found]
+
+
+def test_defaults_that_depend_on_other_options_are_left_to_the_features():
+    subject = findings._subject_of('training', KINDS.read('fedavg'))
+    assert 'weighting' not in subject.options  # `samples` would count sizes twice under `by_size`
 
 
 def test_a_bias_is_a_note_without_a_declared_objective(check):

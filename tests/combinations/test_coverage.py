@@ -5,11 +5,13 @@ from pathlib import Path
 import pytest
 
 from simulator.contracts.optimum.features import FEATURES, QUICK, set_up
+from simulator.contracts.optimum.verdict import Verdict
 from simulator.registry import CATALOGUES, KINDS
 from tests.combinations import components, subjects
 from tests.combinations.batching import build_batch, stands_for
 from tests.combinations.cells import feature_sets
 from tests.combinations.exemptions import EXEMPTIONS, WARNINGS
+from tests.combinations.refusals import REFUSALS, failing_if_refused
 from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
 
 LEARNERS = [
@@ -66,9 +68,22 @@ def test_every_option_is_set_in_some_cell_or_has_a_reason(tmp_path: Path):
 
 def test_exemptions_name_existing_subjects_and_features():
     labels = {f'{kind}.{name}' for kind in components.TESTED_IN for name in CATALOGUES[kind]}
-    for cells, _ in EXEMPTIONS + WARNINGS:
-        assert cells.subjects <= SUBJECTS.keys()
+    for cells, _ in EXEMPTIONS + WARNINGS + REFUSALS:
+        assert cells.subjects <= SUBJECTS.keys() | SPECIAL_CASES.keys()
         assert cells.features | (cells.together_with or set()) <= FEATURES.keys() | labels
+
+
+@pytest.mark.parametrize(
+    ('subject', 'message', 'outcome'),
+    [
+        ('sharded', 'powersgd requires whole layers.', 'refused'),
+        ('sharded', 'Unknown key.', 'wrong'),
+        ('bsp', 'powersgd requires whole layers.', 'wrong'),
+    ],
+)
+def test_a_rejection_passes_only_where_it_is_expected(subject, message, outcome):
+    check = failing_if_refused(lambda _: Verdict('refused', message), [subject], {'powersgd'})
+    assert check(None).outcome == outcome
 
 
 def test_a_shared_run_does_not_stand_for_pairs_that_it_would_hide():

@@ -141,6 +141,18 @@ def top_k(setup: Setup) -> None:
     setup.options['compression'] = TOP_K
 
 
+@feature('compression', option='compression', rounds=NOISY, warns=('lagging_copies',))
+def biased_top_k(setup: Setup) -> None:
+    """Compress with top-k and no error feedback. All workers get the same target.
+
+    With different targets, the compression errors do not vanish at the optimum (Beznosikov et al.,
+    "On Biased Compression for Distributed Learning", JMLR 2023).
+    """
+    setup.options['compression'] = [{'top_k': {'fraction': 0.5}}]
+    setup.vary_problem(shared=True)
+    setup.gain /= 2  # half of each update is dropped
+
+
 @feature('compression', option='compression', rounds=NOISY)
 def powersgd(setup: Setup) -> None:
     """Compress gradients of rank 2 with rank-1 PowerSGD and error feedback."""
@@ -387,8 +399,9 @@ def attacker(setup: Setup) -> None:
     """Let a worker send huge values to a rule that drops the farthest vector."""
     use_rule(setup, {'cge': {'f': 1}}, {'nearest_neighbor_averaging': {'f': 1}})
     attack = {'constant': {'value': 30000}}
-    setup.sections['adversary'] = {'workers': {'nodes': [0], 'attack': attack}}
-    setup.absent.add(0)
+    worker = min(set(range(WORKERS)) - setup.absent)  # a late attacker would never reach the rule
+    setup.sections['adversary'] = {'workers': {'nodes': [worker], 'attack': attack}}
+    setup.absent.add(worker)
 
 
 @feature('rule', option='local_epochs', warns=('rule_bypassed', 'tolerance_exceeded'))

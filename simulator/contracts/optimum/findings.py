@@ -11,6 +11,7 @@ from simulator.contracts.optimum.features import FEATURES
 from simulator.contracts.optimum.lab import Lab, open_lab
 from simulator.contracts.optimum.setup import Subject
 from simulator.contracts.optimum.verdict import Exemption, Verdict, check_optimum
+from simulator.contracts.runs import without_defaults
 from simulator.errors import did_you_mean
 from simulator.registry.places import PLACES
 
@@ -56,7 +57,7 @@ def optimum_findings(kind: str, choice: Choice) -> Iterator[Finding]:
 
 
 def _subject_of(kind: str, choice: Choice) -> Subject:
-    training = PLACES[kind](choice.plain())['training']
+    training = PLACES[kind](without_defaults(choice))['training']
     [(name, options)] = ({training: {}} if isinstance(training, str) else training).items()
     subject = Subject(name, options or {})
     # Features set the length of local training.

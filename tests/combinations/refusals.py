@@ -1,0 +1,54 @@
+"""The cells whose scenario is expected to be rejected. Any other rejection fails its cell."""
+
+from simulator.contracts.optimum.verdict import Verdict
+from tests.combinations.exemptions import WALKS, Cells
+from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
+
+ALL = {*SUBJECTS, *SPECIAL_CASES}
+PUSH_SUM = {'push_sum', 'complete_push_sum'}
+RULES_WITH_F = {'trimmed_mean', 'attacker', 'attacker_training'}
+RULES = RULES_WITH_F | {'wide_clipping'}
+COMPRESSION = {'qsgd', 'random_k', 'top_k', 'biased_top_k', 'powersgd'}
+DATA_ATTACKS = ('label_flip', 'backdoor', 'model_replacement', 'dba', 'neurotoxin')
+TOO_FEW_VECTORS = 'requires n >= 2f + 1'
+
+# The cells, and a phrase that their error message must contain.
+REFUSALS = [
+    (Cells(ALL, {'adam'}, {'weight_decay'}), 'It is an option of sgd, adamw'),
+    (Cells({'scaffold', 'fednova'}, {'adam'}), 'requires `sgd`'),
+    (Cells(ALL, {'weighted'}, RULES), 'does not support weights'),
+    (Cells({'scaffold'}, {'other_weighting'}, RULES), 'does not support weights'),
+    # These aggregate one or two vectors at a time.
+    (Cells({'ssp', 'asp', 'noloco', 'moshpit', *WALKS}, RULES_WITH_F), TOO_FEW_VECTORS),
+    (Cells({'hierarchy'}, {'sampling', 'min_clients', 'by_size'}, RULES_WITH_F), TOO_FEW_VECTORS),
+    (Cells({'merge', 'scatter'}, RULES), 'requires the individual vectors'),
+    (Cells({'pairwise', *PUSH_SUM}, RULES), 'does not support `aggregation`'),
+    (Cells(PUSH_SUM, COMPRESSION), 'does not support `compression`'),
+    (Cells({'merge'}, {'qsgd'}), 'sends quantized codes'),
+    (
+        Cells({'sharded', 'replicas', 'scatter', 'streaming', 'decoupled'}, {'powersgd'}),
+        'requires whole layers',
+    ),
+    (Cells({'buckets'}, {'powersgd', 'local_steps'}), 'before it is complete'),
+    (Cells({'pipeline', 'tensor_parallel'}, {'batch_sizes'}), 'the same mini-batch size'),
+    (Cells({'choco'}, {'powersgd'}), 'no known contraction factor'),
+    (Cells({'bsp'}, {f'attacks.{name}' for name in DATA_ATTACKS}), 'requires class labels'),
+    (Cells({'bsp'}, {'attacks.dissensus'}), 'as in gossip'),
+    (Cells({'bsp'}, {'attacks.equivocate'}), 'only one receiver'),
+]
+
+
+def failing_if_refused(check, subjects, features):
+    """Return *check*, changed so that a rejection is wrong unless `REFUSALS` lists it."""
+
+    def strict_check(lab):
+        verdict = check(lab)
+        if verdict.outcome != 'refused' or any(
+            phrase in verdict.detail and cells.contain(subject, features)
+            for cells, phrase in REFUSALS
+            for subject in subjects
+        ):
+            return verdict
+        return Verdict('wrong', f'The scenario was rejected unexpectedly: {verdict.detail}')
+
+    return strict_check
