@@ -186,6 +186,8 @@ def everything(study: Study) -> Table:
         for title, key in TOTALS.items()
         if any(_total(g.first, key) > 0 for g in groups)
     }
+    if any(g.first.summary.get('mfu') for g in groups):
+        columns['MFU'] = summary_cells(groups, 'mfu', 'share')
     if any(mean_parts(g, 'step_bytes') for g in groups):
         sent = [[sum(mean_parts(g, 'step_bytes').values()) or np.nan] for g in groups]
         columns['traffic within a worker per step'] = _cells(sent, 'bytes')

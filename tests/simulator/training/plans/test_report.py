@@ -49,4 +49,5 @@ def test_the_experts_study_answers_its_question_with_one_seed(tmp_path):
     (report,) = tmp_path.rglob('report.html')
     text = report.read_text(encoding='utf-8')
     assert 'too few seeds' not in text
+    assert '>MFU<' in text  # in a sweep, the first table has only the compared metric
     assert all(f'{seconds} s' in text for seconds in (10.1, 18.8, 22.7, 27.9, 28.3))  # the guide's
