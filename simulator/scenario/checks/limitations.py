@@ -230,14 +230,14 @@ def _frozen_parameters(scenario: Scenario, learning: LearningSetup, info: RunInf
 
 
 def _optimizer_of_plan(scenario: Scenario, info: RunInfo) -> Iterator[str]:
-    """Yield a warning if a parallel plan is charged for another optimizer than the one in use."""
+    """Yield a warning if a parallel plan is timed with another optimizer than the one in use."""
     if scenario.parallelism is None or scenario.timing_only or info.optimizer is None:
         return
     if info.moments != ADAM_MOMENTS:
         yield Diagnostic(
-            'With `parallelism`, memory and the optimizer step are those of Adam, which keeps '
+            'With `parallelism`, the optimizer step takes as long as that of Adam, which keeps '
             f'{ADAM_MOMENTS} values per parameter, but {info.optimizer.name} keeps {info.moments}. '
-            'To train with the optimizer that is charged, use `adam` or `adamw`.',
+            'To train with the optimizer that is timed, use `adam` or `adamw`.',
             'approximate_costs',
         )
 
