@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -14,6 +15,7 @@ __all__ = ['choices', 'differing_defaults', 'effective_differences']
 ADVERSARY: Final = 'adversary'
 NOT_APPLICABLE: Final = '–'
 _COMPRESSION: Final = ('compression', 'compression_down')
+_LINK_LOSS: Final = re.compile(r'^(cluster\.(?:link|overrides\.links\..+?))\.loss\b')
 
 
 def effective_differences(groups: Sequence[Group]) -> dict[str, list[str]]:
@@ -30,7 +32,7 @@ def effective_differences(groups: Sequence[Group]) -> dict[str, list[str]]:
         settings[path] = [_algorithm(group)[0] for group in groups]
         for option, option_values in _training_options(groups).items():
             settings[f'training.{option}'] = [plain(value) for value in option_values]
-    return settings
+    return _with_network_terms(settings)
 
 
 def choices(groups: Sequence[Group]) -> dict[str, list[str]]:
@@ -46,10 +48,27 @@ def choices(groups: Sequence[Group]) -> dict[str, list[str]]:
         for path in differences([group.scenario for group in groups])
         for place in [*_adversary_keys(path, groups)] or [_component(path, groups[0].scenario)]
     ]
-    return {
+    settings = {
         path: name_values('', [group.first.chosen(path) for group in groups])
         for path in dict.fromkeys(paths)
     }
+    return _with_network_terms(settings)
+
+
+def _with_network_terms(settings: Mapping[str, list[str]]) -> dict[str, list[str]]:
+    """Name a link's stored `loss` as users write it, and an unset transport by its default.
+
+    Examples
+    --------
+    >>> _with_network_terms({'cluster.link.loss': ['0.1'], 'cluster.transport': ['none', 'tcp']})
+    {'cluster.link.message_loss': ['0.1'], 'cluster.transport': ['ideal (default)', 'tcp']}
+    """
+    shown = {_LINK_LOSS.sub(r'\1.message_loss', path): values for path, values in settings.items()}
+    if transports := shown.get('cluster.transport'):
+        shown['cluster.transport'] = [
+            'ideal (default)' if name == plain(None) else name for name in transports
+        ]
+    return shown
 
 
 def differing_defaults(groups: Sequence[Group]) -> dict[str, list[str]]:

@@ -287,6 +287,7 @@ def test_the_report_names_the_limit_and_the_factor(tmp_path):
     page = results.report(tmp_path / 'report.md')
     assert 'limited by the TCP window' in page.read_text()
     assert 'about 40 times as long' in page.read_text()
+    assert 'ideal (default)' in page.read_text().replace('\\', '')
 
 
 def test_a_stall_names_the_dropped_message(tmp_path):
