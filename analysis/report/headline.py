@@ -233,7 +233,23 @@ def _trend(study: Study) -> Markup:
     if winner is not None and winner in groups[1:-1]:
         optimum = design.where(groups.index(winner))
         sentence += say(' and was {} {}', criterion.measure.best, optimum)
+    elif winner is None:
+        sentence += _untested_optimum(study, groups)
     return sentence + '.'
+
+
+def _untested_optimum(study: Study, groups: list[Group]) -> Markup:
+    """Describe a best mean between the ends of a sweep, if the seeds are too few to test it."""
+    criterion, seeds = study.criterion, max(len(group.runs) for group in groups)
+    means = [criterion.mean(group) for group in groups]
+    if seeds >= SEEDS or not np.isfinite(means).all():
+        return Markup('')
+    best = means.index(max(means) if criterion.better(max(means), min(means)) else min(means))
+    value = criterion.format_mean(groups[best])
+    if value in (criterion.format_mean(groups[0]), criterion.format_mean(groups[-1])):
+        return Markup('')
+    where, caveat = study.design.where(best), _describe_untested(seeds)
+    return say('. The {} value was {} {}; {}', criterion.measure.best, value, where, caveat)
 
 
 def _rankings(study: Study) -> list[Verdict]:

@@ -802,3 +802,9 @@ def test_a_varied_quantity_keeps_the_unit_of_the_scenario(make_study, key, value
         f'Ring reached a test accuracy of 0.9 first up to {told}; elsewhere, no variant '
         'was significantly ahead of all others.'
     )
+
+
+def test_a_sweep_with_one_seed_names_its_best_value_as_untested(make_study):
+    results = {('', x): [time] for x, time in ((1, 2.0), (2, 1.0), (3, 3.0))}
+    text = answer(make_study(results, vary='clock.ssp.staleness'))
+    assert 'value was 1 s at a staleness of 2; with 1 seed, significance was not tested' in text
