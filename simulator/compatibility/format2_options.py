@@ -52,6 +52,7 @@ OLD_BEHAVIOR: dict[str, Any] = {
         for role in ('workers', 'servers', 'peers', 'ranks')
         for key in ('lr', 'local_epochs', 'assumed_count')
     },
+    'learning.eval_batch_size': None,
     'learning.augmentation.crop': 0,
     'learning.augmentation.flip': False,
     'partitions:column.in_order': False,

@@ -161,7 +161,6 @@ class FreshBatches:
             request.batches = own
             if request.noise is not None:
                 request.noise = request.noise[..., : model.noise] if model.noise else None
-        # No computation may still run when the next batches seed the global generators.
         return list(compute_batch(model, batches, renumbered))
 
     def _compute_in_parts(

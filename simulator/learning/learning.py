@@ -97,9 +97,8 @@ class Learning:
         self.shards = shards
         self.held_out = data.held_out
         self.server_batch_size = _per_worker(batch, shards)[0] or len(data.held_out.server)
-        self.initial = freeze_array(model.init(seeds.stream('initial')))
-        if isinstance(model, TorchModel):
-            model.init_frozen(seeds.stream('initial'))
+        initialize = model.reset if isinstance(model, TorchModel) else model.init
+        self.initial = freeze_array(initialize(seeds.stream('initial')))
         self.taken: list[str] = []
         self.model_statistics: Floats | None = None
         is_lazy = lazy_inputs(data.train.inputs) is not None
@@ -172,7 +171,7 @@ class Learning:
             ``vocabulary``.
         fitting : bool
             Load only the layers whose names and shapes match. The others keep their random
-            initialization, and running statistics are reset.
+            initialization, and a built-in model's running statistics are reset.
 
         Raises
         ------
@@ -182,8 +181,10 @@ class Learning:
         check_vocabulary(self.data.vocabulary, held)
         if fitting:
             self.initial, self.taken = load_matching_layers(self.model, self.initial, held)
+            self.pool.statistics = self.model.statistics  # a module has loaded its buffers
             return
         self.initial = restore(self.model, held)
+        self.pool.statistics = self.model.statistics
         self.taken = common(self.model, {'layout': layout(self.model)})
         if 'statistics' in held:
             self.pool.statistics = freeze_array(np.asarray(held['statistics'], np.float32))

@@ -19,6 +19,7 @@ from simulator.learning.requests import (
     Result,
     ResultTuple,
     compute_batch,
+    start_in_threads,
 )
 
 
@@ -189,10 +190,18 @@ class GradientPool:
                 pending.result, pending.request = Result(*result), None
         self._requested.clear()
 
-    def results(self, requests: Sequence[GradientRequest]) -> Iterator[ResultTuple]:
-        """Compute requests of one `kind` together."""
-        compute = self._fresh.compute if self._fresh else compute_batch
-        return compute(self.model, self.samples, requests)
+    def results(
+        self, requests: Sequence[GradientRequest], *, among_others: bool = False
+    ) -> Iterator[ResultTuple]:
+        """Compute requests of one `kind` together. See `compute_batch` for *among_others*."""
+        model, samples, fresh = self.model, self.samples, self._fresh
+        if fresh is None:
+            return compute_batch(model, samples, requests, among_others=among_others)
+        if among_others and len(requests) == 1:  # the thread makes the batches too
+            return start_in_threads(
+                model, lambda part: list(fresh.compute(model, samples, part)), [requests]
+            )
+        return fresh.compute(model, samples, requests)
 
     def settle(self, pending: Pending) -> None:
         """Compute a pending request if necessary, and update its worker's running statistics."""

@@ -125,13 +125,23 @@ def compute_batch(
     if module is None or module.is_vectorized(len(requests), steps, batch):
         parts = [requests[chunk] for chunk in chunks(len(requests), model.footprint(batch))]
         compute = partial(_compute_chunk, model, samples)
-        is_parallel = module is None
+        is_parallel = module is None  # vmap changes the process's warning filters
     else:
         parts = [[request] for request in requests]
         compute = partial(_compute_on_device, module, samples)
         is_parallel = True
-    is_parallel = is_parallel and (among_others or len(parts) > 1)
-    threads = _threads() if is_parallel and _gains_from_threads(model, parts[0]) else None
+    if is_parallel and (among_others or len(parts) > 1):
+        return start_in_threads(model, compute, parts)
+    return chain.from_iterable(map(compute, parts))
+
+
+def start_in_threads(
+    model: Model,
+    compute: Callable[[Sequence[GradientRequest]], list[ResultTuple]],
+    parts: Sequence[Sequence[GradientRequest]],
+) -> Iterator[ResultTuple]:
+    """Start *compute* on each chunk of requests, or defer it if threads would not be faster."""
+    threads = _threads() if _gains_from_threads(model, parts[0]) else None
     if threads is None:
         return chain.from_iterable(map(compute, parts))
     context = copy_context()  # warnings are collected per run
@@ -143,9 +153,12 @@ def _gains_from_threads(model: Model, chunk: Sequence[GradientRequest]) -> bool:
     if not getattr(model, 'concurrent', False):
         return False
     batch = chunk[0].batches.shape[1]
-    flops = len(chunk) * batch * model.forward_flops
-    layers = sum(layer.flops > 0 and layer.parameters + layer.frozen > 0 for layer in model.layers)
-    return flops >= THREAD_FLOPS * max(1, layers) or model.footprint(batch) > CACHE / 2
+    if model.footprint(batch) > CACHE / 2:
+        return True
+    flops: float = len(chunk) * batch * model.forward_flops
+    return flops >= THREAD_FLOPS and flops >= THREAD_FLOPS * sum(
+        layer.flops > 0 and layer.parameters + layer.frozen > 0 for layer in model.layers
+    )
 
 
 @cache

@@ -312,6 +312,12 @@ class Learning(Section):
 
     Specify one size, a list with one size per worker, or a mapping such as {0..3: 16, 4: full}.
     """
+    eval_batch_size: Annotated[int, Gt(0)] | None = None
+    """Samples per forward pass in evaluation, which affects only host memory and rounding.
+
+    By default, a PyTorch module uses the largest `batch_size` up to 512, and a built-in network
+    uses 512 samples or time steps.
+    """
     optimizer: Annotated[Choice, OPTIMIZERS]
     """Optimizer and its learning rate."""
     lr_schedule: Annotated[Choice, SCHEDULES, Alias('lr_scheduler', was='schedule')] = (

@@ -244,10 +244,8 @@ class LazyInputs:
         return self._read(self._rows[index].tolist(), seeds)
 
     def _read(self, rows: Sequence[int], seeds: Sequence[int]) -> Pair:
-        if not self.is_random:
-            return self._reader.read(rows)
-        with preserved_generators():
-            return self._reader.read(rows, seeds)
+        with preserved_generators():  # also keeps threads from reading the dataset together
+            return self._reader.read(rows, seeds if self.is_random else None)
 
 
 def lazy_inputs(inputs: object) -> LazyInputs | None:

@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from simulator._host import one_torch_thread
 from simulator.errors import DataError
 from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, reuse_freed_memory
 from simulator.learning.models.model import Evaluation, Gradients
@@ -123,7 +124,7 @@ class TorchModel:
         template, loss = self._new_template(0, candidate_formats(task), built)
         self._template, self._module, self._inputs = template, template.module, template.inputs
         self.root: str = type(self._module).__name__
-        self.dimension = sum(p.numel() for p in self._parameters(trainable=True).values())
+        self.dimension: int = sum(p.numel() for p in self._parameters(trainable=True).values())
         if not self.dimension:
             raise DataError(
                 'torch: The module has no trainable parameters. Add at least one parameter '
@@ -159,7 +160,7 @@ class TorchModel:
         return flatten(parameters_of(self._initialized(rng), trainable=True))
 
     @reproducible_torch()
-    def init_frozen(self, rng: np.random.Generator) -> Floats:
+    def reset(self, rng: np.random.Generator) -> Floats:
         """Like `init`, and also take the frozen parameters and buffers from the new module."""
         module = self._initialized(rng)
         own = {**self._parameters(trainable=False), **self._buffers()}
@@ -241,13 +242,14 @@ class TorchModel:
         return Gradients(losses.astype(np.float32), gradients, added / self.statistics_momentum)
 
     @DIVERGENCE
-    @reproducible_torch()
     def compute_request(
         self, request: GradientRequest, load: LoadBatches, rules: Regularization | None = None
     ) -> ResultTuple:
         """Compute one worker's gradient or local steps on the device."""
         statistics = self.statistics if request.statistics is None else request.statistics
-        with self._replicas.borrow() as replica, self._torch.enable_grad():
+        # cuDNN's settings take a tenth of a small step
+        settings = reproducible_torch() if self._on.is_gpu else one_torch_thread()
+        with settings, self._replicas.borrow() as replica, self._torch.enable_grad():
             return self._trainer.run(replica, request, statistics, load, rules)
 
     def is_vectorized(self, workers: int, steps: int, batch: int) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -98,7 +99,7 @@ class Device:
     def tensor(self, array: NDArray[Any]) -> Tensor:
         """Copy an array to the device, keeping its dtype."""
         # let PyTorch allocate it: rounding may depend on memory alignment
-        tensor = self.torch.empty(array.shape, dtype=self._dtype(array.dtype), device=self.place)
+        tensor = self.torch.empty(array.shape, dtype=_torch_dtype(array.dtype), device=self.place)
         self.upload(array, tensor)
         return tensor
 
@@ -107,12 +108,14 @@ class Device:
         if self.place.type == 'cpu':
             tensor.numpy()[...] = array
         else:
-            tensor.copy_(self.torch.from_numpy(np.require(array, requirements='CW')))
+            tensor.copy_(self.torch.from_numpy(np.require(array, requirements=('C', 'W'))))
 
     def array(self, tensor: Tensor) -> NDArray[Any]:
         """Download a tensor. On the CPU, the array shares its memory."""
         array: NDArray[Any] = tensor.cpu().numpy()
         return array
 
-    def _dtype(self, dtype: np.dtype[Any]) -> Any:
-        return getattr(self.torch, dtype.name)
+
+@cache
+def _torch_dtype(dtype: np.dtype[Any]) -> Any:
+    return getattr(sys.modules['torch'], dtype.name)

@@ -15,6 +15,7 @@ from simulator.learning.distillation import check_student, prepare_distillation
 from simulator.learning.fresh_batches import CropAndFlip
 from simulator.learning.learning import deal
 from simulator.learning.models.foreign import TorchModel
+from simulator.learning.models.network import Network
 from simulator.learning.partitions import Shards
 from simulator.scenario.build.datasets import load_dataset
 from simulator.scenario.schema import Distillation
@@ -89,7 +90,9 @@ def assemble_learning(
         convert_to_backend(section, model),
         batch_sizes(section.batch_size, len(shards)),
     )
-    if isinstance(model, TorchModel):  # a batch that fits in training also fits in evaluation
+    if section.eval_batch_size and isinstance(model, Network | TorchModel):
+        model.eval_batch_size = section.eval_batch_size
+    elif isinstance(model, TorchModel):  # a batch that fits in training also fits in evaluation
         largest = max(size or len(shard) for size, shard in zip(batches, shards, strict=True))
         model.eval_batch_size = min(largest, TorchModel.eval_batch_size)
     return Learning(

@@ -280,6 +280,7 @@ def _check_learning(
     if model is None:
         return None
     yield from _try_build(('learning', 'backend'), lambda: convert_to_backend(section, model))
+    yield from _check_eval_batch_size(section, model)
     if 'dead_units' in scenario.evaluate.also:
         yield from _try_build(('evaluate', 'also'), lambda: check_hidden(model, data))
     if 'grams' in scenario.evaluate.also:
@@ -314,6 +315,12 @@ def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
             kind='not_checked',
         )
         return None
+
+
+def _check_eval_batch_size(section: Learning, model: Model) -> Iterator[Violation]:
+    if section.eval_batch_size and not hasattr(model, 'eval_batch_size'):
+        message = f'`{section.model.name}` does not evaluate in batches. Remove this key.'
+        yield Violation(('learning', 'eval_batch_size'), message, at_key=True)
 
 
 def _check_batch_norm(section: Learning, model: Model, workers: int) -> Iterator[Violation]:

@@ -77,8 +77,9 @@ class FedAvgOptions(PrivateOptions):
     Parameters
     ----------
     local_layers : list of str, optional
-        Layers that stay on each client and are never sent: layer names, `head` for the last layer
-        (FedPer) or `normalization` (FedBN). The clients' own models are then evaluated.
+        Layers that stay on each client and are never sent: layer names, patterns such as
+        `*lora_B*`, `head` for the last layer executed (FedPer) or `normalization` (FedBN). The
+        clients' own models are then evaluated.
     """
 
     local_layers: Annotated[list[str], MinLen(1)] | None = None

@@ -74,7 +74,9 @@ class SharedLayers:
     """
 
     def __init__(self, node: Node, names: Sequence[str]):
-        self.local = resolve_local_layers(names, [*node.layers], node.normalization_layers)
+        self.local = resolve_local_layers(
+            names, [*node.layers], node.normalization_layers, node.head_layers
+        )
         self._shares_statistics = set(self.local).isdisjoint(node.normalization_layers)
         self._parts: list[slice] = []
         start = 0

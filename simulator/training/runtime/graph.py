@@ -17,9 +17,11 @@ import numpy as np
 from simulator.learning import GradientPool, Learning, Optimizer, freeze_array
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.batches import Indices
-from simulator.learning.requests import GRADIENT
+from simulator.learning.optimizers.optimizer import rule_of
+from simulator.learning.requests import GRADIENT, MEMORY
 from simulator.training.resume.journal import Journal
 from simulator.training.resume.marks import Rows, Skippable, pure
+from simulator.training.resume.values import SKIPPED
 from simulator.training.runtime.optimizing import Stepped, has_state, parameters_of
 from simulator.training.runtime.skipping import evaluate
 from simulator.training.runtime.statistics import Statistics
@@ -51,6 +53,7 @@ class Training(Batched, Skippable):
     optimizer: Optimizer
     steps: int
     samples: int
+    _started: tuple[list[Contribution], Iterable[Any]] | None = None
     user_code = 'model, dataset or optimizer'
 
     def __call__(self, rows: list[Any]) -> Iterator[Any]:
@@ -58,15 +61,12 @@ class Training(Batched, Skippable):
 
         Each row holds the operands of one request. See `Graph.local_steps`.
         """
-        contributions: list[Contribution] = []
-        for start, *optimizer_inputs, contribution in rows:
-            contribution.parameters = start
-            if optimizer_inputs:
-                contribution.state = self._state(start, *optimizer_inputs)
-            contributions.append(contribution)
+        started, self._started = self._started, None
+        if started is None or started[0][0] is not rows[0][-1]:
+            started = self._begin(rows)
+        contributions, results = started
         rows.clear()  # the values may be large
         is_stateful = has_state(self.optimizer)
-        results = self._results(contributions)
         for contribution, result in zip(contributions, results, strict=True):
             value, loss, state, statistics, remains = result
             self._complete(contribution, loss, (statistics, remains) if statistics.size else None)
@@ -87,14 +87,38 @@ class Training(Batched, Skippable):
         contribution.parameters = EMPTY
         contribution.state = ()
         contribution.noise = None
+        contribution.statistics = None
         contribution.loss = loss
         contribution.computed = None
         if measured is not None:
             contribution.measured = measured
             self.pool.take_in(contribution.worker, *measured)
 
-    def _results(self, contributions: list[Contribution]) -> Iterable[Any]:
-        return self.pool.results(contributions)
+    def start(self, vectors: Sequence[Vector]) -> None:
+        """Begin to compute *vectors* in other threads, if that is faster. The next call ends it."""
+        rows = [
+            [operand.result if type(operand) is Vector else operand for operand in vector.operands]
+            for vector in vectors
+        ]
+        self._started = self._begin(rows, among_others=True)
+
+    def _begin(
+        self, rows: list[Any], *, among_others: bool = False
+    ) -> tuple[list[Contribution], Iterable[Any]]:
+        pool, contributions = self.pool, []
+        for start, *operands, contribution in rows:
+            contribution.parameters = start
+            if pool.reads_statistics:
+                carried = operands.pop()
+                own = pool.running(contribution.worker)
+                contribution.statistics = own if carried is None else carried
+            if operands:
+                contribution.state = self._state(start, *operands)
+            contributions.append(contribution)
+        return contributions, self._results(contributions, among_others=among_others)
+
+    def _results(self, contributions: list[Contribution], *, among_others: bool) -> Iterable[Any]:
+        return self.pool.results(contributions, among_others=among_others)
 
     def _state(self, start: Floats, previous: Any, *extras: Floats) -> Any:
         state = previous.state if isinstance(previous, Stepped) else self.optimizer.init(start)
@@ -104,7 +128,7 @@ class Training(Batched, Skippable):
 class NoTraining(Training):
     """Replaces `Training` in a timing-only run: each worker's update is a fixed random vector."""
 
-    def _results(self, contributions: list[Contribution]) -> Iterator[Any]:
+    def _results(self, contributions: list[Contribution], *, among_others: bool) -> Iterator[Any]:
         for contribution in contributions:
             start = contribution.parameters
             update = _fixed_update(contribution.worker, len(start))
@@ -144,6 +168,7 @@ class Graph:
         self._has_adversary = has_adversary
         self._learning = learning
         self._training = cache(partial(NoTraining if timing_only else Training, learning.pool))
+        self.statistics_momentum: float = getattr(learning.model, 'statistics_momentum', 1 - MEMORY)
         self._initial_statistics: Statistics | None = None
         self._empty = self.constant(EMPTY)
         if learning.pool.statistics.size:
@@ -271,6 +296,9 @@ class Graph:
         start = operands[0]
         contribution: Contribution = operands[-1]
         batches = contribution.batches
+        if self._learning.pool.reads_statistics:
+            carried = start.statistics.estimate if start.statistics else None
+            operands = *operands[:-1], carried, contribution
         contribution.computed = vector = Vector(
             self,
             next(self._numbers),
@@ -339,6 +367,8 @@ class Graph:
         for level in sorted(levels):
             batches = levels.pop(level)
             singles = batches.pop(None, [])[::-1]
+            if len(batches) > 1 and not self._is_resumed(batches.values()):
+                _start_training(batches.values())
             if (journal := self.journal) and (journal.is_active or journal.has_skipped):
                 while batches:
                     evaluate(journal, batches.popitem()[1], _compute_together)
@@ -348,6 +378,16 @@ class Graph:
                 _compute_together(batches.popitem()[1])
             while singles:
                 singles.pop().compute()
+
+    def _is_resumed(self, batches: Iterable[list[Vector]]) -> bool:
+        """Return whether a replay skips these vectors, or has skipped one of their operands."""
+        journal = self.journal
+        if journal is None or not (journal.is_replaying or journal.has_skipped):
+            return False
+        operands = chain.from_iterable(map(_operands_of, chain.from_iterable(batches)))
+        return journal.is_replaying or any(
+            type(operand) is Vector and operand.result is SKIPPED for operand in operands
+        )
 
     def _pending(self, wanted: Iterable[Vector]) -> list[Vector]:
         """Return all unevaluated dependencies of the given vectors, in creation order."""
@@ -376,6 +416,22 @@ def _statistics_after_training(before: Floats, _: Any, contribution: Contributio
     if contribution.optimizer is GRADIENT:
         return added / (1 - remains)
     return remains * before + added
+
+
+def _start_training(batches: Iterable[list[Vector]]) -> None:
+    """Start the training tasks of different sizes, longest first, so that they run in parallel.
+
+    A plug-in's optimizer waits for its turn, because it may have state or issue warnings.
+    """
+    training = [
+        vectors
+        for vectors in batches
+        if type(function := vectors[0].function) is Training
+        and (function.optimizer is GRADIENT or rule_of(function.optimizer.update))
+    ]
+    if len(training) > 1:
+        for vectors in sorted(training, key=lambda vectors: -vectors[0].function.samples):
+            vectors[0].function.start(vectors)
 
 
 def _by_level(pending: list[Vector]) -> defaultdict[int, defaultdict[Any, list[Vector]]]:

@@ -15,7 +15,7 @@ from simulator.catalogue.calls import described_value
 from simulator.errors import AlgorithmError, resembling
 from simulator.learning import Optimizer
 from simulator.learning.batches import Indices
-from simulator.learning.layout import normalization_layers
+from simulator.learning.layout import head_layers, normalization_layers
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.aggregation import Aggregation
@@ -223,6 +223,11 @@ class Node:
     def normalization_layers(self) -> list[str]:
         """The names of the normalization layers in `layers`, such as batch normalization."""
         return normalization_layers(self._services.experiment.learning.model)
+
+    @property
+    def head_layers(self) -> list[str]:
+        """The name of the last executed layer in `layers`, and of any that shares its weights."""
+        return head_layers(self._services.experiment.learning.model)
 
     def score_personal_layers(self, layers: Iterable[str]) -> None:
         """Use each worker's personalized layers on top of the global model during evaluation.

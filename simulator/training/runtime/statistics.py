@@ -22,7 +22,6 @@ import numpy as np
 from simulator._diagnostics import Diagnostic
 from simulator.catalogue import Choice
 from simulator.learning.arrays import Floats
-from simulator.learning.requests import MEMORY
 from simulator.notices import warn
 from simulator.robust.aggregation import Context, aggregate, inputs_of, problems, promises
 from simulator.training.resume.marks import pure
@@ -94,7 +93,8 @@ def newer(first: Statistics, second: Statistics) -> Statistics:
 
 def update_statistics(model: Statistics, update: Statistics, *, is_gradient: bool) -> Statistics:
     """Return a model's running statistics after applying a gradient or model update."""
-    fraction = 1 - MEMORY if is_gradient else min(1.0, update.mass / (model.mass or 1.0))
+    momentum = model.estimate.graph.statistics_momentum
+    fraction = momentum if is_gradient else min(1.0, update.mass / (model.mass or 1.0))
     if fraction > 1 - 1e-6:  # a mean's coefficients sum to 1 only up to rounding
         return Statistics(update.estimate, model.mass, max(model.age, update.age))
     return combine_statistics(partial(_mean, (1 - fraction, fraction)), (model, update)).scaled(

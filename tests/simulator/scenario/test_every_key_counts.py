@@ -51,6 +51,7 @@ COVERED_ELSEWHERE = (
     'adversary.peers.',
     'adversary.ranks.',
     'learning.backend',
+    'learning.eval_batch_size',  # in learning/test_evaluation_batches.py
     'learning.validation.by',  # in scenarios/test_benchmark_protocol.py
     'checkpoint.',  # in training/test_checkpoints.py
     'parallelism.',  # in training/plans/test_runs.py

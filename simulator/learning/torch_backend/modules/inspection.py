@@ -33,7 +33,7 @@ class Behavior(NamedTuple):
     momentum : float
         The largest fraction of a running statistic that one batch replaces.
     is_random : bool
-        Whether the forward pass uses a global random number generator.
+        Whether the forward pass or the loss uses a global random number generator.
     samples_in_backward : bool
         Whether the backward pass does, as it does with activation checkpointing and dropout.
     is_repeatable : bool
@@ -65,13 +65,15 @@ def inspect_module(template: Template, objective: Objective) -> Behavior:
     module, sample = template.module.train(), template.inputs.sample
     root = type(module).__name__
     with seeded(0):
-        batch = sample(2)
+        batch, targets = sample(2), objective.sample_targets(2)
     with _restoring_buffers(module), seeded(0):
         before = generator_states()
         uses, outputs = _parameter_uses(module, batch)
+        loss = objective(outputs, targets)
         is_random = generator_states() != before
     with _restoring_buffers(module), seeded(0):
-        is_repeatable = _are_close(outputs, _parameter_uses(module, batch)[1], objective)
+        repeated = objective(_parameter_uses(module, batch)[1], targets)
+        is_repeatable = bool(loss.isclose(repeated, equal_nan=True).all())
     with _restoring_buffers(module), seeded(0), torch.enable_grad():
         statistics = _changing_buffers(module, template)
         layers = tuple(_describe_layers(template, uses, root))
@@ -125,11 +127,6 @@ def _parameter_uses(module: Any, batch: Tensor) -> tuple[list[list[str]], Any]:
 
     with torch.no_grad(), watching_tensors(record):
         return uses, module(batch)
-
-
-def _are_close(first: Any, second: Any, objective: Objective) -> bool:
-    losses = [objective(outputs, objective.sample_targets(2)) for outputs in (first, second)]
-    return bool(losses[0].isclose(losses[1], equal_nan=True).all())
 
 
 def _head(module: Any, uses: list[list[str]]) -> list[str]:

@@ -51,14 +51,14 @@ class Trainer:
         """Compute *request*, starting from the running *statistics*."""
         device, update, state = self.device, request.optimizer.update, request.state
         replica.load(request.parameters, statistics, training=True)
-        is_plain = isinstance(update, SgdUpdate) and not update.weight_decay and rules is None
+        is_plain = rules is None and not getattr(update, 'weight_decay', 0)
         optimizer = None if request.optimizer is GRADIENT else on_device(update, state, device)
         losses = []
         with restoring_generators() if self.behavior.is_random else nullcontext():
-            for step, batch in enumerate(self._batches(request, load)):
+            for step, (inputs, targets) in enumerate(self._batches(request, load)):
                 noise = None if request.noise is None else request.noise[step]
                 factor = 1.0 if request.factors is None else float(request.factors[step])
-                loss, gradients = self._backpropagate(replica, *batch, noise)
+                loss, gradients = self._backpropagate(replica, inputs, targets, noise)
                 losses.append(loss)
                 if is_plain and isinstance(update, SgdUpdate):
                     replica.descend(gradients, update.lr * factor)

@@ -7,6 +7,7 @@ rounding that comes with them are the same in every run.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from statistics import median_low
 from typing import Any
 
 from simulator.learning.models.model import Part
@@ -17,13 +18,19 @@ from simulator.learning.torch_backend.seeding import seeded
 
 __all__ = ['favors_channels_last', 'favors_vmap', 'use_channels_last']
 
-VMAP_WORKERS = 6
+VECTOR_CHANNELS = 16
+"""The number of channels that fill a vector register. With fewer, channels-last is slower."""
+
+VMAP_WORKERS = 5
 """The number of workers from which `vmap` makes up for its own overhead."""
 
-VMAP_FLOPS = 500_000
+VMAP_FLOPS = 2_500_000
 """Forward FLOPs per batch and layer below which a step's time is mostly overhead."""
 
-VMAP_PARAMETERS = 20_000
+VMAP_CONVOLUTION_FLOPS = 750_000
+"""The same for a module with convolutions, which `vmap` turns into slower grouped ones."""
+
+VMAP_PARAMETERS = 40_000
 """Parameters per layer above which stacking the workers' vectors costs more than it saves."""
 
 
@@ -31,9 +38,12 @@ def favors_vmap(module: Any, layers: Sequence[Part], workers: int, batch: int) -
     """Return whether one `vmap` call is faster than a loop over the workers."""
     import torch
 
+    if workers < VMAP_WORKERS:
+        return False
+    has_kernels = any(len(array.shape) > 2 for layer in layers for array in layer.arrays.values())
+    limit = VMAP_CONVOLUTION_FLOPS if has_kernels else VMAP_FLOPS
     return (
-        workers >= VMAP_WORKERS
-        and batch * sum(layer.flops for layer in layers) <= VMAP_FLOPS * len(layers)
+        batch * sum(layer.flops for layer in layers) <= limit * len(layers)
         and sum(layer.parameters for layer in layers) <= VMAP_PARAMETERS * len(layers)
         and not any(isinstance(layer, torch.nn.RNNBase) for layer in module.modules())
     )
@@ -43,7 +53,9 @@ def favors_channels_last(template: Template, objective: Objective) -> bool:
     """Return whether a module's convolutions work, and are faster, in channels-last memory."""
     import torch
 
-    if not any(isinstance(layer, torch.nn.Conv2d) for layer in template.module.modules()):
+    layers = template.module.modules()
+    widths = [layer.out_channels for layer in layers if isinstance(layer, torch.nn.Conv2d)]
+    if not widths or median_low(widths) < VECTOR_CHANNELS:
         return False
     trial = copy_module(template.module).train()
     use_channels_last(trial)

@@ -242,7 +242,7 @@ def test_a_channels_first_module_gets_channels_first_images(shape, flatten):
     images = RNG.random((5, *shape), np.float32)
     planes = torch.from_numpy(images[:, None] if len(shape) == 2 else images.transpose(0, 3, 1, 2))
     pooling = nn.AdaptiveMaxPool2d(2)
-    module = nn.Sequential(nn.Conv2d(planes.shape[1], 4, 2), pooling, flatten(), nn.Linear(16, 3))
+    module = nn.Sequential(nn.Conv2d(planes.shape[1], 16, 2), pooling, flatten(), nn.Linear(64, 3))
     # If both layouts fit, the dataset's own is kept.
     inputs = torch.from_numpy(images) if shape == (3, 3, 3) else planes.contiguous()
     outputs = wrap(module, Task(shape, 3)).outputs(vector_of(module)[None], images[None])[0]

@@ -167,7 +167,9 @@ def test_a_long_chain_takes_no_stack(graph):
 def test_all_of_a_level_is_computed_at_once(graph, model, monkeypatch):
     calls, compute_batch = [], pools.compute_batch
     monkeypatch.setattr(
-        pools, 'compute_batch', lambda *args: (calls.append(len(args[2])), compute_batch(*args))[1]
+        pools,
+        'compute_batch',
+        lambda *args, **options: (calls.append(len(args[2])), compute_batch(*args, **options))[1],
     )
     first = [
         graph.local_steps(worker, model, *drawn().next_batches(worker, 1), SGD)[0]

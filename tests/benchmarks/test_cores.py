@@ -1,0 +1,59 @@
+"""What a second core gives a FedAvg run with clients of unequal sizes. It needs an idle machine."""
+
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from time import perf_counter
+
+import numpy as np
+import pytest
+from threadpoolctl import threadpool_limits
+
+import bosphorus
+from simulator.learning import requests
+
+MODELS = ['built-in fedavg_mlp', 'built-in lenet', 'module LeNet', 'module with dropout']
+
+
+def build_model(name):
+    kind, _, model = name.partition(' ')
+    if kind == 'built-in':
+        return model
+    nn = pytest.importorskip('torch').nn
+    return nn.Sequential(
+        *(nn.Conv2d(1, 6, 5), nn.ReLU(), nn.MaxPool2d(2)),
+        *(nn.Conv2d(6, 16, 5), nn.ReLU(), nn.MaxPool2d(2)),
+        *(nn.Flatten(), nn.Dropout(0.5 if 'dropout' in model else 0.0)),
+        *(nn.Linear(256, 120), nn.ReLU(), nn.Linear(120, 84), nn.ReLU(), nn.Linear(84, 10)),
+    )
+
+
+@pytest.mark.parametrize('name', MODELS)
+def test_two_cores_against_one(benchmark, name, tmp_path, monkeypatch):
+    rng = np.random.default_rng(0)
+    images, labels = rng.random((6100, 28, 28), np.float32), np.arange(6100) % 10
+    scenario = {
+        'stop': {'rounds': 4},
+        'evaluate': {'every': '4 rounds'},
+        'cluster': {'topology': {'star': {'clients': 10, 'servers': 1}}},
+        'learning': {
+            'data': (images[:6000], labels[:6000], images[6000:], labels[6000:]),
+            'partition': {'dirichlet': {'alpha': 0.5}},
+            'model': build_model(name),
+            'optimizer': {'sgd': {'lr': 0.01}},
+        },
+        'training': {'fedavg': {'local_epochs': 2}},
+    }
+
+    def run(threads, folder):
+        monkeypatch.setattr(requests, '_threads', lambda: threads)
+        start = perf_counter()
+        [run_folder] = bosphorus.run(scenario, out=tmp_path / folder, progress=False).folders
+        return perf_counter() - start, (run_folder / 'model.npz').read_bytes()
+
+    with ThreadPoolExecutor(2, 'learning', threadpool_limits, (1, 'openmp')) as threads:
+        benchmark.pedantic(run, (threads, 'warm-up'), rounds=1)
+        trials = [(run(None, f'one-{k}'), run(threads, f'two-{k}')) for k in range(2)]
+    one, two = (min(seconds for seconds, _ in column) for column in zip(*trials, strict=True))
+    benchmark.extra_info['times faster on two cores'] = one / two
+    sys.stdout.write(f'\n{name}: {one:.1f} s on one core, {one / two:.2f} x as fast on two\n')
+    assert len({model for trial in trials for _, model in trial}) == 1
