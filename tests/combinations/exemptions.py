@@ -62,6 +62,10 @@ EXEMPTIONS = [
         Exemption('A crash destroys the steps that a peer has not yet passed on.', 'mixture'),
     ),
     (
+        Cells({'epidemic'}, {'churn'}, {'top_k'}),
+        Exemption('A crash destroys the steps that compression has held back.', 'mixture'),
+    ),
+    (
         Cells(RACES - GOSSIP, {'attacker', 'attacker_training'}),
         Exemption('When the attacker loses the race, the rule drops an honest worker.', 'mixture'),
     ),
@@ -73,6 +77,12 @@ WARNINGS = [
     (Cells(GRADIENTS, {'server_momentum'}, {'momentum', 'nesterov', 'weight_decay'}), 'no_effect'),
     # Each update has one gradient, so there is nothing to weight.
     (Cells({'ssp'}, {'weighted'}, {'batch_sizes'}), 'no_effect'),
+    # A random walk continues from a compressed copy, which lags behind its sender's model.
+    (Cells(WALKS, {'churn'}, {'top_k', 'random_k'}), 'lagging_copies'),
+    # PowerSGD has no contraction factor from which to derive a safe consensus step.
+    (Cells({'pairwise'}, {'powersgd'}, {'curvature'}), 'lagging_copies'),
+    # With a timeout, a lost share is not sent again. Peers that wait for it skip many rounds.
+    (Cells({'push_sum'}, {'message_loss'}, {'leave'}), 'short_timeout'),
     # Updates are scaled to one norm, so CGE cannot find the attacker.
     (Cells({'gauntlet'}, {'attacker'}), 'rule_bypassed'),
     # SCAFFOLD keeps the last control variate of a client that left.

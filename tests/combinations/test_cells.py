@@ -2,12 +2,18 @@
 
 import pytest
 
+from simulator.contracts.optimum.features import FEATURES, NOISY, set_up
 from simulator.contracts.optimum.lab import open_lab
 from tests.combinations.cells import list_cells, seeded_sample
+from tests.combinations.subjects import SUBJECTS
 
 PLAIN, SINGLES, PAIRS = map(list_cells, range(3))
 EXACT = [name for name in PLAIN if name.startswith(('same/', 'unchanged/'))]
 SAMPLE = seeded_sample(SINGLES, 8) + seeded_sample(PAIRS, 6)
+FORMER_FAULTS = [
+    'optimum/scatter/top_k+weight_decay',  # the sum was compressed without error feedback
+    'optimum/dpsgd/top_k+churn',  # a returning peer's public copy was the initial model
+]
 
 
 @pytest.fixture(scope='module')
@@ -25,3 +31,14 @@ def test_exact_checks_hold_without_features(lab, name):
 def test_sampled_cell_is_right_or_says_why_not(lab, name):
     verdict = (SINGLES | PAIRS)[name](lab)
     assert verdict.outcome != 'wrong', verdict.detail
+
+
+@pytest.mark.parametrize('name', FORMER_FAULTS)
+def test_pair_that_was_wrong_is_right(lab, name):
+    assert PAIRS[name](lab).outcome == 'right'
+
+
+def test_push_sum_stays_finite_while_a_peer_receives_nothing(lab):
+    features = [FEATURES['message_loss'], FEATURES['leave']]
+    outcome = lab.run(set_up(SUBJECTS['push_sum'], features, NOISY))
+    assert abs(outcome.model['parameters']).max() < 2  # those of the optimum are near 1

@@ -26,6 +26,7 @@ __all__ = ['choco', 'dpsgd', 'epidemic', 'pairwise', 'pull', 'push', 'push_pull'
 
 Duration = Annotated[Seconds, Gt(0)] | None
 MIN_WEIGHT = 1e-6  # push-sum weight below which a peer stops sending shares
+MIN_WEIGHT_ALONE = 0.5  # the same after a round in which it gave up on a neighbor and got nothing
 Merge = Literal['age', 'average', 'never']
 
 MIXES_IN_ROUNDS = ('train', 'neighbors', 'send', 'collect', 'mix', 'apply')
@@ -209,8 +210,9 @@ def push_sum(
     the shares it receives. The total of all x changes only by gradients, so z converges to the true
     average on any strongly connected graph. A late share is added when it arrives, and a lost share
     returns to its sender. Unreachable neighbors get empty shares, so that no mass is lost, and a
-    peer with almost no weight sends only empty shares. A crash loses the peer's sum and weight; a
-    recovered peer starts from a neighbor's model with weight 1.
+    peer with almost no weight sends only empty shares. So does a peer with less than half a unit of
+    weight that receives nothing after a timeout, because its steps grow with 1 / w. A crash loses
+    the peer's sum and weight; a recovered peer starts from a neighbor's model with weight 1.
 
     Parameters
     ----------
@@ -227,18 +229,21 @@ def push_sum(
        arXiv:1811.10792.
     """
     total, weight = node.model, 1.0
+    min_weight = MIN_WEIGHT
     lost: list[Any] = []  # undelivered shares, returned to this peer
     for number in node.rounds():
         start = node.model
         node.apply((yield node.train(start)) - start)
         total = total + (node.model - start)
-        reached = [peer for peer in node.neighbors if peer not in node.gone and weight > MIN_WEIGHT]
+        reached = [peer for peer in node.neighbors if peer not in node.gone and weight > min_weight]
         others = [peer for peer in node.neighbors if peer not in reached]
         total, weight = total / (1 + len(reached)), weight / (1 + len(reached))
         node.send(reached, share=total, weight=weight, lost=lost.append)
         node.send(others, share=total * 0.0, weight=0.0)
         awaited = number - staleness
         shares = yield node.collect('share', senders=node.in_neighbors, since=awaited, older=True)
+        is_alone = bool(node.gone) and not any(message.weight for message in shares)
+        min_weight = MIN_WEIGHT_ALONE if is_alone else MIN_WEIGHT
         shares += lost
         lost.clear()
         if shares:

@@ -318,6 +318,8 @@ class Channel:
         self, node: NodeState, place: Place, compression: Compression, vector: Vector
     ) -> tuple[Vector, float]:
         """Compress a vector, and return the decoded result and the packet size in bytes."""
+        if self._lost_public_copy(node, place, vector):
+            return self._send_whole(node, place, vector)
         compressor = compression.compressor
         count, total = node.outgoing.get(('sent', place), (0, 0.0))
         size: float | None = compressor.size(vector.length, count)
@@ -338,6 +340,22 @@ class Channel:
             self.compressed_updates |= node.host == 'worker'
         node.outgoing['sent', place] = count + 1, total + size
         return decoded, size
+
+    def _lost_public_copy(self, node: NodeState, place: Place, vector: Vector) -> bool:
+        """Return whether *vector* is the first model that an honest node sends after a crash."""
+        is_first = bool(node.life) and ('sent', place) not in node.outgoing
+        return is_first and not node.byzantine and self._sends_difference(node, vector)
+
+    def _send_whole(self, node: NodeState, place: Place, model: Vector) -> tuple[Vector, float]:
+        """Send a model uncompressed, and make it the public copy.
+
+        A copy that started again from the initial model would drag the receivers back toward it.
+        """
+        copy = self._graph.derive(np.copy, model, like=model)
+        size = self.bytes_per_element * model.length
+        node.outgoing['known', place] = model, copy
+        node.outgoing['sent', place] = 0, size
+        return copy, size
 
     def _round_trip(
         self, node: NodeState, place: Place, compression: Compression, vector: Vector

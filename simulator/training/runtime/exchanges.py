@@ -309,7 +309,8 @@ class Scattered(Gathered):
     """An all-reduce in which each member averages one slice, then recompresses and shares it.
 
     Slices are decoded and summed in float32, so the compression error enters twice instead of at
-    every hop of a ring. Each member sends 2 (m - 1) / m packets instead of m - 1.
+    every hop of a ring. Each member sends 2 (m - 1) / m packets instead of m - 1. Error feedback
+    applies to both compressions, as in the paper.
 
     References
     ----------
@@ -322,6 +323,9 @@ class Scattered(Gathered):
         self.schedule = direct(Ranks(len(members)))
         self.by_row = False
         self._sparse_form = None  # the result is compressed again, so senders are not counted
+        stages = context.settings.compression
+        self._has_feedback = any(stage.properties.keeps_residual for stage in stages)
+        self._previous: Vector | None = None  # result, and the compressor state of each slice
         place = f'sum of {members} from {length}'
         self._rng = context.experiment.cluster.seeds.stream('compression', place=place)
 
@@ -330,15 +334,18 @@ class Scattered(Gathered):
 
     def _results(self, call: Call) -> list[Vector]:
         recompress = self._marked(partial(self._recompress), Drawing(self._rng))
-        return [self._derive(recompress, *super()._results(call))]
+        recompressed = self._derive(recompress, *super()._results(call), self._previous)
+        if self._has_feedback:
+            self._previous = recompressed
+        return [self._derive(getitem, recompressed, 0)]
 
-    def _recompress(self, mean: Floats) -> Floats:
+    def _recompress(self, mean: Floats, previous: Any) -> tuple[Floats, list[Any]]:
         compressor = self.context.channel.compressor
-        decoded = []
-        for part in np.array_split(mean, min(len(self.members), len(mean))):
-            packet, _ = compressor.apply(part, compressor.init(len(part)), self._rng)
-            decoded.append(packet.vector)
-        return freeze_array(np.concatenate(decoded))
+        parts = np.array_split(mean, min(len(self.members), len(mean)))
+        states = previous[1] if previous else [compressor.init(len(part)) for part in parts]
+        results = [compressor.apply(*pair, self._rng) for pair in zip(parts, states, strict=True)]
+        decoded = np.concatenate([packet.vector for packet, _ in results])
+        return freeze_array(decoded), [state for _, state in results]
 
 
 class Merged(Exchange):
