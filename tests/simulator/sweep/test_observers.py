@@ -114,6 +114,20 @@ def test_warning_as_an_error_does_not_lose_the_run(tmp_path):
     assert bosphorus.load(tmp_path).runs[0].finished
 
 
+def test_resumed_run_reports_its_whole_curve(tmp_path):
+    def interrupt(event):
+        if event.round == 4:
+            raise KeyboardInterrupt
+
+    overrides = {'resume': {'every': '1 ns'}}
+    with pytest.raises(KeyboardInterrupt):
+        bosphorus.run(SCENARIO, overrides=overrides, out=tmp_path, callbacks=[interrupt])
+    results, events = run(tmp_path, overrides=overrides)
+    assert results.runs[0].manifest['resumed_from']['round'] >= 2
+    assert [event.round for event in events] == [0, 2, 4, 5]
+    assert_events_equal_curves(results, events)
+
+
 def test_search_trials_are_not_reported(tmp_path):
     search = {'over': {'learning.optimizer.sgd.lr': [0.1, 0.2]}, 'trials': 2, 'seeds': 1}
     results, events = run(tmp_path, overrides={'search': search})
