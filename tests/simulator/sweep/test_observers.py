@@ -185,7 +185,13 @@ def test_callbacks_with_several_jobs(tmp_path):
 def test_callbacks_on_dask(tmp_path):
     from distributed import LocalCluster
 
-    local = {'processes': False, 'dashboard_address': None, 'host': '127.0.0.1'}
-    with LocalCluster(n_workers=1, threads_per_worker=1, **local) as cluster:
+    with LocalCluster(
+        n_workers=1,
+        threads_per_worker=1,
+        host='127.0.0.1',
+        dashboard_address=None,
+        scheduler_kwargs={'dashboard_address': '127.0.0.1:0'},
+        worker_dashboard_address=None,
+    ) as cluster:
         _, events = run(tmp_path / 'dask', overrides=PARALLEL, on=cluster.scheduler_address)
     assert_same_events_as_serial(events, tmp_path / 'serial')
