@@ -41,7 +41,11 @@ if TYPE_CHECKING:
     from simulator.registry.cluster import FaultProperties, StragglerProperties, TopologyProperties
     from simulator.registry.formula import Formula
     from simulator.registry.interactive import plugin
-    from simulator.registry.learning import OptimizerProperties, PartitionProperties
+    from simulator.registry.learning import (
+        ModelProperties,
+        OptimizerProperties,
+        PartitionProperties,
+    )
     from simulator.registry.placement import PlacementProperties
     from simulator.registry.training import ClockProperties, SamplerProperties
     from simulator.robust.aggregation.context import Context
@@ -74,6 +78,7 @@ if TYPE_CHECKING:
         'InputFile',
         'Message',
         'MixProperties',
+        'ModelProperties',
         'Network',
         'Node',
         'Optimizer',

@@ -27,6 +27,7 @@ _HOMES = {
     'FaultProperties': 'simulator.registry.cluster:FaultProperties',
     'Formula': 'simulator.registry.formula:Formula',
     'MixProperties': 'simulator.registry:MixProperties',
+    'ModelProperties': 'simulator.registry.learning:ModelProperties',
     'OptimizerProperties': 'simulator.registry.learning:OptimizerProperties',
     'OverlayProperties': 'simulator.registry:OverlayProperties',
     'PartitionProperties': 'simulator.registry.learning:PartitionProperties',

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
-from hashlib import sha256
 from pathlib import Path
 from shutil import rmtree
 from typing import TYPE_CHECKING, Any
@@ -124,8 +123,8 @@ def _attempt(
             data = {learning.data.name: learning.data.sha256}
             model, commonest = account(learning.model), learning.data.commonest
             note(folder, data=data, commonest=commonest, model=model)
-            if learning.data.task.steps and (tokens := learning.data.vocabulary):
-                note(folder, vocabulary=sha256('\n'.join(tokens).encode()).hexdigest())
+            if learning.data.task.steps and (vocabulary := learning.data.vocabulary_digest):
+                note(folder, vocabulary=vocabulary)
         note_profile(folder, scenario, experiment.scale.large)
         note_adversary(folder, scenario, experiment)
         if scenario.training.is_plugin and (metric := scenario.training.properties.compared_by):
@@ -222,7 +221,8 @@ def note_profile(folder: Path, scenario: Scenario, large: Profile | None) -> Non
     entry = section.simulate_as.entry
     description = {
         'name': entry.name,
-        'parameters': large.parameters,
+        'parameters': large.frozen or large.parameters,
+        **({'adapter_parameters': large.parameters} if large.frozen else {}),
         'flops': large.flops,
         'precision': large.precision,
         'sources': list(entry.doc.references),

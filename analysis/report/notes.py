@@ -117,6 +117,11 @@ def _simulated_model(group: Group) -> str:
             if size
             else 'a model with a different FLOP count'
         )
+    if adapters := profile.get('adapter_parameters'):
+        return (
+            f'{name} with {_format_model_size(size)}, frozen under LoRA adapters with '
+            f'{_format_model_size(adapters)}'
+        )
     return f'{name} with {_format_model_size(size)}' if size else name
 
 

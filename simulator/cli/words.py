@@ -75,6 +75,11 @@ def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> No
 
     trained = _load_trained_model(run, plugins)
     options, vocabulary = trained.options, trained.data.vocabulary
+    if trained.data.tokenizer:
+        raise DataError(
+            f'{run} uses a pretrained tokenizer, which this command does not support. Export the '
+            'weights with `bosphorus export --weights`, and generate text with `transformers`.'
+        )
     if not vocabulary:
         raise DataError(
             f'{run} was not trained on text. Use a run whose `learning.data` is a text dataset.'

@@ -56,6 +56,17 @@ OLD_BEHAVIOR: dict[str, Any] = {
     'learning.augmentation.crop': 0,
     'learning.augmentation.flip': False,
     'partitions:column.in_order': False,
+    'data:text|shakespeare|huggingface.tokenizer': None,
+    'data:huggingface.length': None,
+    'data:text.lower': True,
+    **{
+        f'profiles:{name}.lora': None
+        for name in (
+            'transformer|huggingface|bert_base|bert_large',
+            'gpt2|gpt2_medium|gpt2_large|gpt2_xl|gpt3_1b|gpt3_7b|gpt3_13b|gpt3_175b',
+            'llama_7b|llama_13b|llama_33b|llama_65b|llama_70b|llama3_8b|llama3_70b|llama3_405b',
+        )
+    },
     'learning.validation.by': 'loss',
     'resume': None,
     'training:fedavg|fedprox|scaffold|fednova|ditto|hierarchical_fedavg.min_clients': 1,

@@ -14,7 +14,7 @@ from simulator.catalogue import Choice
 from simulator.contracts.check import Check, Contract, ContractError, Finding, problem_of
 from simulator.contracts.cluster import LAW, STRAGGLER, TOPOLOGY
 from simulator.contracts.communication import COLLECTIVE, COMPRESSOR
-from simulator.contracts.learning import DATA, MODEL, OPTIMIZER, PARTITION
+from simulator.contracts.learning import DATA, MODEL, OPTIMIZER, PARTITION, Tried
 from simulator.contracts.optimum.findings import optimum_findings
 from simulator.contracts.robust import ATTACK, RULE
 from simulator.contracts.runs import ACTS, IDLE, effects, twice
@@ -50,6 +50,7 @@ def findings(kind: str, choice: Choice) -> Iterator[Finding]:
 
     The checks of the component's category come first, followed by short trial runs.
     """
+    subject = None
     if kind in CONTRACTS:
         contract = CONTRACTS[kind]
         try:
@@ -61,7 +62,7 @@ def findings(kind: str, choice: Choice) -> Iterator[Finding]:
             yield _finding(_title(check), problem_of(check, subject))
         yield from (Finding('note', text) for text in contract.undeclared(choice))
     try:
-        twice(kind, choice)
+        twice(kind, choice, subject.data if isinstance(subject, Tried) else None)
     except Exception as error:  # noqa: BLE001
         yield Finding('failed', RUNS, reason(error))
         return

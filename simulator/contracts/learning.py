@@ -21,8 +21,10 @@ TASKS = (
     Task((5,), 3, labels=False),
     Task((6,), 5, tokens=5, steps=6, causal=True),
     Task((7, 5, 2), 2, labels=False),
+    Task((6,), 2, tokens=5),
 )
-"""Candidate tasks for a model. The first one that it accepts is used."""
+"""Candidate tasks for a model. The first one that it accepts is used, with tokens if possible
+for a module that has an embedding."""
 
 
 class Tried(NamedTuple):
@@ -30,6 +32,14 @@ class Tried(NamedTuple):
 
     model: Model
     task: Task
+
+    @property
+    def data(self) -> dict[str, Any] | None:
+        """A small text dataset with this task, or None if the inputs are not tokens."""
+        task = self.task
+        options = {'length': task.inputs[0], 'vocab_size': task.tokens, 'samples': 200}
+        topics = {} if task.steps else {'ask': 'topic', 'topics': task.outputs}
+        return {'text': {**options, **topics}} if task.tokens else None
 
 
 def samples(task: Task, *shape: int, rng: np.random.Generator) -> tuple[NDArray[Any], NDArray[Any]]:
@@ -57,12 +67,19 @@ def draws(model: Model, *shape: int, rng: np.random.Generator) -> NDArray[Any]:
 
 def _build_for_first_task(choice: Choice) -> Tried:
     errors = list[BosphorusError]()
+    fallback = None
     for task in TASKS:
         try:
-            return Tried(choice(task), task)
+            tried = Tried(choice(task), task)
         except BosphorusError as error:
             errors.append(error)
-    raise errors[0]
+            continue
+        if task.tokens or not getattr(tried.model, 'has_embedding', False):
+            return tried
+        fallback = fallback or tried
+    if fallback is None:
+        raise errors[0]
+    return fallback
 
 
 def check_initialization(tried: Tried, rng: np.random.Generator) -> None:

@@ -111,8 +111,10 @@ def run_spec(spec: RunSpec, folder: Path) -> dict[str, Any]:
         return dict(run.finish(execute(spec, folder)))
 
 
-def twice(kind: str, choice: Choice) -> None:
+def twice(kind: str, choice: Choice, data: Any = None) -> None:
     """Check that running a component twice with the same seed writes identical files.
+
+    *data* replaces the dataset of the base scenario.
 
     Raises
     ------
@@ -120,6 +122,8 @@ def twice(kind: str, choice: Choice) -> None:
         If they differ.
     """
     scenario = scenario_with(kind, choice.plain())
+    if data is not None:
+        scenario['learning']['data'] = data
     with TemporaryDirectory() as folder:
         homes = [Path(folder, name) for name in ('first', 'second')]
         for home in homes:

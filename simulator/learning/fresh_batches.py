@@ -64,7 +64,7 @@ class CropAndFlip(NamedTuple):
         margin = (self.padding, self.padding)
         padded = np.pad(planes, ((0, 0), (0, 0), margin, margin))
         top, left = (uniform[:, :2].astype(float) * (2 * self.padding + 1)).astype(int).T
-        windows = sliding_window_view(padded, planes.shape[2:], axis=(2, 3))  # type: ignore[call-overload]
+        windows = sliding_window_view(padded, planes.shape[2:], axis=(2, 3))
         cropped: NDArray[Any] = windows[np.arange(len(images)), :, top, left]
         if self.flip:
             is_flipped = uniform[:, 2] < 0.5

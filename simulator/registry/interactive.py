@@ -83,11 +83,12 @@ def known_elsewhere(functions: Iterable[Callable[..., Any] | Component]) -> bool
     """Return whether all *functions* can be pickled and imported by a worker process."""
     plain = [item.function if isinstance(item, Component) else item for item in functions]
     try:
-        pickle.dumps(plain)
+        pickled = pickle.dumps(plain)
     except (pickle.PicklingError, AttributeError, TypeError):
         return False
     is_script = hasattr(sys.modules['__main__'], '__file__')
-    return is_script or all(function.__module__ != '__main__' for function in plain)
+    names_main = b'__main__' in pickled  # also through the class of an object that they hold
+    return is_script or not (names_main or any(item.__module__ == '__main__' for item in plain))
 
 
 def kind_of(function: Callable[..., Any]) -> str:

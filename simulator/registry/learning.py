@@ -18,6 +18,7 @@ __all__ = [
     'PROFILES',
     'SCHEDULES',
     'DataProperties',
+    'ModelProperties',
     'OptimizerProperties',
     'PartitionProperties',
 ]
@@ -41,12 +42,15 @@ class DataProperties(Properties):
     random_access : bool
         Whether it returns dataset objects that use global random generators only when a sample is
         read. Those calls are seeded, so they do not prevent the reuse of a run.
+    accepts_tokenizer : bool
+        Whether it has the option `tokenizer`, which a pretrained model sets to its own.
     """
 
     partition: Mapping[str, Any] | Callable[[Mapping[str, Any]], Any] | None = None
     next_token: bool = False
     text_windows: bool = False
     random_access: bool = False
+    accepts_tokenizer: bool = False
 
 
 _DATASET_HINTS = {
@@ -145,6 +149,21 @@ PARTITIONS = Catalogue(
 )
 """``(rng, labels, workers, **options) -> Shards``."""
 
+
+@dataclass(frozen=True, kw_only=True)
+class ModelProperties(Properties):
+    """Properties that a model can declare.
+
+    Attributes
+    ----------
+    tokenizer : callable, optional
+        For a pretrained text model. Gets the model's options as written, and returns the default of
+        the dataset's `tokenizer` option. Datasets with a vocabulary of their own are rejected.
+    """
+
+    tokenizer: Callable[[Mapping[str, Any]], Mapping[str, Any] | None] | None = None
+
+
 MODELS = Catalogue(
     'model',
     {
@@ -161,8 +180,9 @@ MODELS = Catalogue(
         'transformer': 'simulator.learning.models.transformer:transformer',
         'window_mlp': 'simulator.learning.models.window:window_mlp',
         'ngram': 'simulator.learning.models.ngram:ngram',
+        'huggingface': ('simulator.learning.pretrained.model:huggingface', Alias('hf')),
     },
-    Properties,
+    ModelProperties,
     returns='simulator.registry.validators:a_model',
     finished='simulator.learning.models.foreign:build_plugin_model',
     optional_context=True,

@@ -93,9 +93,10 @@ def companion_files(path: Path) -> list[Path]:
     if path.is_file():
         return []
     from simulator.learning.data.huggingface_loading import dataset_files
+    from simulator.learning.pretrained.source import pretrained_files
     from simulator.placement.chakra.paths import rank_files
 
-    return [file for _, file in rank_files(path)] or dataset_files(path)
+    return [file for _, file in rank_files(path)] or dataset_files(path) or pretrained_files(path)
 
 
 def entries_used(resolved: Any, shape: Shape = SHAPE) -> Iterator[Entry]:

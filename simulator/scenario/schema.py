@@ -285,6 +285,14 @@ class Distillation(Section):
     """Softmax temperature. Values above 1 give more weight to the teacher's less likely classes."""
 
 
+def _name_and_options(chosen: Any) -> tuple[str, Mapping[str, Any]]:
+    """Split a component as it is written. The name is empty if it is malformed."""
+    if isinstance(chosen, Mapping) and len(chosen) == 1:
+        [(name, options)] = chosen.items()
+        return (str(name), options or {}) if isinstance(options, Mapping | None) else ('', {})
+    return chosen if isinstance(chosen, str) else '', {}
+
+
 class Learning(Section):
     """Settings for the dataset, model and optimizer."""
 
@@ -356,6 +364,23 @@ class Learning(Section):
             options = next(iter(chosen.values())) if isinstance(chosen, Mapping) else None
             partition = partition(options) if isinstance(options, Mapping) else None
         return {**data, 'partition': partition} if partition else data
+
+    @model_validator(mode='before')
+    @classmethod
+    def _default_tokenizer(cls, data: Any) -> Any:
+        """Tokenize a text dataset with the tokenizer of a pretrained model."""
+        if not isinstance(data, Mapping):
+            return data
+        settings = spellings_of(cls).rename(data)
+        model, model_options = _name_and_options(settings.get('model'))
+        dataset, options = _name_and_options(settings.get('data'))
+        own = MODELS.entry(model).properties.tokenizer if model in MODELS else None
+        if not own or dataset not in DATA or not DATA.entry(dataset).properties.accepts_tokenizer:
+            return data
+        if options.get('tokenizer') is not None or not (tokenizer := own(model_options)):
+            return data
+        key = next(key for key in data if data[key] is settings['data'])
+        return {**data, key: {dataset: {**options, 'tokenizer': tokenizer}}}
 
     @field_validator('simulate_as')
     @classmethod

@@ -21,7 +21,7 @@ class Environment(NamedTuple):
 
     Attributes
     ----------
-    versions, versions_with_torch : str
+    versions, versions_with_torch, versions_with_transformers : str
         Versions of Python and the numerical libraries, as in ``'python 3.12.1 numpy 2.1.0'``.
     plugins : mapping
         For each plug-in source, the digest of each component. A digest covers the component's
@@ -31,12 +31,18 @@ class Environment(NamedTuple):
     versions: str
     versions_with_torch: str
     plugins: Mapping[str, Mapping[str, str]]
+    versions_with_transformers: str = ''
 
     @classmethod
     def local(cls, plugins: Sequence[Plugin]) -> Environment:
         """Return the library versions of this process and the digests of *plugins*."""
         digests = {plugin.source: dict(plugin.code) for plugin in plugins}
-        return cls(numerical_versions().decode(), numerical_versions('torch').decode(), digests)
+        return cls(
+            numerical_versions().decode(),
+            numerical_versions('torch').decode(),
+            digests,
+            numerical_versions('torch', 'transformers', 'tokenizers', 'peft').decode(),
+        )
 
     def renamed(self, files: Mapping[Path, Path]) -> Environment:
         """Return a copy with the plug-in paths remapped according to *files*."""
@@ -62,6 +68,10 @@ class Environment(NamedTuple):
             f'{name} {self.plugins.get(source, {}).get(name, "not installed")}'
             for source, name in plugin_components(spec)
         )
+        if learning and (
+            learning.model.properties.tokenizer or learning.data.options.get('tokenizer')
+        ):
+            return self.versions_with_transformers, *components
         return self.versions_with_torch if uses_torch else self.versions, *components
 
 

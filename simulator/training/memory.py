@@ -22,6 +22,7 @@ SPLIT_MODEL_REMEDY = (
     'Split the model across devices (`training: tensor_parallel` or `training: pipeline`), '
     'or use devices with more memory.'
 )
+ADAPTER_REMEDY = 'Split the model with `parallelism`, or use devices with more memory.'
 
 
 class Holding(NamedTuple):
@@ -141,7 +142,9 @@ def of_programs(
     }
     if has_servers and not trains_locally:  # the servers apply its gradients
         worker['optimizer'] = 0.0
-    yield Holding('each worker', info.hosts, worker)
+    has_adapters = info.scale.large is not None and profile.frozen
+    remedy = ADAPTER_REMEDY if has_adapters else SPLIT_MODEL_REMEDY
+    yield Holding('each worker', info.hosts, worker, remedy)
     if has_servers:
         servers = nodes_with(info.graph, 'server')
         shards = (options.get('shards') or len(servers)) if sharded else 1

@@ -13,12 +13,14 @@ from simulator.notices import collect_warnings
 from simulator.registry import CATALOGUES
 from simulator.traces import read_manifest
 from tests.contracts.test_data import user_files
+from tests.simulator.learning.tiny_pretrained import save_models
 
 EXCEPTIONS = frozenset()
 """The (category, name) pairs whose copies may differ. Nothing may be added."""
 
 PREFIX = 'copy_of_'
 COMPONENTS = [(kind, name) for kind, catalogue in CATALOGUES.items() for name in catalogue]
+PRETRAINED = ('models', 'huggingface')
 FAST = {
     ('aggregation', 'mean'),
     ('compressors', 'error_feedback'),
@@ -122,6 +124,8 @@ def situations(kind, choice, folder):
         yield {'training': {'gossip': {'overlay': choice, 'protocol': 'push_sum'}}}
     elif kind == 'partitions':
         yield {'learning': {'data': {'leaf': user_files(folder)['leaf']}}, **PAIR}
+    elif (folder / 'text.txt').exists():  # written with a pretrained model
+        yield {'learning': {'data': {'text': {'path': str(folder / 'text.txt'), 'length': 4}}}}
     elif kind == 'training':
         yield from training_situations(choice)
 
@@ -181,6 +185,12 @@ def outcomes(kind, choice, folder):
     return results
 
 
+def marks_of(component):
+    if component == PRETRAINED:
+        return [pytest.mark.torch]
+    return [] if component in FAST else [pytest.mark.slow]
+
+
 def copied(kind, name):
     """Return a context in which the component is also registered under another name."""
     plugin = Plugin('copies.py', {kind: {PREFIX + name: CATALOGUES[kind][name]}})
@@ -198,7 +208,7 @@ def test_a_copy_has_the_properties_of_the_original(kind):
 @pytest.mark.parametrize(
     ('kind', 'name'),
     [
-        pytest.param(*component, marks=[] if component in FAST else [pytest.mark.slow])
+        pytest.param(*component, marks=marks_of(component))
         for component in COMPONENTS
         if component not in EXCEPTIONS
     ],
@@ -211,6 +221,8 @@ def test_a_copy_gives_the_results_errors_and_warnings_of_the_original(
     choice = example(TIME_LAWS if kind == 'distributions' else CATALOGUES[kind], name)
     options = {} if isinstance(choice, str) or kind == 'data' else choice[name]
     options = options | options_for(kind, name, tmp_path)
+    if (kind, name) == PRETRAINED:
+        options = {'path': str(save_models(tmp_path) / 'gpt')}
     expected = outcomes(kind, {name: options}, tmp_path / 'original')
     with copied(kind, name):
         assert outcomes(kind, {PREFIX + name: options}, tmp_path / 'copy') == expected

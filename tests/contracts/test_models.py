@@ -81,7 +81,12 @@ CLASSES_ONLY = {'perceptron'}
 IMAGES_ONLY = {'cnn', 'lenet', 'fedavg_cnn'}
 SEQUENCES_ONLY = {'rnn', 'lstm', 'gru', 'transformer', 'window_mlp', 'ngram'}
 COUNTS = {'ngram'}  # its gradient adds up counts, and is of no loss
-CASES = [(name, options) for name in MODELS for options in [{}, *VARIANTS.get(name, [])]]
+CASES = [
+    (name, options)
+    for name in MODELS
+    if name != 'huggingface'
+    for options in [{}, *VARIANTS.get(name, [])]
+]
 
 
 def suits(name, options, task):

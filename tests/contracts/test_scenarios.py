@@ -19,6 +19,7 @@ FILES = sorted(
     file
     for file in SCENARIOS.rglob('*.yaml')
     if file.parent.name != 'torch' or find_spec('torch')  # that one needs it
+    if file.stem != 'federated_lora' or find_spec('peft')
 )
 SCHEMA = SCENARIOS / 'scenario.schema.json'
 

@@ -78,6 +78,8 @@ class Dataset(NamedTuple):
         Metadata of the test samples, if known. It gives each client its own test set.
     is_split_by_client : bool
         Whether the user passed one dataset per client.
+    tokenizer : str
+        The hash of a pretrained tokenizer's vocabulary, which is not listed in `vocabulary`.
     """
 
     name: str
@@ -94,6 +96,14 @@ class Dataset(NamedTuple):
     held_out: HeldOut = HeldOut()
     test_columns: Columns = NO_COLUMNS
     is_split_by_client: bool = False
+    tokenizer: str = ''
+
+    @property
+    def vocabulary_digest(self) -> str:
+        """A hash of the tokens that the ids stand for; empty if they are unknown."""
+        if not self.vocabulary:
+            return self.tokenizer
+        return sha256_of('\n'.join(self.vocabulary).encode()).hexdigest()
 
     @property
     def commonest(self) -> float | None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
 import numpy as np
-from annotated_types import Gt, MinLen
+from annotated_types import Ge, Gt, Le, MinLen
 from numpy.typing import NDArray
 
 from simulator.aliases import Alias, accepts_aliases
@@ -16,6 +17,8 @@ from simulator.learning.data.characters import character_dataset
 from simulator.learning.data.dataset import Dataset
 from simulator.learning.data.files import dataset_from_arrays
 from simulator.learning.data.huggingface_columns import (
+    INPUT_NAMES,
+    TARGET_NAMES,
     choose_inputs,
     choose_target,
     read_column,
@@ -23,7 +26,10 @@ from simulator.learning.data.huggingface_columns import (
     require,
 )
 from simulator.learning.data.huggingface_loading import open_hub, open_path
+from simulator.learning.data.huggingface_text import read_texts, tokenized_dataset
 from simulator.learning.data.targets import Kind
+from simulator.learning.pretrained.source import Source
+from simulator.learning.pretrained.tokenizer import Tokenizer
 from simulator.notices import warn
 from simulator.registry import DataProperties
 from simulator.units import InputFile
@@ -41,8 +47,15 @@ def _check(
     revision: str | None,
     client: str | None,
     max_clients: int | None,
+    tokenizer: Source | None = None,
+    length: int | None = None,
+    kind: Kind | None = None,
     **_: object,
 ) -> None:
+    if length is not None and tokenizer is None:
+        raise ValueError('`length` requires a `tokenizer` or a `huggingface` model. Remove it.')
+    if kind == 'values' and tokenizer is not None:
+        raise ValueError('Regression (`kind: values`) is not supported for text. Remove `kind`.')
     if (name is None) == (path is None):
         raise ValueError(
             'Specify either `name` (a dataset on the Hub) or `path` (a dataset on disk).'
@@ -72,7 +85,11 @@ def _by_client(options: Mapping[str, Any]) -> dict[str, Any] | None:
 
 
 @DataProperties(
-    valid=_check, resolve=_resolve, partition=_by_client, example={'name': 'ylecun/mnist'}
+    valid=_check,
+    resolve=_resolve,
+    partition=_by_client,
+    accepts_tokenizer=True,
+    example={'name': 'ylecun/mnist'},
 )
 @accepts_aliases
 def huggingface(
@@ -89,11 +106,14 @@ def huggingface(
     kind: Kind | None = None,
     client: Annotated[str | None, CLIENT] = None,
     max_clients: Annotated[int, Gt(0)] | None = None,
+    tokenizer: Source | None = None,
+    length: Annotated[int, Ge(2), Le(100_000)] | None = None,
 ) -> Dataset:
     """Dataset from the Hugging Face Hub or from disk, loaded with the `datasets` library.
 
     Inputs are images (scaled to [0, 1]), numbers, or text (tokenized by character). Text whose
-    target is a single character trains next-character prediction.
+    target is a single character trains next-character prediction. With a `tokenizer`, a dataset
+    without a target column, or whose `target` is its text, trains next-token prediction.
 
     Parameters
     ----------
@@ -126,6 +146,11 @@ def huggingface(
     max_clients : int
         Keep only this many clients, to save memory and time. They are sampled at random, the same
         for every seed.
+    tokenizer : mapping, optional
+        A pretrained tokenizer, as `{name, revision}` or `{path}`. A `huggingface` model sets it to
+        its own.
+    length : int
+        With a tokenizer, the maximum number of tokens per sample; 128 by default.
     """
     _check(name=name, path=path, revision=revision, client=client, max_clients=max_clients)
     available = open_hub(name, config, revision) if name else open_path(Path(str(path)), config)
@@ -135,16 +160,19 @@ def huggingface(
     if client is not None:
         require(features, 'client', client)
         splits = splits if max_clients is None else _keep_clients(splits, client, max_clients)
-    target = require(features, 'target', target or choose_target(features, client))
-    input_names = [inputs] if isinstance(inputs, str) else inputs
-    input_names = input_names or choose_inputs(features, [target, client])
-    arrays = []
     for role, rows in zip(('training', 'test'), splits, strict=False):
         if not len(rows):
             raise DataError(
                 f'{title}: The {role} split is empty. Check `split`, `test_split` '
                 'and `max_clients`.'
             )
+    input_names = [inputs] if isinstance(inputs, str) else inputs
+    if tokenizer is not None:
+        return _tokenize(title, splits, input_names, target, client, Tokenizer(tokenizer), length)
+    target = require(features, 'target', target or choose_target(features, client))
+    input_names = input_names or choose_inputs(features, [target, client])
+    arrays = []
+    for rows in splits:
         names = [require(rows.features, 'inputs', column) for column in input_names]
         arrays += [read_inputs(rows, names), _read_target(title, rows, target)]
     columns = {client: read_column(splits[0], client)} if client else {}
@@ -158,8 +186,41 @@ def huggingface(
         )
     else:
         data = character_dataset(title, arrays, None, columns, columns[client] if client else None)
-    if class_names := getattr(features[target], 'names', None):
-        data = data._replace(classes=tuple(class_names[int(label)] for label in data.classes))
+    return _with_class_names(data, features[target])
+
+
+def _tokenize(
+    title: str,
+    splits: list[Any],
+    input_names: list[str] | None,
+    target: str | None,
+    client: str | None,
+    tokenizer: Tokenizer,
+    length: int | None,
+) -> Dataset:
+    features = splits[0].features
+    others = {name: feature for name, feature in features.items() if name != client}
+    if target is None and any(
+        name in TARGET_NAMES or _declared_kind(others[name]) for name in others
+    ):
+        target = choose_target(features, client)
+    if input_names is None:
+        is_only_text = target in INPUT_NAMES or list(others) == [target]
+        input_names = [str(target)] if is_only_text else choose_inputs(features, [target, client])
+    texts = [
+        read_texts(title, rows, [require(rows.features, 'inputs', name) for name in input_names])
+        for rows in splits
+    ]
+    build = partial(tokenized_dataset, tokenizer=tokenizer, length=length, client=client)
+    if target is None or [target] == input_names:
+        return build(title, splits, texts, None)
+    targets = [_read_target(title, rows, target) for rows in splits]
+    return _with_class_names(build(title, splits, texts, targets), features[target])
+
+
+def _with_class_names(data: Dataset, feature: Any) -> Dataset:
+    if class_names := getattr(feature, 'names', None):
+        return data._replace(classes=tuple(class_names[int(label)] for label in data.classes))
     return data
 
 

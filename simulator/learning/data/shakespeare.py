@@ -15,6 +15,8 @@ from simulator.learning.data.dataset import Dataset, Samples
 from simulator.learning.data.downloads import Download, Source, read_files
 from simulator.learning.data.files import digest
 from simulator.learning.data.sequences import sequences
+from simulator.learning.pretrained.source import Source as Pretrained
+from simulator.learning.pretrained.tokenizer import Tokenizer
 from simulator.learning.task import NONE, Task
 from simulator.registry import DataProperties
 from simulator.units import InputFile
@@ -39,12 +41,13 @@ Speeches = list[tuple[str, str]]
 """A list of (speaking role, passage) pairs."""
 
 
-@DataProperties(partition={'column': {'name': 'role'}}, next_token=True)
+@DataProperties(partition={'column': {'name': 'role'}}, next_token=True, accepts_tokenizer=True)
 def shakespeare(
     _rng: np.random.Generator | None = None,
     *,
     length: Annotated[int, Ge(2), Le(10_000)] = 80,
     root: InputFile | None = None,
+    tokenizer: Pretrained | None = None,
 ) -> Dataset:
     """Shakespeare: next-character prediction with one client per role. Downloaded on first use.
 
@@ -55,9 +58,13 @@ def shakespeare(
     Parameters
     ----------
     length : int
-        Characters per window. The model predicts the next character at every position.
+        Characters per window, or tokens with a `tokenizer`. The model predicts the next one at
+        every position.
     root : str
         Folder to search first.
+    tokenizer : mapping, optional
+        A pretrained tokenizer, as `{name, revision}` or `{path}`. A `huggingface` model sets it to
+        its own.
 
     References
     ----------
@@ -67,6 +74,8 @@ def shakespeare(
     """
     files = read_files(SOURCE, ['shakespeare_train.h5', 'shakespeare_test.h5'], root)
     train_speeches, test_speeches = (_read_speeches(path, raw) for path, raw in files)
+    if tokenizer is not None:
+        return _tokenize(train_speeches, test_speeches, Tokenizer(tokenizer), length)
     characters = set(''.join(passage for _, passage in train_speeches + test_speeches))
     vocabulary = (*MARKS, START, END, *sorted(characters))
     train, roles = _windows(train_speeches, vocabulary, length)
@@ -81,6 +90,17 @@ def shakespeare(
         columns={'role': roles},
         vocabulary=vocabulary,
     )
+
+
+def _tokenize(train: Speeches, test: Speeches, tokenizer: Tokenizer, length: int) -> Dataset:
+    (train_windows, owners), (test_windows, _) = (
+        tokenizer.next_token_windows([passage for _, passage in speeches], length)
+        for speeches in (train, test)
+    )
+    roles = np.array([role for role, _ in train])[owners]
+    task = tokenizer.next_token_task(length)
+    data = sequences('shakespeare', task, train_windows, test_windows, columns={'role': roles})
+    return data._replace(tokenizer=tokenizer.digest)
 
 
 def _read_speeches(path: str, raw: bytes) -> Speeches:

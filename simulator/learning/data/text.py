@@ -26,6 +26,8 @@ from simulator.learning.data.corpus import (
 )
 from simulator.learning.data.dataset import TEST_EVERY, Dataset, Samples
 from simulator.learning.data.sequences import sequences
+from simulator.learning.pretrained.source import Source
+from simulator.learning.pretrained.tokenizer import Tokenizer, pad_rows
 from simulator.learning.task import NONE, Task
 from simulator.registry import DataProperties
 from simulator.units import InputFile
@@ -35,6 +37,7 @@ Ask = Literal['next', 'masked', 'topic']
 PARTS = 100
 """Number of consecutive text segments in the column `part`."""
 
+DEFAULT_VOCABULARY = 64
 
 MAX_UNKNOWN_PERCENT = 20.0
 """Percentage of unknown target tokens above which `check` shows a note."""
@@ -43,11 +46,28 @@ MAX_UNKNOWN_PERCENT = 20.0
 class _Window(NamedTuple):
     """A window of consecutive tokens and the topic that it belongs to."""
 
-    tokens: Sequence[str]
+    tokens: Sequence[Any]
     topic: str
 
 
-@DataProperties(text_windows=True)
+def _check(*, tokenizer: Source | None, unit: Unit, vocab_size: int, ask: Ask, **_: object) -> None:
+    if tokenizer is None:
+        return
+    if (unit, vocab_size) != ('characters', DEFAULT_VOCABULARY):
+        raise ValueError(
+            '`unit` and `vocab_size` do not apply to a pretrained tokenizer. Remove them.'
+        )
+    if ask == 'masked':
+        raise ValueError(
+            '`ask: masked` does not support a pretrained tokenizer. Use `next` or `topic`.'
+        )
+
+
+def _resolve(*, lower: bool | None, tokenizer: Source | None, **_: object) -> dict[str, bool]:
+    return {'lower': tokenizer is None if lower is None else lower}
+
+
+@DataProperties(valid=_check, resolve=_resolve, text_windows=True, accepts_tokenizer=True)
 @accepts_aliases
 def text(
     rng: np.random.Generator,
@@ -56,12 +76,13 @@ def text(
     unit: Unit = 'characters',
     ask: Ask = 'next',
     length: Annotated[int, Ge(2), Le(10_000)] = 32,
-    vocab_size: Annotated[int, Ge(4), Le(100_000), Alias(was='vocabulary')] = 64,
-    lower: bool = True,
+    vocab_size: Annotated[int, Ge(4), Le(100_000), Alias(was='vocabulary')] = DEFAULT_VOCABULARY,
+    lower: bool | None = None,
     samples: Annotated[int, Ge(10)] | None = None,
     topics: Annotated[int, Ge(2)] = 8,
     hidden: Annotated[float, Gt(0), Lt(1)] = 0.15,
     copies: Annotated[int, Gt(0), Le(100)] = 10,
+    tokenizer: Source | None = None,
 ) -> Dataset:
     """Text dataset of token windows from a file or from the Python language reference.
 
@@ -87,7 +108,7 @@ def text(
         vocabulary does not depend on the task, so a model can be pretrained on one task and
         fine-tuned on another.
     lower : bool
-        Convert the text to lowercase.
+        Convert the text to lowercase. By default it is converted unless there is a `tokenizer`.
     samples : int
         Maximum number of windows, taken evenly from the whole text.
     topics : int
@@ -98,6 +119,9 @@ def text(
     copies : int
         For ``ask: masked``, the number of independent maskings of each training window; a single
         one is quickly memorized. An epoch grows by this factor.
+    tokenizer : mapping, optional
+        A pretrained tokenizer, as `{name, revision}` or `{path}`. A `huggingface` model sets it to
+        its own.
 
     Raises
     ------
@@ -128,19 +152,27 @@ def text(
                 f'`{option}`.'
             )
     corpus = reference() if path is None else read_corpus(path)
-    # Built from the whole text, so that token ids do not depend on the task.
-    vocabulary = build_vocabulary(corpus.tokens(unit, lower=lower), vocab_size)
-    if ask == 'topic':
-        corpus = _largest(name, corpus, topics)
+    lower = tokenizer is None if lower is None else lower
+    chosen = _largest(name, corpus, topics) if ask == 'topic' else corpus
     size = length + (ask == 'next')  # the last token of a window is only a target
-    windows = _subsample(list(_windows(corpus, unit, lower, length, size)), samples)
+    pretrained = None if tokenizer is None else Tokenizer(tokenizer)
+    if pretrained is None:
+        # Built from the whole text, so that token ids do not depend on the task.
+        vocabulary = build_vocabulary(corpus.tokens(unit, lower=lower), vocab_size)
+        windows = _subsample(list(_windows(chosen, unit, lower, length, size)), samples)
+        rows, tokens = numbers_of((w.tokens for w in windows), vocabulary), len(vocabulary)
+    else:
+        vocabulary = ()
+        windows = _subsample(_pretrained_windows(chosen, pretrained, lower, length, ask), samples)
+        rows, tokens = [list(window.tokens) for window in windows], pretrained.size
     if len(windows) < 2 * TEST_EVERY:
         raise DataError(
-            f'{name}: The text yields only {len(windows)} windows of {length} {unit}, too few '
-            'for a training and a test set. Use a longer text or reduce `length`.'
+            f'{name}: The text yields only {len(windows)} windows of {length} '
+            f'{"tokens" if tokenizer else unit}, too few for a training and a test set. Use a '
+            'longer text or reduce `length`.'
         )
     is_test = np.arange(len(windows)) % TEST_EVERY == TEST_EVERY - 1
-    token_ids = _pad_rows(numbers_of((window.tokens for window in windows), vocabulary), size)
+    token_ids = pad_rows(rows, size)
     columns = {
         'topic': np.array([window.topic for window in windows]),
         'part': np.arange(len(windows)) * PARTS // len(windows),
@@ -150,9 +182,9 @@ def text(
         order = np.concatenate([np.tile(np.flatnonzero(~is_test), copies), np.flatnonzero(is_test)])
         token_ids, is_test = token_ids[order], is_test[order]
         columns = {key: values[order] for key, values in columns.items()}
-    pairs, task = _task_samples(ask, token_ids, columns['topic'], len(vocabulary))
+    pairs, task = _task_samples(ask, token_ids, columns['topic'], tokens)
     if ask == 'masked':
-        pairs = _mask(token_ids, hidden, len(vocabulary), rng)
+        pairs = _mask(token_ids, hidden, tokens, rng)
     return sequences(
         name,
         task,
@@ -161,7 +193,7 @@ def text(
         columns={key: values[~is_test] for key, values in columns.items()},
         vocabulary=vocabulary,
         copies=copies if ask == 'masked' else 1,
-    )
+    )._replace(tokenizer=pretrained.digest if pretrained else '')
 
 
 def unknown(data: Dataset) -> list[str]:
@@ -218,14 +250,24 @@ def _windows(corpus: Corpus, unit: Unit, lower: bool, stride: int, size: int) ->
             yield _Window(tokens[start : start + size], title)
 
 
+def _pretrained_windows(
+    corpus: Corpus, tokenizer: Tokenizer, lower: bool, length: int, ask: Ask
+) -> list[_Window]:
+    texts = [part.lower() if lower else part for part in corpus.parts.values()]
+    stride = length if ask == 'next' else tokenizer.capacity(length)
+    windows = []
+    for title, tokens in zip(corpus.parts, tokenizer.encode(texts), strict=True):
+        for start in range(0, len(tokens) - 1, stride):
+            window = tokens[start : start + stride + (ask == 'next')]
+            marked = window if ask == 'next' else tokenizer.with_special_tokens(window)
+            windows.append(_Window(marked, title))
+    return windows
+
+
 def _subsample(windows: list[_Window], limit: int | None) -> list[_Window]:
     if limit is None or len(windows) <= limit:
         return windows
     return [windows[index] for index in np.linspace(0, len(windows) - 1, limit).astype(int)]
-
-
-def _pad_rows(rows: list[list[int]], size: int) -> NDArray[np.int_]:
-    return np.array([row + [NONE] * (size - len(row)) for row in rows])
 
 
 def _mask(

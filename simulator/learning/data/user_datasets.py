@@ -6,9 +6,11 @@ memory unless they are random or large.
 
 from __future__ import annotations
 
+import pickle
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import sha256
+from multiprocessing.reduction import ForkingPickler
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -100,13 +102,22 @@ class UserDataset:
         return self._data
 
 
+def _send_by_value(component: UserDataset) -> tuple[Any, ...]:
+    return pickle.loads, (pickle.dumps(component),)
+
+
+# PyTorch would otherwise move the user's tensors to shared memory, which containers limit.
+ForkingPickler.register(UserDataset, _send_by_value)
+
+
 def _is_map_style(value: Any) -> bool:
     return hasattr(type(value), '__getitem__') and hasattr(type(value), '__len__')
 
 
 def _split(value: Any) -> tuple[list[Any], list[Any], bool]:
     """Return the training sets, the test sets, and whether there is a training set per client."""
-    train, test = value, []
+    train: Any = value
+    test: Any = []
     if isinstance(value, tuple):
         if len(value) != 2:
             raise DataError(f'{_FORMS} Found a tuple of {len(value)} items.')

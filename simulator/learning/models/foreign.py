@@ -168,6 +168,11 @@ class TorchModel:
         self._assign(own, {name: new[name] for name in own})
         return flatten(parameters_of(module, trainable=True))
 
+    @property
+    def has_embedding(self) -> bool:
+        """Whether the module has an `nn.Embedding`, which suggests that it reads tokens."""
+        return any(isinstance(part, self._torch.nn.Embedding) for part in self._module.modules())
+
     def frozen_arrays(self) -> dict[str, Floats]:
         """Return the frozen parameters, keyed by ``layer/name``."""
         frozen = self._parameters(trainable=False)

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-__all__ = ['FAMILIES', 'KEYS', 'Family']
+__all__ = ['FAMILIES', 'FUSED', 'KEYS', 'Family']
 
 KEYS = {
     'num_layers': ('num_hidden_layers', 'n_layer', 'n_layers', 'num_layers'),
@@ -28,6 +28,13 @@ KEYS = {
     'dense_layers': ('first_k_dense_replace', 'moe_layer_start_index'),
 }
 """The keys under which a setting may be stored."""
+
+FUSED: dict[str, tuple[str, ...]] = {
+    **dict.fromkeys(('gpt2', 'gpt_bigcode', 'gpt_neox', 'bloom', 'falcon', 'mpt'), ('qkv_proj',)),
+    'phi3': ('qkv_proj', 'gate_up_proj'),
+    'glm4': ('gate_up_proj',),
+}
+"""The matrices that a family stores as one, so that they share a LoRA adapter."""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,8 @@ from simulator.errors import DataError
 from simulator.files import read_json
 from simulator.learning.profiles.architecture import Architecture, GlobalHeads, LatentAttention
 from simulator.learning.profiles.decoder import decoder_profile
-from simulator.learning.profiles.families import FAMILIES, KEYS, Family
+from simulator.learning.profiles.families import FAMILIES, FUSED, KEYS, Family
+from simulator.learning.profiles.lora import Adapters, with_adapters
 from simulator.learning.profiles.profile import ELEMENTS, Precision, Profile
 from simulator.learning.profiles.transformers import Size
 from simulator.notices import warn
@@ -26,7 +27,11 @@ _REMEDY = 'Describe a similar model with the `transformer` profile.'
 
 
 def huggingface(
-    *, path: InputFile, seq_length: Size | None = None, precision: Precision | None = None
+    *,
+    path: InputFile,
+    seq_length: Size | None = None,
+    precision: Precision | None = None,
+    lora: Adapters | None = None,
 ) -> Profile:
     """Build the cost profile of a decoder-only model from its Hugging Face `config.json`.
 
@@ -41,6 +46,8 @@ def huggingface(
     precision : {'float32', 'bfloat16', 'float16'}, optional
         Precision of parameters, gradients and activations. The default is the file's `dtype` or
         `torch_dtype`, or bfloat16 if it has neither.
+    lora : mapping, optional
+        Freeze the weights and train LoRA adapters, as `{rank, target_modules}`.
     """
     config = _Config(path, _language_model(path))
     family = config.family
@@ -73,7 +80,10 @@ def huggingface(
     )
     positions = (context or seq_length) if family.learned_positions else 0
     try:
-        return decoder_profile(architecture, precision, biases=family.biases, positions=positions)
+        profile = decoder_profile(
+            architecture, precision, biases=family.biases, positions=positions
+        )
+        return with_adapters(profile, lora, FUSED.get(config.get('model_type'), ()))
     except ValueError as error:
         raise DataError(f'{path}: {error}') from None
 

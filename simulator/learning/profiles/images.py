@@ -47,6 +47,11 @@ def size(
     """
     if profile is not None:
         reference = profile()
+        if reference.frozen:
+            raise ValueError(
+                'A size cannot hold frozen weights. Specify the model with `lora` on its own, '
+                'without `parameters`, `flops` or `precision` next to it.'
+            )
         parameters = parameters or reference.parameters
         flops = flops or reference.flops
     return Profile((), precision=precision, given=(parameters, flops))

@@ -9,6 +9,7 @@ from math import prod
 from typing import Literal, NamedTuple
 
 from simulator.learning.models import Model
+from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
 from simulator.learning.models.layer import Layer
 from simulator.learning.models.splits import Composite, Heads, Product, UnitWise
 from simulator.learning.profiles.architecture import Architecture
@@ -131,6 +132,8 @@ class Profile:
         The parameter count and forward FLOPs per sample if there are no layers; None if unknown.
     architecture : Architecture, optional
         The dimensions of a decoder-only transformer, which `parallelism` requires.
+    gradient_passes : float
+        The cost of a gradient in forward passes, which is lower with frozen weights.
     """
 
     layers: tuple[LayerProfile, ...]
@@ -138,6 +141,7 @@ class Profile:
     precision: Precision = 'float32'
     given: tuple[int | None, float | None] = (None, None)
     architecture: Architecture | None = None
+    gradient_passes: float = PASSES_PER_GRADIENT
 
     @property
     def element(self) -> int:

@@ -15,6 +15,7 @@ from simulator.aliases import Alias, accepts_aliases
 from simulator.learning.profiles.architecture import Architecture, LatentAttention
 from simulator.learning.profiles.blocks import Shape
 from simulator.learning.profiles.decoder import decoder_profile
+from simulator.learning.profiles.lora import Adapters, with_adapters
 from simulator.learning.profiles.profile import ELEMENTS, LayerProfile, Operator, Precision, Profile
 
 __all__ = ['transformer']
@@ -49,6 +50,7 @@ def transformer(
     window: Size | None = None,
     window_layers: Small | None = None,
     latent_attention: Latent | None = None,
+    lora: Adapters | None = None,
 ) -> Profile:
     """Build the cost profile of a decoder-only language model from its architecture.
 
@@ -101,6 +103,8 @@ def transformer(
     latent_attention : dict, optional
         Multi-head latent attention, as `{q_rank, kv_rank, rope_dim}`: the ranks of the compressed
         queries (0 for none) and keys and values, and the rotary dimensions added to each head.
+    lora : mapping, optional
+        Freeze the weights and train LoRA adapters, as `{rank, target_modules}`.
 
     References
     ----------
@@ -143,20 +147,30 @@ def transformer(
         latent_attention=latent,
     )
     positions = seq_length if learned_positions else 0
-    return decoder_profile(architecture, precision, biases=biases, positions=positions)
+    profile = decoder_profile(architecture, precision, biases=biases, positions=positions)
+    return with_adapters(profile, lora)
 
 
 def _language_preset(
-    name: str, source: str, sequence: int, precision: Precision, **shape: Any
+    name: str,
+    source: str,
+    sequence: int,
+    precision: Precision,
+    fused: tuple[str, ...] = (),
+    **shape: Any,
 ) -> Callable[..., Profile]:
     """Return a function that builds the cost profile of a published language model."""
     tokens, usual = sequence, precision
 
     @accepts_aliases
     def entry(
-        *, seq_length: Annotated[Size, Alias(was='sequence')] = tokens, precision: Precision = usual
+        *,
+        seq_length: Annotated[Size, Alias(was='sequence')] = tokens,
+        precision: Precision = usual,
+        lora: Adapters | None = None,
     ) -> Profile:
-        return transformer(seq_length=seq_length, precision=precision, **shape)
+        profile = transformer(seq_length=seq_length, precision=precision, **shape)
+        return with_adapters(profile, lora, fused)
 
     entry.__doc__ = f"""{name} parameters.
 
@@ -166,6 +180,8 @@ def _language_preset(
         Number of tokens per sample.
     precision : {{'float32', 'bfloat16', 'float16'}}
         Precision of parameters, gradients and activations.
+    lora : mapping, optional
+        Freeze the weights and train LoRA adapters, as `{{rank, target_modules}}`.
 
     References
     ----------
@@ -177,13 +193,13 @@ def _language_preset(
 def _gpt2(size: str, num_layers: int, hidden_size: int, num_heads: int) -> Callable[..., Profile]:
     source = 'Radford et al., "Language Models are Unsupervised Multitask Learners", 2019.'
     shape = {'num_layers': num_layers, 'hidden_size': hidden_size, 'num_heads': num_heads, **_GPT}
-    return _language_preset(f'GPT-2, {size}', source, 1024, 'float32', **shape)
+    return _language_preset(f'GPT-2, {size}', source, 1024, 'float32', ('qkv_proj',), **shape)
 
 
 def _gpt3(size: str, num_layers: int, hidden_size: int, num_heads: int) -> Callable[..., Profile]:
     source = 'Brown et al., "Language Models are Few-Shot Learners", NeurIPS 2020.'
     shape = {'num_layers': num_layers, 'hidden_size': hidden_size, 'num_heads': num_heads, **_GPT}
-    return _language_preset(f'GPT-3, {size}', source, 2048, 'float16', **shape)
+    return _language_preset(f'GPT-3, {size}', source, 2048, 'float16', ('qkv_proj',), **shape)
 
 
 def _llama(
@@ -194,7 +210,7 @@ def _llama(
     hidden: int,
     groups: int | None = None,
 ) -> Callable[..., Profile]:
-    shape = {
+    shape: dict[str, Any] = {
         'num_layers': num_layers,
         'hidden_size': hidden_size,
         'num_heads': num_heads,
@@ -254,7 +270,7 @@ llama3_405b = _llama3('405 billion', 126, 16_384, 128, 53_248)
 
 
 def _bert(name: str, width: int, blocks: int) -> Callable[..., Profile]:
-    def entry(*, precision: Precision = 'float32') -> Profile:
+    def entry(*, precision: Precision = 'float32', lora: Adapters | None = None) -> Profile:
         tokens, heads = 512, width // 64
         shape = Shape(width, heads, heads, 4 * width, tokens, biased=True)
         numbers = tokens * width
@@ -262,7 +278,8 @@ def _bert(name: str, width: int, blocks: int) -> Callable[..., Profile]:
         positions = Operator('whole', ((tokens, width), (2, width)))  # and segments
         first = LayerProfile('embeddings', (words, positions, shape.norm()), numbers)
         pooler = LayerProfile('pooler', (shape.linear(width, width),), numbers)
-        return Profile((first, *shape.blocks(blocks), pooler), tokens, precision)
+        profile = Profile((first, *shape.blocks(blocks), pooler), tokens, precision)
+        return with_adapters(profile, lora)
 
     entry.__doc__ = f"""{name}: {blocks} encoder blocks and a pooler, with 512 tokens per sample.
 
@@ -270,6 +287,8 @@ def _bert(name: str, width: int, blocks: int) -> Callable[..., Profile]:
     ----------
     precision : {{'float32', 'bfloat16', 'float16'}}
         Precision of parameters, gradients and activations.
+    lora : mapping, optional
+        Freeze the weights and train LoRA adapters, as `{{rank, target_modules}}`.
 
     References
     ----------

@@ -46,7 +46,7 @@ def default_f(scenario: Scenario) -> tuple[int, str]:
             return 0, COUNT
         if training.properties.federated:
             return _per_round(info, training)
-    except BosphorusError:  # reported by the scenario checks, with its source position
+    except (BosphorusError, ValueError):  # reported by the scenario checks, with its position
         return 0, COUNT
     return info.byzantine, COUNT
 

@@ -172,7 +172,7 @@ def check_teacher(known: Dataset, data: Dataset) -> None:
             f'The teacher was trained for {known.task}, but the task of this run is '
             f'{data.task}. Use a teacher that was trained on the same dataset.'
         )
-    if known.vocabulary != data.vocabulary:
+    if known.vocabulary_digest != data.vocabulary_digest:
         raise DataError(
             'The teacher was trained on a different vocabulary. Use the same text and '
             'dataset options.'

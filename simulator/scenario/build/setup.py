@@ -8,6 +8,7 @@ from typing import NamedTuple
 import networkx as nx
 
 from simulator.cluster.cluster import LinkSettings
+from simulator.errors import DataError
 from simulator.learning import Dataset, Model
 from simulator.learning.data.downloads import NotDownloadedError
 from simulator.learning.models.network import Network
@@ -143,6 +144,12 @@ class RunSetup:
             if 'partition' in vars(self)
             else load_dataset(section.data, self.scenario.seed)
         )
+        if section.model.properties.tokenizer and dataset.vocabulary:
+            raise DataError(
+                f'A pretrained model requires its own token ids, but {dataset.name} has another '
+                'vocabulary. Use `text`, `shakespeare` or a `huggingface` dataset, or pass a '
+                'dataset of token ids.'
+            )
         model: Model = section.model(dataset.task)
         if isinstance(model, Network):
             check_input_type(section.model.name, dataset.task)

@@ -50,6 +50,7 @@ from simulator.scenario.checks.feasibility import warn_of_stalls
 from simulator.scenario.checks.ineffective import warn_of_ineffective_settings
 from simulator.scenario.checks.limitations import warn_of_limitations
 from simulator.scenario.checks.limits import limit_errors
+from simulator.scenario.checks.lora import check_lora
 from simulator.scenario.checks.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.rules import check_rule_inputs
 from simulator.scenario.checks.transport import (
@@ -84,6 +85,9 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     yield from _check_sections(scenario)
     yield from check_checkpoint(scenario)
     yield from check_transport(scenario.cluster)
+    if errors := list(_check_simulated_model(scenario.learning)):
+        yield from errors
+        return
     setup = yield from _check_cluster(scenario)
     if setup is None:
         return
@@ -98,6 +102,16 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     yield from check_adversary(scenario, setup.graph, Seeds(scenario.seed), data)
     if learning is not None or not scenario.training.properties.learns:
         yield from _check_training(setup, total_memory() if memory is None else memory)
+
+
+def _check_simulated_model(section: Learning | None) -> Iterator[Violation]:
+    if section is None or section.simulate_as is None:
+        return
+    place = ('learning', 'simulate_as')
+    try:
+        yield from _try_build(place, section.simulate_as)
+    except ValueError as error:  # its dimensions contradict each other
+        yield Violation(place, str(error), at_key=True)
 
 
 def _check_sections(scenario: Scenario) -> Iterator[Violation]:
@@ -268,7 +282,9 @@ def _check_learning(
     scenario, workers = setup.scenario, setup.shard_count
     seeds = Seeds(scenario.seed)
     place = ('learning', 'data', section.data.name)
-    data = yield from _try_build(place, lambda: _dataset_if_present(section, seeds.seed))
+    data = yield from _try_build(
+        place, lambda: _if_downloaded(lambda: load_dataset(section.data, seeds.seed))
+    )
     if data is None:
         return None
     shards = yield from _check_partition(setup, section, data)
@@ -276,7 +292,7 @@ def _check_learning(
     if crop := crop_of(section):
         yield from _try_build(('learning', 'augmentation'), lambda: channel_axis(data, crop))
     place = ('learning', 'model', section.model.name)
-    model = yield from _try_build(place, lambda: setup.model)
+    model = yield from _try_build(place, lambda: _if_downloaded(lambda: setup.model))
     if model is None:
         return None
     yield from _try_build(('learning', 'backend'), lambda: convert_to_backend(section, model))
@@ -301,13 +317,13 @@ def _check_learning(
     return None if shards is None else setup.learning
 
 
-def _dataset_if_present(section: Learning, seed: int) -> Dataset | None:
-    """Load the dataset, or return None with a warning if it has not been downloaded.
+def _if_downloaded(load: Callable[[], Built]) -> Built | None:
+    """Load a dataset or model, or return None with a warning if it has not been downloaded.
 
-    A dataset can only be missing here if downloads are disabled.
+    It can only be missing here if downloads are disabled.
     """
     try:
-        return load_dataset(section.data, seed)
+        return load()
     except NotDownloadedError as error:
         warn(
             f'{as_sentence(str(error))} The partition, the model and the training algorithm '
@@ -444,6 +460,9 @@ def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
     scenario, info = setup.scenario, setup.info
     training, failed = scenario.training, False
     place = ('training', training.name)
+    if lora_errors := list(check_lora(scenario, info)):
+        yield from lora_errors
+        return
     for message in training.properties.check(info, **training.options):
         failed = True
         yield Violation(place, message, at_key=True)

@@ -91,7 +91,7 @@ class Parallelism(Section):
     tensor_overlap: bool | None = None
     """Overlap tensor-parallel traffic with computation. By default, as the software stack does."""
     lora: bool = False
-    """Freeze the weights, as in LoRA fine-tuning. The adapters' own cost is not counted."""
+    """Freeze the weights, as in LoRA fine-tuning. Adapters cost nothing within a worker."""
     check_memory: bool = True
     """Reject a plan whose memory estimate exceeds the GPU's capacity, instead of warning."""
 

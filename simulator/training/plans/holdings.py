@@ -24,6 +24,7 @@ def gpu_holdings(
     """
     model, plan, profile = deployment.model, deployment.plan, deployment.profile
     training = sum(of_part(info.profile, info.profile.parameters or 0, info.moments, 0).values())
+    training += info.profile.element * info.profile.frozen
     extra, others = 0.0, []
     for holding in algorithm:
         if list(holding.devices) == info.hosts:

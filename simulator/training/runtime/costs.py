@@ -26,12 +26,12 @@ FORWARD_FRACTION = 1 / PASSES_PER_GRADIENT
 def gradient_passes(experiment: Experiment) -> float:
     """Return the cost of a gradient in forward passes.
 
-    It is below 3 for a model with frozen parameters. A simulated large model has none.
+    It is below 3 for a model with frozen parameters.
     """
-    model = experiment.learning.model
-    if isinstance(model, TorchModel) and experiment.scale.large is None:
-        return model.gradient_passes
-    return PASSES_PER_GRADIENT
+    model, large = experiment.learning.model, experiment.scale.large
+    if large is not None:
+        return large.gradient_passes
+    return model.gradient_passes if isinstance(model, TorchModel) else PASSES_PER_GRADIENT
 
 
 class ComputeCosts:

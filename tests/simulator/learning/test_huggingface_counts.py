@@ -6,6 +6,7 @@ import pytest
 
 from simulator.learning.profiles.families import FAMILIES
 from simulator.learning.profiles.huggingface import huggingface
+from simulator.learning.profiles.lora import Adapters
 
 pytestmark = pytest.mark.torch
 
@@ -45,8 +46,8 @@ VARIANTS = [
 ]
 
 
-@pytest.mark.parametrize(('name', 'changes'), VARIANTS)
-def test_counts_agree_with_transformers(tmp_path, name, changes):
+def build(tmp_path, name, changes):
+    """Write a `config.json`, and return the model that `transformers` builds from it."""
     torch, transformers = pytest.importorskip('torch'), pytest.importorskip('transformers')
     family = FAMILIES[name]
     settings = SIZES | EXTRAS.get(name, {}) | changes | {'pad_token_id': 0}
@@ -59,8 +60,50 @@ def test_counts_agree_with_transformers(tmp_path, name, changes):
     (tmp_path / 'config.json').write_text(json.dumps({'model_type': name, **settings}))
     with torch.device('meta'):
         config = transformers.AutoConfig.for_model(name, **settings)
-        model = transformers.AutoModelForCausalLM.from_config(config)
+        return transformers.AutoModelForCausalLM.from_config(config)
+
+
+@pytest.mark.parametrize(('name', 'changes'), VARIANTS)
+def test_counts_agree_with_transformers(tmp_path, name, changes):
+    model = build(tmp_path, name, changes)
     expected = sum(parameter.numel() for parameter in model.parameters())
     profile = huggingface(path=str(tmp_path / 'config.json'), seq_length=512)
     assert profile.parameters == pytest.approx(expected, rel=0.002)
     assert profile.architecture.parameters == pytest.approx(expected, rel=0.01)  # weights only
+
+
+DENSE = [variant for variant in VARIANTS if not FAMILIES[variant[0]].has_experts]
+ATTENTION = ['q_proj', 'k_proj', 'v_proj', 'o_proj']
+
+
+@pytest.mark.parametrize(
+    ('name', 'changes', 'targets'),
+    [
+        *((*variant, 'all-linear') for variant in DENSE),
+        *((name, {}, None) for name in ('llama', 'qwen2', 'gemma2', 'gpt2', 'gpt_neox', 'opt')),
+        *((name, {}, ATTENTION) for name in ('mixtral', 'qwen3_moe')),
+    ],
+)
+def test_adapter_counts_agree_with_peft(tmp_path, name, changes, targets):
+    peft = pytest.importorskip('peft')
+    config = peft.LoraConfig(r=4, target_modules=targets)
+    model = peft.get_peft_model(build(tmp_path, name, changes), config, low_cpu_mem_usage=True)
+    lora = Adapters(rank=4, target_modules=targets)
+    profile = huggingface(path=str(tmp_path / 'config.json'), seq_length=512, lora=lora)
+    assert profile.parameters == model.get_nb_trainable_parameters()[0]
+
+
+def test_the_flops_of_a_lora_gradient_agree_with_pytorch(tmp_path):
+    torch, peft = pytest.importorskip('torch'), pytest.importorskip('peft')
+    from torch.utils.flop_counter import FlopCounterMode
+
+    sizes = {'num_hidden_layers': 32, 'hidden_size': 64, 'num_attention_heads': 4}
+    model = build(tmp_path, 'llama', sizes).to_empty(device='cpu')
+    model.set_attn_implementation('eager')
+    model = peft.get_peft_model(model, peft.LoraConfig(r=16, target_modules='all-linear'))
+    with FlopCounterMode(display=False) as counter:
+        model(torch.zeros(1, 32, dtype=torch.int64)).logits.sum().backward()
+    lora = Adapters(rank=16, target_modules='all-linear')
+    profile = huggingface(path=str(tmp_path / 'config.json'), seq_length=32, lora=lora)
+    expected = counter.get_total_flops()
+    assert profile.flops * profile.gradient_passes == pytest.approx(expected, rel=0.002)

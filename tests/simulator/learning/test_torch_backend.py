@@ -59,7 +59,7 @@ def suited(name):
     raise AssertionError(name)
 
 
-SHIPPED = [name for name in MODELS if name != 'ngram']
+SHIPPED = [name for name in MODELS if name not in ('ngram', 'huggingface')]
 CASES = [*((name, suited(name), {}) for name in SHIPPED), *OPTIONS]
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator.learning.task import Task
+from simulator.learning.task import NONE, Task
 from simulator.learning.torch_backend.device import Tensor
 
 __all__ = ['InputFormat', 'candidate_formats']
@@ -23,10 +23,13 @@ class InputFormat:
     task : Task
     channels_first : bool
         Whether images are passed as (batch, channels, height, width).
+    padding : int
+        The token id that the module gets where a sequence has ended.
     """
 
     task: Task
     channels_first: bool = False
+    padding: int = NONE
 
     def convert(self, samples: NDArray[Any]) -> NDArray[Any]:
         """Convert samples with any number of leading axes. The result may be a view."""
@@ -34,6 +37,8 @@ class InputFormat:
             samples = samples.astype(np.float32, copy=False)
         elif not self.task.dtype:  # token ids
             samples = samples.astype(np.int64, copy=False)
+            if self.padding != NONE:
+                samples = np.where(samples == NONE, self.padding, samples)
         if not self.channels_first:
             return samples
         is_gray = len(self.task.inputs) == 2

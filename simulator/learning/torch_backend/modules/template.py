@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack, nullcontext
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from simulator.errors import DataError
+from simulator.learning.task import NONE
 from simulator.learning.torch_backend.modules.copying import CopyError, copy_module, independent_of
 from simulator.learning.torch_backend.modules.inputs import InputFormat
 
@@ -68,7 +70,9 @@ def _first_accepted(
                 stack.enter_context(nullcontext() if original is None else independent_of(original))
                 if inputs is not formats[-1] and original is not None:
                     _guard_lazy_convolutions(stack, module, batch)
-                return Template(module, inputs, module(batch), original is not None)
+                outputs = module(batch)
+                accepted = _with_accepted_padding(module, inputs, batch)
+                return Template(module, accepted, outputs, original is not None)
         except CopyError:
             raise
         except Exception as error:  # noqa: BLE001 - the user's code can raise anything
@@ -80,6 +84,23 @@ def _first_accepted(
             f'too: {other}'
         )
     raise first
+
+
+def _with_accepted_padding(module: Any, inputs: InputFormat, batch: Any) -> InputFormat:
+    """Replace the padding token for a module that fails on it, as `nn.Embedding` does."""
+    import torch
+
+    if not inputs.task.tokens or inputs.padding != NONE or batch.shape[-1] < 2:
+        return inputs
+    padded = batch.clone()
+    padded[-1, ..., -1] = NONE
+    try:
+        module(padded)
+    except Exception:  # noqa: BLE001 - the user's code can raise anything
+        tables = [layer for layer in module.modules() if isinstance(layer, torch.nn.Embedding)]
+        declared = (table.padding_idx for table in tables if table.padding_idx is not None)
+        return replace(inputs, padding=next(declared, 0))
+    return inputs
 
 
 def _guard_lazy_convolutions(stack: ExitStack, module: Any, images: Any) -> None:

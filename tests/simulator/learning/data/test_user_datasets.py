@@ -148,7 +148,7 @@ TOKENS = RNG.integers(0, 9, (10, 7))
 )
 def test_samples_keep_their_layout_and_type(inputs, targets, task, dtype):
     data = UserDataset((Pairs(inputs, targets),) * 2)(None)
-    assert (data.task, data.train.inputs.dtype) == (task, dtype)
+    assert (data.task, data.train.inputs.dtype) == (task._replace(is_native=True), dtype)
     assert np.array_equal(data.train.inputs, inputs)
     assert not task.labels or data.train.targets.min() >= -1
 

@@ -1,0 +1,1 @@
+"""Pretrained models and tokenizers from Hugging Face (requires ``bosphorus[transformers]``)."""
