@@ -78,6 +78,7 @@ def _class_name(kind: type) -> str:
 
 
 def _subclasses(kind: type) -> Iterator[type]:
+    subclass: type
     for subclass in type.__subclasses__(kind):
         yield subclass
         yield from _subclasses(subclass)

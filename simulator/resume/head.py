@@ -85,6 +85,6 @@ def _to_fields(head: Head) -> dict[str, Any]:
 
 
 def _from_fields(fields: dict[str, Any]) -> Head:
-    findings = Findings(*map(frozenset, fields['findings']))  # type: ignore[arg-type]
+    findings = Findings(*map(frozenset, fields['findings']))
     at_stop = fields['at_stop'] and _from_fields(fields['at_stop'])
     return Head(**{**fields, 'findings': findings, 'at_stop': at_stop})
