@@ -54,10 +54,11 @@ def test_a_lost_snapshot_is_a_warning_without_progress(tmp_path):
 
 
 def test_the_model_of_an_interrupted_run_is_exported_with_a_note(tmp_path):
+    pytest.importorskip('safetensors')
     cut = attempt(digits(), tmp_path, ctrl_c=3)
     weights = tmp_path / 'model.safetensors'
     result = CliRunner().invoke(main, ['export', str(cut.folder), '--weights', str(weights)])
-    assert (result.exit_code, weights.is_file()) == (0, True)
+    assert (result.exit_code, weights.is_file()) == (0, True), result.output
     assert 'has not finished, so this is its model after round 3' in result.stderr
     tuned = attempt(digits(rounds=1, learning={'start': str(cut.folder)}), tmp_path / 'tuned')
     assert tuned.summary['doubt_kinds'] == ['unfinished_model']
@@ -65,7 +66,7 @@ def test_the_model_of_an_interrupted_run_is_exported_with_a_note(tmp_path):
 
 @slow
 def test_promoted_trials_continue_from_their_shorter_runs(tmp_path):
-    search = {'over': {'learning.optimizer.sgd.lr': [0.01, 0.03, 0.1, 0.3]}, 'trials': 4}
+    search = {'over': {'learning.optimizer.sgd.lr': [0.01, 0.03, 0.1, 0.3]}, 'trials': 4, 'seeds': 1}
     for name, resume in (('whole', False), ('resumed', ALWAYS)):
         run_quietly(digits(rounds=9, search=search, resume=resume), tmp_path / name)
     manifests = [*map(read_manifest, runs_in(tmp_path / 'resumed' / 'long' / '.search'))]

@@ -80,14 +80,14 @@ def test_interrupted_and_extended_runs_equal_uninterrupted_ones(name, seed, tmp_
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('name', sorted(SPLIT))
+@pytest.mark.parametrize('name', sorted(SPLIT - {'single_worker'}))  # which saves no model
 def test_split_models_start_again_and_say_why(name, tmp_path):
     options = {
         'pipeline': {'stages': 2},
         'tensor_parallel': {'degree': 2},
         'model_parallel': {'placement': 'single'},
     }.get(name, {})
-    scenario = digits({name: options}, rounds=3, servers=0, workers=1 + (name != 'single_worker'))
+    scenario = digits({name: options}, rounds=3, servers=0, workers=2)
     attempt(scenario, tmp_path, ALWAYS, ctrl_c=2)
     again = attempt(scenario, tmp_path)
     [notice] = again.notices

@@ -91,7 +91,7 @@ def test_any_limit_can_be_raised(key, tmp_path):
         'time': [f'{0.6 * seconds:.9f} s', f'{1.4 * seconds:.9f} s'],
         'accuracy': [0.25, 0.5],
         'epochs': [1.5, 4.5],
-        'steps': [4, 9],
+        'steps': [40, 90],
     }[key]
     short, long = (digits(stop={'rounds': 200, key: limit}) for limit in limits)
     first = attempt(short, tmp_path, ALWAYS)
@@ -144,3 +144,23 @@ def test_a_run_warns_if_it_outlasts_its_schedule(tmp_path):
         return uninterrupted(scenario, tmp_path).summary.get('doubt_kinds')
 
     assert (warnings(2), warnings(4)) == (None, ['zero_learning_rate'])
+
+
+@slow
+def test_a_rollback_to_a_checkpoint_is_replayed(tmp_path):
+    scenario = digits(
+        'all_reduce',
+        rounds=12,
+        learning={'simulate_as': 'gpt2'},
+        cluster={'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2}}},
+        parallelism={'data': 2, 'global_batch_size': 16},
+        checkpoint={'every': '4 steps', 'save': '1 us', 'restart': '5 s'},
+    )
+    scenario['cluster']['device'] = 'a100_80gb'
+    step = uninterrupted(scenario, tmp_path).summary['step_seconds']
+    outage = {'devices': [1, 2], 'at': f'{6.5 * step:.9f} s', 'until': '100 s'}
+    scenario['cluster']['faults'] = [{'churn': outage}]
+    before = assert_resumes(scenario, tmp_path / 'before', 6)
+    after = assert_resumes(scenario, tmp_path / 'after', 9)
+    assert before.trainings > 2 * 6  # rounds 5 and 6 are repeated
+    assert after.summary['simulated_seconds'] > 100
