@@ -126,9 +126,9 @@ def uninterrupted(scenario, tmp_path, **options):
 def _counting_trainings(result):
     compute = GradientPool.results
 
-    def counted(pool, requests):
+    def counted(pool, requests, **options):
         result.trainings += len(requests)
-        return compute(pool, requests)
+        return compute(pool, requests, **options)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(GradientPool, 'results', counted)

@@ -66,7 +66,11 @@ def test_the_model_of_an_interrupted_run_is_exported_with_a_note(tmp_path):
 
 @slow
 def test_promoted_trials_continue_from_their_shorter_runs(tmp_path):
-    search = {'over': {'learning.optimizer.sgd.lr': [0.01, 0.03, 0.1, 0.3]}, 'trials': 4, 'seeds': 1}
+    search = {
+        'over': {'learning.optimizer.sgd.lr': [0.01, 0.03, 0.1, 0.3]},
+        'trials': 4,
+        'seeds': 1,
+    }
     for name, resume in (('whole', False), ('resumed', ALWAYS)):
         run_quietly(digits(rounds=9, search=search, resume=resume), tmp_path / name)
     manifests = [*map(read_manifest, runs_in(tmp_path / 'resumed' / 'long' / '.search'))]

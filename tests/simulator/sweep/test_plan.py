@@ -34,6 +34,7 @@ def test_each_run_has_its_folder_below_scenario_and_variant():
     assert first.notes.pop('chosen')['training'] == {
         'collective': {'algorithm': 'ring', 'bytes': '1 MB'}
     }
+    assert first.notes.pop('resume_key') != jobs[1].identity.notes['resume_key']
     assert first.notes == told
     assert load_text(first.resolved)[0].resolved == jobs[0].spec.resolved
 
