@@ -32,7 +32,6 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from simulator._host import one_torch_thread
 from simulator.errors import DataError
 from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, reuse_freed_memory
 from simulator.learning.models.model import Evaluation, Gradients
@@ -247,14 +246,13 @@ class TorchModel:
         return Gradients(losses.astype(np.float32), gradients, added / self.statistics_momentum)
 
     @DIVERGENCE
+    @reproducible_torch()
     def compute_request(
         self, request: GradientRequest, load: LoadBatches, rules: Regularization | None = None
     ) -> ResultTuple:
         """Compute one worker's gradient or local steps on the device."""
         statistics = self.statistics if request.statistics is None else request.statistics
-        # cuDNN's settings take a tenth of a small step
-        settings = reproducible_torch() if self._on.is_gpu else one_torch_thread()
-        with settings, self._replicas.borrow() as replica, self._torch.enable_grad():
+        with self._replicas.borrow() as replica, self._torch.enable_grad():
             return self._trainer.run(replica, request, statistics, load, rules)
 
     def is_vectorized(self, workers: int, steps: int, batch: int) -> bool:

@@ -21,6 +21,9 @@ __all__ = ['favors_channels_last', 'favors_vmap', 'use_channels_last']
 VECTOR_CHANNELS = 16
 """The number of channels that fill a vector register. With fewer, channels-last is slower."""
 
+TRANSPOSED_WEIGHTS = 1_000_000
+"""Convolution weights above which reordering them in every step costs more than it saves."""
+
 VMAP_WORKERS = 5
 """The number of workers from which `vmap` makes up for its own overhead."""
 
@@ -53,9 +56,10 @@ def favors_channels_last(template: Template, objective: Objective) -> bool:
     """Return whether a module's convolutions work, and are faster, in channels-last memory."""
     import torch
 
-    layers = template.module.modules()
-    widths = [layer.out_channels for layer in layers if isinstance(layer, torch.nn.Conv2d)]
-    if not widths or median_low(widths) < VECTOR_CHANNELS:
+    layers = [layer for layer in template.module.modules() if isinstance(layer, torch.nn.Conv2d)]
+    if not layers or median_low(layer.out_channels for layer in layers) < VECTOR_CHANNELS:
+        return False
+    if sum(p.numel() for layer in layers for p in layer.parameters()) > TRANSPOSED_WEIGHTS:
         return False
     trial = copy_module(template.module).train()
     use_channels_last(trial)
