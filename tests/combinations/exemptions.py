@@ -77,8 +77,6 @@ WARNINGS = [
     (Cells(GRADIENTS, {'server_momentum'}, {'momentum', 'nesterov', 'weight_decay'}), 'no_effect'),
     # Each update has one gradient, so there is nothing to weight.
     (Cells({'ssp'}, {'weighted'}, {'batch_sizes'}), 'no_effect'),
-    # A random walk continues from a compressed copy, which lags behind its sender's model.
-    (Cells(WALKS, {'churn'}, {'top_k', 'random_k'}), 'lagging_copies'),
     # PowerSGD has no contraction factor from which to derive a safe consensus step.
     (Cells({'pairwise'}, {'powersgd'}, {'curvature'}), 'lagging_copies'),
     # With a timeout, a lost share is not sent again. Peers that wait for it skip many rounds.

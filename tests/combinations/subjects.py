@@ -73,6 +73,13 @@ def damp_epochs(setup):
         setup.gain /= 2
 
 
+def shorten_updates(setup):
+    """Account for merges of short updates, from restarted learners or because CGE prefers them."""
+    restarts_mid_round = setup.steps > setup.subject.steps and 'faults' in setup.cluster
+    if restarts_mid_round or 'adversary' in setup.sections:
+        setup.gain /= 1.5
+
+
 def take_signs(setup):
     """Decay the learning rate, without which sign steps keep circling the optimum."""
     setup.scale_free = True
@@ -121,7 +128,8 @@ LISTED = {
         'streaming_diloco', {'fragments': 2, 'compression': ['int8']}, steps=4, gain=1.4
     ),
     'decoupled': racing(
-        Subject('decoupled_diloco', {'fragments': 2, 'quorum': 3}, servers=1, steps=4, gain=7)
+        Subject('decoupled_diloco', {'fragments': 2, 'quorum': 3}, servers=1, steps=4, gain=7),
+        adjust=shorten_updates,
     ),
     'sparse_loco': Subject('sparse_loco', UNBIASED_SPARSE, steps=2, gain=1.0),
     'noloco': Subject('noloco', steps=2, gain=1.4),
