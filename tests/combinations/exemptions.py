@@ -30,8 +30,8 @@ EXEMPTIONS = [
         Exemption('Weight decay acts after the sign, so it does not add an L2 term.', 'finishes'),
     ),
     (
-        Cells({'demo'}, {'random_k', 'churn', 'trimmed_mean'}),
-        Exemption('The sign of a noisy or trimmed mean is biased.', 'shared'),
+        Cells({'demo'}, {'random_k', 'top_k', 'churn', 'trimmed_mean'}),
+        Exemption('The sign of a noisy, sparse or trimmed mean is biased.', 'shared'),
     ),
     (
         Cells({'sparse_loco', 'gauntlet'}, {'trimmed_mean'}),
