@@ -209,6 +209,7 @@ class Resumption:
             except StoreError as error:
                 self._reject(source, str(error))
                 continue
+            remove_notes(self._folder, 'restarted')
             return source
         self._store.remove()
         if obstacles:
@@ -236,7 +237,6 @@ class Resumption:
         folder, head = self._source
         self._earlier_seconds = head.wall_seconds
         origin = {'id': folder.name, 'round': head.rounds, 'wall_seconds': head.wall_seconds}
-        remove_notes(self._folder, 'restarted')
         note(self._folder, resumed_from=origin)
         of_run = '' if folder == self._folder else f' of run {folder.name}'
         self._notify(Diagnostic(f'Resumed after round {head.rounds:,}{of_run}.', 'resumed'))
