@@ -66,6 +66,10 @@ EXEMPTIONS = [
         Exemption('A crash destroys the steps that compression has held back.', 'mixture'),
     ),
     (
+        Cells({'fedavg', 'fedprox', 'ditto'}, {'privacy'}, {'attacker', 'attacker_training'}),
+        Exemption('In a cohort without the attacker, the rule drops an honest client.', 'mixture'),
+    ),
+    (
         Cells(RACES - GOSSIP, {'attacker', 'attacker_training'}),
         Exemption('When the attacker loses the race, the rule drops an honest worker.', 'mixture'),
     ),

@@ -258,9 +258,16 @@ def deadline(setup: Setup) -> None:
     """Set a deadline that three workers always miss and the others always meet."""
     setup.slowdowns |= dict.fromkeys(range(3), 100)
     setup.absent |= {0, 1, 2}
+    _discount_large_clients(setup)
     setup.set_timeout(2.5)
     if 'client_drift' in setup.subject.properties.corrects:
         setup.gain /= 2  # absent clients dilute the mean control variate
+
+
+def _discount_large_clients(setup: Setup) -> None:
+    """Account for the fewer local steps per round if the largest client's epochs do not count."""
+    if 'local_epochs' in setup.options:
+        setup.gain /= 2
 
 
 @feature('loss')
@@ -402,6 +409,7 @@ def attacker(setup: Setup) -> None:
     worker = min(set(range(WORKERS)) - setup.absent)  # a late attacker would never reach the rule
     setup.sections['adversary'] = {'workers': {'nodes': [worker], 'attack': attack}}
     setup.absent.add(worker)
+    _discount_large_clients(setup)
 
 
 @feature('rule', option='local_epochs', warns=('rule_bypassed', 'tolerance_exceeded'))

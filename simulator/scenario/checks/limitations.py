@@ -209,22 +209,16 @@ def _unattacked_statistics(scenario: Scenario, learning: LearningSetup) -> Itera
 
 def _frozen_parameters(scenario: Scenario, learning: LearningSetup, info: RunInfo) -> Iterator[str]:
     """Yield a warning if a model with frozen parameters is charged for whole gradients."""
-    model, training = learning.model, scenario.training
+    model, large = learning.model, info.scale.large
     if not isinstance(model, TorchModel) or model.gradient_passes >= PASSES_PER_GRADIENT:
         return
-    if info.scale.large is not None:
-        if scenario.parallelism is None or not scenario.parallelism.lora:
-            yield Diagnostic(
-                'The trained model has frozen parameters, but the model of `learning.simulate_as` '
-                'is charged as if all were trained, so its compute time, traffic and memory are '
-                'too high. For the costs of LoRA, use `parallelism.lora`.',
-                'approximate_costs',
-            )
-    elif training.properties.splits_model:
+    if large is None or large.gradient_passes < PASSES_PER_GRADIENT:
+        return
+    if scenario.parallelism is None or not scenario.parallelism.lora:
         yield Diagnostic(
-            f'The model has frozen parameters, but {training.name} charges a whole backward pass '
-            f'for every layer: {PASSES_PER_GRADIENT:g} forward passes per gradient instead of '
-            f'{model.gradient_passes:.2g}. Its times are too long.',
+            'The trained model has frozen parameters, but the model of `learning.simulate_as` is '
+            'charged as if all were trained, so its compute time, traffic and memory are too '
+            'high. To simulate the costs of adapters, set `lora`.',
             'approximate_costs',
         )
 

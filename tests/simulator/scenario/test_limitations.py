@@ -251,7 +251,7 @@ def test_run_warns_only_where_the_limitation_applies(limited, unaffected, kind, 
 @pytest.mark.torch
 @pytest.mark.parametrize(
     ('training', 'learning'),
-    [('all_reduce', {'simulate_as': SIZE}), ({'pipeline': {'stages': 2}}, {}), ('all_reduce', {})],
+    [('all_reduce', {'simulate_as': SIZE}), ('all_reduce', {})],
 )
 def test_frozen_parameters_that_are_charged_as_trained(training, learning, tmp_path):
     def frozen_base(task):
@@ -265,7 +265,7 @@ def test_frozen_parameters_that_are_charged_as_trained(training, learning, tmp_p
     summary = summary_of(
         scenario(training, cluster=cluster, model=frozen_base, **learning), tmp_path
     )
-    warns = training != 'all_reduce' or bool(learning)
+    warns = bool(learning)
     assert ['frozen parameters' in text for text in summary.get('doubts', [])] == [True] * warns
 
 
