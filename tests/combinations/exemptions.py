@@ -85,6 +85,11 @@ WARNINGS = [
     (Cells({'pairwise'}, {'powersgd'}, {'curvature'}), 'lagging_copies'),
     # With a timeout, a lost share is not sent again. Peers that wait for it skip many rounds.
     (Cells({'push_sum'}, {'message_loss'}, {'leave'}), 'short_timeout'),
+    # The largest client needs a weight above 1, which these rules do not support.
+    (
+        Cells({'fedavg', 'fedprox', 'ditto', 'fednova'}, {'by_size'}, {'wide_clipping'}),
+        'biased_objective',
+    ),
     # Updates are scaled to one norm, so CGE cannot find the attacker.
     (Cells({'gauntlet'}, {'attacker'}), 'rule_bypassed'),
     # SCAFFOLD keeps the last control variate of a client that left.

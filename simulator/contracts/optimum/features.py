@@ -372,8 +372,9 @@ def weighted(setup: Setup) -> None:
 def other_weighting(setup: Setup) -> None:
     """Use the `weighting` that is not the default."""
     default = setup.subject.objective or setup.subject.properties.objective
-    setup.objective = 'uniform' if default == 'samples' else 'samples'
-    setup.options['weighting'] = setup.objective
+    setup.options['weighting'] = 'uniform' if default == 'samples' else 'samples'
+    if setup.options.get('sampling') != 'by_size' or default != 'samples':
+        setup.objective = setup.options['weighting']  # otherwise the sampler weights by size
 
 
 def use_rule(setup: Setup, rule: Any, mixing: Any) -> None:
