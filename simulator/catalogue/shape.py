@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Union, get_args, get_origin
 
 from simulator.aliases import Spellings, ValueAliases
 from simulator.catalogue.catalogue import Catalogue
-from simulator.catalogue.hints import closest
+from simulator.catalogue.hints import closest_key
 from simulator.units import FileName, Quantity
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ class Shape:
             for known, alias in aliases
             for name in (known, *alias.names)
         }
-        return closest(key, spellings)
+        return closest_key(key, spellings)
 
     def former_name(self, key: str) -> str:
         """Return the name that *key* had in earlier releases."""

@@ -70,7 +70,7 @@ TOPOLOGIES = Catalogue(
     },
     TopologyProperties,
     returns='simulator.registry.validators:a_graph',
-    hints=dict.fromkeys(('multi_datacenter', 'datacenters', 'wan'), _SITES),
+    hints=dict.fromkeys(('multi_datacenter', 'datacenters', 'regions', 'wan'), _SITES),
 )
 """``(*, workers, servers, **options) -> graph``; random topologies take `rng` first."""
 

@@ -12,10 +12,18 @@ from typing import NamedTuple
 
 from simulator._diagnostics import Diagnostic
 from simulator.catalogue import Shape, Violation, format_path
-from simulator.catalogue.hints import question, valid
+from simulator.catalogue.hints import question, synonym, valid
 from simulator.catalogue.problems import unknown_key
-from simulator.scenario.document import Node
+from simulator.catalogue.synonyms import CLIENT_FRACTIONS
+from simulator.scenario.document import Node, parse
+from simulator.scenario.reading.destinations import (
+    SECTION_SYNONYMS,
+    destinations,
+    paths_in,
+    selected,
+)
 from simulator.scenario.reading.merge import merge, nest_node
+from simulator.scenario.reading.outer_options import outer_option
 from simulator.scenario.spelling import scenario_shape, standardize_names
 
 __all__ = ['preferred_path', 'with_suggestions', 'written_path']
@@ -26,15 +34,19 @@ Validate = Callable[[Node], list[Violation]]
 MAX_REPAIRS = 20
 """Maximum number of errors per run for which fixes are tried. The rest get no suggestion."""
 
-_KNOWN_MOVES: dict[str, tuple[str, ...]] = {
-    'byzantine': ('adversary', 'workers'),
-    'attackers': ('adversary', 'workers'),
-    'algorithm': ('training',),
-    'network': ('cluster', 'link'),
+_RELATED_CATEGORIES = {
+    'training': ('optimizers', 'aggregation', 'sync', 'protocols', 'all_reduces', 'compressors'),
+    'optimizers': ('training',),
+    'aggregation': ('training', 'all_reduces'),
+    'models': ('profiles',),
+    'profiles': ('models',),
+    'stragglers': ('faults',),
+    'topologies': ('overlays',),
 }
-"""Top-level keys that users often try, mapped to the section that holds those settings."""
+"""The categories whose components users look for in each category.
 
-_NOT_PART_OF_A_RUN = ('variants', 'vary', 'search', 'compare')
+Elsewhere, an equal name is a coincidence: a `linear` schedule is not the `linear` model.
+"""
 
 
 class _Repair(NamedTuple):
@@ -44,6 +56,7 @@ class _Repair(NamedTuple):
     guess: str = ''
     destination: tuple[str, ...] = ()
     is_occupied: bool = False
+    setting: str = ''
 
     def cost(self, revealed: Sequence[Violation]) -> tuple[bool, int, int]:
         """Return the sort key of this fix, where lower is better.
@@ -116,7 +129,8 @@ def _repairs(tree: Node, violation: Violation) -> Iterator[_Repair]:
     if violation.kind == 'unknown_key':
         if key not in parent.without:
             yield from _try_renaming(tree, place, parent.closest(key))
-            yield from _try_moving(tree, place, node)
+            if not synonym(key, {name: name for name in parent.names}):
+                yield from _try_moving(tree, place, node)
     elif violation.kind == 'unknown_name' and violation.at_key and parent.catalogue is not None:
         yield from _try_renaming(tree, place, parent.catalogue.closest(key))
     elif violation.kind == 'unknown_name' and isinstance(node.value, str):
@@ -138,45 +152,39 @@ def _try_renaming(tree: Node, place: Place, guess: str | None) -> Iterator[_Repa
 
 
 def _try_moving(tree: Node, place: Place, node: Node) -> Iterator[_Repair]:
-    key = str(place[-1])
+    *section, key = map(str, place)
     parent = tree.trail(place)[-2]
     siblings = {name: child for name, child in parent.value.items() if name != key}
     rest = _with_node(tree, place[:-1], replace(parent, value=siblings))
-    known = [_KNOWN_MOVES[key]] if len(place) == 1 and key in _KNOWN_MOVES else []
-    destinations = known or list(_valid_paths(key, rest, scenario_shape(), ()))
-    # prefer a destination in the same section
-    nearby = [path for path in destinations if len(place) > 1 and path[0] == place[0]]
-    # the keys of an adversary, such as `rounds`, mean something else in other sections
-    for path in nearby if nearby or place[0] == 'adversary' else destinations:
-        if not known and _node_at(rest, path) is not None:
+    if not section and key in SECTION_SYNONYMS:
+        yield _Repair(_moved(rest, SECTION_SYNONYMS[key], node), destination=SECTION_SYNONYMS[key])
+        return
+    if any(isinstance(part, int) for part in place):  # the options of a list item are its own
+        return
+    paths = destinations(rest, tuple(section), key)
+    algorithm = ('training', selected(rest, ('training',)))
+    if not paths and tuple(section) in (algorithm, (), ('learning',)):
+        options = _node_at(rest, algorithm)
+        written = options.plain() if options and isinstance(options.value, dict) else {}
+        outer = outer_option(key, _shape_at(algorithm), written)
+        if outer and outer.option in _shape_at(algorithm).names:  # it has its own outer update
+            paths = [(*algorithm, outer.option)]
+        elif outer and outer.key in written:
+            paths = [*paths_in(rest, (*algorithm, outer.key), outer.option)]
+        elif outer and outer.default is None:
+            paths = destinations(rest, algorithm, outer.option)
+        elif outer and isinstance(node.value, int | float):
+            setting = outer.setting(node.value)
+            yield _Repair(_moved(rest, algorithm, parse(setting)), '', algorithm, setting=setting)
+    for path in paths:
+        if _node_at(rest, path) is not None:
             yield _Repair(rest, destination=path, is_occupied=True)
         else:
-            moved = merge(rest, nest_node(path, node, node.key or node.mark), scenario_shape())
-            yield _Repair(moved, destination=path)
+            yield _Repair(_moved(rest, path, node), destination=path)
 
 
-def _valid_paths(
-    key: str, node: Node | None, shape: Shape, path: tuple[str, ...]
-) -> Iterator[tuple[str, ...]]:
-    """Yield the paths at which *key* would be valid, given the run's selected components."""
-    value = node.value if node is not None else None
-    children = value if isinstance(value, dict) else {}
-    if shape.catalogue is not None:
-        name = value if isinstance(value, str) else next(iter(children), '')
-        if name and shape.catalogue.resolve(name):
-            yield from _valid_paths(key, children.get(name), shape.at(name), (*path, name))
-        # an option of the unnamed component
-        elif shape.spellings.standard(key) in shape.spellings.aliases:
-            yield (*path, shape.spellings.standard(key))
-        return
-    for name in shape.names:
-        if not path and name in _NOT_PART_OF_A_RUN:
-            continue
-        if name == shape.standard(key):
-            yield (*path, name)
-        # assume Byzantine workers; consider other roles only if the run mentions them
-        elif path != ('adversary',) or name in (children or ('workers',)):
-            yield from _valid_paths(key, children.get(name), shape.at(name), (*path, name))
+def _moved(tree: Node, path: tuple[str, ...], node: Node) -> Node:
+    return merge(tree, nest_node(path, node, node.key or node.mark), scenario_shape())
 
 
 def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair]) -> Violation:
@@ -186,16 +194,24 @@ def _with_suggestion(violation: Violation, tree: Node, repairs: Sequence[_Repair
     key, parent = str(violation.place[-1]), _shape_at(violation.place[:-1])
     if key in parent.without:
         return violation
-    destinations = ' or '.join(preferred_path(repair.destination) for repair in repairs)
+    paths = ' or '.join(preferred_path(repair.destination) for repair in repairs)
     if not repairs:
-        owners = _components_with(key, violation.place)
-        advice = f' It is an option of {", ".join(owners)}.' if owners else ''
+        advice = _owners(key, violation.place)
     elif repairs[0].guess:
         advice = question(repairs[0].guess)
+        node = _node_at(tree, written_path(tree, violation.place))
+        if key.lower() in CLIENT_FRACTIONS.split() and node and node.value == 1:
+            advice += ' For all clients, write 100%, because 1 is one client.'
+    elif repairs[0].setting:
+        advice = f' Set `{repairs[0].setting}` in {paths}.'
     elif repairs[0].is_occupied:
-        advice = f' It belongs in {destinations}, which is already set.'
+        advice = f' It belongs in {paths}, which is already set.'
     else:
-        advice = f' Move it to {destinations}.'
+        advice = f' Move it to {paths}.'
+    if violation.place[0] == 'training' and key in ('lr', 'learning_rate', 'momentum', 'optimizer'):
+        outer = parent.standard('outer_optimizer')
+        if paths.startswith('learning') and outer in parent.names:
+            advice += f' For the outer update, use `{outer}` instead.'
     listing = valid('keys', parent.preferred_names) or ' This component has no options.'
     return violation._replace(message=unknown_key(f'{advice}{listing}'))
 
@@ -206,16 +222,26 @@ def preferred_path(place: Place) -> str:
     return format_path((*place[:-1], *last))
 
 
-def _components_with(key: str, place: Place) -> list[str]:
-    """Return the names of the components in the same category that have the option *key*.
+def _owners(key: str, place: Place) -> str:
+    """Return a sentence that names the related components with the option *key*, or ''.
 
-    For a key at the top level or in `learning`, return the training algorithms that have it.
+    These are the other components of the same category. For a key at the top level or in
+    `learning` they are the training algorithms, and for a key in `cluster` the topologies.
     """
     catalogue = _shape_at(place[:-2]).catalogue
     if place[:-1] in ((), ('learning',)):
-        catalogue = scenario_shape().at('training').catalogue
-    entries = map(catalogue.entry, catalogue) if catalogue is not None else ()
-    return [entry.name for entry in entries if entry.spellings.standard(key) in entry.parameters]
+        catalogue = _shape_at(('training',)).catalogue
+    elif place[:-1] == ('cluster',):
+        catalogue = _shape_at(('cluster', 'topology')).catalogue
+    entries = [*map(catalogue.entry, catalogue)] if catalogue is not None else []
+    if names := [e.name for e in entries if e.spellings.standard(key) in e.parameters]:
+        return f' It is an option of {", ".join(names)}.'
+    owners: dict[str, list[str]] = {}
+    for entry in entries:
+        if option := synonym(key, {name: name for name in entry.parameters}):
+            owners.setdefault(option, []).append(entry.name)
+    options = [f'`{option}` of {", ".join(names)}' for option, names in owners.items()]
+    return f' See the option {", or ".join(options)}.' if options else ''
 
 
 def _with_other_category(violation: Violation, tree: Node) -> Violation:
@@ -228,7 +254,9 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
         return violation
     name = str(violation.place[-1] if violation.at_key else node.value)
     catalogue = _shape_at(violation.place[:-1] if violation.at_key else violation.place).catalogue
-    sections = {key_of(category): None for category, other in CATALOGUES.items() if name in other}
+    own = next((category for category, other in CATALOGUES.items() if other is catalogue), '')
+    related = _RELATED_CATEGORIES.get(own, ())
+    sections = {key_of(category): None for category in related if name in CATALOGUES[category]}
     if catalogue is None or not sections or catalogue.hint(name):
         return violation
     advice = f' It belongs in {" or ".join(sections)}.'

@@ -1,5 +1,7 @@
 """Error messages lead to a valid scenario: they say where a key belongs and never mislead."""
 
+import re
+
 import pytest
 
 from simulator.errors import ScenarioError
@@ -31,6 +33,9 @@ def errors(*sets, more=''):
         ('learning.optimizer.sgd.max_grad_norm', '1.0', 'learning.regularization.max_grad_norm'),
         ('learning.model.linear.parameters', '1B', 'learning.simulate_as.parameters'),
         ('cluster.bandwidth', '1 Gbps', 'cluster.link.bandwidth'),
+        ('training.all_reduce.client_lr', '0.5', 'learning.optimizer.sgd.lr'),
+        ('training.all_reduce.server_lr', '0.5', 'learning.optimizer.sgd.lr'),
+        ('training.all_reduce.aggregation.median.timeout', '1 s', 'training.all_reduce.timeout'),
         ('byzantine', '{count: 1, attack: alie}', 'adversary.workers'),
     ],
 )
@@ -62,6 +67,100 @@ def test_an_option_of_another_component_names_that_component():
 def test_names_that_only_look_alike_are_not_suggested(assignment, misleading):
     [message] = errors(assignment).values()
     assert f'mean {misleading!r}' not in message
+
+
+def advice(*sets):
+    """Return the only error message, without the list of valid keys or names."""
+    [message] = errors(*sets).values()
+    return message.partition(' Valid ')[0]
+
+
+ATTACKED = 'adversary.workers={count: 1, attack: zero}'
+
+
+@pytest.mark.parametrize(
+    'sets',
+    [
+        # the key exists elsewhere, with another meaning
+        ['training.all_reduce.fraction=0.5'],
+        ['fraction=0.5'],
+        ['learning.fraction=0.5', ATTACKED],
+        ['training.all_reduce.local_epochs=2', ATTACKED],
+        ['training.all_reduce.temperature=2'],
+        ['training.all_reduce.every=2'],
+        ['training.all_reduce.pipeline=2'],
+        ['training.all_reduce.server_optimizer.adam.weight_decay=0.1'],
+        ['learning.validation={fraction: 0.1, batch_size: 8}'],
+        ['learning.partition.iid.seed=1'],
+        ['learning.lr_schedule={step: {every: 2, epochs: 5}}'],
+        ['evaluate.rounds=5'],
+        ['learning.optimizer.sgd.outer_lr=0.5'],
+        ['cluster.timeout=1 s'],
+        ['cluster.faults=[{slow_link: {links: 0-4, factor: 2, bandwidth: 1 Gbps}}]'],
+        # a key contains the word, and another word that changes its meaning
+        ['cluster.topology={gpu_nodes: {workers: 8, nodes: 2}}'],
+        ['cluster.topology={gpu_nodes: {workers: 8, gpus: 2}}'],
+        ['training={parameter_server: {staleness: 2}}'],
+        ['learning.optimizer.sgd.decay=0.1'],
+        ['training={fedavg: {max_clients: 2}}'],
+        # a name is spelled like another method or model
+        ['learning.simulate_as=resnet18'],
+        ['learning.simulate_as=llama_8b'],
+        ['learning.optimizer=nadam'],
+        ['learning.data=kmnist'],
+        ['training.all_reduce.compression=[int4]'],
+        # another category has a component of that name
+        ['learning.lr_schedule=linear'],
+        ['training.all_reduce.compression=[gaussian]'],
+        ['cluster.stragglers=uniform'],
+    ],
+    ids=lambda sets: sets[0],
+)
+def test_no_hint_leads_to_a_different_experiment(sets):
+    assert not re.search('Move it|Did you mean|belongs in|Set `', advice(*sets))
+
+
+@pytest.mark.parametrize(
+    ('assignment', 'expected'),
+    [
+        ('training={fedavg: {fraction: 0.5}}', "Did you mean 'clients_per_round'?"),
+        ('training={fedavg: {fraction_fit: 1}}', 'write 100%, because 1 is one client.'),
+        ('training={fedavg: {epochs: 5}}', "Did you mean 'local_epochs'?"),
+        ('training={hierarchical_fedavg: {rounds: 5}}', 'in stop.rounds, which is already set.'),
+        ('training={fedavg: {momentum: 0.9}}', 'Move it to learning.optimizer.sgd.momentum. For'),
+        ('training={fedavg: {lr: 1, server_optimizer: adam}}', 'to learning.optimizer.sgd.lr. For'),
+        ('training={noloco: {outer_lr: 0.5}}', 'Move it to training.noloco.lr.'),
+        (
+            'training={diloco: {outer_lr: 0.5, outer_optimizer: adam}}',
+            'Move it to training.diloco.outer_optimizer.adam.lr.',
+        ),
+        ('training.all_reduce={aggregation: krum, f: 1}', 'all_reduce.aggregation.krum.f.'),
+        ('cluster.link.speed=1 Gbps', "Did you mean 'bandwidth'?"),
+        ('adversary.workers={count: 1, attack: label_flipping}', "Did you mean 'label_flip'?"),
+        ('adversary.workers={count: 1, attack: sign_flipping}', "Did you mean 'sign_flip'?"),
+        ('cluster.topology=regions', 'or `wide_area` for real cities.'),
+        ('cluster.topology={wide_area: {workers: 2, regions: [Paris]}}', "Did you mean 'cities'?"),
+        ('cluster.regions=3', '`sites` of multi_site, or `cities` of wide_area.'),
+    ],
+)
+def test_a_hint_names_the_key_with_the_same_meaning(assignment, expected):
+    assert expected in advice(assignment)
+
+
+@pytest.mark.parametrize(
+    ('algorithm', 'option', 'expected'),
+    [
+        ('diloco', 'outer_lr', {'lr': 0.5, 'momentum': 0.9, 'nesterov': True}),
+        ('diloco', 'outer_momentum', {'lr': 0.7, 'momentum': 0.5, 'nesterov': True}),
+        ('fedavg', 'server_momentum', {'lr': 1.0, 'momentum': 0.5, 'nesterov': False}),
+    ],
+)
+def test_the_hint_for_an_outer_option_keeps_the_other_defaults(algorithm, option, expected):
+    setting = advice(f'training={{{algorithm}: {{{option}: 0.5}}}}').split('`')[1]
+    sets = [f'training={{{algorithm}: {{{setting}}}}}']
+    [run] = load_text(BASE, sets=sets, checks=lambda _: ())
+    optimizer = run.resolved['training'][algorithm][setting.partition(':')[0]]
+    assert optimizer == {'sgd': {**expected, 'weight_decay': 0.0}}
 
 
 def test_all_valid_names_are_listed():

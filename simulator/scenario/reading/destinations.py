@@ -1,0 +1,143 @@
+"""Find the places at which a misplaced key means the same as where it was written.
+
+Many keys exist in several places with different meanings: `fraction` sizes a validation split, a
+top-k compressor and a group of attackers. A place that accepts a key is therefore not enough. It
+must be listed in `_HOMES`, or be one level of indentation away within the same component.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from functools import reduce
+from typing import NamedTuple
+
+from simulator.catalogue import Shape
+from simulator.scenario.document import Node
+from simulator.scenario.spelling import scenario_shape
+
+__all__ = ['SECTION_SYNONYMS', 'destinations', 'paths_in', 'selected']
+
+KeyPath = tuple[str, ...]
+
+SECTION_SYNONYMS: dict[str, KeyPath] = {
+    'byzantine': ('adversary', 'workers'),
+    'attackers': ('adversary', 'workers'),
+    'algorithm': ('training',),
+    'network': ('cluster', 'link'),
+}
+"""Top-level keys that users often try, mapped to the section that holds those settings."""
+
+
+class _Home(NamedTuple):
+    """A section, and the keys that refer to it when they are written in one of the *sources*."""
+
+    section: str
+    keys: str
+    sources: tuple[str, ...]
+
+
+# In a source, `*` stands for one key, and '' is the top level.
+_GENERAL = ('', 'cluster', 'learning', 'training.*')
+_LEARNING = (*_GENERAL, 'learning.data.*', 'learning.model.*', 'learning.optimizer.*')
+_HARDWARE = (*_GENERAL, 'cluster.topology.*', 'cluster.link', 'cluster.device')
+
+_HOMES = (
+    _Home('', 'seed stop cluster learning training adversary evaluate parallelism', _GENERAL),
+    _Home('stop', 'rounds epochs', _GENERAL),
+    _Home('stop', 'steps', ('', 'learning')),
+    _Home('evaluate', 'target_loss', (*_GENERAL, 'stop')),
+    _Home('cluster', 'topology link device stragglers faults transport routing', _HARDWARE),
+    _Home('cluster.topology', 'workers num_workers clients servers', _GENERAL),
+    _Home('cluster.link', 'bandwidth latency jitter message_loss packet_loss', _HARDWARE),
+    _Home('cluster.link', 'loss upload', ('cluster',)),
+    _Home('cluster.device', 'speed memory', ('cluster',)),
+    _Home(
+        'learning',
+        'data dataset partition model optimizer batch batch_size lr_schedule lr_scheduler '
+        'augmentation validation simulate_as',
+        _LEARNING,
+    ),
+    _Home('learning.optimizer', 'lr learning_rate momentum weight_decay', _LEARNING),
+    _Home('learning.regularization', 'l1 l2 max_grad_norm clip_norm clip_value', _LEARNING),
+    _Home('learning.validation', 'patience', (*_GENERAL, 'stop')),
+    _Home('learning.simulate_as', 'parameters', ('learning', 'learning.model.*')),
+    _Home(
+        'training',
+        'aggregation aggregator compression sync protocol overlay sampling privacy local_steps '
+        'local_epochs inner_steps clients_per_round server_optimizer outer_optimizer',
+        ('', 'cluster', 'learning', 'learning.optimizer.*'),
+    ),
+    _Home('adversary.workers', 'attack', _GENERAL),
+)
+
+_WORKER_PREFIXES = ('client_', 'local_', 'inner_')
+_WORKER_KEYS = ('lr', 'learning_rate', 'momentum', 'optimizer', 'batch_size')
+"""Keys of `learning` that papers qualify with one of the prefixes, as in `client_lr`."""
+
+
+def destinations(tree: Node, parent: KeyPath, key: str) -> list[KeyPath]:
+    """Return the paths at which *key*, which is unknown in *parent*, has the intended meaning.
+
+    Examples
+    --------
+    >>> from simulator.scenario.document import parse
+    >>> tree = parse('{training: fedavg, learning: {optimizer: adam}}')
+    >>> destinations(tree, ('training', 'fedavg'), 'client_lr')
+    [('learning', 'optimizer', 'adam', 'lr')]
+    >>> destinations(tree, ('training', 'fedavg'), 'patch')
+    []
+    """
+    if key.startswith(_WORKER_PREFIXES) and key.partition('_')[2] in _WORKER_KEYS:
+        key = key.partition('_')[2]
+    for home in _HOMES:
+        if key in home.keys.split() and any(_matches(parent, source) for source in home.sources):
+            return [*paths_in(tree, tuple(filter(None, home.section.split('.'))), key)]
+    return [*_neighboring_paths(tree, parent, key)] if parent else []
+
+
+def _matches(path: KeyPath, pattern: str) -> bool:
+    parts = pattern.split('.') if pattern else []
+    return len(parts) == len(path) and all(map(fnmatchcase, path, parts))
+
+
+def _neighboring_paths(tree: Node, parent: KeyPath, key: str) -> Iterator[KeyPath]:
+    """Yield the paths that a mistake in indentation would explain."""
+    children = _children(tree, parent)
+    if parent == ('adversary',) and not set(children) & set(_shape_at(parent).names):
+        children = ['workers']
+    for child in children:
+        # `learning.validation.fraction` and the like need the name of their section to make sense
+        if parent == ('adversary',) or _shape_at((*parent, child)).catalogue is not None:
+            yield from paths_in(tree, (*parent, child), key)
+    # an option of an algorithm or an adversary, written inside one of its components
+    if len(parent) == 4 and parent[0] in ('training', 'adversary'):
+        yield from paths_in(tree, parent[:2], key)
+
+
+def paths_in(tree: Node, section: KeyPath, key: str) -> Iterator[KeyPath]:
+    """Yield the path of *key* in *section*, or in the component that *section* selects."""
+    shape = _shape_at(section)
+    if shape.catalogue is not None:
+        name = selected(tree, section)
+        if shape.catalogue.resolve(name):
+            section, shape = (*section, name), shape.at(name)
+    standard = shape.spellings.standard(key)
+    if standard in shape.spellings.aliases:
+        yield (*section, standard)
+
+
+def selected(tree: Node, path: KeyPath) -> str:
+    """Return the name of the component that is selected at *path*, or ''."""
+    return next(iter(_children(tree, path)), '')
+
+
+def _children(tree: Node, path: KeyPath) -> list[str]:
+    """Return the keys that are written at *path*, or the name of the component there."""
+    trail = tree.trail(path)
+    value = trail[-1].value if len(trail) > len(path) else None
+    return [value] if isinstance(value, str) else [*value] if isinstance(value, dict) else []
+
+
+def _shape_at(path: KeyPath) -> Shape:
+    return reduce(Shape.at, path, scenario_shape())
