@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from simulator.cli.completion import complete_scenario
 from simulator.cli.options import with_plugins, with_seed, with_sets
 
 if TYPE_CHECKING:
@@ -24,7 +25,9 @@ PATH = click.Path(path_type=Path)
 
 
 @click.command()
-@click.argument('files', metavar='FILE...', nargs=-1, required=True, type=PATH)
+@click.argument(
+    'files', metavar='FILE...', nargs=-1, required=True, type=PATH, shell_complete=complete_scenario
+)
 @with_sets
 @with_seed
 @with_plugins

@@ -10,14 +10,15 @@ from typing import Any
 
 import click
 
+from simulator.cli.completion import complete_component, complete_word
 from simulator.cli.options import with_plugins
 
 __all__ = ['list_entries']
 
 
 @click.command('list')
-@click.argument('kind', metavar='[WORD]', required=False)
-@click.argument('name', required=False)
+@click.argument('kind', metavar='[WORD]', required=False, shell_complete=complete_word)
+@click.argument('name', required=False, shell_complete=complete_component)
 @with_plugins
 @click.option('--json', 'as_json', is_flag=True, help='Print the listing as JSON.')
 @click.option(

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from simulator.cli.completion import complete_scenario
 from simulator.cli.options import with_plugins, with_sets
 
 if TYPE_CHECKING:
@@ -29,7 +30,9 @@ COLUMNS = {
 
 
 @click.command()
-@click.argument('file', metavar='SCENARIO', type=click.Path(path_type=Path))
+@click.argument(
+    'file', metavar='SCENARIO', type=click.Path(path_type=Path), shell_complete=complete_scenario
+)
 @with_sets
 @with_plugins
 @click.option(

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from simulator.cli.completion import complete_scenario
 from simulator.cli.options import with_plugins, with_seed, with_sets, with_trackers
 
 if TYPE_CHECKING:
@@ -53,7 +54,14 @@ def _parse_shard(
 
 
 @click.command()
-@click.argument('scenarios', metavar='SCENARIO...', nargs=-1, required=True, type=FILE)
+@click.argument(
+    'scenarios',
+    metavar='SCENARIO...',
+    nargs=-1,
+    required=True,
+    type=FILE,
+    shell_complete=complete_scenario,
+)
 @with_sets
 @with_seed
 @click.option(

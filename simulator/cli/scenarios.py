@@ -7,6 +7,8 @@ from pathlib import Path
 
 import click
 
+from simulator.cli.completion import complete_shipped
+
 __all__ = ['scenarios']
 
 
@@ -39,7 +41,7 @@ def scenarios(context: click.Context, *, as_json: bool) -> None:
 
 
 @scenarios.command()
-@click.argument('name')
+@click.argument('name', shell_complete=complete_shipped)
 @click.argument('folder', metavar='[DIR]', default='scenarios', type=click.Path(path_type=Path))
 def copy(name: str, folder: Path) -> None:
     """Copy the built-in scenario NAME to DIR (default: ./scenarios).
