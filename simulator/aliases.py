@@ -19,7 +19,7 @@ from types import UnionType
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar, Union, cast, get_args, get_origin
 
 if TYPE_CHECKING:
-    from pydantic import GetCoreSchemaHandler
+    from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler
     from pydantic_core import CoreSchema
 
 __all__ = [
@@ -113,6 +113,13 @@ class ValueAliases:
         from pydantic_core import core_schema
 
         return core_schema.no_info_before_validator_function(self.standard, handler(source))
+
+    def __get_pydantic_json_schema__(
+        self, schema: CoreSchema, handler: GetJsonSchemaHandler
+    ) -> dict[str, Any]:
+        # Editors accept the aliases in a pattern, but do not suggest them.
+        aliases = {'type': 'string', 'pattern': f'^({"|".join(self.spellings)})$'}
+        return {'anyOf': [handler(schema), aliases]}
 
 
 def alias_of(annotation: Any) -> Alias:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from pydantic_core import CoreSchema
 
 __all__ = [
+    'PERCENTAGE',
     'Bytes',
     'BytesPerSecond',
     'Count',
@@ -254,6 +255,10 @@ def parse_quantity(text: object, kind: Any) -> float:
     simulator.errors.QuantityError: 50 has no unit. Specify a time such as '50 us'.
     """
     return quantity_of(kind).parse(text)
+
+
+PERCENTAGE = r'^[0-9.eE+-]+ *%$'
+"""The pattern of a percentage in the JSON Schema."""
 
 
 def parse_percentage(text: str) -> float | None:

@@ -19,6 +19,7 @@ from simulator.aliases import Spellings
 from simulator.catalogue.catalogue import Catalogue
 from simulator.catalogue.entry import Entry
 from simulator.catalogue.shape import spellings_of
+from simulator.units import PERCENTAGE
 
 __all__ = ['descriptions', 'json_schema', 'partial']
 
@@ -45,7 +46,7 @@ class _Generator(GenerateJsonSchema):
 
     def float_schema(self, schema: core_schema.FloatSchema) -> Schema:
         number: Schema = super().float_schema(schema)
-        return {**number, 'type': ['number', 'string'], 'pattern': r'^[0-9.eE+-]+ *%$'}
+        return {**number, 'type': ['number', 'string'], 'pattern': PERCENTAGE}
 
     def dataclass_schema(self, schema: core_schema.DataclassSchema) -> Schema:
         return _add_descriptions(super().dataclass_schema(schema), schema['cls'])
@@ -162,10 +163,19 @@ def _optional(schema: Any) -> Any:
         loose['$ref'] = f'#/$defs/{_partial_name(reference.removeprefix("#/$defs/"))}'
     for keyword in ('properties', 'patternProperties'):
         if isinstance(properties := loose.get(keyword), dict):
-            loose[keyword] = {
-                key: {'anyOf': [value, {'type': 'null'}]} for key, value in properties.items()
-            }
+            loose[keyword] = {key: _nullable(value) for key, value in properties.items()}
+    # A component may be named without its required options, which another layer then sets.
+    for form in list(loose.get('anyOf', ())):
+        if form.get('maxProperties') == 1:
+            names = form.get('patternProperties', ())
+            loose['anyOf'] += [{'type': 'string', 'pattern': pattern} for pattern in names]
     return loose
+
+
+def _nullable(schema: Schema) -> Schema:
+    notes = {key: schema[key] for key in ('description', 'default') if key in schema}
+    rest = {key: value for key, value in schema.items() if key not in notes}
+    return {'anyOf': [rest, {'type': 'null'}], **notes}
 
 
 def _resolve_references(schema: Any, definitions: dict[str, Schema]) -> Any:

@@ -31,12 +31,16 @@ TEMPLATES = {
 MODULE = 'module'
 """The KIND argument that selects the PyTorch model template, in the folder `torch`."""
 
+_KINDS = [*(stem.removeprefix('my_') for stem in TEMPLATES.values()), MODULE]
+
 _YAML_KEYWORDS = {'true', 'false', 'null'}
 """Words that YAML does not read as strings."""
 
 
 @click.command()
-@click.argument('kind')
+@click.argument(
+    'kind', shell_complete=lambda _, __, start: [k for k in _KINDS if k.startswith(start)]
+)
 @click.argument('name')
 @click.argument('folder', metavar='[DIR]', default='.', type=click.Path(path_type=Path))
 def new(kind: str, name: str, folder: Path) -> None:
@@ -56,7 +60,6 @@ def new(kind: str, name: str, folder: Path) -> None:
     written = {}
     for suffix in ('.py', '.yaml'):
         text = source.with_suffix(suffix).read_text('utf-8')
-        text = re.sub('^# yaml-language-server.*\n', '', text)  # the schema lacks plug-ins
         text = text.replace(template, name)
         written[folder / f'{name}{suffix}'] = text.replace(_use_dashes(template), _use_dashes(name))
     for file in written:
@@ -88,8 +91,7 @@ def _template(kind: str, name: str) -> str:
         try:
             category = kind_called(kind, {key: CATALOGUES[key] for key in TEMPLATES})
         except BosphorusError:
-            words = [*(stem.removeprefix('my_') for stem in TEMPLATES.values()), MODULE]
-            hint = resembling(kind, words) or f'. Valid kinds: {", ".join(words)}.'
+            hint = resembling(kind, _KINDS) or f'. Valid kinds: {", ".join(_KINDS)}.'
             raise BosphorusError(f'Unknown component kind {kind!r}{hint}') from None
         template = f'own/{TEMPLATES[category]}'
     catalogue = CATALOGUES[category]

@@ -22,7 +22,7 @@ from simulator.aliases import Alias, accepts_aliases
 from simulator.catalogue import Catalogue, Choice, Plain, Properties, Shape, violations
 from simulator.catalogue.hints import valid
 from simulator.registry import LAWS
-from simulator.units import Bytes, BytesPerSecond, FlopCount, FlopsPerSecond, Seconds
+from simulator.units import PERCENTAGE, Bytes, BytesPerSecond, FlopCount, FlopsPerSecond, Seconds
 
 __all__ = [
     'SIZE_LAWS',
@@ -268,7 +268,10 @@ class ValueOrLaw(Plain):
 
     def for_editors(self) -> dict[str, Any]:
         """Return a JSON Schema that accepts either a fixed value or a distribution."""
-        return {'anyOf': [self._value.json_schema(), {'x-catalogue': self.catalogue}]}
+        forms = [self._value.json_schema(), {'x-catalogue': self.catalogue}]
+        if Shape(self.value).is_plain_number:
+            forms.append({'type': 'string', 'pattern': PERCENTAGE})
+        return {'anyOf': forms}
 
 
 Chance: TypeAlias = Annotated[float, Ge(0), Lt(1)]

@@ -2,7 +2,6 @@
 
 import re
 from importlib.util import find_spec
-from os.path import relpath
 from pathlib import Path
 
 import pytest
@@ -21,7 +20,6 @@ FILES = sorted(
     if file.parent.name != 'torch' or find_spec('torch')  # that one needs it
     if file.stem != 'federated_lora' or find_spec('peft')
 )
-SCHEMA = SCENARIOS / 'scenario.schema.json'
 
 
 def own(file):
@@ -43,9 +41,7 @@ def test_names_are_unique():
 def test_it_is_short_asks_a_question_and_its_first_run_begins_well(file, tmp_path):
     """All in one, as it takes a while to look at all runs of a large one."""
     lines = file.read_text().splitlines()
-    schema = relpath(SCHEMA, file.parent)
-    assert lines[0] == f'# yaml-language-server: $schema={schema}'
-    assert lines[1].startswith('# ')
+    assert lines[0].startswith('# ') and lines[1].startswith('#')
     assert len(lines) <= 50
     with use_plugins(own(file)) as plugins:
         spec, *_ = load(file, seed=1)  # other seeds are checked when they run

@@ -1,5 +1,6 @@
 """The pages of the manual, parsed: their links, headings and code blocks."""
 
+import json
 import re
 import runpy
 from functools import cache
@@ -33,6 +34,14 @@ def name_of(page):
 def tool(name):
     """Return the globals of a module in docs/_tools."""
     return runpy.run_path(str(DOCS / '_tools' / f'{name}.py'))
+
+
+@cache
+def shipped_validator():
+    """Return a validator for the JSON Schema that ships with the scenarios."""
+    from jsonschema import Draft7Validator
+
+    return Draft7Validator(json.loads((ROOT / 'scenarios/scenario.schema.json').read_text('utf-8')))
 
 
 @cache

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 import pytest
+from jsonschema import Draft7Validator
 
 import bosphorus
 from simulator.cli import main
@@ -15,7 +16,8 @@ from simulator.registry.plugins import use_plugins
 from simulator.scenario import load_text
 from simulator.scenario.document import parse
 from simulator.scenario.reading.expand import SHAPE
-from tests.docs.manual import ROOT, WRITTEN_PAGES, blocks, name_of
+from simulator.scenario.tools.editors import scenario_schema
+from tests.docs.manual import ROOT, WRITTEN_PAGES, blocks, name_of, shipped_validator
 
 BASE = {
     'stop': {'rounds': 2},
@@ -79,15 +81,18 @@ def check_yaml(block, plugins, *, execute):
     for key in reversed([key for key in block.directives.get('fragment', '').split('.') if key]):
         data = {key: data}
     complete = 'cluster' in data and bool({'training', 'variants', 'parallelism'} & data.keys())
+    if not complete or 'fragment' in block.directives:
+        data = completed(data)
     if complete and execute:
         file = Path(block.directives.get('file', f'example-{block.line}.yaml'))
         file.write_text(block.code, encoding='utf-8')
         assert not bosphorus.run(file, plugins=plugins, progress=False).failed
-        return
-    if not complete or 'fragment' in block.directives:
-        data = completed(data)
     with use_plugins(plugins):
         load_text(json.dumps(data), 'example.yaml', checks=lambda scenario: ())
+        if not plugins:
+            shipped_validator().validate(data)
+        elif execute:  # generating a schema takes a second
+            Draft7Validator(scenario_schema()).validate(data)
 
 
 def completed(fragment):

@@ -3,38 +3,53 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 from simulator.catalogue.schema import json_schema, partial
+from simulator.scenario.reading.expand import RUN_KEYS
+from simulator.scenario.reading.vary import PLUGIN_RULE
 from simulator.scenario.schema import Scenario, ScenarioFile
 
 __all__ = ['as_text', 'scenario_schema']
 
 
 def scenario_schema() -> dict[str, Any]:
-    """Return the JSON Schema of scenario files, including all registered components."""
+    """Return the JSON Schema of scenario files, including all registered components.
+
+    Keys are required only in a file that describes a single run. Otherwise any layer may set them.
+    """
     schema = json_schema(ScenarioFile)
+    definitions = schema.pop('$defs')
     part = partial(json_schema(Scenario))
-    definitions = {**schema.pop('$defs'), **part.pop('$defs'), 'variant': part}
-    properties = schema['properties']
-    properties['variants'] |= {
-        'additionalProperties': {'anyOf': [{'$ref': '#/$defs/variant'}, {'type': 'null'}]}
+    definitions |= {**part.pop('$defs'), 'variant': part}
+    layers = {key: schema['properties'].pop(key) for key in RUN_KEYS}
+    layers['variants'] |= {
+        'patternProperties': {re.escape(PLUGIN_RULE): {'type': 'object'}},
+        'additionalProperties': {'anyOf': [{'$ref': '#/$defs/variant'}, {'type': 'null'}]},
     }
     entries = {'type': 'array', 'items': {'type': 'object', 'minProperties': 1}, 'minItems': 1}
-    properties['vary'] |= {
+    layers['vary'] |= {
         'properties': {'include': entries, 'exclude': entries},
         'additionalProperties': {'type': 'array', 'minItems': 1},
     }
     # With `parallelism`, the training algorithm, the data and the model are optional.
-    schema['required'].remove('training')
     learning = {key: definitions['Learning'].pop(key) for key in ('required', 'allOf')}
-    schema['if'] = {'required': ['parallelism']}
-    schema['else'] = {'required': ['training'], 'properties': {'learning': learning}}
+    single_run = {
+        'properties': schema['properties'],
+        'required': ['cluster'],
+        'if': {'required': ['parallelism']},
+        'else': {'required': ['training'], 'properties': {'learning': learning}},
+    }
     return {
         # The draft with the best language server support.
         '$schema': 'http://json-schema.org/draft-07/schema#',
-        **schema,
+        **part,
         'title': 'Bosphorus scenario',
+        'description': schema['description'],
+        'properties': {**part['properties'], **layers},
+        'if': {'anyOf': [{'required': [key]} for key in ('variants', 'vary', 'search')]},
+        'else': single_run,
         '$defs': dict(sorted(definitions.items())),
     }
 

@@ -18,10 +18,11 @@ def test_the_shipped_schema_is_fresh():
 
 
 @pytest.mark.parametrize('file', sorted(SCENARIOS.rglob('*.yaml')), ids=lambda file: file.stem)
-def test_every_shipped_scenario_names_the_schema_first(file):
+def test_every_shipped_scenario_names_the_schema_first_unless_it_needs_a_plugin(file):
     up = '../' * (len(file.relative_to(SCENARIOS).parts) - 1)
     first = file.read_text().splitlines()[0]
-    assert first == f'# yaml-language-server: $schema={up}scenario.schema.json'
+    names_schema = first == f'# yaml-language-server: $schema={up}scenario.schema.json'
+    assert names_schema != file.with_suffix('.py').exists()
 
 
 def test_plugins_are_completed_too(tmp_path):

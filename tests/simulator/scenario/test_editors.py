@@ -1,95 +1,85 @@
-"""The JSON Schema of scenarios: what loads passes it, what it refuses does not load."""
+"""The JSON Schema accepts every valid scenario, and rejects common mistakes."""
 
-import re
-from functools import cache
+import json
 
 import pytest
+from jsonschema import Draft7Validator
 
+from simulator.cli import lookup
+from simulator.registry import CATALOGUES
+from simulator.registry.plugins import use_plugins
 from simulator.scenario.document import parse
 from simulator.scenario.tools.editors import scenario_schema
-
-schema_of_all = cache(scenario_schema)
-
-
-def fits(data, schema):
-    """Validate by the few words of JSON Schema that ours uses."""
-    if '$ref' in schema:
-        return fits(data, schema_of_all()['$defs'][schema['$ref'].removeprefix('#/$defs/')])
-    if 'type' in schema and not is_type(data, schema):
-        return False
-    return all(WORDS[word](data, schema) for word in schema if word in WORDS)
+from simulator.shipped import home, list_shipped
+from tests.docs.manual import shipped_validator
 
 
-def is_type(data, schema):
-    kinds = {'integer': int, 'number': (int, float), 'string': str, 'array': list, 'object': dict}
-    if isinstance(schema['type'], list):
-        return any(is_type(data, {'type': kind}) for kind in schema['type'])
-    if schema['type'] in ('boolean', 'null'):
-        return isinstance(data, bool) if schema['type'] == 'boolean' else data is None
-    return isinstance(data, kinds[schema['type']]) and not isinstance(data, bool)
+def fits(data):
+    return shipped_validator().is_valid(json.loads(json.dumps(data)))
 
 
-def properties(data, schema):
-    known = schema.get('properties', {})
-    rest = schema.get('additionalProperties', {})
-    if not isinstance(data, dict):
-        return True
-    patterns = schema.get('patternProperties', {})
-    for key, value in data.items():
-        matching = [inner for pattern, inner in patterns.items() if re.search(pattern, key)]
-        matching += [known[key]] if key in known else []
-        if any(inner is False or not fits(value, inner) for inner in matching or [rest]):
-            return False
-    return True
+def rejected(files, validator):
+    return [file.stem for file in files if not validator.is_valid(parse(file.read_text()).plain())]
 
 
-WORDS = {
-    'type': is_type,
-    'const': lambda data, schema: data == schema['const'],
-    'enum': lambda data, schema: data in schema['enum'],
-    'anyOf': lambda data, schema: any(fits(data, each) for each in schema['anyOf']),
-    'if': lambda data, schema: fits(data, schema['if']) or fits(data, schema['else']),
-    'pattern': lambda data, schema: not isinstance(data, str) or re.search(schema['pattern'], data),
-    'allOf': lambda data, schema: all(fits(data, each) for each in schema['allOf']),
-    'patternProperties': properties,
-    'propertyNames': lambda data, schema: all(fits(key, schema['propertyNames']) for key in data),
-    'required': lambda data, schema: all(key in data for key in schema['required']),
-    'properties': properties,
-    'additionalProperties': properties,
-    'items': lambda data, schema: all(fits(each, schema['items']) for each in data),
-    'minItems': lambda data, schema: len(data) >= schema['minItems'],
-    'maxItems': lambda data, schema: len(data) <= schema['maxItems'],
-    'minProperties': lambda data, schema: len(data) >= schema['minProperties'],
-    'maxProperties': lambda data, schema: len(data) <= schema['maxProperties'],
-    'minimum': lambda data, schema: isinstance(data, str) or data >= schema['minimum'],
-    'maximum': lambda data, schema: isinstance(data, str) or data <= schema['maximum'],
-    'exclusiveMinimum': lambda data, schema: (
-        isinstance(data, str) or data > schema['exclusiveMinimum']
-    ),
-    'exclusiveMaximum': lambda data, schema: (
-        isinstance(data, str) or data < schema['exclusiveMaximum']
-    ),
-    'minLength': lambda data, schema: len(data) >= schema['minLength'],
-    'maxLength': lambda data, schema: len(data) <= schema['maxLength'],
-}
-ABOUT = {'$schema', '$defs', 'title', 'description', 'default', 'examples', 'else'}
+def test_shipped_scenarios_fit():
+    files = [file for file in list_shipped().values() if not file.with_suffix('.py').exists()]
+    assert len(files) > 50
+    assert not rejected(files, shipped_validator())
 
 
-def words_of(schema):
-    for word, value in schema.items():
-        yield word
-        if word in ('properties', '$defs'):
-            for each in value.values():
-                yield from words_of(each)
-        elif word in ('anyOf', 'allOf'):
-            for each in value:
-                yield from words_of(each)
-        elif word in ('items', 'additionalProperties', 'if', 'else') and isinstance(value, dict):
-            yield from words_of(value)
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ('folder', 'pattern'),
+    [
+        ('own', '*.py'),
+        ('tutorial', 'own_algorithms.py'),
+        pytest.param('torch', '*.py', marks=pytest.mark.torch),
+    ],
+)
+def test_shipped_scenarios_fit_the_schema_with_their_plugins(folder, pattern):
+    if folder == 'torch':
+        pytest.importorskip('torch')
+    plugins = sorted((home() / folder).glob(pattern))
+    files = [file for file in (home() / folder).glob('*.yaml') if file.with_suffix('.py').exists()]
+    with use_plugins(plugins):
+        assert not rejected(files, Draft7Validator(scenario_schema()))
+    assert rejected(files, shipped_validator())
 
 
-def test_the_test_knows_all_words_that_the_schema_uses():
-    assert set(words_of(schema_of_all())) <= {*WORDS, *ABOUT, '$ref'}
+@pytest.mark.slow
+def test_the_schema_is_valid_json_schema():
+    Draft7Validator.check_schema(shipped_validator().schema)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('category', CATALOGUES)
+def test_the_examples_of_the_component_reference_fit(category):
+    examples = {name: lookup.component(category, name)['example'] for name in CATALOGUES[category]}
+    assert not [
+        name for name, example in examples.items() if not fits({'variants': {'a': example}})
+    ]
+
+
+@pytest.mark.parametrize(
+    'text',
+    [
+        """
+        cluster: {topology: {star: {workers: 2, servers: 1}}}
+        learning: {data: digits, model: linear, optimizer: {sgd: {lr: 0.1}}}
+        variants: {server: {training: parameter_server}, all-reduce: {training: all_reduce}}
+        """,
+        """
+        cluster: {topology: ring, link: {packet_loss: 0.1%}, transport: tcp}
+        learning: {data: digits, model: {mlp: {activation: logistic}}}
+        training: all_reduce
+        vary: {cluster.topology.ring.workers: [4, 8], learning.optimizer: [sgd, adam]}
+        """,
+    ],
+    ids=['variants', 'vary'],
+)
+def test_required_keys_may_be_set_in_a_later_layer(text):
+    assert fits(parse(text).plain())
 
 
 VARIED = """
@@ -104,11 +94,11 @@ vary: {seed: [1, 2], include: [{seed: 3}], exclude: [{variant: a}]}
 
 @pytest.mark.parametrize('more', ['', VARIED])
 def test_what_loads_fits(small, more):
-    assert fits(parse(small + more).plain(), schema_of_all())
+    assert fits(parse(small + more).plain())
 
 
 def test_what_is_resolved_fits(runs):
-    assert fits(runs()[0].resolved, schema_of_all())
+    assert fits(runs()[0].resolved)
 
 
 @pytest.mark.parametrize(
@@ -130,4 +120,9 @@ def test_what_is_resolved_fits(runs):
 )
 def test_what_is_wrong_does_not_fit(small, old, new):
     assert old in small
-    assert not fits(parse(small.replace(old, new)).plain(), schema_of_all())
+    assert not fits(parse(small.replace(old, new)).plain())
+
+
+@pytest.mark.parametrize(('old', 'new'), [('seed: 7', 'sede: 7'), ('digits', 'digts')])
+def test_a_file_with_variants_is_still_checked(small, old, new):
+    assert not fits(parse(small.replace(old, new) + VARIED).plain())
