@@ -13,15 +13,28 @@ nav:
   - tutorial.md
   - coming-from.md
   - Guides:
+      - guides/federated.md
+      - guides/pytorch.md
+      - guides/pretrained.md
+      - guides/datasets.md
+      - guides/reports.md
       - guides/python.md
+      - guides/studies.md
+      - guides/byzantine-benchmark.md
+      - guides/parallelism.md
+      - guides/experts-and-long-context.md
+      - guides/calibration.md
+      - guides/failures.md
       - guides/sweeps.md
+      - guides/tracking.md
       - guides/long-runs.md
       - guides/batch-clusters.md
-      - guides/tracking.md
-      - guides/extending.md
-      - guides/algorithms.md
-      - guides/rules.md
+      - guides/reuse.md
       - guides/*
+  - Extending:
+      - guides/rules.md
+      - guides/algorithms.md
+      - guides/extending.md
   - Simulation model:
       - model/network.md
       - model/tcp.md

@@ -62,7 +62,8 @@ class Results:
     def totals(self) -> pd.DataFrame:
         """Return a data frame of the final metrics, with one row per run.
 
-        The leading columns are the variant, the keys listed under `vary`, and the seed.
+        The leading columns are `scenario`, `variant`, `id`, `status` and `seed`, followed by the
+        varied keys.
         """
         require_unshadowed('analysis')
         from analysis.totals import totals
