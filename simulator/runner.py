@@ -20,7 +20,8 @@ from simulator.notices import collect_warnings, summarize_warnings, warn
 from simulator.postprocessing.randomness import randomness_notes
 from simulator.postprocessing.training_warnings import warn_about_schedule, warn_about_training
 from simulator.postprocessing.transport import transport_summary
-from simulator.recording import CurvePoint, Progress, Recorder
+from simulator.recording import Progress, Recorder
+from simulator.recording.curve_points import CurvePoint
 from simulator.recording.folder import note, save_model
 from simulator.recording.identity import file_digest
 from simulator.resume import Resumption

@@ -4,7 +4,6 @@ Data is flushed regularly, so a run that is killed loses only its last few secon
 """
 
 from simulator.recording.columns import Coded
-from simulator.recording.curve_points import CurvePoint
 from simulator.recording.folder import RunFolder, note, save_model
 from simulator.recording.identity import Identity
 from simulator.recording.options import RecordOptions, Thinning
@@ -13,7 +12,6 @@ from simulator.recording.recorder import Recorder
 
 __all__ = [
     'Coded',
-    'CurvePoint',
     'Identity',
     'Progress',
     'RecordOptions',

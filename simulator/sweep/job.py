@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from simulator._diagnostics import Diagnostic
-from simulator.recording import CurvePoint, Identity, Progress
+from simulator.recording import Identity, Progress
+from simulator.recording.curve_points import CurvePoint
 from simulator.traces import SUMMARY, Status
 
 __all__ = ['Execute', 'Job', 'Outcome', 'Watcher']

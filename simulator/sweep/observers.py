@@ -21,7 +21,8 @@ from simulator._diagnostics import Diagnostic
 from simulator._host import owns_process, raised_by_handler
 from simulator.errors import as_sentence
 from simulator.notices import BosphorusWarning
-from simulator.recording import CurvePoint, Progress
+from simulator.recording import Progress
+from simulator.recording.curve_points import CurvePoint
 from simulator.recording.folder import reason
 from simulator.sweep.job import Job, Outcome, Watcher
 from simulator.traces import Status

@@ -7,7 +7,8 @@ from functools import partial
 from time import monotonic
 
 from simulator._host import raised_by_handler
-from simulator.recording import CurvePoint, Progress, RunFolder
+from simulator.recording import Progress, RunFolder
+from simulator.recording.curve_points import CurvePoint
 from simulator.recording.folder import reason
 from simulator.sweep._threads import one_thread
 from simulator.sweep.inputs import unchanged_inputs

@@ -17,7 +17,8 @@ from time import monotonic, process_time
 from typing import NamedTuple
 
 from simulator.memory import free_memory, peak_memory
-from simulator.recording import CurvePoint, Progress
+from simulator.recording import Progress
+from simulator.recording.curve_points import CurvePoint
 from simulator.sweep.job import Execute, Job, Outcome, Watcher
 from simulator.sweep.one import perform
 from simulator.sweep.supervisor import supervise

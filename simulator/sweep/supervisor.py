@@ -11,7 +11,8 @@ from time import monotonic
 from typing import Any
 
 from simulator.errors import RunFolderError
-from simulator.recording import CurvePoint, Progress, RunFolder
+from simulator.recording import Progress, RunFolder
+from simulator.recording.curve_points import CurvePoint
 from simulator.sweep.job import Job, Outcome, Watcher
 from simulator.sweep.worker import Task, Worker
 

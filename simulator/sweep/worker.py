@@ -11,7 +11,8 @@ from multiprocessing.connection import Connection
 from multiprocessing.context import SpawnProcess
 from typing import NamedTuple
 
-from simulator.recording import CurvePoint, Progress
+from simulator.recording import Progress
+from simulator.recording.curve_points import CurvePoint
 from simulator.sweep.job import Execute, Job, Outcome
 from simulator.sweep.one import one_thread, perform
 from simulator.sweep.signals import end_with_parent, obey_parent

@@ -11,7 +11,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from simulator.recording import CurvePoint
+from simulator.recording.curve_points import CurvePoint
 from simulator.recording.files import plain
 from simulator.traces import Status
 

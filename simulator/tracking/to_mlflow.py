@@ -15,7 +15,7 @@ from mlflow.entities import Metric, Param
 from mlflow.environment_variables import MLFLOW_EXPERIMENT_NAME
 from mlflow.exceptions import MlflowException
 
-from simulator.recording import CurvePoint
+from simulator.recording.curve_points import CurvePoint
 from simulator.recording.files import make_folder
 from simulator.traces import Status
 from simulator.tracking.base import (

@@ -13,7 +13,7 @@ from tensorboard.compat.proto.summary_pb2 import Summary
 from tensorboard.plugins.hparams.summary_v2 import hparams_pb
 from tensorboard.summary.writer.event_file_writer import EventFileWriter
 
-from simulator.recording import CurvePoint
+from simulator.recording.curve_points import CurvePoint
 from simulator.traces import Status
 from simulator.tracking.base import Writer, final_values, flatten, safe_name, values_of
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import wandb
 
-from simulator.recording import CurvePoint
+from simulator.recording.curve_points import CurvePoint
 from simulator.recording.files import make_folder
 from simulator.traces import Status
 from simulator.tracking.base import Writer, final_values, safe_name, values_of

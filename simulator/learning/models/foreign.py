@@ -167,6 +167,8 @@ class TorchModel:
         self._assign(own, {name: new[name] for name in own})
         return flatten(parameters_of(module, trainable=True))
 
+    init_frozen = reset  # the released name
+
     @property
     def has_embedding(self) -> bool:
         """Whether the module has an `nn.Embedding`, which suggests that it reads tokens."""
@@ -204,6 +206,8 @@ class TorchModel:
         own = {**self._parameters(trainable=False), **self._buffers()}
         names = [name for name in own if self._key(name) in arrays]
         self._assign(own, {name: self._torch.tensor(arrays[self._key(name)]) for name in names})
+
+    load_frozen = load_arrays  # the released name
 
     def signals(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None

@@ -17,7 +17,8 @@ from uuid import uuid4
 
 from simulator._host import owns_process
 from simulator.errors import BosphorusError, RunFolderError, as_sentence
-from simulator.recording import CurvePoint, Progress, RunFolder
+from simulator.recording import Progress, RunFolder
+from simulator.recording.curve_points import CurvePoint
 from simulator.sweep.environment import Environment
 from simulator.sweep.job import Job, Outcome, Watcher
 from simulator.sweep.remote.code_archive import CodeArchive, plugin_names, unpack_files

@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from simulator.errors import BosphorusError
-from simulator.recording import CurvePoint, Progress
+from simulator.recording import Progress
+from simulator.recording.curve_points import CurvePoint
 from simulator.recording.files import plain
 from simulator.recording.folder import reason
 from simulator.registry.plugins import use_plugins

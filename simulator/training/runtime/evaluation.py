@@ -115,6 +115,10 @@ class Evaluator:
         """
         return self._distinct([model.value for model in models])
 
+    def models(self, also: Iterable[Vector] = ()) -> list[Floats]:
+        """Return the `arrays` of the `settled_models`."""
+        return self.arrays(self.settled_models(also))
+
     def center(self, models: Sequence[Vector]) -> Vector:
         """Compute the global model from `settled_models`, as a vector that a replay can skip."""
         function = marked(partial(self._center), PURE if self._center_is_builtin else None)
@@ -169,15 +173,17 @@ class Evaluator:
         if trained and not are_local and any(model is not self._initial for model in models):
             warn(DETACHED_STATISTICS, kind='detached_statistics')
 
-    def evaluate(self) -> Evaluation:
+    def evaluate(self, center: Floats | None = None) -> Evaluation:
         """Evaluate the global model on the test set.
 
-        If the nodes hold different models, their mean scores are returned instead, and both the
-        lowest accuracy and the accuracy of the global model are recorded.
+        *center* replaces the scoreboard's global model. If the nodes hold different models, their
+        mean scores are returned instead, and both the lowest accuracy and the accuracy of the
+        global model are recorded.
         """
         available = self.available()
         models = self.settled_models()
-        overall = self._board.score()
+        learning = self._experiment.learning
+        overall = self._board.score() if center is None else learning.evaluate(center)
         are_equal = self._board.observe(lambda: len(self.arrays(models)) == 1)
         if are_equal and self._attacks is None:
             return overall

@@ -8,7 +8,8 @@ import pytest
 
 import bosphorus
 from simulator import tracking
-from simulator.recording import CurvePoint, Identity
+from simulator.recording import Identity
+from simulator.recording.curve_points import CurvePoint
 from simulator.sweep import Job, Watcher
 from simulator.sweep.observers import Observers, observing
 from simulator.traces import read_manifest

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 
 import bosphorus
 from simulator.cli import main
-from simulator.recording import CurvePoint
+from simulator.recording.curve_points import CurvePoint
 from simulator.tracking import TRACKERS, writer_class
 from simulator.tracking.base import RunDescription
 from simulator.tracking.stored import export_run
