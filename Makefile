@@ -149,6 +149,11 @@ reference: $(RUNS)
 	$(BIN)/python docs/_tools/reference.py
 	$(BIN)/bosphorus schema > scenarios/scenario.schema.json
 
+# Redraw the manual's pictures. Screenshots need Chromium. only='report replay' selects pictures.
+.PHONY: pictures
+pictures: $(READY)
+	$(BIN)/python docs/_tools/pictures $(only)
+
 # Build the manual as a searchable site that works offline.
 docs: reference $(VENV)/.ready-docs
 	$(BIN)/mkdocs build

@@ -41,6 +41,13 @@ def test_broken_links_are_noticed(tmp_path):
     assert [*broken_links(page)] == ['page.md#x', 'gone.png']
 
 
+def test_pictures_are_small_and_shown_on_a_page():
+    shown = {link.rpartition('/')[2] for page in PAGES for link in links(page)}
+    sizes = {file.name: file.stat().st_size for file in (DOCS / 'pictures').iterdir()}
+    assert sizes.keys() <= shown
+    assert max(sizes.values()) < 120_000
+
+
 def test_generated_pages_are_current():
     reference = tool('reference')
     expected = reference['pages']()

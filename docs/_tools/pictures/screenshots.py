@@ -1,0 +1,80 @@
+"""Screenshots of the quickstart's report and replay. Each function takes a folder for runs."""
+
+import shutil
+import subprocess
+import sys
+from functools import cache
+
+from PIL import Image, ImageChops
+
+import bosphorus
+
+BROWSERS = ('chromium', 'chromium-browser', 'google-chrome', 'chrome')
+OPTIONS = (
+    '--headless',
+    '--no-sandbox',
+    '--disable-gpu',
+    '--disable-background-networking',
+    '--hide-scrollbars',
+    '--force-device-scale-factor=1',
+)
+FIRST_SCREEN = 'details.part { display: none; }'
+LABELS = {
+    'h1': 'Question',
+    '.headline': 'Headline',
+    '#answer .pair': 'Result and cause',
+    '#answer > .scroll': 'Table',
+}
+"""The annotation of each part of the report, by CSS selector."""
+LABEL_STYLE = (
+    'position: absolute; left: 14px; width: 76px; padding: 4px 8px; border-radius: 6px; '
+    'background: #b84e00; color: white; font: 600 15px/1.3 sans-serif; letter-spacing: 0;'
+)
+
+
+def report(runs):
+    """Return the first screen of the report."""
+    return _screenshot(_quickstart(runs), FIRST_SCREEN)
+
+
+def annotated_report(runs):
+    """Return the first screen of the report, with a label beside each part."""
+    labels = (
+        f'{part}::before {{ content: "{text}"; {LABEL_STYLE} }}' for part, text in LABELS.items()
+    )
+    return _screenshot(
+        _quickstart(runs), f'{FIRST_SCREEN} body {{ padding-left: 85px; }} {" ".join(labels)}'
+    )
+
+
+def replay(runs):
+    """Return the replay, paused in the second round."""
+    page = _quickstart(runs).parent / 'report-data' / 'watch.html'
+    return _screenshot(page, '', fragment='#1.45')
+
+
+def save(image, file):
+    """Write *image* as a PNG file with a small palette."""
+    image.quantize(128, Image.Quantize.FASTOCTREE).save(file, optimize=True)
+
+
+@cache
+def _quickstart(runs):
+    return bosphorus.run('quickstart', out=runs, progress=False).report(runs / 'report.html')
+
+
+def _screenshot(page, style, fragment=''):
+    """Render *page* with an additional *style*, and crop the empty space below its content."""
+    browser = next(filter(None, map(shutil.which, BROWSERS)), None)
+    if browser is None:
+        sys.exit('Screenshots need Chromium or Chrome on the PATH.')
+    styled, file = page.with_name('styled.html'), page.with_name('screenshot.png')
+    html = page.read_text('utf-8').replace('</style>', f'{style}</style>', 1)
+    styled.write_text(html, encoding='utf-8')
+    options = [f'--user-data-dir={page.parent / "browser"}', '--window-size=1200,1300']
+    command = [browser, *OPTIONS, *options, f'--screenshot={file}', styled.as_uri() + fragment]
+    subprocess.run(command, check=True, capture_output=True)
+    image = Image.open(file).convert('RGB')
+    background = Image.new('RGB', image.size, image.getpixel((0, 0)))
+    *_, bottom = ImageChops.difference(image, background).getbbox()
+    return image.crop((0, 0, image.width, min(image.height, bottom + 24)))
