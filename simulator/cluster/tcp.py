@@ -20,6 +20,7 @@ __all__ = [
     'PAYLOAD_FRACTION',
     'TcpModel',
     'TcpSettings',
+    'slowdown_factor',
 ]
 
 PAYLOAD_FRACTION = 1448 / 1500  # of a full packet, after the IP and TCP headers
@@ -121,3 +122,19 @@ class TcpModel:
             leaders[name] = by_worker[name].max(axis=1)
         leaders['shards'] = gpus
         return replace(self, hosts=endpoints)
+
+
+def slowdown_factor(ideal: NDArray[np.float64], tcp: NDArray[np.float64]) -> float:
+    """Return how many times slower TCP is, given each route's seconds under both transports.
+
+    This is the ratio of the totals or that of the slowest routes, whichever is larger, because a
+    synchronous round waits for its slowest route.
+
+    Examples
+    --------
+    >>> slowdown_factor(np.array([1.0, 1.0, 1.0]), np.array([1.0, 1.0, 4.0]))
+    4.0
+    """
+    if not ideal.any():
+        return 1.0
+    return float(max(tcp.sum() / ideal.sum(), tcp.max() / ideal.max()))

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from simulator.cluster.tcp import slowdown_factor
+
 if TYPE_CHECKING:
     from simulator.cluster.fabric import Fabric
 
@@ -36,5 +38,4 @@ def measured_slowdown(fabric: Fabric) -> float:
 
     This requires `Fabric.compare_with_tcp`, and is 1 without such traffic.
     """
-    ideal = fabric.connections['ideal_seconds'].sum()
-    return float(fabric.connections['tcp_seconds'].sum() / ideal) if ideal else 1.0
+    return slowdown_factor(fabric.connections['ideal_seconds'], fabric.connections['tcp_seconds'])

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from simulator.cluster.tcp import FAR_LATENCY, PAYLOAD_FRACTION, TcpModel
+from simulator.cluster.tcp import FAR_LATENCY, PAYLOAD_FRACTION, TcpModel, slowdown_factor
 from simulator.learning.arrays import Floats, Integers
 from simulator.training.run_info import RunInfo
 
@@ -38,6 +38,7 @@ class _Times(NamedTuple):
     """The seconds of each transfer of a step."""
 
     repeats: float
+    routes: Integers
     latency: Floats
     ideal: Floats
     tcp: Floats
@@ -64,14 +65,19 @@ def tcp_slowdown(info: RunInfo, steps: Sequence[Traffic], rounds: int, pause: fl
     second round stands for all later ones, whose connections may have left slow start.
     """
     connections = _Connections(info, default_tcp(info.routes.network, info.deployment))
-    ideal = tcp = 0.0
+    routes, ideal, tcp = [np.empty(0, np.int64)], [np.empty(0)], [np.empty(0)]
     for count in filter(None, (1, rounds - 1)):
         for times in connections.time_steps(steps):
             is_far = times.latency >= FAR_LATENCY
-            ideal += count * times.repeats * float(times.ideal[is_far].sum())
-            tcp += count * times.repeats * float(times.tcp[is_far].sum())
+            routes.append(times.routes[is_far])
+            ideal.append(count * times.repeats * times.ideal[is_far])
+            tcp.append(count * times.repeats * times.tcp[is_far])
         connections.now += pause
-    return tcp / ideal if ideal else 1.0
+    ideal_per_route, tcp_per_route = (
+        np.bincount(np.concatenate(routes), np.concatenate(seconds)).astype(np.float64)
+        for seconds in (ideal, tcp)
+    )
+    return slowdown_factor(ideal_per_route, tcp_per_route)
 
 
 class _Connections:
@@ -101,7 +107,7 @@ class _Connections:
                 is_tcp = store.arrays['connections']['is_tcp'][routes] != 0
                 shared = latency + sending / np.where(is_tcp, PAYLOAD_FRACTION, 1.0)
                 count = left if repeat == MAX_REPEATS else min(left, 1.0)
-                times = _Times(count, latency, latency + sending, np.maximum(alone, shared))
+                times = _Times(count, routes, latency, latency + sending, np.maximum(alone, shared))
                 yield times
                 self.now += float(times.tcp.max())
                 left -= count

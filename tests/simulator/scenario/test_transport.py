@@ -80,6 +80,21 @@ learning: {data: iris, model: mlp, optimizer: sgd, batch_size: 8, simulate_as: g
 NO_SERVER = 'cluster.topology.star.servers=0'
 
 
+def test_the_factor_is_that_of_one_far_client_among_near_ones(tmp_path):
+    sets = [
+        'training=parameter_server',
+        'cluster.topology.star.workers=16',
+        'cluster.link={bandwidth: 200 Mb/s, latency: 3 ms}',
+        'cluster.overrides.links={0-17: {latency: 250 ms}, 16-17: {bandwidth: 100 Gb/s}}',
+    ]
+    [spec] = load_text(TRAINING, sets=sets)
+    [with_tcp] = load_text(TRAINING, sets=[*sets, 'cluster.transport=tcp'])
+    ideal, tcp = run(spec.scenario, tmp_path / 'ideal'), run(with_tcp.scenario, tmp_path / 'tcp')
+    expected = pytest.approx(tcp['simulated_seconds'] / ideal['simulated_seconds'], rel=0.1)
+    assert ideal['tcp_slowdown'] == expected
+    assert float(re.search(r'about (\S+) times', spec.warnings[0])[1]) == expected
+
+
 @pytest.mark.parametrize(
     'sets',
     [
