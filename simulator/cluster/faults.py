@@ -32,6 +32,7 @@ from simulator.cluster.outages import (
     resolve_nodes,
     windows,
 )
+from simulator.cluster.stragglers import warn_if_speedup
 from simulator.seeds import Seeds
 
 __all__ = [
@@ -101,6 +102,7 @@ def slow_link(
         Mean durations at full and at reduced bandwidth, for repeated slowdowns; an alternative to
         *at*.
     """
+    warn_if_speedup('slow_link', factor)
 
     def rate_setter(link: int, by: float) -> Callable[[], None]:
         rate = float(cluster.network.bandwidth[link]) / by
@@ -172,6 +174,7 @@ def slow_device(
     up, down : time
         Mean durations at full and at reduced speed, for repeated slowdowns; an alternative to *at*.
     """
+    warn_if_speedup('slow_device', factor)
 
     def rate_setter(device: int, rate: float) -> Callable[[], None]:
         return lambda: cluster.fabric.set_device_rate(cluster.clock.now, device, rate)

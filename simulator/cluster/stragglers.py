@@ -17,6 +17,7 @@ from annotated_types import Ge, Gt, MinLen
 from numpy.typing import NDArray
 
 from simulator.errors import ScenarioError
+from simulator.notices import warn
 from simulator.registry.cluster import StragglerProperties
 from simulator.seeds import Seeds
 from simulator.units import Seconds
@@ -29,6 +30,7 @@ __all__ = [
     'none',
     'pareto',
     'slow_nodes',
+    'warn_if_speedup',
 ]
 
 _BLOCK = 16
@@ -106,6 +108,16 @@ def pareto(seeds: Seeds, devices: int, *, shape: Annotated[float, Gt(0)]) -> Str
     return _random_slowdown(seeds, lambda rng: 1.0 + rng.pareto(shape, _BLOCK))
 
 
+def warn_if_speedup(name: str, factor: float) -> None:
+    """Warn if the slowdown *name* has a factor below 1, as if it were a fraction of the speed."""
+    if factor < 1:
+        warn(
+            f'{name} divides the speed by `factor`, so `factor: {factor:g}` increases it. For '
+            f'{100 * factor:g}% of the normal speed, set `factor: {1 / factor:.3g}`.',
+            kind='ambiguous_key',
+        )
+
+
 def _valid_slow_nodes(
     *, factor: float, nodes: list[int] | None = None, count: int | None = None
 ) -> None:
@@ -138,6 +150,7 @@ def slow_nodes(
     ScenarioError
         If the cluster does not have the requested devices.
     """
+    warn_if_speedup('slow_nodes', factor)
     if nodes is not None and (unknown := [node for node in nodes if node >= devices]):
         raise ScenarioError(
             f'slow_nodes: Unknown device {unknown[0]}. Valid device numbers are 0..{devices - 1}.'

@@ -195,7 +195,13 @@ def _running_statistics(training: Choice, learning: LearningSetup) -> Iterator[s
 
 def _unattacked_statistics(scenario: Scenario, learning: LearningSetup) -> Iterator[str]:
     """Yield a warning if attackers send honest running statistics with their attack vectors."""
-    attacks = [attack for _, nodes in scenario.adversary or () if nodes for attack in nodes.attacks]
+    parties = [nodes for _, nodes in scenario.adversary or () if nodes]
+    attacks = [
+        attack
+        for nodes in parties
+        if nodes.count != 0 and nodes.fraction != 0
+        for attack in nodes.attacks
+    ]
     names = [attack.name for attack in attacks if attack.properties.acts_on == 'values']
     is_local = 'normalization' in (scenario.training.options.get('local_layers') or ())
     if names and learning.model.statistics.size and not is_local:

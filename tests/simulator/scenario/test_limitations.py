@@ -122,6 +122,12 @@ CASES = {
         'ineffective_attack',
         'does not alter the running statistics',
     ),
+    'running statistics without attackers': (
+        attacked(scenario(model=NORMALIZED), 'sign_flip'),
+        scenario(model=NORMALIZED) | {'adversary': {'workers': {'count': 0, 'attack': 'zero'}}},
+        'ineffective_attack',
+        'does not alter the running statistics',
+    ),
     'plan without Adam': (planned('sgd'), planned('adamw'), 'approximate_costs', 'sgd keeps 0'),
     'capped local steps': (  # 2^14 > 10,000 > 2^13
         scenario(server(local_steps=1, local_growth=2), rounds=15),
@@ -196,7 +202,28 @@ def partly_silent(timeout):
     return content
 
 
+def slowed(factor, name, **selection):
+    content = outage('star', name, factor=factor, **selection)
+    if name == 'slow_nodes':
+        content['cluster'] |= {'faults': [], 'stragglers': {name: {'factor': factor, **selection}}}
+    content['training']['collective']['work'] = '1 Mflop'
+    return content
+
+
+SLOWDOWNS = {
+    'slow_link': {'links': '0-5'},
+    'slow_device': {'devices': 0},
+    'slow_nodes': {'count': 1},
+}
 RUN_CASES = {  # each of the four workers has about 360 samples
+    **{
+        f'{name} that speeds up': (
+            slowed(0.5, name, **selection),
+            slowed(2, name, **selection),
+            'ambiguous_key',
+        )
+        for name, selection in SLOWDOWNS.items()
+    },
     'batch above the shard': (
         scenario(batch_size=512),
         scenario(batch_size=360),
