@@ -49,7 +49,7 @@ KEY_SYNONYMS: dict[str, list[str]] = {
 DISTINCT_TERMS = frozenset(
     {
         *('nadam', 'radam', 'adamp', 'asgd', 'sgdm', 'fedproto'),
-        *('kmnist', 'qmnist', 'ann', 'dnn', 'gnn', 'snn'),
+        *('kmnist', 'qmnist', 'cifar10c', 'cifar100c', 'ann', 'dnn', 'gnn', 'snn'),
         *('elu', 'gelu', 'selu', 'silu', 'prelu', 'mae', 'topp'),
     }
 )

@@ -24,6 +24,7 @@ LABELS = {
     '.headline': 'Headline',
     '#answer .pair': 'Result and cause',
     '#answer > .scroll': 'Table',
+    '.notes': 'Notes',
 }
 """The annotation of each part of the report, by CSS selector."""
 LABEL_STYLE = (
@@ -50,7 +51,7 @@ def annotated_report(runs):
 def replay(runs):
     """Return the replay, paused in the second round."""
     page = _quickstart(runs).parent / 'report-data' / 'watch.html'
-    return _screenshot(page, '', fragment='#1.45')
+    return _screenshot(page, '', fragment='#1.6')
 
 
 def save(image, file):

@@ -48,7 +48,7 @@ _HOMES = (
     _Home('stop', 'steps', ('', 'learning')),
     _Home('evaluate', 'target_loss', (*_GENERAL, 'stop')),
     _Home('cluster', 'topology link device stragglers faults transport routing', _HARDWARE),
-    _Home('cluster.topology', 'workers num_workers clients servers', _GENERAL),
+    _Home('cluster.topology', 'workers clients servers', _GENERAL),
     _Home('cluster.link', 'bandwidth latency jitter message_loss packet_loss', _HARDWARE),
     _Home('cluster.link', 'loss upload', ('cluster',)),
     _Home('cluster.device', 'speed memory', ('cluster',)),
@@ -71,6 +71,7 @@ _HOMES = (
     _Home('adversary.workers', 'attack', _GENERAL),
 )
 
+_COUNTS = ('num_rounds', 'num_epochs', 'num_clients', 'num_workers')
 _WORKER_PREFIXES = ('client_', 'local_', 'inner_')
 _WORKER_KEYS = ('lr', 'learning_rate', 'momentum', 'optimizer', 'batch_size')
 """Keys of `learning` that papers qualify with one of the prefixes, as in `client_lr`."""
@@ -90,6 +91,9 @@ def destinations(tree: Node, parent: KeyPath, key: str) -> list[KeyPath]:
     """
     if key.startswith(_WORKER_PREFIXES) and key.partition('_')[2] in _WORKER_KEYS:
         key = key.partition('_')[2]
+    key = key.removeprefix('num_') if key in _COUNTS else key
+    if key == 'epochs' and [*paths_in(tree, ('training',), 'local_epochs')]:
+        return []  # in federated learning, it may mean the epochs per round
     for home in _HOMES:
         if key in home.keys.split() and any(_matches(parent, source) for source in home.sources):
             return [*paths_in(tree, tuple(filter(None, home.section.split('.'))), key)]

@@ -24,7 +24,7 @@ from simulator.scenario.reading.destinations import (
 )
 from simulator.scenario.reading.merge import merge, nest_node
 from simulator.scenario.reading.outer_options import outer_option
-from simulator.scenario.spelling import scenario_shape, standardize_names
+from simulator.scenario.spelling import scenario_shape, standard_key, standardize_names
 
 __all__ = ['preferred_path', 'with_suggestions', 'written_path']
 
@@ -225,15 +225,21 @@ def preferred_path(place: Place) -> str:
 def _owners(key: str, place: Place) -> str:
     """Return a sentence that names the related components with the option *key*, or ''.
 
-    These are the other components of the same category. For a key at the top level or in
-    `learning` they are the training algorithms, and for a key in `cluster` the topologies.
+    These are the other components of the same category. For a key at the top level, in `learning`
+    or in `cluster`, they are the training algorithms or topologies.
     """
-    catalogue = _shape_at(place[:-2]).catalogue
-    if place[:-1] in ((), ('learning',)):
-        catalogue = _shape_at(('training',)).catalogue
-    elif place[:-1] == ('cluster',):
-        catalogue = _shape_at(('cluster', 'topology')).catalogue
-    entries = [*map(catalogue.entry, catalogue)] if catalogue is not None else []
+    sections: dict[Place, list[Place]] = {
+        (): [('training',), ('cluster', 'topology')],
+        ('learning',): [('training',)],
+        ('cluster',): [('cluster', 'topology')],
+    }
+    catalogues = [_shape_at(path).catalogue for path in sections.get(place[:-1], [place[:-2]])]
+    entries = [
+        catalogue.entry(name)
+        for catalogue in catalogues
+        if catalogue is not None
+        for name in catalogue
+    ]
     if names := [e.name for e in entries if e.spellings.standard(key) in e.parameters]:
         return f' It is an option of {", ".join(names)}.'
     owners: dict[str, list[str]] = {}
@@ -256,7 +262,7 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
     catalogue = _shape_at(violation.place[:-1] if violation.at_key else violation.place).catalogue
     own = next((category for category, other in CATALOGUES.items() if other is catalogue), '')
     related = _RELATED_CATEGORIES.get(own, ())
-    sections = {key_of(category): None for category in related if name in CATALOGUES[category]}
+    sections = [standard_key(key_of(other)) for other in related if name in CATALOGUES[other]]
     if catalogue is None or not sections or catalogue.hint(name):
         return violation
     advice = f' It belongs in {" or ".join(sections)}.'

@@ -94,6 +94,7 @@ ATTACKED = 'adversary.workers={count: 1, attack: zero}'
         ['learning.partition.iid.seed=1'],
         ['learning.lr_schedule={step: {every: 2, epochs: 5}}'],
         ['evaluate.rounds=5'],
+        ['learning.epochs=5', 'training=fedavg'],
         ['learning.optimizer.sgd.outer_lr=0.5'],
         ['cluster.timeout=1 s'],
         ['cluster.faults=[{slow_link: {links: 0-4, factor: 2, bandwidth: 1 Gbps}}]'],
@@ -140,6 +141,9 @@ def test_no_hint_leads_to_a_different_experiment(sets):
         ('adversary.workers={count: 1, attack: sign_flipping}', "Did you mean 'sign_flip'?"),
         ('cluster.topology=regions', 'or `wide_area` for real cities.'),
         ('cluster.topology={wide_area: {workers: 2, regions: [Paris]}}', "Did you mean 'cities'?"),
+        ('training={fedavg: {num_rounds: 5}}', 'It belongs in stop.rounds,'),
+        ('training=async', 'It belongs in training.parameter_server.sync.'),
+        ('regions=3', '`sites` of multi_site'),
         ('cluster.regions=3', '`sites` of multi_site, or `cities` of wide_area.'),
     ],
 )
