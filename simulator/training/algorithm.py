@@ -194,7 +194,11 @@ class Algorithm:
         if 'client_drift' in declared.corrects:
             warnings += participation.stale_clients(offline)
         elif runtime.channel.compressed_updates:  # corrected updates vanish at the optimum
-            warnings += compression_bias(runtime.settings.compression, runtime.experiment.learning)
+            optimizer = runtime.settings.server_optimizer
+            if optimizer is None and runtime.channel.compressed_gradients:
+                optimizer = runtime.experiment.optimizer_choice
+            learning = runtime.experiment.learning
+            warnings += compression_bias(runtime.settings.compression, learning, optimizer)
         return warnings
 
     def _resolve(self, **options: Any) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Warn if a biased compressor moves the optimum of training on non-IID data."""
+"""Warn if a biased compressor moves the optimum of training."""
 
 from __future__ import annotations
 
@@ -12,10 +12,14 @@ from simulator.learning.heterogeneity import is_heterogeneous
 __all__ = ['compression_bias']
 
 
-def compression_bias(stages: Sequence[Choice], learning: Learning) -> Iterator[str]:
-    """Yield a warning if workers with different data compress their updates with a bias.
+def compression_bias(
+    stages: Sequence[Choice], learning: Learning, optimizer: Choice | None
+) -> Iterator[str]:
+    """Yield a warning if workers use a biased compressor on updates that never vanish.
 
-    At the optimum, their updates cancel but are not zero, so their compression errors persist.
+    At the optimum, the updates of workers with different data cancel but are not zero, so their
+    compression errors persist. The same holds if they balance the weight decay of *optimizer*,
+    which applies the decompressed updates.
 
     References
     ----------
@@ -24,13 +28,17 @@ def compression_bias(stages: Sequence[Choice], learning: Learning) -> Iterator[s
     biased = next((stage for stage in stages if stage.properties.biased), None)
     if biased is None or any(stage.properties.keeps_residual for stage in stages):
         return
-    if not is_heterogeneous(learning.data, learning.shards):
+    if is_heterogeneous(learning.data, learning.shards):
+        cause = 'the workers hold non-IID data'
+    elif optimizer is not None and optimizer.options.get('weight_decay'):
+        cause = 'weight decay acts at full strength after compression'
+    else:
         return
     remedy = 'Add `error_feedback`'
     if biased.properties.unfit(**biased.options):
         remedy = 'Use `[top_k, error_feedback]`'
     yield Diagnostic(
-        f'compression: {biased.name} is biased, and the workers hold non-IID data, so training can '
-        f'settle away from the optimum. {remedy} to remove the bias.',
+        f'compression: {biased.name} is biased, and {cause}, so training can settle away from the '
+        f'optimum. {remedy} to remove the bias.',
         'biased_objective',
     )

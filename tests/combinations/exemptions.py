@@ -81,6 +81,8 @@ WARNINGS = [
     (Cells(GRADIENTS, {'server_momentum'}, {'momentum', 'nesterov', 'weight_decay'}), 'no_effect'),
     # Each update has one gradient, so there is nothing to weight.
     (Cells({'ssp'}, {'weighted'}, {'batch_sizes'}), 'no_effect'),
+    # Top-k shrinks the gradients, but not the weight decay that the optimizer adds to them.
+    (Cells(GRADIENTS, {'biased_top_k'}, {'weight_decay'}), 'biased_objective'),
     # PowerSGD has no contraction factor from which to derive a safe consensus step.
     (Cells({'pairwise'}, {'powersgd'}, {'curvature'}), 'lagging_copies'),
     # With a timeout, a lost share is not sent again. Peers that wait for it skip many rounds.

@@ -10,6 +10,7 @@ RULES_WITH_F = {'trimmed_mean', 'attacker', 'attacker_training'}
 RULES = RULES_WITH_F | {'wide_clipping'}
 COMPRESSION = {'qsgd', 'random_k', 'top_k', 'biased_top_k', 'powersgd'}
 DATA_ATTACKS = ('label_flip', 'backdoor', 'model_replacement', 'dba', 'neurotoxin')
+DIRECTED_OVERLAYS = {'overlays.directed_ring', 'overlays.exponential', 'overlays.random_out'}
 TOO_FEW_VECTORS = 'requires n >= 2f + 1'
 
 # The cells, and a phrase that their error message must contain.
@@ -32,6 +33,8 @@ REFUSALS = [
     (Cells({'buckets'}, {'powersgd', 'local_steps'}), 'before it is complete'),
     (Cells({'pipeline', 'tensor_parallel'}, {'batch_sizes'}), 'the same mini-batch size'),
     (Cells({'choco'}, {'powersgd'}), 'no known contraction factor'),
+    (Cells({'dpsgd', 'push_sum'}, {'overlays.hypercube'}), 'must be a power of two'),
+    (Cells({'dpsgd'}, DIRECTED_OVERLAYS), 'requires bidirectional links'),
     (Cells({'bsp'}, {f'attacks.{name}' for name in DATA_ATTACKS}), 'requires class labels'),
     (Cells({'bsp'}, {'attacks.dissensus'}), 'as in gossip'),
     (Cells({'bsp'}, {'attacks.equivocate'}), 'only one receiver'),

@@ -42,3 +42,17 @@ def test_push_sum_stays_finite_while_a_peer_receives_nothing(lab):
     features = [FEATURES['message_loss'], FEATURES['leave']]
     outcome = lab.run(set_up(SUBJECTS['push_sum'], features, NOISY))
     assert abs(outcome.model['parameters']).max() < 2  # those of the optimum are near 1
+
+
+@pytest.mark.parametrize(
+    ('names', 'warns'),
+    [
+        (['biased_top_k', 'weight_decay'], True),
+        (['biased_top_k'], False),
+        (['biased_top_k', 'weight_decay', 'local_steps'], False),  # the decay is compressed too
+        (['top_k', 'weight_decay'], False),
+    ],
+)
+def test_weight_decay_after_a_biased_compressor_warns(lab, names, warns):
+    setup = set_up(SUBJECTS['bsp'], [FEATURES[name] for name in names], rounds=2)
+    assert ('weight decay acts' in lab.run(setup).warnings.get('biased_objective', '')) == warns

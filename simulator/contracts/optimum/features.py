@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-from simulator.contracts.optimum.problem import WORKERS
+from simulator.contracts.optimum.problem import SIZES, WORKERS
 from simulator.contracts.optimum.setup import Setup, Subject, effective_steps
 
 __all__ = ['FEATURES', 'NOISY', 'QUICK', 'Feature', 'set_up']
@@ -375,6 +375,9 @@ def other_weighting(setup: Setup) -> None:
     setup.options['weighting'] = 'uniform' if default == 'samples' else 'samples'
     if setup.options.get('sampling') != 'by_size' or default != 'samples':
         setup.objective = setup.options['weighting']  # otherwise the sampler weights by size
+    if 'client_drift' in setup.subject.properties.corrects and setup.objective == 'samples':
+        # Absent clients now dilute the mean control variate by their fraction of the samples.
+        setup.gain *= np.delete(SIZES, list(setup.absent)).mean() / SIZES.mean()
 
 
 def use_rule(setup: Setup, rule: Any, mixing: Any) -> None:

@@ -252,18 +252,21 @@ class Setup:
         if self.options.get('weighted'):
             weights = weights * self.batches
         weights[list(self.absent)] = 0
-        if self.cohort and self.objective == 'samples':
-            weights = self._mean_over_cohorts(weights)
-        if (
-            'local_epochs' in self.options
-            and 'unequal_steps' not in self.subject.properties.corrects
-        ):
-            # More local steps count for more (Wang et al., NeurIPS 2020).
-            weights = weights * effective_steps(
+        steps = np.ones(WORKERS)
+        if 'local_epochs' in self.options:
+            steps = effective_steps(
                 SIZES // self.batches,
                 self.optimizer_options.get('momentum', 0.0),
                 nesterov=self.optimizer_options.get('nesterov', False),
             )
+        corrects = self.subject.properties.corrects
+        normalizes = 'unequal_steps' in corrects
+        # Control variates make every cohort's update an estimate of the full gradient.
+        depends_on_cohort = self.cohort and 'client_drift' not in corrects
+        if depends_on_cohort and (self.objective == 'samples' or normalizes):
+            weights = self._mean_over_cohorts(weights, steps if normalizes else np.ones(WORKERS))
+        if 'unequal_steps' not in corrects:
+            weights = weights * steps  # more steps count for more (Wang et al., NeurIPS 2020)
         return np.asarray(weights / weights.sum())
 
     def promised_prediction(self) -> Weights:
@@ -275,10 +278,11 @@ class Setup:
             return np.full(WORKERS, curvature / (curvature + weight_decay))
         return self.problem.optimum(self.promised_weights(), weight_decay)
 
-    def _mean_over_cohorts(self, weights: Weights) -> Weights:
+    def _mean_over_cohorts(self, weights: Weights, steps: Weights) -> Weights:
         """Return the expected weights if each round divides by the samples of its cohort.
 
         Small clients gain a little from this. With edge servers, each samples its own clients.
+        A round counts in proportion to the weighted mean of its clients' *steps*, as in FedNova.
         """
         expected = np.zeros(WORKERS)
         for block in np.array_split(np.arange(WORKERS), max(1, self.subject.servers - 1)):
@@ -286,5 +290,6 @@ class Setup:
             cohorts = list(map(list, combinations(present, min(self.cohort, len(present)))))
             for cohort in filter(None, cohorts):
                 share = weights[present].sum() / len(cohorts)
-                expected[cohort] += share * weights[cohort] / weights[cohort].sum()
+                fractions = weights[cohort] / weights[cohort].sum()
+                expected[cohort] += share * fractions * (fractions @ steps[cohort])
         return expected

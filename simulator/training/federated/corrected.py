@@ -12,6 +12,7 @@ from simulator.catalogue import Choice
 from simulator.learning.arrays import Floats
 from simulator.notices import warn
 from simulator.robust.aggregation import inputs_of
+from simulator.training.federated.cohort_bias import warn_of_cohort_bias
 from simulator.training.federated.declaration import federated
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.server import Server
@@ -191,6 +192,7 @@ def fednova(node: Node, options: SgdOptions) -> Steps:
        Optimization", NeurIPS 2020.
     """
     server = Server(node, options)
+    warn_of_cohort_bias(node, options)
     for _ in node.rounds():
         if updates := (yield server.collect(model=node.model)):
             steps = np.average(

@@ -119,6 +119,8 @@ class Channel:
         Whether packet sizes depend on the values or on the step.
     compressed_updates : bool
         Whether a worker has compressed a gradient or a model update, as opposed to a model.
+    compressed_gradients : bool
+        Whether a worker has compressed a gradient.
     """
 
     def __init__(
@@ -154,6 +156,7 @@ class Channel:
             is_cast = 'worker' in self._casting_hosts
             attacks.use_compression(self.compressor, self.without_feedback, is_cast=is_cast)
         self.compressed_updates = False
+        self.compressed_gradients = False
         self.sizes_vary = False
         if self.compressor:
             sizes = {self.compressor.size(experiment.parameters, step) for step in (0, 10**6)}
@@ -338,6 +341,7 @@ class Channel:
         if not self._sends_difference(node, vector):  # else counted in `catch_up_size`
             self.count(node, vector.length, size)
             self.compressed_updates |= node.host == 'worker'
+            self.compressed_gradients |= node.host == 'worker' and vector.is_gradient
         node.outgoing['sent', place] = count + 1, total + size
         return decoded, size
 

@@ -571,6 +571,12 @@ class Node:
         return np.array([len(shard) for shard in self._services.experiment.learning.shards])
 
     @property
+    def batch_sizes(self) -> np.ndarray:
+        """The batch size of each worker, in the order of `workers`."""
+        learning = self._services.experiment.learning
+        return np.array([learning.batch(worker) for worker in range(len(learning.shards))])
+
+    @property
     def batch_size(self) -> int:
         """The number of samples in one of this node's batches."""
         return self._services.data.batch_size(self._state)
