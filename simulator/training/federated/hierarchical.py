@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Annotated
 
+import numpy as np
 from annotated_types import Ge, Le
 
 from simulator.catalogue import Choice
@@ -15,6 +16,7 @@ from simulator.registry import RULES
 from simulator.robust.aggregation import problems
 from simulator.training.algorithm import rule_errors
 from simulator.training.federated.declaration import federated
+from simulator.training.federated.edge_weights import AbsentClients
 from simulator.training.federated.fedavg import client
 from simulator.training.federated.options import RoundOptions
 from simulator.training.federated.server import EMPTY_ROUNDS, Server
@@ -159,10 +161,10 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
     rule = options.cloud_aggregation
     sizes = node.shard_sizes
     by_samples = options.weighting == 'samples' or options.sampling.properties.proportional_to_size
-    weight_of = {
-        edge: sizes[part].sum() if by_samples else len(sizes[part])
-        for edge, part in zip(edges, cut(len(sizes), len(edges)), strict=True)
-    }
+    client_weights = sizes if by_samples else np.ones_like(sizes)
+    parts = dict(zip(edges, cut(len(sizes), len(edges)), strict=True))
+    weight_of = {edge: client_weights[part].sum() for edge, part in parts.items()}
+    absent_clients = AbsentClients(node, client_weights, parts)
     supports_weights = rule.properties.promises.weighted_by_samples
     if not supports_weights and max(weight_of.values()) > UNEQUAL_EDGES * min(weight_of.values()):
         warn(
@@ -179,5 +181,6 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
             warn(EMPTY_ROUNDS, kind='empty_rounds')
             continue
         updates.sort(key=attrgetter('source'))
+        absent_clients.check_round([update.source for update in updates])
         weights = [weight_of[update.source] for update in updates] if supports_weights else None
         node.apply((yield node.aggregate(updates, 'change', rule=rule, weights=weights)))

@@ -137,6 +137,22 @@ def test_the_cloud_does_not_wait_for_an_edge_server_without_clients(simulate, cl
     assert summary['used_updates'] >= 5 * 2 * 4
 
 
+@pytest.mark.parametrize(
+    ('cluster', 'warns'),
+    [
+        (churn('0..2'), True),
+        (churn('3..4'), False),  # both edge servers lose one client
+        (churn('0..3'), False),  # the first edge server is left out
+        (churn('0..2', until='0.1 s'), False),
+    ],
+)
+def test_the_cloud_warns_if_edge_weights_count_clients_that_left(simulate, cluster, warns):
+    training = {'hierarchical_fedavg': {'edge_rounds': 1}}
+    result = simulate(training, servers=3, rounds=11, cluster=cluster, learning=FULL_BATCH)
+    assert ('still count in the weights' in result.warnings) == warns
+    assert ('This shifts 30%' in result.warnings) == warns  # from 1 of 5 clients to one half
+
+
 def test_the_cloud_spends_no_rounds_while_all_clients_are_offline(simulate):
     cluster = {'faults': churn('0..3')['faults'] + churn('4..7', until='50 s')['faults']}
     result = simulate({'hierarchical_fedavg': {'deadline': '2 s'}}, servers=3, cluster=cluster)
