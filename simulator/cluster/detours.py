@@ -11,7 +11,7 @@ from simulator.notices import warn
 
 __all__ = ['Detours']
 
-MAX_FAILURES = 100  # distinct failures that are examined
+MAX_FAILURES = 100  # distinct failures that are examined, of links and of devices each
 
 
 class Detours:
@@ -19,25 +19,27 @@ class Detours:
 
     def __init__(self, table: RouteTable):
         self._table = table
-        self._failures: dict[tuple[int, ...], None] = {}
+        self._link_failures: dict[tuple[int, ...], None] = {}
+        self._device_failures: dict[tuple[int, ...], None] = {}
 
-    def record_failure(self, links: Sequence[int]) -> None:
-        """Record that the directed *links* went down."""
-        if len(self._failures) < MAX_FAILURES:
-            self._failures[tuple(links)] = None
+    def record_failure(self, links: Sequence[int], *, of_device: bool = False) -> None:
+        """Record that the directed *links* went down, on their own or with their device."""
+        failures = self._device_failures if of_device else self._link_failures
+        if len(failures) < MAX_FAILURES:
+            failures[tuple(links)] = None
 
     def warn_if_unused(self) -> None:
         """Warn if a route of the run crossed a failure although its hosts were still connected."""
         network = self._table.network
         if len(network.source) < 2 * network.nodes:  # a tree has no second path
             return
-        for links in self._failures:
+        for links in self._link_failures | self._device_failures:
             if hosts := self._hosts_with_detour(links):
                 warn(
                     f'A failure blocked the route from host {hosts[0]} to host {hosts[1]} while '
-                    'another path was up. Messages are not rerouted, so they waited for the '
-                    'repair. For a network that reroutes, end the fault after its convergence '
-                    'time.',
+                    'another path was up. Messages are not rerouted, so any on that route waited '
+                    'for the repair. For a network that reroutes, end the fault after its '
+                    'convergence time.',
                     kind='not_rerouted',
                 )
                 return

@@ -58,7 +58,7 @@ class Outage:
         """Take the device down."""
         for link in self._links:
             fail(self._cluster, link)
-        self._cluster.detours.record_failure(self._links)
+        self._cluster.detours.record_failure(self._links, of_device=True)
         self._cluster.stop(self._device, crashes=self._crashes)
 
     def end(self) -> None:
