@@ -98,7 +98,7 @@ def test_every_builtin_warning_has_a_documented_kind():
             if not isinstance(call, ast.Call) or ast.unparse(call.func) != 'warn':
                 continue
             arguments = [*call.args, *(keyword.value for keyword in call.keywords)]
-            is_forwarded = ast.unparse(call) == 'warn(message)'
+            is_forwarded = ast.unparse(call) in {'warn(message)', 'warn(message, kind)'}
             if is_forwarded or file.name == 'api.py':  # it calls `warnings.warn`
                 continue
             if len(arguments) < 2 or f'`{getattr(arguments[1], "value", "")}`' not in page:

@@ -61,13 +61,13 @@ class UpdateRule(NamedTuple):
     """The formula of a built-in update function, from which another backend can rebuild it."""
 
     update: Update
-    name: str
+    formula: str
     options: dict[str, Any]
 
 
-def with_rule(update: Update, name: str, **options: Any) -> Update:
+def with_rule(update: Update, formula: str, **options: Any) -> Update:
     """Attach an `UpdateRule` to an update function as its attribute `rule`."""
-    update.rule = UpdateRule(update, name, options)  # type: ignore[attr-defined]
+    update.rule = UpdateRule(update, formula, options)  # type: ignore[attr-defined]
     return update
 
 

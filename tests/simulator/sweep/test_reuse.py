@@ -7,6 +7,7 @@ import sys
 import warnings
 from functools import wraps
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -97,7 +98,8 @@ def test_only_a_model_may_use_the_global_generator_of_pytorch():
 
     for category, is_reused in (('models', True), ('data', False)):
         plugin = in_memory([Component(category, 'component', component)])
-        assert (not _reach_of(plugin, 'component').untracked) == is_reused
+        entry = SimpleNamespace(name='component', properties=None)
+        assert (not _reach_of(plugin, entry).untracked) == is_reused
 
 
 def test_a_rerun_after_a_component_changed_its_state_is_explained(tmp_path):

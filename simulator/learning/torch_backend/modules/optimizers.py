@@ -1,6 +1,6 @@
 """In-place PyTorch versions of the built-in optimizers, which keep their state on the device.
 
-Each function has the name and options of an `UpdateRule`. It uploads the initial state, and returns
+Each function implements the formula of an `UpdateRule`. It uploads the initial state, and returns
 a `DeviceOptimizer`.
 """
 
@@ -37,7 +37,7 @@ def on_device(update: Update, state: State, device: Device) -> DeviceOptimizer:
     """Return the device version of *update*. A plug-in's optimizer runs in NumPy."""
     if (rule := rule_of(update)) is None:
         return _on_host(update, state, device)
-    return _RULES[rule.name](state, device, **rule.options)
+    return _RULES[rule.formula](state, device, **rule.options)
 
 
 def _on_host(update: Update, state: State, device: Device) -> DeviceOptimizer:
