@@ -85,6 +85,8 @@ class Design:
         Whether the conditions are attacks and variants are evaluated by their worst case.
     axis_is_key : bool
         Whether `axis` is a scenario key, such as `checkpoint.every`, rather than a noun.
+    discrete : bool
+        Whether the swept parameter is a count, which has no values between the integers.
     """
 
     variants: tuple[str, ...]
@@ -96,6 +98,7 @@ class Design:
     reference: int | None = None
     worst: bool = False
     axis_is_key: bool = False
+    discrete: bool = False
 
     def under(self, condition: int) -> list[Group]:
         """Return each variant's group of runs for one experimental condition."""
@@ -181,6 +184,19 @@ class Design:
     def written(self, value: float) -> str:
         """Format a value of the swept parameter in the units that the scenario uses."""
         return alike(value, self.kind, [c.label for c in self.conditions])
+
+    def between(self, low: float, high: float) -> str:
+        """Format the range between two swept values that were run, as in `between 0 and 1`."""
+        labels = {condition.value: condition.label for condition in self.conditions}
+        return f'between {labels[low]} and {labels[high]}'
+
+    def heading(self, condition: int) -> str:
+        """Return a name for a condition that is clear out of context, such as `16 workers`."""
+        label = self.label(condition)
+        if not self.axis or self.kind != 'number':  # a name, or a quantity with its unit
+            return label
+        phrase = self.on(label)
+        return f'{self.axis} {label}' if phrase.endswith(f'{self.axis} of {label}') else phrase
 
     @property
     def groups(self) -> list[Group]:
@@ -542,9 +558,19 @@ def _with_numeric_axis(
         cells={(v, order.index(c)): g for (v, c), g in design.cells.items()},
         axis=noun or _short_key(key),
         axis_is_key=not noun,
+        discrete=_is_count(key, factors[key], design.groups),
         kind=kind,
         reference=None if design.reference is None else order.index(design.reference),
     )
+
+
+def _is_count(key: str, values: Sequence[Any], groups: Sequence[Group]) -> bool:
+    """Return whether a swept key takes only integers.
+
+    The resolved scenario stores a real-valued option as a float even if it was written as `1`.
+    """
+    is_real = any(isinstance(at(g.scenario, key), float) for g in groups)
+    return not is_real and all(isinstance(value, int) for value in values)
 
 
 def _number(key: str, setting: Any) -> tuple[float, Kind] | None:

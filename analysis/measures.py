@@ -349,6 +349,15 @@ class Criterion:
         """Return whether every run of the group diverged."""
         return not self.by.endswith('_to_target') and all(map(self._diverged, g.runs))
 
+    def failed(self, run: Run) -> bool:
+        """Return whether a run has no value to plot, because it diverged or missed the target."""
+        return self.figure(run) == np.inf or (self._diverged(run) and self.measure.kind == 'share')
+
+    @property
+    def failure(self) -> str:
+        """The label of a run that `failed`."""
+        return 'target missed' if self.by.endswith('_to_target') else 'diverged'
+
     def format_mean(self, g: Group) -> str:
         """Format a group's mean for a report.
 

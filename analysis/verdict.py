@@ -108,10 +108,11 @@ class Crossing(NamedTuple):
     before, after : int
         The variant that is ahead below that point, and the one that is ahead above it.
     at : float
-        The point, interpolated between the values that were run.
+        The point, interpolated between the values that were run. It is NaN if the parameter is a
+        count, or if runs next to the point diverged or missed the target.
     low, high : float
         95 % confidence interval over seeds; NaN if results are deterministic or some seed has no
-        crossing there.
+        crossing there. If `at` is NaN, the values that were run on either side of the crossing.
     """
 
     before: int
@@ -309,6 +310,9 @@ def _locate_crossing(
     """Estimate the crossover point of two variants in a given range, with a confidence interval."""
     lines = [{x: g for x, g in design.along(v) if ends[0] <= x <= ends[1]} for v in pair]
     places = sorted(lines[0].keys() & lines[1].keys())
+    runs = [run for line in lines for x in places for run in line[x].runs]
+    if design.discrete or any(map(criterion.failed, runs)):
+        return nan, *ends
     seeds = set.intersection(
         *({run.seed for run in line[x].runs} for line in lines for x in places)
     )

@@ -24,22 +24,22 @@ from analysis.metrics import (
     activity_shares,
     hosts,
     round_ends,
-    spans_until,
 )
+from analysis.metrics.activity import timeline
 from analysis.text import share
 
-__all__ = ['LANES', 'TRANSFERS', 'activity_bars', 'gantt', 'lanes']
+__all__ = ['LANES', 'TRANSFERS', 'activity_bars', 'gantt', 'lanes', 'timeline_messages']
 
 LANES: Final = 33
 """Maximum number of devices in a Gantt chart."""
 
-TRANSFERS: Final = 250
-"""Maximum number of messages in a Gantt chart; more would be unreadable."""
+TRANSFERS: Final = 500
+"""Maximum number of messages in a Gantt chart; of more, an evenly spaced sample is drawn."""
 
 _COLUMNS = (900, 600, 400, 250, 150, 100)  # time resolution of a Gantt chart
 _BOXES = 1500  # maximum number of boxes per activity and chart
 _ON_COLOUR = {'reduce': '#101114', 'transfer': '#101114'}
-_THICKNESS = {'wait': 0.22, 'down': 0.5}
+_THICKNESS = {'wait': 0.22, 'transfer': 0.5, 'down': 0.5}
 
 
 def activity_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
@@ -58,23 +58,26 @@ def activity_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
     return ax
 
 
-def gantt(ax: Axes, run: Run, *, until: float, transfers: bool = True) -> Axes:
+def gantt(
+    ax: Axes, run: Run, *, until: float, transfers: bool = True, axis_end: float | None = None
+) -> Axes:
     """Plot a Gantt chart of device activity and messages up to *until* seconds.
 
     With more than `LANES` devices, an evenly spaced subset is shown. Activities too short to see
-    are merged. Messages are drawn as thin lines if there are at most `TRANSFERS`.
+    are merged. Up to `TRANSFERS` messages are drawn as thin lines. Pass the same *axis_end*, in
+    seconds, to charts that will be compared.
     """
     shown = lanes(run)
-    spans = spans_until(run, until)
+    spans = timeline(run, until)
     for activity, activity_spans in spans.groupby('activity'):
         _bars(ax, str(activity), activity_spans, shown, until)
     if transfers:
         _transfers(ax, run, shown, until)
     for end in round_ends(run):
-        if end < until:
+        if end <= until:
             ax.axvline(end, color=INK, linewidth=0.7, alpha=0.5)
     ax.set_ylim(len(shown) - 0.4, -0.6)
-    ax.set_xlim(0, until)
+    ax.set_xlim(0, axis_end or until)
     ax.set_yticks(range(len(shown)), _lane_names(run, shown))
     ax.tick_params(axis='y', labelsize=8.5 if len(shown) < 24 else 7)
     ax.grid(visible=False)
@@ -172,15 +175,23 @@ def _box(left: float, right: float, low: float, high: float) -> Outline:
     return Outline(corners, closed=True)
 
 
-def _transfers(ax: Axes, run: Run, shown: list[int], until: float) -> None:
-    """Draw each message as a line from its sender's row to a dot on its receiver's row."""
+def timeline_messages(run: Run, until: float) -> pd.DataFrame:
+    """Return the delivered messages between the devices of a Gantt chart, up to *until* seconds."""
     columns = ['source', 'target', 'sent_ns', 'delivered_ns']
     where = (pc.field('sent_ns') < round(until * 1e9)) & (pc.field('delivered_ns') >= 0)
     messages = run.table('messages', columns, where=where)
-    row = {device: lane for lane, device in enumerate(shown)}
-    messages = messages[messages['source'].isin(row) & messages['target'].isin(row)]
-    if not 0 < len(messages) <= TRANSFERS:
+    shown = lanes(run)
+    return messages[messages['source'].isin(shown) & messages['target'].isin(shown)]
+
+
+def _transfers(ax: Axes, run: Run, shown: list[int], until: float) -> None:
+    """Draw each message as a line from its sender's row to its receiver's row."""
+    messages = timeline_messages(run, until)
+    if messages.empty:
         return
+    if len(messages) > TRANSFERS:
+        messages = messages.iloc[np.linspace(0, len(messages) - 1, TRANSFERS).round().astype(int)]
+    row = {device: lane for lane, device in enumerate(shown)}
     begin = np.column_stack([messages['sent_ns'] / 1e9, messages['source'].map(row)])
     end = np.column_stack([messages['delivered_ns'] / 1e9, messages['target'].map(row)])
     lines = [Outline(np.stack(pair)) for pair in zip(begin, end, strict=True)]
@@ -188,7 +199,8 @@ def _transfers(ax: Axes, run: Run, shown: list[int], until: float) -> None:
     ax.add_artist(
         PathPatch(outline, fill=False, edgecolor=INK, linewidth=0.5, alpha=0.55, zorder=3)
     )
-    ax.scatter(end[:, 0], end[:, 1], s=2.5, color=INK, alpha=0.6, linewidths=0, zorder=3)
+    if len(messages) <= TRANSFERS // 2:  # more dots would hide the lines
+        ax.scatter(end[:, 0], end[:, 1], s=2.5, color=INK, alpha=0.6, linewidths=0, zorder=3)
 
 
 def _lane_names(run: Run, shown: list[int]) -> list[str]:

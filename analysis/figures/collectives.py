@@ -10,7 +10,7 @@ from analysis.figures.style import measure
 from analysis.load import Run
 from analysis.metrics import first_call
 
-__all__ = ['STEPS', 'step_diagram', 'steps_drawn']
+__all__ = ['STEPS', 'diagram_seconds', 'step_diagram', 'steps_drawn']
 
 STEPS: Final = 16
 """Maximum number of ranks in a step diagram."""
@@ -19,11 +19,11 @@ _ARROWS = 240
 _STEP_COLOURS = ('#0072b2', '#d55e00', '#009e73', '#cc79a7')
 
 
-def step_diagram(ax: Axes, run: Run) -> Axes:
+def step_diagram(ax: Axes, run: Run, *, duration: float | None = None) -> Axes:
     """Draw the messages of the first collective call as arrows between ranks over time.
 
     Each step has its own color, so overlapping steps are visible. For a long collective, only the
-    first steps are shown.
+    first steps are shown. Pass the same *duration*, in seconds, to diagrams that will be compared.
     """
     call = first_call(run)
     call = call[call['step'] < steps_drawn(run)]
@@ -34,10 +34,18 @@ def step_diagram(ax: Axes, run: Run) -> Axes:
     ax.set_ylim(len(nodes) - 0.5, -0.5)
     ax.set_yticks(range(len(nodes)), [str(node) for node in nodes])
     ax.set_ylabel('rank')
-    ax.set_xlim(float(call['start'].min()), float(call['end'].max()) * 1.01)
+    start = float(call['start'].min())
+    ax.set_xlim(start, start + 1.01 * (duration or diagram_seconds(run)))
     ax.grid(axis='x', visible=False)
     measure(ax, 'x', 'seconds', 'simulated time')
     return ax
+
+
+def diagram_seconds(run: Run) -> float:
+    """Return the simulated time that the steps in a run's step diagram take."""
+    call = first_call(run)
+    call = call[call['step'] < steps_drawn(run)]
+    return float(call['end'].max() - call['start'].min())
 
 
 def _arrow(ax: Axes, transfer: Any, row: dict[int, int]) -> None:

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
+import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
 
 from analysis.figures.marks import mark, trace
-from analysis.figures.style import MUTED, add_legend, literal, look, measure, spans_decades
+from analysis.figures.style import MUTED, add_legend, cross, literal, look, measure, spans_decades
 from analysis.groups import Group
-from analysis.metrics import AXES, band, curve
-from analysis.metrics.curves import Axis
+from analysis.metrics import AXES, band
+from analysis.metrics.curves import Axis, curve_before_divergence, has_diverged
 from analysis.text import Kind
 
-__all__ = ['learning']
+__all__ = ['Extent', 'extent', 'learning']
 
 _KINDS: Final[dict[Axis, Kind]] = {'seconds': 'seconds', 'rounds': 'number', 'bytes': 'bytes'}
 _LABELS: Final = {
@@ -35,6 +36,32 @@ _LABELS: Final = {
 }
 
 
+class Extent(NamedTuple):
+    """The range of some learning curves, and which of its axes need a logarithmic scale."""
+
+    start: float
+    end: float
+    low: float
+    high: float
+    log_x: bool
+    log_y: bool
+
+
+def extent(groups: Sequence[Group], x: Axis, y: str) -> Extent | None:
+    """Return the range that contains all curves of *groups*, or None if they have no curve."""
+    bands = [mean for g in groups for mean in (_mean(g, x, y), *_diverged(g, x, y)) if len(mean)]
+    if not bands:
+        return None
+    points = pd.concat(bands).replace([np.inf, -np.inf], np.nan)
+    # use a log axis if one slow variant would squeeze the others into a corner
+    ends = [float(mean[x].iloc[-1]) for g in groups if len(mean := _mean(g, x, y))]
+    log_x = spans_decades([end for end in ends if end > 0], 1.3)
+    log_y = not _is_share(y) and any(spans_decades(mean['mean'], 1.2) for mean in bands)
+    points = points[points[x] > 0] if log_x else points
+    lows = points['low'][points['low'] > 0] if log_y else points['low']
+    return Extent(points[x].min(), points[x].max(), lows.min(), points['high'].max(), log_x, log_y)
+
+
 def learning(
     ax: Axes,
     groups: Sequence[Group],
@@ -43,8 +70,11 @@ def learning(
     y: str = 'test_accuracy',
     target: float | None = None,
     legend: bool = True,
+    shared: Extent | None = None,
 ) -> Axes:
     """Plot a metric against time, rounds or bytes, with its mean and range over seeds.
+
+    A run that diverged is drawn separately, and ends in a cross at its last finite evaluation.
 
     Parameters
     ----------
@@ -59,6 +89,8 @@ def learning(
         Drawn as a horizontal line.
     legend : bool
         Whether to add a legend.
+    shared : Extent, optional
+        The range of the axes, for panels that will be compared. The default fits *groups*.
 
     Examples
     --------
@@ -66,18 +98,38 @@ def learning(
 
         learning(plt.gca(), group(runs.runs), x='bytes')
     """
-    bands = {g: band([curve(run) for run in g.runs], x, y) for g in groups}
-    # use a log axis if one slow variant would squeeze the others into a corner
-    log = spans_decades([float(b[x].iloc[-1]) for b in bands.values() if len(b)], 1.3)
-    for g, mean in bands.items():
+    limits = shared or extent(groups, x, y)
+    log = limits is not None and limits.log_x
+    for g in groups:
+        mean = _mean(g, x, y)
         _line(ax, g, mean[mean[x] > 0] if log else mean, x)
+        for points in _diverged(g, x, y):
+            _diverged_line(ax, g, points[points[x] > 0] if log else points, x)
     if target is not None:
         ax.axhline(target, color=MUTED, linewidth=1.0, dashes=(2, 2), zorder=1)
-    shown = [b for b in bands.values() if len(b)]
-    _scales(ax, shown, x, y, log=log)
+    _scales(ax, limits, x, y)
     if legend:
         add_legend(ax)
     return ax
+
+
+def _mean(g: Group, x: Axis, y: str) -> pd.DataFrame:
+    """Return the band of the runs that did not diverge, or of all runs if all diverged."""
+    runs = [run for run in g.runs if not has_diverged(run)] or g.runs
+    return band([curve_before_divergence(run) for run in runs], x, y)
+
+
+def _diverged(g: Group, x: Axis, y: str) -> list[pd.DataFrame]:
+    return [band([curve_before_divergence(run)], x, y) for run in g.runs if has_diverged(run)]
+
+
+def _diverged_line(ax: Axes, g: Group, points: pd.DataFrame, x: Axis) -> None:
+    if points.empty:  # it diverged before the first point that the axes can show
+        cross(ax, 0, 0, g.index, f'{g.label}: diverged', transform=ax.transAxes)
+        return
+    [line] = ax.plot(points[x], points['mean'], color=look(g.index).colour, linewidth=0.8)
+    mark(line, variant=g.index)
+    cross(ax, points[x].iloc[-1], points['mean'].iloc[-1], g.index, f'{g.label}: diverged')
 
 
 def _line(ax: Axes, g: Group, mean: pd.DataFrame, x: str) -> None:
@@ -99,15 +151,20 @@ def _line(ax: Axes, g: Group, mean: pd.DataFrame, x: str) -> None:
     trace(line, variant=g.index, name=g.label)
 
 
-def _scales(ax: Axes, shown: Sequence[pd.DataFrame], x: Axis, y: str, *, log: bool) -> None:
-    end = max((float(b[x].iloc[-1]) for b in shown), default=0.0)
-    if end and not log:
-        ax.set_xlim(0, 1.02 * end)
-    measure(ax, 'x', _KINDS[x], AXES[x], log=log)
-    share = y.endswith(('accuracy', 'success_rate')) or y in ('byzantine_share', 'dead_units')
-    steep = not share and any(spans_decades(b['mean'], 1.2) for b in shown)
-    if share:  # fractions cannot be negative
+def _is_share(y: str) -> bool:
+    return y.endswith(('accuracy', 'success_rate')) or y in ('byzantine_share', 'dead_units')
+
+
+def _scales(ax: Axes, limits: Extent | None, x: Axis, y: str) -> None:
+    log_x, log_y = (limits.log_x, limits.log_y) if limits else (False, False)
+    if limits is not None:
+        ax.update_datalim([(limits.start, limits.low), (limits.end, limits.high)])
+        ax.autoscale_view()
+        if limits.end and not log_x:
+            ax.set_xlim(0, 1.02 * limits.end)
+    measure(ax, 'x', _KINDS[x], AXES[x], log=log_x, integer=x == 'rounds')
+    if _is_share(y):  # fractions cannot be negative
         low, high = ax.get_ylim()
         ax.set_ylim(bottom=max(low, -0.04 * high))
     label = _LABELS.get(y, y.replace('_', ' '))
-    measure(ax, 'y', 'share' if share else 'number', label, log=steep)
+    measure(ax, 'y', 'share' if _is_share(y) else 'number', label, log=log_y)

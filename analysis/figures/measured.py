@@ -9,6 +9,7 @@ import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.patches import Rectangle
+from matplotlib.transforms import ScaledTranslation
 from numpy.typing import ArrayLike, NDArray
 
 from analysis.design import Condition, Design
@@ -19,6 +20,7 @@ from analysis.figures.style import (
     PAPER,
     USE_COLOURS,
     beside,
+    cross,
     literal,
     look,
     measure,
@@ -28,14 +30,22 @@ from analysis.figures.style import (
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.text import Kind, quantity, wrap_label
-from analysis.verdict import select_crossovers
+from analysis.verdict import Crossing, select_crossovers
 
-__all__ = ['along', 'dots', 'heat_map', 'heat_map_size']
+__all__ = ['along', 'dots', 'heat_map', 'heat_map_size', 'plotted_values']
 
 _TICKS = 8  # maximum number of individually labeled values on an axis
 _CHARACTER_WIDTH = 0.1  # width of a character on an axis, in inches
+_CROSS_SPACING = 10.0  # points
 _DARK = 3  # first color that needs light text
 _SHORT = 9  # characters that fit in a cell
+
+
+def plotted_values(g: Group, criterion: Criterion) -> dict[int, float]:
+    """Return a group's values by seed, without the seeds that diverged or missed the target."""
+    failed = {run.seed for run in g.runs if criterion.failed(run)}
+    values = criterion.values(g).items()
+    return {seed: value for seed, value in values if np.isfinite(value) and seed not in failed}
 
 
 def dots(ax: Axes, groups: Sequence[Group], criterion: Criterion) -> Axes:
@@ -43,7 +53,7 @@ def dots(ax: Axes, groups: Sequence[Group], criterion: Criterion) -> Axes:
     kind = criterion.measure.kind
     for row, g in enumerate(groups):
         colour, _, marker = look(g.index)
-        values = {s: v for s, v in criterion.values(g).items() if np.isfinite(v)}
+        values = plotted_values(g, criterion)
         for seed, value in values.items():
             [dot] = ax.plot(value, row, marker, color=colour, markersize=6, alpha=0.7)
             mark(dot, variant=g.index, tip=f'{g.label}, seed {seed}: {quantity(value, kind)}')
@@ -53,7 +63,7 @@ def dots(ax: Axes, groups: Sequence[Group], criterion: Criterion) -> Axes:
             mark(stroke, variant=g.index)
         beside(ax, max(values.values(), default=0.0), row, criterion.format_mean(g))
     name_rows(ax, [g.label for g in groups])
-    finite = [v for g in groups for v in criterion.values(g).values() if np.isfinite(v)]
+    finite = [v for g in groups for v in plotted_values(g, criterion).values()]
     log = spans_decades(finite)
     low, high = min(finite, default=0.0), max(finite, default=1.0) or 1.0
     # leave room on the right for the value labels
@@ -65,24 +75,29 @@ def dots(ax: Axes, groups: Sequence[Group], criterion: Criterion) -> Axes:
 def along(ax: Axes, design: Design, criterion: Criterion) -> Axes:
     """Plot the metric against the swept parameter, with one line per variant.
 
-    Dotted lines mark the points at which one variant overtakes another.
+    Dotted lines mark the points at which one variant overtakes another, and shading marks a range
+    in which that happens. Where runs diverged or missed the target, a cross above the plot replaces
+    the mean.
     """
     drawn: list[float] = []
     names = {c.value: c.label for c in design.conditions}
     for variant, name in enumerate(design.variants):
         colour, dash, marker = look(variant)
         line = design.along(variant)
-        means = [criterion.mean(g) for _, g in line]
-        means = [mean if np.isfinite(mean) else np.nan for mean in means]
+        means = [
+            np.nan if any(map(criterion.failed, g.runs)) else criterion.mean(g) for _, g in line
+        ]
         places = [x for x, _ in line]
         [drawing] = ax.plot(
             places, means, color=colour, linestyle=dash, marker=marker, label=literal(name)
         )
         trace(drawing, variant=variant, name=name, at=[names[x] for x in places])
         for x, g in line:
-            values = [v for v in criterion.values(g).values() if not np.isnan(v)]
-            if values and min(values) < max(values) < np.inf:
-                [bar] = ax.plot([x, x], [min(values), max(values)], color=colour, alpha=0.45)
+            values = [*plotted_values(g, criterion).values()]
+            if values and (min(values) < max(values) or len(values) < len(g.runs)):
+                ends = '_' if len(values) < len(g.runs) else ''
+                span = [min(values), max(values)]
+                [bar] = ax.plot([x, x], span, color=colour, alpha=0.45, marker=ends)
                 mark(bar, variant=variant)
         drawn += [mean for mean in means if not np.isnan(mean)]
     _axis(ax, design)
@@ -90,13 +105,38 @@ def along(ax: Axes, design: Design, criterion: Criterion) -> Axes:
     if not log and min(drawn, default=0.0) >= 0:
         ax.set_ylim(bottom=0)
     measure(ax, 'y', criterion.measure.kind, criterion.axis_label, log=log)
+    _mark_failures(ax, design, criterion)
     for crossing in select_crossovers(criterion, design):
-        upright = ax.axvline(
-            crossing.at, color=MUTED, linewidth=0.9, linestyle=(0, (1, 2)), zorder=1
-        )
-        two = (design.variants[v] for v in (crossing.after, crossing.before))
-        mark(upright, tip='{} overtakes {} at {}'.format(*two, design.written(crossing.at)))
+        _mark_crossing(ax, design, crossing)
     return ax
+
+
+def _mark_failures(ax: Axes, design: Design, criterion: Criterion) -> None:
+    """Draw a row of crosses above the plot for the runs that diverged or missed the target."""
+    marked = False
+    for place, condition in enumerate(design.conditions):
+        groups = [g for g in design.under(place) if any(map(criterion.failed, g.runs))]
+        for position, g in enumerate(groups):
+            shift = _CROSS_SPACING * (position - (len(groups) - 1) / 2)
+            offset = ScaledTranslation(shift / 72, _CROSS_SPACING / 72, ax.figure.dpi_scale_trans)
+            failed = sum(map(criterion.failed, g.runs))
+            tip = f'{g.label}: {criterion.failure} in {failed} of {len(g.runs)} runs'
+            cross(ax, condition.value, 1, g.index, tip, transform=ax.get_xaxis_transform() + offset)
+            marked = True
+    if marked:
+        style: Any = {'textcoords': 'offset points', 'ha': 'right', 'va': 'bottom', 'fontsize': 9}
+        label = criterion.failure.replace(' ', '\n')
+        ax.annotate(label, (0, 1), (-6, 6), xycoords='axes fraction', color=MUTED, **style)
+
+
+def _mark_crossing(ax: Axes, design: Design, crossing: Crossing) -> None:
+    claim = f'{design.variants[crossing.after]} overtakes {design.variants[crossing.before]}'
+    if np.isnan(crossing.at):
+        shading = ax.axvspan(crossing.low, crossing.high, color=MUTED, alpha=0.08, linewidth=0)
+        mark(shading, tip=f'{claim} {design.between(crossing.low, crossing.high)}')
+    else:
+        line = ax.axvline(crossing.at, color=MUTED, linewidth=0.9, linestyle=(0, (1, 2)), zorder=1)
+        mark(line, tip=f'{claim} at {design.written(crossing.at)}')
 
 
 def heat_map(
@@ -182,7 +222,12 @@ def heat_map_size(rows: int, columns: int) -> tuple[float, float]:
 
 def _axis(ax: Axes, design: Design) -> None:
     places = [c.value for c in design.conditions]
-    measure(ax, 'x', design.kind, design.axis, log=spans_decades(places, 1.0))
+    # include the values at which no variant has a point
+    ax.update_datalim([(place, 0.0) for place in places], updatey=False)
+    ax.autoscale_view()
+    measure(
+        ax, 'x', design.kind, design.axis, log=spans_decades(places, 1.0), integer=design.discrete
+    )
     if len(places) <= _TICKS or design.kind != 'number':  # in the units of the scenario
         shown = _fitting_ticks(ax, design.conditions)
         ax.set_xticks([c.value for c in shown], [literal(c.label) for c in shown])

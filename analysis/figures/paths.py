@@ -19,8 +19,8 @@ from analysis.figures.style import (
     name_rows,
 )
 from analysis.groups import Group
-from analysis.metrics import ON_PATH, critical_shares, use_over_time
-from analysis.text import share
+from analysis.metrics import ON_PATH, critical_shares, round_windows, use_over_time
+from analysis.text import quantity, share
 
 __all__ = ['path_bars', 'use_curves']
 
@@ -41,11 +41,17 @@ def path_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
                 text = ax.text(left + width / 2, row, share(width), color=colour, **style)
                 mark(text, variant=g.index)
             left += width
-    name_rows(ax, [g.label for g in groups])
+    name_rows(ax, [*map(_row_name, groups)])
     ax.set_xlim(0, 1)
     ax.set_xticks(np.linspace(0, 1, 5), ['0 %', '25 %', '50 %', '75 %', '100 %'])
     ax.set_xlabel('fraction of the critical path')
     return ax
+
+
+def _row_name(g: Group) -> str:
+    """Return a group's label and the mean duration of the rounds that its bar divides up."""
+    seconds = [end - start for run in g.runs for start, end in round_windows(run)]
+    return f'{g.label}\n{quantity(float(np.mean(seconds)), "seconds")}' if seconds else g.label
 
 
 def use_curves(ax: Axes, groups: Sequence[Group], *, of: str, legend: bool = True) -> Axes:

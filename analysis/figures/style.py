@@ -32,6 +32,7 @@ from analysis.text import Kind, quantity, unit_of, wrap_label
 __all__ = [
     'ACTIVITY_COLOURS',
     'INK',
+    'LOOKS',
     'MUTED',
     'PAPER',
     'RULE',
@@ -40,6 +41,7 @@ __all__ = [
     'Look',
     'add_legend',
     'beside',
+    'cross',
     'fit',
     'font_families',
     'literal',
@@ -81,6 +83,9 @@ _ROUND_DURATIONS: Final = (
 )  # fmt: skip
 _DASHES: Final = ('-', (0, (5, 1.6)), (0, (1.2, 1.4)), (0, (6, 1.5, 1.2, 1.5)))
 _MARKERS: Final = ('o', 's', '^', 'D', 'v', 'P', 'X')
+
+LOOKS: Final = len(VARIANT_COLOURS) * len(_MARKERS)
+"""Number of distinct combinations of color and marker."""
 
 _SCRIPTS: Final = (
     'Noto Sans CJK SC', 'Noto Sans CJK JP', 'Noto Sans CJK KR', 'Source Han Sans SC',
@@ -138,15 +143,15 @@ class Look(NamedTuple):
 def look(index: int) -> Look:
     """Return the color, dash pattern and marker of the variant with the given *index*.
 
-    There are 28 distinct combinations of color and dash, and 196 including the markers.
+    The first `LOOKS` variants differ in color or marker, and the first 28 also in color or dash.
 
     Examples
     --------
-    >>> look(0).colour == look(7).colour, look(0).dash == look(7).dash
+    >>> look(0).colour == look(7).colour, look(0).marker == look(7).marker
     (True, False)
     """
     turn, place = divmod(index, len(VARIANT_COLOURS))
-    marker = _MARKERS[(place + turn // len(_DASHES)) % len(_MARKERS)]
+    marker = _MARKERS[(place + turn) % len(_MARKERS)]
     # neighbors also differ in dash, so that color is never the only cue
     dash = _DASHES[(place + turn) % len(_DASHES)] if turn else _DASHES[place % len(_DASHES)]
     return Look(VARIANT_COLOURS[place], dash, marker)
@@ -211,7 +216,9 @@ def fit(ax: Axes, margin: float = 4, box: tuple[float, float, float, float] | No
     ax.set_position(place)
 
 
-def measure(ax: Axes, which: str, kind: Kind, label: str, *, log: bool = False) -> None:
+def measure(
+    ax: Axes, which: str, kind: Kind, label: str, *, log: bool = False, integer: bool = False
+) -> None:
     """Set the scale, ticks and label of one axis of *ax*.
 
     Call this after plotting the data.
@@ -227,6 +234,8 @@ def measure(ax: Axes, which: str, kind: Kind, label: str, *, log: bool = False) 
         The axis label; the unit is appended.
     log : bool
         Whether the axis is logarithmic; each tick then carries its unit.
+    integer : bool
+        Whether the values are counts, so that a linear axis has no fractional ticks.
     """
     axis = ax.xaxis if which == 'x' else ax.yaxis
     mark(axis, kind=kind)
@@ -241,6 +250,7 @@ def measure(ax: Axes, which: str, kind: Kind, label: str, *, log: bool = False) 
     ticks = MaxNLocator(5, steps=steps).tick_values(low / factor, high / factor)
     slack = 1e-9 * (high - low)
     inside = [tick for tick in ticks if low - slack <= tick * factor <= high + slack]
+    inside = [tick for tick in inside if not integer or float(tick).is_integer()]
     axis.set_ticks([tick * factor for tick in inside], [f'{tick:,.6g}' for tick in inside])
     axis.set_label_text(literal(f'{label} ({unit})' if unit else label))
 
@@ -270,6 +280,13 @@ def beside(ax: Axes, x: float, y: float, text: str) -> None:
     """Write *text* to the right of the point (x, y)."""
     style: Any = {'textcoords': 'offset points', 'va': 'center', 'ha': 'left', 'fontsize': 9}
     ax.annotate(literal(text), (x, y), (5, 0), **style)
+
+
+def cross(ax: Axes, x: float, y: float, variant: int, tip: str, **style: Any) -> None:
+    """Mark a run that diverged or missed its target with a cross in the color of its variant."""
+    style |= {'markersize': 8, 'markeredgewidth': 2, 'clip_on': False, 'zorder': 4}
+    [drawn] = ax.plot(x, y, 'x', color=look(variant).colour, **style)
+    mark(drawn, variant=variant, tip=tip)
 
 
 def spans_decades(values: Any, decades: float = 1.5) -> bool:

@@ -46,6 +46,6 @@ def host_traffic(ax: Axes, groups: Sequence[Group]) -> Axes:
     if not log:
         ax.set_ylim(bottom=0)
     ax.set_xlim(left=0)
-    measure(ax, 'x', 'number', 'hosts (busiest first)')
+    measure(ax, 'x', 'number', 'hosts (busiest first)', integer=True)
     measure(ax, 'y', 'bytes', 'sent and received', log=log)
     return ax

@@ -14,7 +14,15 @@ from analysis.metrics.curves import simulated_seconds
 from analysis.metrics.intervals import Intervals, union
 from analysis.metrics.memory import once
 
-__all__ = ['ACTIVITIES', 'activity_seconds', 'activity_shares', 'hosts', 'spans_until', 'whole']
+__all__ = [
+    'ACTIVITIES',
+    'activity_seconds',
+    'activity_shares',
+    'hosts',
+    'spans_until',
+    'timeline',
+    'whole',
+]
 
 ACTIVITIES: Final[dict[str, str]] = {
     'compute': 'computing',
@@ -107,6 +115,34 @@ def spans_until(run: Run, seconds: float) -> pd.DataFrame:
     return spans.astype({'activity': str})
 
 
+def timeline(run: Run, seconds: float) -> pd.DataFrame:
+    """Return what each device does up to the given time, classified as in `activity_seconds`.
+
+    Returns
+    -------
+    DataFrame
+        Columns `device`, `activity`, and `start` and `end` in seconds.
+    """
+    until = round(seconds * 1e9)
+    columns = ['device', 'activity', 'start_ns', 'end_ns']
+    spans = run.table('spans', columns, where=pc.field('start_ns') < until)
+    spans = spans.astype({'activity': str})
+    is_work = spans['activity'].isin(_WORK)
+    work, in_flight = _span_intervals(spans[is_work]), _in_flight(run, until)
+    idle = {
+        'transfer': in_flight.without(work),
+        'wait': _span_intervals(spans[~is_work]).without(union([work, in_flight])),
+    }
+    parts = [
+        pd.DataFrame(dict(zip(columns, (owner, activity, start, end), strict=True)))
+        for activity, (owner, start, end) in idle.items()
+    ]
+    table = pd.concat([spans[is_work], *parts], ignore_index=True)
+    table = table[table['start_ns'] < until]
+    times = {'start': table['start_ns'] / 1e9, 'end': table['end_ns'] / 1e9}
+    return table[['device', 'activity']].assign(**times)
+
+
 def _seconds(spans: pd.DataFrame) -> pd.DataFrame:
     lasting = (spans['end_ns'] - spans['start_ns']) / 1e9
     keys = [spans['device'], spans['activity'].astype(str)]
@@ -117,15 +153,16 @@ def _span_intervals(spans: pd.DataFrame) -> Intervals:
     return Intervals.of(spans['device'], spans['start_ns'], spans['end_ns'])
 
 
-def _in_flight(run: Run) -> Intervals:
+def _in_flight(run: Run, until_ns: int | None = None) -> Intervals:
     """Return the time intervals in which each host had a message in flight.
 
     The result is empty unless all messages were recorded.
     """
     columns = ['source', 'target', 'started_ns', 'delivered_ns']
+    where = None if until_ns is None else pc.field('started_ns') < until_ns
     return union(
         Intervals.of(batch[end], batch['started_ns'], batch['delivered_ns'])
-        for batch in (run.batches('messages', columns) if whole(run) else ())
+        for batch in (run.batches('messages', columns, where=where) if whole(run) else ())
         for end in ('source', 'target')
     )
 

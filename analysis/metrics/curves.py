@@ -13,7 +13,18 @@ from numpy.typing import NDArray
 from analysis.load import Run
 from analysis.metrics.memory import once
 
-__all__ = ['AXES', 'Axis', 'area', 'band', 'curve', 'final', 'round_ends', 'simulated_seconds']
+__all__ = [
+    'AXES',
+    'Axis',
+    'area',
+    'band',
+    'curve',
+    'curve_before_divergence',
+    'final',
+    'has_diverged',
+    'round_ends',
+    'simulated_seconds',
+]
 
 Axis = Literal['seconds', 'rounds', 'bytes']
 
@@ -57,6 +68,25 @@ def curve(run: Run) -> pd.DataFrame:
             **{names[k]: wide[k] for k in sorted(np.unique(code[valid]), key=names.__getitem__)},
         }
     )
+
+
+def has_diverged(run: Run) -> bool:
+    """Return whether the model of a run, or its test loss, stopped being finite."""
+    lost = run.finished and run.summary.get('test_loss') is None and 'test_loss' in curve(run)
+    return lost or 'diverged' in run.summary
+
+
+def curve_before_divergence(run: Run) -> pd.DataFrame:
+    """Return the learning curves of a run up to its last evaluation with a finite loss.
+
+    Later evaluations record an accuracy of 0, which no model achieved.
+    """
+    records = curve(run)
+    if 'test_loss' not in records or not has_diverged(run):
+        return records
+    finite = np.isfinite(records['test_loss'])
+    finite &= records['rounds'] < run.summary.get('diverged', np.inf)
+    return records.iloc[: 1 + np.flatnonzero(finite).max(initial=-1)]
 
 
 def final(run: Run, metric: str) -> float:

@@ -57,6 +57,24 @@ class Intervals(NamedTuple):
         last = np.r_[first[1:], len(owner)] - 1
         return Intervals(owner[first], start[first], reached[last] - shift[last])
 
+    def without(self, other: Intervals) -> Intervals:
+        """Return the parts of these intervals that *other* does not cover, per `owner` id.
+
+        Examples
+        --------
+        >>> rest = Intervals.of([0], [0], [9]).without(Intervals.of([0, 1], [2, 0], [4, 9]))
+        >>> rest.start.tolist(), rest.end.tolist()
+        ([0, 4], [2, 9])
+        """
+        kept, removed = self.merged(), other.merged()
+        owner = np.concatenate([kept.owner, kept.owner, removed.owner, removed.owner])
+        time = np.concatenate([kept.start, kept.end, removed.start, removed.end])
+        change = np.repeat([1, -1, -2, 2], [len(kept.owner)] * 2 + [len(removed.owner)] * 2)
+        order = np.lexsort((time, owner))
+        owner, time = owner[order], time[order]
+        inside = np.flatnonzero(np.cumsum(change[order]) == 1)
+        return Intervals.of(owner[inside], time[inside], time[inside + 1])
+
     def seconds(self, owners: int) -> NDArray[np.float64]:
         """Sum the interval durations per `owner` id, in seconds.
 

@@ -41,7 +41,7 @@ WORK_COLUMNS: Final[Columns] = {
 }
 
 SOURCES: Final = {
-    'client_tests': "Accuracy is measured on each client's own test split.",
+    'client_tests': "Accuracy is evaluated on each client's own test split.",
     'label_mix': (
         "Accuracy is the test accuracy per class, weighted by each client's label "
         "frequencies. Set `learning.client_test_fraction` to measure it on each client's own "

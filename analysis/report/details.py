@@ -5,7 +5,7 @@ To add a figure, add an entry with a one-line caption to `DETAILS`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
@@ -32,9 +32,10 @@ from analysis.figures.activity import lanes
 from analysis.figures.byzantine import cells_size, directions, lie_picture, quorum_picture
 from analysis.figures.collectives import STEPS
 from analysis.figures.layers import gradients_by_layer
-from analysis.figures.measured import heat_map_size
+from analysis.figures.measured import heat_map_size, plotted_values
 from analysis.figures.search import search_curves
 from analysis.figures.staleness import staleness_shares
+from analysis.figures.style import LOOKS
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.metrics import (
@@ -48,24 +49,28 @@ from analysis.metrics import (
     hosts,
     layer_norms,
     ranks,
-    round_ends,
-    simulated_seconds,
-    spans_until,
 )
-from analysis.metrics.curves import Axis
+from analysis.metrics.curves import Axis, has_diverged
 from analysis.metrics.quorums import lie_spread, membership
 from analysis.metrics.robustness import resilience
 from analysis.report.clients import client_figures
+from analysis.report.curves import LINES, SEEDS, curve_caption, has_curve, sweep_curves
 from analysis.report.figures import FULL, HALF, Draw, Figure, Mark, Panel, sample, swatch
 from analysis.report.parallelism import is_one_plan, plan_figures
 from analysis.report.privacy import epsilon_figure, sweeps_epsilon
+from analysis.report.scales import (
+    Scale,
+    error_scale,
+    link_scale,
+    quorum_scale,
+    step_scale,
+    timeline_end,
+    timeline_scale,
+)
 from analysis.report.study import Study
 from analysis.verdict import select_crossovers
 
 __all__ = ['answer', 'details']
-
-LINES = 14
-"""Maximum number of variants whose lines remain distinguishable in one figure."""
 
 CURVES: Final = {
     'final_accuracy': 'test_accuracy', 'worst_accuracy': 'test_accuracy',
@@ -75,9 +80,6 @@ CURVES: Final = {
     'final_perplexity': 'test_perplexity',
 }  # fmt: skip
 """The learning curve that illustrates each metric."""
-
-SEEDS = 'Line: mean over seeds. Shaded: minimum to maximum.'
-
 
 FIRST: Final = ('Time', 'Traffic')
 """Sections that show only the first seed."""
@@ -97,6 +99,10 @@ class Detail(NamedTuple):
         Returns the size of a group's own panel. By default, all groups share one panel.
     legend : mapping, optional
         A mapping from activity to label. By default, the legend lists the variants.
+    scale : callable, optional
+        Returns the scale that the panels of the groups share. It is required if `each` is set.
+    metric : str
+        The metric, if the figure is a learning curve.
     """
 
     section: str
@@ -107,10 +113,12 @@ class Detail(NamedTuple):
     draw: Draw
     each: Callable[[Group], tuple[float, float]] | None = None
     legend: dict[str, str] | None = None
+    scale: Callable[[Sequence[Group]], Scale] | None = None
+    metric: str = ''
 
 
 def _has_metric(metric: str) -> Callable[[Group], bool]:
-    return lambda g: metric in curve(g.first) and int(curve(g.first)[metric].count()) > 1
+    return partial(has_curve, metric=metric)
 
 
 def _has_x_values(x: Axis, g: Group) -> bool:
@@ -129,7 +137,7 @@ def _in_summary(key: str) -> Callable[[Group], bool]:
 def _curve(metric: str, title: str, caption: str) -> Detail:
     draw = partial(learning, x='rounds', y=metric, legend=False)
     key = metric.replace('_', '-')
-    return Detail('Learning', key, title, caption, _has_metric(metric), draw)
+    return Detail('Learning', key, title, caption, _has_metric(metric), draw, metric=metric)
 
 
 def _quorums(ax: Axes, g: Group) -> Axes:
@@ -142,14 +150,12 @@ def _spread(ax: Axes, g: Group) -> Axes:
     return ax if errors is None else lie_picture(ax, errors)
 
 
-def _gantt(ax: Axes, g: Group) -> Axes:
-    return gantt(ax, g.first, until=_timeline_end(g))
+def _gantt(ax: Axes, g: Group, axis_end: float | None) -> Axes:
+    return gantt(ax, g.first, until=timeline_end(g), axis_end=axis_end)
 
 
-def _timeline_end(g: Group) -> float:
-    """Return the end time, in seconds, for a Gantt chart of at most three rounds."""
-    ends = round_ends(g.first)
-    return (float(ends.iloc[2]) if len(ends) > 3 else simulated_seconds(g.first)) or 1.0
+def _steps(ax: Axes, g: Group, duration: float | None) -> Axes:
+    return step_diagram(ax, g.first, duration=duration)
 
 
 def _busy(g: Group) -> bool:
@@ -196,6 +202,7 @@ DETAILS: Final = (
         _has_tables('quorums'),
         _quorums,
         lambda g: cells_size(membership(g.first).shares),  # type: ignore[union-attr]
+        scale=quorum_scale,
     ),
     Detail(
         'Learning', 'attack_spread', 'Spread of the attack',
@@ -203,6 +210,7 @@ DETAILS: Final = (
         _in_summary('lie_spread'),
         _spread,
         lambda g: cells_size(lie_spread(g.first).errors),  # type: ignore[union-attr]
+        scale=error_scale,
     ),
     Detail(
         'Placement', 'search', 'Placement search',
@@ -215,7 +223,8 @@ DETAILS: Final = (
     ),
     Detail(
         'Time', 'path', 'Critical path of a round',
-        'The computations and messages that determine the round time; mean over sampled rounds.',
+        'The computations and messages that determine the round time, which is given on the left; '
+        'mean over sampled rounds.',
         lambda g: g.first.rows('spans') > 0 and len(critical_shares(g)) > 0,
         path_bars, legend=ON_PATH,
     ),
@@ -223,13 +232,13 @@ DETAILS: Final = (
         'Time', 'steps', 'Collective steps', 'Messages of the first call.',
         lambda g: 'collective' in g.first.summary and 1 < ranks(g.first) <= STEPS
         and g.first.rows('messages') > 0 and steps_drawn(g.first) > 0,
-        lambda ax, g: step_diagram(ax, g.first), lambda g: (HALF[0], 80.0 + 20 * ranks(g.first)),
+        _steps, lambda g: (HALF[0], 80.0 + 20 * ranks(g.first)), scale=step_scale,
     ),
     Detail(
         'Time', 'gantt', 'Timeline',
-        'Thin lines are messages. Vertical lines mark the end of a round.',
+        'Up to three rounds; vertical lines mark their ends.',
         lambda g: 'collective' not in g.first.summary and _busy(g),
-        _gantt, lambda g: (HALF[0], 66.0 + 15 * max(6, len(lanes(g.first)))), ACTIVITIES,
+        _gantt, lambda g: (HALF[0], 66.0 + 15 * max(6, len(lanes(g.first)))), scale=timeline_scale,
     ),
     Detail(
         'Traffic', 'hosts', 'Traffic by host',
@@ -242,9 +251,10 @@ DETAILS: Final = (
         partial(latencies, legend=False),
     ),
     Detail(
-        'Traffic', 'map', 'Link utilization', 'Darker links used more of their capacity.',
+        'Traffic', 'map', 'Link utilization',
+        'Bytes carried as a fraction of capacity over the whole run, in the busier direction.',
         lambda g: g.first.rows('links') > 0 and len(hosts(g.first)) <= 256, topology,
-        lambda g: (HALF[0], 330.0),
+        lambda g: (HALF[0], 330.0), scale=link_scale,
     ),
 )  # fmt: skip
 
@@ -256,16 +266,10 @@ def answer(study: Study) -> Figure | None:
     groups = study.compared
     if sweeps_epsilon(study) and (figure := epsilon_figure(study, main=True)):
         return figure
-    if design.worst or not (groups or design.axis):
+    if design.worst or not (groups or (design.axis and len(design.variants) <= LOOKS)):
         return _heat_map_figure(study)
     if not groups:
-        draw = partial(along, design=design, criterion=criterion)
-        varying = [g for g in study.groups if criterion.drawn(g)]
-        caption = _seed_caption('Bars: minimum to maximum over seeds.', varying)
-        if select_crossovers(criterion, design):
-            caption += ' Dotted lines mark crossings.'
-        legend = _variants(study, [g for g in design.groups if np.isfinite(criterion.mean(g))])
-        return Figure('answer', title, caption.strip(), [Panel('answer', draw, FULL)], legend)
+        return _sweep_figure(study)
     metric, target = _main_curve(criterion), criterion.target
     panels = []
     drawn = [g for g in groups if metric in curve(g.first)][:LINES] if metric else []
@@ -275,9 +279,7 @@ def answer(study: Study) -> Figure | None:
             draw = partial(learning, groups=drawn, x=x, y=metric, target=level, legend=False)
             panels.append(Panel(f'answer-{x}', draw, FULL, f'by {AXES[x]}', x))
     if panels:
-        caption = _seed_caption(SEEDS, drawn) + (
-            ' Dotted line: target.' if level is not None else ''
-        )
+        caption = curve_caption(drawn) + (' Dotted line: target.' if level is not None else '')
         title = metric.replace('_', ' ').capitalize()
         return Figure('answer', title, caption.strip(), panels, _variants(study, drawn))
     draw = partial(dots, groups=groups, criterion=criterion)
@@ -286,24 +288,37 @@ def answer(study: Study) -> Figure | None:
     return Figure('answer', title, caption, [Panel('answer', draw, size)])
 
 
+def _sweep_figure(study: Study) -> Figure:
+    """Return a figure of the primary metric against the swept parameter."""
+    design, criterion = study.design, study.criterion
+    varying = [g for g in study.groups if criterion.drawn(g)]
+    sentences = [_seed_caption('Bars: minimum to maximum over seeds.', varying)]
+    crossings = select_crossovers(criterion, design)
+    if any(not np.isnan(crossing.at) for crossing in crossings):
+        sentences.append('Dotted lines mark crossings.')
+    if any(np.isnan(crossing.at) for crossing in crossings):
+        sentences.append('Shaded: the lead changes between these values.')
+    failed = [g for g in design.groups if any(map(criterion.failed, g.runs))]
+    if failed:
+        sentences.append(f'Crosses: {criterion.failure} in at least one seed, so no mean is drawn.')
+    legend = _variants(
+        study, [*failed, *(g for g in design.groups if plotted_values(g, criterion))]
+    )
+    panel = Panel('answer', partial(along, design=design, criterion=criterion), FULL)
+    return Figure('answer', criterion.heading, ' '.join(sentences).strip(), [panel], legend)
+
+
 def details(study: Study) -> dict[str, list[Figure]]:
     """Return the detail figures, keyed by section title, omitting those without data."""
-    groups, sections = study.examples, dict[str, list[Figure]]()
+    sections = dict[str, list[Figure]]()
     if figures := list(plan_figures(study)):
         sections['Parallelism'] = figures
     if figures := list(client_figures(study)):
         sections['Clients'] = figures
-    # a single worker computes all the time and sends nothing
-    traced = [g for g in groups if len(hosts(g.first)) > 1 and not is_one_plan(g)]
-    first_seeds = [replace(g, runs=g.runs[:1]) for g in traced]
-    shown = _main_curve(study.criterion) if study.compared else ''
     for detail in DETAILS:
-        with_data = [
-            g for g in (first_seeds if detail.section in FIRST else groups) if detail.has(g)
-        ]
-        if with_data and detail.key != shown.replace('_', '-'):
-            sections.setdefault(detail.section, []).append(_figure(study, detail, with_data))
-    points = costs(groups)
+        if figure := _detail_figure(study, detail):
+            sections.setdefault(detail.section, []).append(figure)
+    points = costs([g for g in study.examples if not any(map(has_diverged, g.runs))])
     if len(points) > 2 and any(cost.seconds > 0 for cost in points.values()):
         panels = [
             Panel(f'front-{x}', partial(front, costs=points, x=x), HALF, f'by {AXES[x]}', x)
@@ -319,25 +334,55 @@ def details(study: Study) -> dict[str, list[Figure]]:
     return sections
 
 
+def _detail_figure(study: Study, detail: Detail) -> Figure | None:
+    """Return the figure for *detail*, or None if it has no data or is the main figure."""
+    if detail.metric and len(study.design.conditions) > 1:
+        if (study.swept or detail.metric == _sweep_curve(study)) and any(
+            map(detail.has, study.groups)
+        ):
+            return sweep_curves(study, detail.metric, detail.title, detail.caption)
+    elif detail.metric and detail.metric == _main_curve(study.criterion):
+        return None
+    groups, condition = study.breakdowns if detail.legend else (study.examples, study.under_which)
+    if detail.section in FIRST:
+        # a single worker computes all the time and sends nothing
+        traced = [g for g in groups if len(hosts(g.first)) > 1 and not is_one_plan(g)]
+        groups = [replace(g, runs=g.runs[:1]) for g in traced]
+    if not (groups := [g for g in groups if detail.has(g)]):
+        return None
+    figure = _figure(study, detail, groups)
+    seed = study.which_seed if detail.section in FIRST or detail.each is not None else ''
+    return figure._replace(caption=' '.join(filter(None, (figure.caption, seed, condition))))
+
+
+def _sweep_curve(study: Study) -> str:
+    """Return the learning curve that a sweep of several variants shows under every condition."""
+    metrics = (_main_curve(study.criterion), 'test_accuracy', 'test_perplexity', 'test_loss')
+    return next((m for m in metrics if any(has_curve(g, m) for g in study.groups)), '')
+
+
 def _figure(study: Study, detail: Detail, groups: Sequence[Group]) -> Figure:
-    names = detail.legend
-    legend = _activities(detail, groups) if names else _variants(study, groups)
-    if detail.each is None:
-        rows = len(groups) * (2 if detail.key == 'activity' else 1)
-        size = HALF if names is None else (HALF[0], 70.0 + 34 * rows)
-        panels = [Panel(detail.key, partial(detail.draw, groups=groups), size)]
-    else:
+    if detail.each is not None and detail.scale is not None:
+        scale = detail.scale(groups)
         panels = [
-            Panel(f'{detail.key}-{g.index}', partial(detail.draw, g=g), detail.each(g), g.label,
-                  variant=g.index)
+            Panel(
+                f'{detail.key}-{g.index}',
+                partial(detail.draw, g=g, **scale.options),
+                detail.each(g),
+                ': '.join(filter(None, (g.label, (scale.subtitles or {}).get(g.index)))),
+                variant=g.index,
+            )
             for g in groups
-        ]  # fmt: skip
-        legend = legend if names else []
-    caption = _seed_caption(SEEDS, groups) if detail.caption == SEEDS else detail.caption
-    if detail.section in FIRST or detail.each is not None:
-        caption = f'{caption} {study.which_seed}'.strip()
-    caption = f'{caption} {study.under_which}'.strip()
-    return Figure(detail.key, detail.title, caption, panels, legend)
+        ]
+        caption = f'{detail.caption} {scale.caption}'.strip()
+        return Figure(detail.key, detail.title, caption, panels, scale.legend)
+    names = detail.legend
+    legend = _activities(names, groups) if names else _variants(study, groups)
+    rows = len(groups) * (2 if detail.key == 'activity' else 1)
+    size = HALF if names is None else (HALF[0], 70.0 + 40 * rows)
+    panel = Panel(detail.key, partial(detail.draw, groups=groups), size)
+    caption = curve_caption(groups, detail.caption) if detail.metric else detail.caption
+    return Figure(detail.key, detail.title, caption, [panel], legend)
 
 
 def _seed_caption(caption: str, groups: Sequence[Group]) -> str:
@@ -345,23 +390,12 @@ def _seed_caption(caption: str, groups: Sequence[Group]) -> str:
     return caption if any(len(g.runs) > 1 for g in groups) else ''
 
 
-def _activities(detail: Detail, groups: Sequence[Group]) -> list[Mark]:
-    """Return legend entries for the device activities that appear in a figure."""
-    names = detail.legend or {}
-    if detail.key == 'gantt':
-        shown = {
-            activity
-            for g in groups
-            for activity in spans_until(g.first, _timeline_end(g))['activity']
-        }
-    else:
-        shares = critical_shares if names is ON_PATH else lambda g: activity_shares(g).max()
-        fractions = [shares(g) for g in groups]
-        shown = {
-            activity
-            for activity in names
-            if any(group_shares[activity] > 0.002 for group_shares in fractions)
-        }
+def _activities(names: Mapping[str, str], groups: Sequence[Group]) -> list[Mark]:
+    """Return legend entries for the device activities that appear in a breakdown."""
+    fractions = [
+        critical_shares(g) if names is ON_PATH else activity_shares(g).max() for g in groups
+    ]
+    shown = {activity for activity in names if any(row[activity] > 0.002 for row in fractions)}
     return [Mark(swatch(activity), name) for activity, name in names.items() if activity in shown]
 
 
@@ -373,7 +407,7 @@ def _heat_map_figure(study: Study) -> Figure:
         values[place] = criterion.mean(g)
         if not np.isfinite(values[place]) or criterion.diverged(g):
             instead[place] = criterion.format_mean(g)
-    labels = [c.label for c in design.conditions]
+    labels = [design.heading(place) for place in range(len(design.conditions))]
     draw = partial(
         heat_map, values=values.tolist(), rows=design.variants, columns=labels,
         kind=criterion.measure.kind, best=criterion.measure.best, worst=design.worst,

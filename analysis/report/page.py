@@ -23,6 +23,7 @@ from analysis.report.benchmark import (
 from analysis.report.clients import client_tables
 from analysis.report.defenses import backdoor_sentence, backdoor_table, detection_table, with_costs
 from analysis.report.details import answer, details
+from analysis.report.explanation import explanation
 from analysis.report.figures import Figure, sample
 from analysis.report.headline import headline
 from analysis.report.notes import notes, proxy_notice
@@ -65,7 +66,10 @@ class Section(NamedTuple):
 
 
 class Content(NamedTuple):
-    """The content of a report, independent of its format."""
+    """The content of a report, independent of its format.
+
+    `explanation` is one of the figures in `sections`. HTML moves it beside the main figure.
+    """
 
     title: str
     name: str
@@ -77,6 +81,7 @@ class Content(NamedTuple):
     sections: list[Section]
     study: Study
     notice: Markup = Markup('')
+    explanation: Figure | None = None
 
 
 def content(study: Study) -> Content:
@@ -103,17 +108,19 @@ def content(study: Study) -> Content:
     if unfinished:
         table, curves = progress_table(unfinished), partial_curves(unfinished)
         sections.insert(0, Section(table.title, [curves] if curves else [], [table]))
+    figure = heat_maps(study.worst_case) if study.worst_case else answer(study)
     return Content(
         title=title,
         name=names,
         questions=questions,
         headline=[*headline(study.worst_case or study), *backdoor_sentence(study)],
-        figure=heat_maps(study.worst_case) if study.worst_case else answer(study),
+        figure=figure,
         table=_first_table(study),
         notes=notes(study),
         sections=sections,
         study=study,
         notice=_notice(study),
+        explanation=explanation(study, figure, (f for part in sections for f in part.figures)),
     )
 
 
@@ -175,7 +182,7 @@ def frames(report: Content) -> dict[str, pd.DataFrame]:
     cells = dict(zip(study.runs, find_varied_settings(study.runs), strict=True))
     curves = [
         curve(run).assign(variant=g.label, **cells[run], seed=run.seed)
-        for g in study.examples
+        for g in study.named(study.design.groups)
         for run in g.runs
         if len(curve(run))
     ]

@@ -44,8 +44,9 @@ _FIGURES = (
 
 def plan_figures(study: Study) -> Iterator[Figure]:
     """Yield figures that break down step time, traffic, GPU memory and goodput, where recorded."""
+    candidates, condition = study.breakdowns
     for key, title, caption, draw, parts in _FIGURES:
-        groups = [group for group in study.examples if any(mean_parts(group, key).values())]
+        groups = [group for group in candidates if any(mean_parts(group, key).values())]
         if not groups:
             continue
         legend = [
@@ -56,7 +57,7 @@ def plan_figures(study: Study) -> Iterator[Figure]:
         note = _devices(groups) if key == 'step' else ''
         size = HALF[0], 70.0 + 34 * len(groups)
         panel = Panel(f'plan-{key}', partial(draw, groups=groups), size)
-        text = ' '.join(filter(None, (caption, note, study.under_which)))
+        text = ' '.join(filter(None, (caption, note, condition)))
         yield Figure(panel.key, title, text, [panel], legend)
 
 

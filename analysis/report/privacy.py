@@ -9,6 +9,7 @@ from markupsafe import Markup
 
 from analysis.figures.clients import accuracy_by_epsilon
 from analysis.metrics.clients import deltas, epsilon_of
+from analysis.metrics.curves import has_diverged
 from analysis.report.figures import FULL, HALF, Figure, Mark, Panel, sample
 from analysis.report.study import Study
 from analysis.report.words import bold, say, series, shortlist
@@ -81,6 +82,7 @@ def epsilon_figure(study: Study, *, main: bool = False) -> Figure | None:
         group
         for group in study.design.groups
         if all(run.summary.get('test_accuracy') is not None for run in group.runs)
+        and not any(map(has_diverged, group.runs))
     ]
     private = [group for group in groups if epsilon_of(group) is not None]
     if len(private) < 2:

@@ -163,7 +163,7 @@ class Study:
         design = self.design
         if design.worst:
             return [design.pooled(variant) for variant in range(len(design.variants))]
-        return self._named(design.under(0)) if len(design.conditions) == 1 else []
+        return self.named(design.under(0)) if len(design.conditions) == 1 else []
 
     @cached_property
     def examples(self) -> list[Group]:
@@ -180,7 +180,28 @@ class Study:
     @cached_property
     def representatives(self) -> list[Group]:
         """One group per variant, taken from the middle condition of the sweep."""
-        return self._named(self.design.under(self._middle))
+        return self.named(self.design.under(self._middle))
+
+    @cached_property
+    def swept(self) -> list[Group]:
+        """One group per condition if the study sweeps a single variant, and otherwise none.
+
+        Each is labeled with its condition, and has a color that differs from the variant's.
+        """
+        design = self.design
+        if len(design.variants) > 1 or len(design.conditions) == 1:
+            return []
+        return [
+            replace(g, label=design.heading(place), index=1 + place)
+            for (_, place), g in sorted(design.cells.items())
+        ]
+
+    @property
+    def breakdowns(self) -> tuple[list[Group], str]:
+        """The groups that get a bar in a breakdown, and a caption that names their condition."""
+        if 0 < len(self.swept) <= 2 * SHOWN:
+            return self.swept, ''
+        return self.examples, self.under_which
 
     @property
     def under_which(self) -> str:
@@ -200,7 +221,8 @@ class Study:
     def _middle(self) -> int:
         return len(self.design.conditions) // 2
 
-    def _named(self, groups: list[Group]) -> list[Group]:
+    def named(self, groups: list[Group]) -> list[Group]:
+        """Label *groups* with the names of their variants, without the condition."""
         names = self.design.variants
         return [replace(g, label=names[g.index] or g.label) for g in groups]
 

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import pandas as pd
 
-from analysis.design import name_values
+from analysis.design import Design, name_values
 from analysis.figures.parallelism import mean_parts
 from analysis.groups import Group
 from analysis.load import Run
@@ -45,7 +45,15 @@ from analysis.text import (
     spread,
     times,
 )
-from analysis.verdict import Verdict, baseline_tests, evaluate, pair_tests, pairs, verdicts
+from analysis.verdict import (
+    Crossing,
+    Verdict,
+    baseline_tests,
+    evaluate,
+    pair_tests,
+    pairs,
+    verdicts,
+)
 from simulator.measures import MEASURES
 
 __all__ = [
@@ -123,7 +131,8 @@ class Table(NamedTuple):
     """A report table.
 
     `first` is the heading of the first column, and `head` holds the other headings. `protocol`
-    describes the experiment, and is part of an exported table's caption.
+    describes the experiment, and is part of an exported table's caption. `csv_names` maps a
+    heading to its column name in a CSV file, if the two differ.
     """
 
     title: str
@@ -132,6 +141,7 @@ class Table(NamedTuple):
     rows: Sequence[Row]
     note: str = ''
     protocol: str = ''
+    csv_names: Mapping[str, str] | None = None
 
 
 Column = dict[int, Cell]
@@ -153,7 +163,7 @@ def answers(study: Study) -> Table:
                 if (epsilon := epsilon_of(group)) is not None:
                     detail = f'ε = {number(epsilon)}'
                     column[group.index] = column[group.index]._replace(detail=detail)
-            columns[design.label(place)] = column
+            columns[design.heading(place)] = column
         columns |= _setting_columns(study.representatives, differing_defaults)
     else:
         columns |= _baseline_column(study)
@@ -167,7 +177,8 @@ def answers(study: Study) -> Table:
         for variant, name in enumerate(design.variants)
     ]
     bold = any(cell.best for row in rows for cell in row.cells)
-    return Table('', 'variant', list(columns), rows, _note(study, bold=bold))
+    csv_names = {design.heading(place): c.label for place, c in enumerate(design.conditions)}
+    return Table('', 'variant', list(columns), rows, _note(study, bold=bold), csv_names=csv_names)
 
 
 def everything(study: Study) -> Table:
@@ -230,7 +241,7 @@ def crossings(study: Study) -> list[Table]:
     design, criterion = study.design, study.criterion
     if not design.axis or len(design.variants) < 2:
         return []
-    names, write = design.variants, design.written
+    names = design.variants
     tests, by_pair = pair_tests(criterion, design), pairs(criterion, design)
     rows = []
     for (a, b), pair_crossings in by_pair.items():
@@ -239,16 +250,27 @@ def crossings(study: Study) -> list[Table]:
             text = _without_crossing(criterion, (names[a], names[b]), [*tests[a, b].values()])
             rows.append(Row(None, title, [Cell(text), Cell('–'), Cell('–')]))
         for c in pair_crossings:
-            ends = '–' if np.isnan(c.low) else f'{write(c.low)} to {write(c.high)}'
             text = f'{names[c.before]} below, {names[c.after]} above'
-            rows.append(Row(None, title, [Cell(text), Cell(write(c.at)), Cell(ends)]))
+            rows.append(Row(None, title, [Cell(text), *map(Cell, _position(design, c))]))
     note = (
         'A crossing is reported only if each variant is significantly ahead on its side, corrected '
-        'for all pairs and values. Its position is interpolated between the values that were run.'
+        'for all pairs and values.'
     )
+    if any(not np.isnan(c.at) for pair_crossings in by_pair.values() for c in pair_crossings):
+        note += ' A single position is interpolated between the values that were run.'
     head = ['ahead', f'crossing ({design.axis})', '95 % CI']
     title = f'Pairwise comparisons by {design.axis}'
     return [Table(title, 'pair', head, rows, note * any(by_pair.values()))] if rows else []
+
+
+def _position(design: Design, crossing: Crossing) -> tuple[str, str]:
+    """Format the position of a crossing and its confidence interval."""
+    if np.isnan(crossing.at):
+        return design.between(crossing.low, crossing.high), '–'
+    if np.isnan(crossing.low):
+        return design.written(crossing.at), '–'
+    interval = f'{design.written(crossing.low)} to {design.written(crossing.high)}'
+    return design.written(crossing.at), interval
 
 
 def _without_crossing(
@@ -278,7 +300,7 @@ def settings(study: Study) -> list[Table]:
 
 
 def formulas(study: Study) -> list[Table]:
-    """Return a table that compares analytical predictions with the measured values.
+    """Return a table that compares analytical predictions with the simulated values.
 
     Only the first seed is shown, because the values in a formula can depend on the seed.
     """
@@ -302,12 +324,12 @@ def formulas(study: Study) -> list[Table]:
             rows.append(Row(group.index, group.label, cells))
     scope = [study.which_seed, study.under_which, 'Predictions ignore stragglers and packet loss.']
     note = ' '.join(filter(None, [*scope, *notes]))
-    head = ['quantity', 'formula', 'predicted', 'measured', 'measured vs. predicted']
+    head = ['quantity', 'formula', 'predicted', 'simulated', 'simulated vs. predicted']
     return [Table('Predictions', 'variant', head, rows, note)] if rows else []
 
 
 def _deviation(ratio: float) -> str:
-    """Format the ratio of a measurement to its prediction as a percentage deviation.
+    """Format the ratio of a simulated value to its prediction as a percentage deviation.
 
     Examples
     --------
@@ -366,7 +388,7 @@ def frame(table: Table) -> pd.DataFrame:
     for row in table.rows:
         values: dict[str, Any] = {table.first: row.name}
         for title, cell in zip(table.head, row.cells, strict=True):
-            name = _CSV_NAMES.get(title, title)
+            name = {**_CSV_NAMES, **(table.csv_names or {})}.get(title, title)
             if cell.value is None:
                 values[name] = cell.text
             else:

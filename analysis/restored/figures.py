@@ -117,5 +117,5 @@ def prediction_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
             names.append(f'{group.label}\n{str(name).replace("_", " ")}')
     ax.axvline(1.0, color='gray', linewidth=1.0)
     name_rows(ax, names)
-    measure(ax, 'x', 'number', 'measured / predicted')
+    measure(ax, 'x', 'number', 'simulated / predicted')
     return ax

@@ -77,20 +77,22 @@ def test_names_along_an_axis_have_room(make_study):
     assert all(a.x1 < b.x0 for a, b in pairwise(labels))
 
 
-def test_who_never_gets_there_has_no_line_and_no_name(make_study):
+def test_a_variant_that_misses_the_target_has_crosses_instead_of_a_line(make_study):
     workers = (2, 4)
     figures = {('ring', n): [1.0] * 5 for n in workers}
     figures |= {('tree', n): [1.0, 2.0, None, None, None] for n in workers}
     found = answer(make_study(figures, vary='cluster.topology.star.workers'))
     lines = drawn(found.panels[0]).lines
-    assert named(found) == ['ring']
-    assert [line.get_label() for line in lines if np.isfinite(line.get_ydata()).any()] == ['ring']
+    assert named(found) == ['ring', 'tree']
+    has_points = {line.get_label(): np.isfinite(line.get_ydata()).any() for line in lines}
+    assert (has_points['ring'], has_points['tree']) == (True, False)
+    assert [line.get_xdata()[0] for line in lines if line.get_marker() == 'x'] == [2, 4]
 
 
 def test_the_first_rounds_name_the_activities_in_them(healthy):
     [gantt] = [each for each in details(Study.of(load(healthy)))['Time'] if each.key == 'gantt']
     assert named(gantt) == [
-        'computing', 'reducing', 'aggregating and updating',
+        'computing', 'reducing', 'aggregating and updating', 'communication',
         'waiting for messages',
     ]  # fmt: skip
 

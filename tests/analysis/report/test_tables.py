@@ -134,9 +134,9 @@ def test_a_table_says_where_conditions_are_left_out(make_study, many):
 
 
 def test_the_uncertainty_of_a_crossing_is_that_of_the_seeds(make_study):
-    figures = {('tree', n): [1.0] * 5 for n in (4, 16)}
-    figures |= {('ring', 4): [2 * x for x in FIVE], ('ring', 16): [x / 2 for x in FIVE]}
-    study = make_study(figures, by='time_to_target', vary='cluster.topology.star.workers')
+    figures = {('tree', n): [1.0] * 5 for n in (4.0, 16.0)}
+    figures |= {('ring', 4.0): [2 * x for x in FIVE], ('ring', 16.0): [x / 2 for x in FIVE]}
+    study = make_study(figures, by='time_to_target', vary='cluster.stragglers.slow_nodes.factor')
     [table] = crossings(study)
     assert [cell.text for cell in table.rows[0].cells] == [
         'tree below, ring above',

@@ -1,0 +1,79 @@
+"""Build the learning-curve figures of a report, including those of a whole sweep."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+from analysis.figures.curves import extent, learning
+from analysis.figures.style import LOOKS
+from analysis.groups import Group
+from analysis.metrics import curve
+from analysis.metrics.curves import has_diverged
+from analysis.report.figures import HALF, Figure, Mark, Panel, sample
+from analysis.report.study import Study
+
+__all__ = ['LINES', 'SEEDS', 'curve_caption', 'has_curve', 'sweep_curves']
+
+LINES: Final = 14
+"""Maximum number of variants whose lines remain distinguishable in one figure."""
+
+MAX_PANELS: Final = 24
+"""Maximum number of panels in the figure of a sweep."""
+
+SEEDS: Final = 'Line: mean over seeds. Shaded: minimum to maximum.'
+
+_SMALL: Final = (340.0, 220.0)
+
+
+def has_curve(g: Group, metric: str) -> bool:
+    """Return whether a group recorded *metric* more than once, or diverged after recording it."""
+    records = curve(g.first)
+    return metric in records and int(records[metric].count()) > (not has_diverged(g.first))
+
+
+def curve_caption(groups: Sequence[Group], caption: str = SEEDS) -> str:
+    """Return *caption* adapted to the number of seeds, and explain the mark of diverged runs."""
+    if caption == SEEDS and all(len(g.runs) == 1 for g in groups):
+        caption = ''
+    if any(has_diverged(run) for g in groups for run in g.runs):
+        caption += ' A cross marks the last evaluation before a run diverged.'
+    return caption.strip()
+
+
+def sweep_curves(study: Study, metric: str, title: str, caption: str) -> Figure | None:
+    """Return a figure of *metric* under all conditions, or None if no group recorded it.
+
+    The curves of a single variant are overlaid. Several variants get one panel per condition.
+    """
+    design, key = study.design, metric.replace('_', '-')
+    if study.swept:
+        groups = [g for g in study.swept if has_curve(g, metric)]
+        parts = [('', groups[start : start + LINES]) for start in range(0, len(groups), LINES)]
+    else:
+        parts = [
+            (design.heading(place), members[:LOOKS])
+            for place in range(len(design.conditions))
+            if (members := [g for g in study.named(design.under(place)) if has_curve(g, metric)])
+        ]
+    if not parts:
+        return None
+    shown = parts[: LOOKS // LINES if study.swept else MAX_PANELS]
+    groups = [g for _, members in shown for g in members]
+    draw = partial(
+        learning, x='rounds', y=metric, legend=False, shared=extent(groups, 'rounds', metric)
+    )
+    size = HALF if len(shown) < 3 else _SMALL
+    panels = [
+        Panel(f'{key}-{number}' if number else key, partial(draw, groups=members), size, name)
+        for number, (name, members) in enumerate(shown)
+    ]
+    sentences = [curve_caption(groups, caption)]
+    if len(shown) > 1:
+        sentences.append('The panels share their axes.')
+    if (total := sum(len(members) for _, members in parts)) > len(groups):
+        sentences.append(f'{len(groups)} of {total} curves are shown; curves.csv has all.')
+    labels = {g.index: g.label for g in groups}
+    legend = [Mark(sample(index), label, index) for index, label in sorted(labels.items())]
+    return Figure(key, title, ' '.join(sentences).strip(), panels, legend)

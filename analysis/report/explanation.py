@@ -1,0 +1,60 @@
+"""Choose the detail figure that appears beside the main figure and explains its result."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from analysis.report.figures import Figure
+from analysis.report.study import Study
+
+__all__ = ['explanation']
+
+MAX_WIDTH: Final = 480.0
+"""Width, in points, up to which a main figure is legible in half of the page."""
+
+_TIME: Final = ('plan-step', 'path', 'activity', 'search', 'hosts')
+_TRAFFIC: Final = ('plan-step_bytes', 'hosts')
+_LEARNING: Final = (
+    'aggregate-distance', 'byzantine-share', 'consensus', 'staleness', 'client-accuracy',
+    'test-loss',
+)  # fmt: skip
+_BY_METRIC: Final = {
+    'simulated_seconds': ('plan-seconds', *_TIME),
+    'goodput': ('plan-seconds', *_TIME),
+    'throughput': _TIME,
+    'mfu': _TIME,
+    'bus_bandwidth': _TIME,
+    'peak_memory': ('plan-memory',),
+    'first_layer_gradient': ('layers',),
+    'gradient_error': ('directions',),
+    'gradient_angle': ('directions',),
+}
+"""The keys of the figures that explain a metric, most informative first."""
+
+
+def explanation(study: Study, main: Figure | None, details: Iterable[Figure]) -> Figure | None:
+    """Return the figure among *details* that best explains the primary metric.
+
+    Returns None if there is none, or if the *main* figure needs the full width of the page.
+    """
+    if main is None or study.worst_case or main.panels[0].size[0] > MAX_WIDTH:
+        return None
+    single = {figure.key: figure for figure in details if _is_complete(study, figure)}
+    return next((single[key] for key in _candidates(study) if key in single), None)
+
+
+def _is_complete(study: Study, figure: Figure) -> bool:
+    """Return whether a figure has one panel and is not limited to some of the variants."""
+    variants = [mark for mark in figure.legend if mark.variant is not None]
+    return len(figure.panels) == 1 and not 0 < len(variants) < len(study.examples)
+
+
+def _candidates(study: Study) -> tuple[str, ...]:
+    criterion = study.criterion
+    if criterion.by in _BY_METRIC:
+        return _BY_METRIC[criterion.by]
+    if criterion.measure.kind in ('seconds', 'bytes'):
+        return _TIME if criterion.measure.kind == 'seconds' else _TRAFFIC
+    # the main figure of a sweep shows only final values
+    return (criterion.by.replace('final', 'test').replace('_', '-'), *_LEARNING)

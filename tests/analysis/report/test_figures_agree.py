@@ -1,0 +1,219 @@
+"""Panels share labeled scales, figures draw only what exists, and sweeps show all their curves."""
+
+from __future__ import annotations
+
+import json
+
+import numpy as np
+import pytest
+from matplotlib.colors import to_hex
+from matplotlib.figure import Figure
+
+from analysis.figures import learning
+from analysis.figures.activity import TRANSFERS
+from analysis.figures.style import LOOKS, USE_COLOURS, look
+from analysis.load import load
+from analysis.metrics import activity_seconds, by_link, simulated_seconds
+from analysis.metrics.activity import timeline
+from analysis.report.details import answer, details
+from analysis.report.page import content, frames
+from analysis.report.study import Study
+from analysis.report.tables import answers, crossings, formulas, frame
+
+NOISE = (-0.01, -0.005, 0.0, 0.005, 0.01)
+BYZANTINE = 'adversary.workers.count'
+LR = 'learning.optimizer.sgd.lr'
+
+
+def drawn(panel):
+    ax = Figure().add_subplot()
+    panel.draw(ax)
+    return ax
+
+
+def detail(study, key):
+    [figure] = [f for figures in details(study).values() for f in figures if f.key == key]
+    return figure
+
+
+def around(level):
+    return [level + noise for noise in NOISE]
+
+
+def crosses(ax):
+    return [line for line in ax.lines if line.get_marker() == 'x']
+
+
+@pytest.fixture(scope='module')
+def server_and_ring(make_training, tmp_path_factory):
+    folder = tmp_path_factory.mktemp('runs')
+    for variant in ('parameter server', 'ring all-reduce'):
+        make_training(folder / variant, variant, 1, workers=16, rounds=4)
+    return Study.of(load(folder))
+
+
+@pytest.fixture
+def make_curves(make, tmp_path):
+    """Return a function that writes one run per (variant, learning rate, seed) and accuracy curve.
+
+    An accuracy of None stands for an evaluation of a diverged model.
+    """
+
+    def write(curves):
+        for order, ((variant, lr, seed), accuracies) in enumerate(curves.items()):
+            rows = [
+                (step, metric, value)
+                for step, accuracy in enumerate(accuracies)
+                for metric, value in (
+                    ('test_accuracy', accuracy or 0.0),
+                    ('test_loss', np.nan if accuracy is None else 1 - accuracy),
+                )
+            ]
+            steps, metrics, values = map(list, zip(*rows, strict=True))
+            table = {
+                'time_ns': steps, 'step': steps, 'epoch': [0.0] * len(rows),
+                'device': [-1] * len(rows), 'metric': metrics, 'value': values,
+            }  # fmt: skip
+            summary = {'test_accuracy': accuracies[-1] or 0.0}
+            if None in accuracies:
+                summary['diverged'] = accuracies.index(None)
+            else:
+                summary['test_loss'] = 1 - accuracies[-1]
+            make(
+                tmp_path / f'{order:02}',
+                scenario=json.dumps({'learning': {'optimizer': {'sgd': {'lr': float(lr)}}}}),
+                manifest={
+                    'variant': variant, 'vary': {LR: lr, 'seed': seed}, 'seed': seed,
+                    'order': order, 'compare': {'by': 'final_accuracy'},
+                },
+                summary=summary,
+                tables={'metrics': table},
+            )  # fmt: skip
+        return Study.of(load(tmp_path))
+
+    return write
+
+
+def test_link_colors_follow_one_labeled_scale(server_and_ring):
+    figure = detail(server_and_ring, 'map')
+    darkest = []
+    for group, panel in zip(server_and_ring.groups, figure.panels, strict=True):
+        links = drawn(panel).collections[: len(USE_COLOURS)]
+        color = [to_hex(lines.get_color()[0]) for lines in links if lines.get_segments()][-1]
+        darkest.append(USE_COLOURS.index(color))
+        low, _, high, _ = figure.legend[darkest[-1]].name.split()
+        percent = (
+            100 * by_link(group.first)['bytes'].max() / 1.25e8 / simulated_seconds(group.first)
+        )
+        assert float(low) < percent <= float(high)
+        assert panel.title.endswith(f'busiest link {percent:.0f} %')
+    assert darkest[0] > darkest[1]
+
+
+def test_timelines_share_their_axis_and_show_the_messages_of_a_ring(server_and_ring):
+    figure = detail(server_and_ring, 'gantt')
+    server, ring = map(drawn, figure.panels)
+    assert server.get_xlim() == ring.get_xlim()
+    [messages] = [patch for patch in ring.patches if not patch.get_fill()]
+    assert len(messages.get_path().vertices) == 2 * TRANSFERS
+    # 3 rounds of 2 * (16 - 1) steps, in each of which 16 workers send
+    assert figure.panels[1].title == f'ring all-reduce: {TRANSFERS} of 1,440 messages drawn'
+
+
+def test_the_timeline_classifies_time_like_the_breakdown(server_and_ring):
+    for run in server_and_ring.runs:
+        spans = timeline(run, 1e3)
+        seconds = (spans['end'] - spans['start']).groupby(spans['activity']).sum()
+        for activity in ('compute', 'transfer', 'wait'):
+            assert seconds[activity] == pytest.approx(activity_seconds(run)[activity].sum())
+
+
+def test_a_count_has_no_fractional_crossing(make_study):
+    figures = {('mean', 0): around(0.8), ('mean', 1): around(0.1)}
+    figures |= {('krum', 0): around(0.7), ('krum', 1): around(0.6)}
+    study = make_study(figures, by='final_accuracy', vary=BYZANTINE)
+    [table] = crossings(study)
+    assert [cell.text for cell in table.rows[0].cells[1:]] == ['between 0 and 1', '–']
+    ax = drawn(answer(study).panels[0])
+    assert {x for line in ax.lines for x in line.get_xdata()} == {0, 1}
+    [shading] = ax.patches
+    assert (shading.get_x(), shading.get_width()) == (0, 1)
+
+
+def test_a_real_valued_option_written_as_integers_is_not_a_count(make_curves):
+    assert not make_curves({('', lr, 1): [0.1, 0.5] for lr in (1, 2)}).design.discrete
+
+
+def test_a_crossing_is_not_interpolated_towards_a_diverged_run(make_study):
+    figures = {('sgd', 0.1): around(0.8), ('sgd', 0.2): [None] * 5}
+    figures |= {('adam', 0.1): around(0.7), ('adam', 0.2): around(0.6)}
+    [table] = crossings(make_study(figures, by='final_accuracy', vary=LR))
+    assert table.rows[0].cells[1].text == 'between 0.1 and 0.2'
+
+
+@pytest.mark.parametrize('attacked', [[None] * 5, [0.7, None, 0.8, 0.7, 0.7]])
+def test_a_sweep_marks_diverged_runs_and_does_not_plot_them_as_zero(make_study, attacked):
+    figures = {('mean', 0): around(0.8), ('mean', 1): attacked}
+    figure = answer(make_study(figures, by='final_accuracy', vary=BYZANTINE))
+    ax = drawn(figure.panels[0])
+    [cross] = crosses(ax)
+    assert cross.get_xdata() == [1]
+    assert ax.get_xlim()[1] >= 1
+    assert np.nanmin([y for line in ax.lines for y in line.get_ydata()]) >= 0.7
+    assert 'Crosses: diverged' in figure.caption
+
+
+def test_a_learning_curve_ends_where_its_run_diverged(make_curves):
+    study = make_curves({('', 1, 1): [0.1, 0.4, None, None], ('', 1, 2): [0.1, 0.6, 0.7, 0.8]})
+    ax = learning(Figure().add_subplot(), study.groups, x='rounds')
+    [cross] = crosses(ax)
+    assert cross.get_xydata().tolist() == [[1, 0.4]]
+    assert ax.lines[0].get_ydata().tolist() == [0.1, 0.6, 0.7, 0.8]
+    assert all(tick.is_integer() for tick in ax.get_xticks())
+    assert 'before a run diverged' in answer(study).caption
+
+
+def test_no_two_variants_share_color_and_marker():
+    assert len({(style.colour, style.marker) for style in map(look, range(LOOKS))}) == LOOKS == 49
+
+
+def test_a_sweep_of_one_variant_overlays_its_curves_beside_the_main_figure(make_curves):
+    ends = {0.01: 0.2, 0.1: 0.6, 1: 0.9}
+    report = content(make_curves({('', lr, 1): [0.1, end] for lr, end in ends.items()}))
+    [panel] = report.explanation.panels
+    assert {line.get_label(): line.get_ydata()[-1] for line in drawn(panel).lines} == {
+        f'learning rate {lr}': end for lr, end in ends.items()
+    }
+    assert len(report.explanation.legend) == 3
+    assert set(frames(report)['curves'][LR]) == set(ends)
+
+
+def test_a_sweep_of_several_variants_has_one_panel_per_value_on_shared_axes(make_curves):
+    curves = {(name, lr, 1): [0.1, lr] for name in 'ab' for lr in (0.2, 0.5, 0.9)}
+    figure = detail(make_curves(curves), 'test-accuracy')
+    axes = [drawn(panel) for panel in figure.panels]
+    assert [panel.title.split()[-1] for panel in figure.panels] == ['0.2', '0.5', '0.9']
+    assert [[line.get_ydata()[-1] for line in ax.lines] for ax in axes] == [
+        [lr, lr] for lr in (0.2, 0.5, 0.9)
+    ]
+    assert len({(ax.get_xlim(), ax.get_ylim()) for ax in axes}) == 1
+
+
+def test_a_column_names_what_its_number_counts_but_keeps_its_csv_name(make_study):
+    figures = {('mean', count): around(0.8) for count in (0, 1)}
+    table = answers(make_study(figures, by='final_accuracy', vary=BYZANTINE))
+    assert table.head == ['0 Byzantine nodes', '1 Byzantine node']
+    assert {'0', '1, deviation'} <= set(frame(table))
+
+
+def test_simulated_values_are_not_called_measured(server_and_ring):
+    [table] = formulas(server_and_ring)
+    assert table.head[-2:] == ['simulated', 'simulated vs. predicted']
+
+
+def test_a_study_of_time_shows_the_critical_path_once_on_its_first_screen(sizes, tmp_path):
+    from analysis.report import write
+
+    page = write([*sizes.glob('*/*6')], tmp_path / 'report.html').read_text()
+    assert page.count('id="figure-path"') == 1
+    assert page.index('id="figure-path"') < page.index('<table')
