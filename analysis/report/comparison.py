@@ -3,20 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import takewhile
 from typing import Final
 
 import numpy as np
 from markupsafe import Markup
 
+from analysis.groups import Group
+from analysis.measures import Criterion
 from analysis.report.study import Study
-from analysis.report.words import MAX_NAMES, bold, by_how_much, say, shortlist
-from analysis.significance import ALPHA, Evidence, paired_test
+from analysis.report.words import MAX_NAMES, bold, by_how_much, say, series, shortlist
+from analysis.significance import ALPHA, Evidence, paired_test, seeds_needed
 from analysis.statistics import SEEDS
-from analysis.text import quantity, share, times
+from analysis.text import share, times
 from analysis.verdict import baseline_tests, reference_tests
 
-__all__ = ['MOST', 'against_baseline', 'against_reference', 'caveat']
+__all__ = [
+    'MOST',
+    'against_baseline',
+    'against_reference',
+    'caveat',
+    'certainty',
+    'has_no_mean',
+    'outcome',
+]
 
 MOST: Final = MAX_NAMES
 
@@ -37,6 +46,29 @@ def caveat(tests: Sequence[Evidence]) -> str:
         return f' (significant in {significant} of {len(tests)} cases)'
     too_few = any(test.too_few_seeds for test in tests)
     return f' (not tested: needs {SEEDS} seeds)' if too_few else ' (not significant)'
+
+
+def certainty(tests: Sequence[Evidence]) -> list[Markup]:
+    """Return a sentence on the significance of the differences that carry no `caveat`.
+
+    There is none if nothing was tested, as for deterministic results.
+    """
+    tests = [test for test in tests if not (test.contrast.equal or np.isnan(test.contrast.value))]
+    tested = [test for test in tests if test.contrast.drawn and not np.isnan(test.p_value)]
+    if not tested:
+        return []
+    counts = sorted(test.contrast.seeds for test in tested)
+    seeds = ' to '.join(dict.fromkeys(map(str, (counts[0], counts[-1]))))
+    significant = sum(test.significant for test in tested)
+    if significant:
+        other = 'other ' * (significant < len(tests))
+        subject = 'difference is' if significant == 1 else 'differences are'
+        return [say('The {}{} significant ({} seeds).', other, subject, seeds)]
+    needed = min(filter(None, (seeds_needed(test, len(tested)) for test in tested)), default=None)
+    if needed is None:
+        return [say('The tests used {} seeds.', seeds)]
+    template = 'At the observed effect size, confirming {} would take about {} seeds ({} were run).'
+    return [say(template, 'it' if len(tested) == 1 else 'the clearest difference', needed, seeds)]
 
 
 def against_baseline(study: Study) -> list[Markup]:
@@ -61,12 +93,16 @@ def against_baseline(study: Study) -> list[Markup]:
         tests = by_variant[variant]
         result = _without_ratio(study, variant, baseline, tests) or _across_conditions(study, tests)
         by_result.setdefault(result, []).append(bold(design.variants[variant]))
-    template = '{1} with {0}' if study.compared else '{0} {1}'
-    parts = [say(template, shortlist(names), result) for result, names in by_result.items()]
+    parts = []
+    for result, names in by_result.items():
+        size, bracket, remark = result.partition(' (')
+        template = '{1} with {0}{2}' if study.compared else '{0} {1}{2}'
+        parts.append(say(template, shortlist(names), size, bracket + remark))
     value = f' ({criterion.format_mean(study.compared[baseline])})' if study.compared else ''
     name = bold(design.variants[baseline])
     template = '{} compared with the baseline, {}{}: {}.'
-    return [say(template, criterion.title, name, value, _join_parts(parts))]
+    all_tests = [test for tests in by_variant.values() for test in tests]
+    return [say(template, criterion.title, name, value, _join_parts(parts)), *certainty(all_tests)]
 
 
 def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Evidence]) -> str:
@@ -77,7 +113,7 @@ def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Ev
     """
     criterion, pooled = study.criterion, study.design.pooled(variant)
     if criterion.diverged(pooled):
-        return 'diverged'
+        return ('training diverged' if study.compared else 'diverged') + caveat(tests)
     if not study.compared:
         return ''
     value = criterion.format_mean(pooled)
@@ -131,8 +167,6 @@ def _range(study: Study, tests: Sequence[Evidence]) -> str:
     if not all(contrast.finite for contrast in contrasts):
         return _censored_range(study, tests)
     ends = [pick(contrasts, key=lambda contrast: contrast.value) for pick in (min, max)]
-    if not any(test.significant or test.too_few_seeds for test in tests):
-        return 'no significant difference'
     if ends[1].value < ends[1].neutral:  # the smaller difference first
         ends.reverse()
     text = ' to '.join(dict.fromkeys(map(by_how_much, ends)))
@@ -140,6 +174,8 @@ def _range(study: Study, tests: Sequence[Evidence]) -> str:
         text = text.replace(f'{suffix} to ', ' to ')
     elif ' to ' in text and ends[0].relative:
         text = f'{times(ends[0].value)} to {times(ends[1].value)} times as much'
+    elif ' to ' in text:
+        text = text.replace('the same on average', '0')
     return text + caveat(tests)
 
 
@@ -183,69 +219,96 @@ def against_reference(study: Study) -> list[Markup]:
     if (reference := design.reference) is None:
         return []
     tests = reference_tests(criterion, design)
-    changes = {end: _changes(study, tests, end, reference) for end in design.ends}
-    if not any(changes.values()):
+    ends = {end: _tested_variants(study, tests, end) for end in design.ends}
+    if not any(ends.values()):
         return []
     is_accuracy = criterion.measure.kind == 'share' and criterion.measure.best == 'highest'
     if is_accuracy and len(design.conditions) > 2 > len(design.ends):
         return [_robustness(study, reference, design.ends[0])]
-    sentence = Markup('')
-    for end in filter(changes.get, design.ends):
-        values = _matching_range(study, tests, end, reference)
-        opening = f'{criterion.title} at {design.on(values)}, compared with the baseline of '
-        opening = f'; at {values}' if sentence else opening + design.label(reference)
-        sentence += say('{}: {}', opening, _join_parts(changes[end]))
-    return [sentence + '.']
+    changes, failures = [], []
+    for end, variants in ends.items():
+        parts = []
+        for variant in variants:
+            before, after = (design.cells[variant, place] for place in (reference, end))
+            if has_no_mean(criterion, before) or has_no_mean(criterion, after):
+                failures.append(_failed_change(study, tests[variant, end], variant, reference, end))
+            else:
+                parts.append(_change(study, tests[variant, end], before, after))
+        if parts:
+            values = design.at(reference), design.label(end)
+            changes.append(
+                say(
+                    'From {} to {}, {} {}.',
+                    *values,
+                    criterion.title,
+                    shortlist(parts, 2 * MAX_NAMES),
+                )
+            )
+    shown = [tests[variant, end] for end, variants in ends.items() for variant in variants]
+    return [*changes, *([_join_parts(failures) + '.'] if failures else []), *certainty(shown)]
 
 
-def _matching_range(study: Study, tests: Tests, end: int, reference: int) -> str:
-    """Format the range of swept values that give the same result as one end of the sweep."""
-    changes = _changes(study, tests, end, reference)
-    places = range(end, reference, -1 if end else 1)
-    matching = [
-        *takewhile(lambda place: _changes(study, tests, place, reference) == changes, places)
-    ]
-    labels = [study.design.label(place) for place in sorted({matching[0], matching[-1]})]
-    return (' to ' if matching[2:] else ' and ').join(labels)
+def _tested_variants(study: Study, tests: Tests, place: int) -> list[int]:
+    """Return the variants that were tested under a condition, from the best change to the worst."""
+    variants = [variant for variant, condition in sorted(tests) if condition == place]
+    return sorted(variants, key=lambda v: study.criterion.key(tests[v, place].contrast.value))
 
 
-def _changes(study: Study, tests: Tests, place: int, reference: int) -> list[Markup]:
-    """Describe how each variant's result under one condition differs from the baseline.
-
-    *place* and *reference* are the indices of that condition and of the baseline condition. The
-    variants are ordered from best to worst.
-    """
-    names = study.design.variants
-    variants = [variant for variant in range(len(names)) if (variant, place) in tests]
-    variants.sort(key=lambda variant: study.criterion.key(tests[variant, place].contrast.value))
-    return [
-        (bold(names[variant]) + ' ' if names[variant] else Markup(''))
-        + _change(study, tests[variant, place], variant, (place, reference))
-        for variant in variants
-    ]
+def has_no_mean(criterion: Criterion, group: Group) -> bool:
+    """Return whether a group lacks a mean because runs diverged or missed the target."""
+    return criterion.diverged(group) or not np.isfinite(criterion.mean(group))
 
 
-def _change(study: Study, test: Evidence, variant: int, places: tuple[int, int]) -> str:
+def _change(study: Study, test: Evidence, before: Group, after: Group) -> Markup:
     """Describe how one variant's metric changes from the baseline condition to another."""
     criterion, contrast = study.criterion, test.contrast
-    groups = [study.design.cells[variant, place] for place in places]
-    after, before = map(criterion.format_mean, groups)
-    if any(criterion.diverged(g) or not np.isfinite(criterion.mean(g)) for g in groups):
-        if after == before:
-            return f'{_failure(study) if after == "never" else after} at both'
-        return f'{after} instead of {before}{caveat([test])}'
-    if not contrast.relative:
-        if contrast.equal:
-            return f'{after} (unchanged)'
-        if test.significant or test.too_few_seeds:
-            return f'{after} instead of {before}{caveat([test])}'
-        return f'{after} (no significant difference)'
-    increase = criterion.mean(groups[0]) - criterion.mean(groups[1])
-    opposed = (increase > 0) != (contrast.value > contrast.neutral)  # outliers dominate the mean
-    if criterion.measure.kind == 'number' or not test.significant or opposed:
-        return _range(study, [test])
-    ratio = f' ({by_how_much(contrast)})' if contrast.finite else ''
-    return f'{"+" if increase > 0 else "−"}{quantity(abs(increase), criterion.measure.kind)}{ratio}'
+    name = study.design.variants[before.index]
+    variant = say(' with {}', bold(name)) if name else ''
+    start, end = map(criterion.format_mean, (before, after))
+    if contrast.equal:
+        return say('stayed at {}{}', start, variant)
+    rose = criterion.mean(after) > criterion.mean(before)
+    verb = 'rose' if rose else 'fell'
+    ratio = by_how_much(contrast) if contrast.relative and contrast.finite else ''
+    if ratio and rose != (contrast.value > contrast.neutral):  # outliers dominate the mean
+        verb, ratio = 'went', f'{ratio} when paired by seed'
+    remark = ', '.join(filter(None, [ratio, caveat([test]).strip(' ()')]))
+    change = f'stayed close to {start}' if start == end else f'{verb} from {start} to {end}'
+    return say('{}{}{}', change, variant, remark and f' ({remark})')
+
+
+def _failed_change(study: Study, test: Evidence, variant: int, reference: int, end: int) -> Markup:
+    """Describe a variant that diverged or missed the target under one of two conditions."""
+    design = study.design
+    states = {
+        place: outcome(study.criterion, group)
+        for (row, place), group in design.cells.items()
+        if row == variant
+    }
+    subject = bold(design.variants[variant]) if design.variants[variant] else 'training'
+    if states[reference] == states[end]:
+        both = series([design.at(reference), design.label(end)])
+        return say('{} {} at both {}', subject, states[end], both)
+    step, first = (-1 if end else 1), end
+    while states.get(first + step) == states[end]:  # extend to the values with the same outcome
+        first += step
+    labels = [design.label(place) for place in sorted({first, end})]
+    values = (' and ' if abs(end - first) == 1 else ' to ').join(labels)
+    baseline = f'{states[reference]} {design.where(reference)}'
+    return say('{} {} but {} at {}{}', subject, baseline, states[end], values, caveat([test]))
+
+
+def outcome(criterion: Criterion, group: Group) -> str:
+    """Describe a group's result as a predicate, such as `missed the target`."""
+    value = criterion.format_mean(group)
+    to_target = criterion.by.endswith('_to_target')
+    if not has_no_mean(criterion, group):
+        if to_target:
+            return f'reached {criterion.target or "the target"} after {value}'
+        return f'had a{"n" * (criterion.title[0] in "aeiou")} {criterion.title} of {value}'
+    if criterion.diverged(group) or not criterion.arrived(group):
+        return 'missed the target' if to_target else 'diverged'
+    return f'{criterion.arrives} in {value}'
 
 
 def _robustness(study: Study, reference: int, end: int) -> Markup:
@@ -264,8 +327,8 @@ def _robustness(study: Study, reference: int, end: int) -> Markup:
     template = '{} with {}' if any(design.variants) else '{}'
     parts = [say(template, limit, shortlist(names)) for limit, names in by_limit.items()]
     extreme = 'Smallest' if reference else 'Largest'
-    template = '{} {} at which {} of the baseline accuracy (at {}) was retained: {}.'
-    baseline = design.label(reference)
+    template = '{} {} that retained {} of the accuracy {}: {}.'
+    baseline = design.where(reference)
     parameter = design.axis_noun or 'value'
     return say(template, extreme, parameter, share(RETAINED), baseline, _join_parts(parts))
 

@@ -11,7 +11,8 @@ from markupsafe import Markup
 from analysis.design import Design
 from analysis.groups import Group
 from analysis.measures import Criterion
-from analysis.report.comparison import against_baseline, against_reference
+from analysis.report.comparison import against_baseline, against_reference, has_no_mean, outcome
+from analysis.report.margins import largest_lead, winning_leads
 from analysis.report.privacy import epsilon_sentence, sweeps_epsilon
 from analysis.report.scaling import scaling_sentence
 from analysis.report.study import Study
@@ -32,11 +33,11 @@ def headline(study: Study) -> list[Markup]:
         return [say('The runs are compared by {}, but no run recorded it.', study.criterion.title)]
     if study.unlike and study.criterion.unlike(study.groups):
         return [capital(say('{}.', study.unlike))]
-    sentences = against_reference(study) or against_baseline(study)
+    sentences = _joined(against_reference(study) or against_baseline(study))
     if not sentences and study.compared:
         sentences = _single_condition(study, study.compared)
     elif not sentences:
-        sentences = _along_axis(study) if study.design.axis else _by_condition(study)
+        sentences = _joined(_along_axis(study) if study.design.axis else _by_condition(study))
     if sweeps_epsilon(study):
         # For a single variant, the sentence on epsilon replaces the one on the swept option.
         compares = len(study.design.variants) > 1 or study.design.reference is not None
@@ -47,6 +48,11 @@ def headline(study: Study) -> list[Markup]:
         sentences = [say('{}.', study.unlike), *sentences]
     sentences += [*_worst_nodes(study), scaling_sentence(study)]
     return [capital(sentence) for sentence in sentences if sentence]
+
+
+def _joined(sentences: Sequence[Markup]) -> list[Markup]:
+    """Join a result and the sentences on its size and certainty into one item of the headline."""
+    return [Markup(' ').join(map(capital, sentences))] if sentences else []
 
 
 def _worst_nodes(study: Study) -> list[Markup]:
@@ -110,6 +116,9 @@ def _winner(criterion: Criterion, verdict: Verdict) -> Markup:
     sentence = say('{} {}', bold(first), criterion.wins)
     if np.isfinite(criterion.mean(first)):
         sentence += f': {criterion.format_mean(first)}'
+    if criterion.measure.kind == 'share' and all(map(criterion.diverged, verdict.order[1:])):
+        # a difference from its accuracy of 0 would mean nothing
+        return say('{}; {} diverged.', sentence, shortlist([*map(bold, verdict.order[1:])]))
     if np.isfinite(criterion.mean(second)):
         sentence += say(', versus {} for {}', criterion.format_mean(second), bold(second))
     return say('{}{}.', sentence, format_test(verdict.tests[second]))
@@ -205,7 +214,7 @@ def _along_axis(study: Study) -> list[Markup]:
         return [_describe_undecided(study), *_best_value(study)]
     first = say('{} {}', bold(design.variants[ranges[0].variant]), criterion.wins)
     if ranges[0][1:] == (design.conditions[0].value, design.conditions[-1].value):
-        return [say('{} at every {}.', first, design.axis_noun)]
+        return [say('{} at every {}.', first, design.axis_noun), *winning_leads(study)]
     shown = ranges if len(ranges) <= MAX_NAMES else [ranges[0], ranges[-1]]
     parts = [say('{} {}', first, _range(design, ranges[0], design.on))]
     for before, lead in pairwise(shown):
@@ -214,7 +223,7 @@ def _along_axis(study: Study) -> list[Markup]:
     omitted = len(ranges) - len(shown)
     between = f' (the winner changes {omitted} more times in between)' if omitted else ''
     undecided = any(verdict.winner is None for verdict in _rankings(study))
-    return [say('{}{}{}.', series(parts), between, ELSEWHERE * undecided)]
+    return [say('{}{}{}.', series(parts), between, ELSEWHERE * undecided), *winning_leads(study)]
 
 
 def _trend(study: Study) -> Markup:
@@ -222,6 +231,8 @@ def _trend(study: Study) -> Markup:
     design, criterion = study.design, study.criterion
     groups = [group for _, group in design.along(0)]
     values = [criterion.format_mean(group) for group in groups]
+    if has_no_mean(criterion, groups[0]) or has_no_mean(criterion, groups[-1]):
+        return _trend_with_failures(study)
     same = ' was the same for all variants' if len(design.variants) > 1 else ''
     if len(set(values)) == 1:
         template = '{}{} at every {}: {}.'
@@ -236,6 +247,27 @@ def _trend(study: Study) -> Markup:
     elif winner is None:
         sentence += _untested_optimum(study, groups)
     return sentence + '.'
+
+
+def _trend_with_failures(study: Study) -> Markup:
+    """Describe a sweep at one of whose ends training diverged or missed the target.
+
+    The sentence gives the outcome at both ends, and at the value with the best mean.
+    """
+    design, criterion = study.design, study.criterion
+    places = {
+        group: place for (variant, place), group in sorted(design.cells.items()) if not variant
+    }
+    groups = list(places)
+    if not any(criterion.arrived(group) and not criterion.diverged(group) for group in groups):
+        return say('Training {} at every {}.', outcome(criterion, groups[0]), design.axis_noun)
+    best = criterion.ranked(groups)[0]
+    parts = [
+        f'{outcome(criterion, group)} {design.where(places[group])}'
+        for group in groups
+        if group in (groups[0], best, groups[-1])
+    ]
+    return say('Training {}.', series(parts))
 
 
 def _untested_optimum(study: Study, groups: list[Group]) -> Markup:
@@ -299,7 +331,8 @@ def _describe_undecided(study: Study) -> Markup:
         return say('All variants had the same {}.', title)
     where = f'at any {study.design.axis_noun}' if study.design.axis else 'under any condition'
     template = 'No variant was significantly ahead of all others in {} {}.{}'
-    return say(template, title, where, _more_seeds(_rankings(study)))
+    sentence = say(template, title, where, _more_seeds(_rankings(study)))
+    return Markup(' ').join([*largest_lead(study), sentence])
 
 
 def _best_means(study: Study) -> Markup:
@@ -384,4 +417,4 @@ def _by_condition(study: Study) -> list[Markup]:
     if len(parts) > MAX_NAMES:
         parts[MAX_NAMES:] = [Markup('the table shows the other winners')]
     undecided = sum(map(len, won.values())) < len(_rankings(study))
-    return [say('{}{}.', Markup('; ').join(parts), ELSEWHERE * undecided)]
+    return [say('{}{}.', Markup('; ').join(parts), ELSEWHERE * undecided), *winning_leads(study)]

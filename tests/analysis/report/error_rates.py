@@ -68,6 +68,10 @@ def claims_a_ranking(text):
     return bool(re.search(r' first\b|Significantly behind|did better', text))
 
 
+def claims_a_difference(text):
+    return bool(re.search('(is|are) significant', text))
+
+
 def ranking(rng, variants):
     return claims_a_ranking(text_of(times(rng, variants)))
 
@@ -113,12 +117,12 @@ def by_condition(rng, variants):
 
 def baseline_variant(rng, variants):
     text = text_of(times(rng, variants, CONDITIONS), axis='size', baseline=0)
-    return bool(re.search('% (less|more)|times as much', text))
+    return claims_a_difference(text)
 
 
 def baseline_condition(rng, variants):
     text = text_of(times(rng, variants, 2), axis='size', reference=0)
-    return bool(re.search('% (less|more)|times as much', text))
+    return claims_a_difference(text)
 
 
 def retained_accuracy(rng, variants):

@@ -25,7 +25,7 @@ def test_who_lacks_what_is_varied_stands_beside_all_that_have_it(make_study):
     [told] = headline(study)
     assert told.striptags() == (
         'Final test accuracy compared with the baseline, honest: mean −0.45 at 1 Byzantine node, '
-        '−0.6 at 2 Byzantine nodes.'
+        '−0.6 at 2 Byzantine nodes. The differences are significant (5 seeds).'
     )
     assert len(study.design.groups) == len(study.groups)
 

@@ -46,8 +46,9 @@ def test_the_simulation_recognizes_each_kind_of_claim():
     assert 'Significantly behind' in text_of(values[:, :1])
     assert claims(text_of(values[1:], axis='size'))
     assert claims(text_of(values[1:]))
-    assert 'times as much' in text_of(values, axis='size', baseline=0)
-    assert 'times as much' in text_of(values[1:, :1].swapaxes(0, 1), axis='size', reference=0)
+    differs = simulation['claims_a_difference']
+    assert differs(text_of(values, axis='size', baseline=0))
+    assert differs(text_of(values[1:, :1].swapaxes(0, 1), axis='size', reference=0))
 
 
 def test_comparisons_with_a_baseline_are_corrected_for_their_number():
@@ -55,8 +56,12 @@ def test_comparisons_with_a_baseline_are_corrected_for_their_number():
     noise = np.array([-2.0, -1.0, 0.0, 1.0, 2.0])
     logs = np.array([0 * noise, noise + 2.33, *(np.roll(noise, k) + k / 50 for k in range(1, 5))])
     values = np.exp(logs / 10 + np.arange(5) / 1000)[:, None]
-    assert '26 % more with <b>v1</b>' in text_of(values[:2], baseline=0)
-    assert '% more' not in text_of(values, baseline=0)
+    assert '26 % more with <b>v1</b>. The difference is significant' in text_of(
+        values[:2], baseline=0
+    )
+    text = text_of(values, baseline=0)
+    assert '26 % more with <b>v1</b> (not significant)' in text
+    assert not simulation['claims_a_difference'](text)
 
 
 def test_one_crossing_by_chance_among_many_pairs_is_not_reported():
@@ -75,7 +80,7 @@ def test_one_crossing_by_chance_among_many_pairs_is_not_reported():
 def test_retained_accuracy_is_tested():
     values = np.array([[[0.80] * 5, [0.79, 0.78, 0.80, 0.79, 0.78], [0.9, 0.6, 0.8, 0.7, 0.75]]])
     text = text_of(values, by='final_accuracy', axis='size', reference=0)
-    assert text.endswith('retained: 1 (inconclusive at 2) with <b>v0</b>.')
+    assert text.endswith('at a size of 0: 1 (inconclusive at 2) with <b>v0</b>.')
 
 
 @pytest.mark.slow

@@ -14,6 +14,7 @@ from analysis.report.tables import answers, crossings
 
 FIVE = (0.98, 0.99, 1.0, 1.01, 1.02)
 LUCK = (1.3, 0.7, 1.1, 0.9, 1.0)
+TWICE = 'The lead over the next variant was a factor of 2.0 (significant, 5 seeds).'
 
 
 def answer(study):
@@ -147,7 +148,10 @@ def test_targets_may_be_varied(make_study):
     figures = {('server', 0.8): times(2.0), ('server', 0.9): times(4.0)}
     figures |= {('ring', 0.8): times(1.0), ('ring', 0.9): times(3.0)}
     study = make_study(figures, vary='evaluate.target', targets={0.8: 0.8})
-    assert answer(study) == 'Ring reached the target first at every target.'
+    assert answer(study) == (
+        'Ring reached the target first at every target. The lead over the next variant was a '
+        'factor of 1.33 to 2.0 (significant, 5 seeds).'
+    )
 
 
 def test_training_that_diverges_is_worse_than_any_loss(make_study):
@@ -173,7 +177,10 @@ def test_a_baseline_without_a_figure_somewhere_is_compared_elsewhere(make_study)
         figures | {('tree', 'b'): [None] * 5}, by='makespan', vary='learning.partition',
         compare={'by': 'makespan', 'baseline': 'ring'},
     )  # fmt: skip
-    assert answer(study) == 'Makespan compared with the baseline, ring: tree 2.0 times as much.'
+    assert answer(study) == (
+        'Makespan compared with the baseline, ring: tree 2.0 times as much. The difference is '
+        'significant (5 seeds).'
+    )
 
 
 def test_all_are_compared_with_the_baseline_if_there_is_one(make_study):
@@ -181,7 +188,8 @@ def test_all_are_compared_with_the_baseline_if_there_is_one(make_study):
     told = answer(make_study(figures, compare={'by': 'time_to_target', 'baseline': 'all'}))
     assert told == (
         'Time to a test accuracy of 0.9 compared with the baseline, all (2 s): 50 % less with '
-        'half; 10 % less with most; no difference with same.'
+        'half; 10 % less with most; no difference with same. The differences are significant (5 '
+        'seeds).'
     )
 
 
@@ -190,13 +198,14 @@ def test_a_baseline_may_fail_sometimes_or_always(make_study, tmp_path):
     some = [1.0, None, 2.0, 2.0, None]
     figures = {'all': [2.0, 2.0, None, 2.0, 2.0], 'half': FIVE, 'some': some, 'none': [None] * 5}
     assert answer(make_study(figures, compare=compare)) == (
-        'Time to a test accuracy of 0.9 compared with the baseline, all (4 of 5 seeds): 50 % less '
-        'with half; target reached in 3 of 5 seeds (not significant) with some; target missed '
-        '(not significant) with none.'
+        'Time to a test accuracy of 0.9 compared with the baseline, all (4 of 5 seeds): 50 % less'
+        ' with half; target reached in 3 of 5 seeds with some (not significant); target missed '
+        'with none (not significant). The other difference is significant (5 seeds).'
     )
     figures = {'all': [None] * 5, 'half': FIVE}
     assert answer(make_study(figures, compare=compare, folder=tmp_path / 'never')) == (
-        'Time to a test accuracy of 0.9 compared with the baseline, all (never): 1 s with half.'
+        'Time to a test accuracy of 0.9 compared with the baseline, all (never): 1 s with half. '
+        'The difference is significant (5 seeds).'
     )
 
 
@@ -212,20 +221,22 @@ def test_who_never_got_there_is_not_the_same_as_another_that_did_not(make_study,
         return answer(make_study(figures | dict(more), vary=key, compare=compare, folder=folder))
 
     assert told('1 Gb/s') == (
-        'Time to a test accuracy of 0.9 at a bandwidth of 9 Gb/s, compared with the baseline of 1 '
-        'Gb/s: star 1 s instead of never; tree −2 s (67 % less); ring target missed at both.'
+        'From a bandwidth of 1 Gb/s to 9 Gb/s, time to a test accuracy of 0.9 fell from 3 s to 1 '
+        's with tree (67 % less). Star missed the target at a bandwidth of 1 Gb/s but reached a '
+        'test accuracy of 0.9 after 1 s at 9 Gb/s; ring missed the target at both a bandwidth of '
+        '1 Gb/s and 9 Gb/s. The differences are significant (5 seeds).'
     )
     assert told('ring') == (
         'Time to a test accuracy of 0.9 compared with the baseline, ring: tree target reached '
         'more often; star target missed like the baseline at a bandwidth of 1 Gb/s, target '
-        'reached more often at a bandwidth of 9 Gb/s.'
+        'reached more often at a bandwidth of 9 Gb/s. The differences are significant (5 seeds).'
     )
     more = {('star', '20 Gb/s'): times(2.0), ('tree', '20 Gb/s'): times(1.0)}
     assert told('star', more) == (
         'Time to a test accuracy of 0.9 compared with the baseline, star: tree target reached '
         'more often in 1 of 3 cases, otherwise 0.50 to 1.00 times as much (significant in 1 of 2 '
         'cases); ring target missed like the baseline in 1 of 2 cases, target missed more often '
-        'in 1 of 2 cases.'
+        'in 1 of 2 cases. The differences are significant (5 seeds).'
     )
 
 
@@ -235,7 +246,8 @@ def test_along_a_quantity_it_is_told_who_leads_at_which_of_the_values_that_were_
     figures |= {('ring', size): [t] for size, t in zip(sizes, (4.0, 2.0, 0.5), strict=True)}
     study = make_study(figures, by='time_per_call', vary='training.collective.bytes', drawn=False)
     assert answer(study) == (
-        'Tree took the least time up to a vector size of 10 kB and ring at 100 kB.'
+        'Tree took the least time up to a vector size of 10 kB and ring at 100 kB. The lead over '
+        'the next variant was a factor of 2.0 to 4.0.'
     )
 
 
@@ -244,7 +256,10 @@ def test_nothing_is_said_of_numbers_of_workers_that_were_not_run(make_study):
     figures = {('tree', count): [1.0] for count in (2, 8, 9)}
     figures |= {('ring', 2): [2.0], ('ring', 8): [0.5], ('ring', 9): [0.5]}
     study = make_study(figures, by='time_per_call', vary=key, drawn=False)
-    assert answer(study) == 'Tree took the least time at 2 workers and ring at 8 and above.'
+    assert answer(study) == (
+        'Tree took the least time at 2 workers and ring at 8 and above. The lead over the next '
+        'variant was a factor of 2.0.'
+    )
 
 
 def test_along_a_quantity_a_baseline_is_left_behind(make_study):
@@ -265,7 +280,7 @@ def test_where_nobody_is_ahead_it_is_told(make_study):
     study = make_study(figures, by='makespan', vary='training.placement.graph')
     assert answer(study) == (
         'Heft finished first with wide; elsewhere, no variant was significantly ahead of all '
-        'others.'
+        'others. The lead over the next variant was a factor of 2.0 (significant, 5 seeds).'
     )
 
 
@@ -278,7 +293,10 @@ def test_where_nobody_is_ahead_it_is_told(make_study):
 )
 def test_who_is_alone_somewhere_is_not_said_to_be_level(make_study, vary, sizes, where):
     figures = {('heft', sizes[0]): FIVE, ('hash', sizes[0]): times(2.0), ('heft', sizes[1]): FIVE}
-    assert answer(make_study(figures, by='makespan', vary=vary)) == f'Heft finished first {where}.'
+    assert (
+        answer(make_study(figures, by='makespan', vary=vary))
+        == f'Heft finished first {where}. {TWICE}'
+    )
 
 
 def test_a_quantity_may_matter_alone(make_study):
@@ -312,7 +330,8 @@ def test_where_no_attack_is_varied_rules_are_compared_along_the_byzantine_nodes(
     figures |= {('median', 1): times(0.2), ('median', 2): times(0.4)}
     told = answer(make_study(figures, by='gradient_error', vary='training.resilience.byzantine'))
     assert told == (
-        'Krum stayed closest to the full gradient at 1 Byzantine worker and median at 2.'
+        'Krum stayed closest to the full gradient at 1 Byzantine worker and median at 2. The lead'
+        ' over the next variant was a factor of 2.0 (significant, 5 seeds).'
     )
 
 
@@ -340,8 +359,8 @@ def test_where_no_variant_keeps_its_accuracy_it_is_told(make_study):
         figures, by='final_accuracy', vary='adversary.workers.count', compare={'baseline': 0}
     )
     assert answer(study) == (
-        'Largest number of Byzantine nodes at which 90 % of the baseline accuracy (at 0) was '
-        'retained: 0 with mean and sum.'
+        'Largest number of Byzantine nodes that retained 90 % of the accuracy at 0 Byzantine '
+        'nodes: 0 with mean and sum.'
     )
 
 
@@ -372,9 +391,9 @@ def test_two_may_be_ahead_of_all_others_together(make_study):
         for name, level, values in (('heft', 1, FIVE), ('annealing', 1, FIVE), ('hash', 3, LUCK))
     }
     study = make_study(figures, by='makespan', vary='training.placement.graph')
-    assert (
-        answer(study)
-        == 'Heft and annealing (statistically tied) finished first under all conditions.'
+    assert answer(study) == (
+        'Heft and annealing (statistically tied) finished first under all conditions. The lead '
+        'over the next variant was a factor of 2.9 (significant, 5 seeds).'
     )
 
 
@@ -386,8 +405,8 @@ def test_growth_along_a_quantity_is_told_from_its_reference(make_study):
         figures, by='time_per_call', vary='cluster.link.bandwidth', compare=compare, drawn=False
     )
     assert answer(study) == (
-        'Time per call at a bandwidth of 1 Gb/s, compared with the baseline of 10 Gb/s: tree +2 s '
-        '(2.0 times as much); ring +2 s (3.0 times as much).'
+        'From a bandwidth of 10 Gb/s to 1 Gb/s, time per call rose from 2 s to 4 s with tree (2.0'
+        ' times as much) and rose from 1 s to 3 s with ring (3.0 times as much).'
     )
 
 
@@ -399,18 +418,21 @@ def test_a_reference_in_the_middle_is_compared_with_both_ends(make_study, tmp_pa
         return answer(study)
 
     assert told({4: times(1.0), 32: times(2.0), 256: times(8.0)}, 'time_to_target') == (
-        'Time to a test accuracy of 0.9 at a batch of 4, compared with the baseline of 32: −1 s '
-        '(50 % less); at 256: +6 s (4.0 times as much).'
+        'From a batch of 32 to 4, time to a test accuracy of 0.9 fell from 2 s to 1 s (50 % '
+        'less). From a batch of 32 to 256, time to a test accuracy of 0.9 rose from 2 s to 8 s '
+        '(4.0 times as much). The differences are significant (5 seeds).'
     )
     lost = dict.fromkeys((64, 128), [None] * 5)
     assert told({4: times(0.5), 32: times(0.2)} | lost, 'final_loss') == (
-        'Final test loss at a batch of 4, compared with the baseline of 32: 0.5 instead of 0.2; '
-        'at 64 and 128: diverged instead of 0.2.'
+        'From a batch of 32 to 4, final test loss rose from 0.2 to 0.5. Training had a final test'
+        ' loss of 0.2 at a batch of 32 but diverged at 64 and 128. The differences are '
+        'significant (5 seeds).'
     )
     line = {4: [0.9] * 5, 32: [0.8] * 5, 256: [0.1] * 5}
     assert told(line, 'final_accuracy') == (
-        'Final test accuracy at a batch of 4, compared with the baseline of 32: 0.900 instead of '
-        '0.800; at 256: 0.100 instead of 0.800.'
+        'From a batch of 32 to 4, final test accuracy rose from 0.800 to 0.900. From a batch of '
+        '32 to 256, final test accuracy fell from 0.800 to 0.100. The differences are significant'
+        ' (5 seeds).'
     )
 
 
@@ -425,8 +447,8 @@ def test_accuracies_under_two_conditions_are_told_as_they_are(make_study):
         figures, by='final_accuracy', vary='adversary.workers.count', compare={'baseline': 0}
     )
     assert answer(study) == (
-        'Final test accuracy at 2 Byzantine nodes, compared with the baseline of 0: median 0.500 '
-        '(unchanged); mean 0.100 instead of 0.800.'
+        'From 0 Byzantine nodes to 2, final test accuracy stayed at 0.500 with median and fell '
+        'from 0.800 to 0.100 with mean. The difference is significant (5 seeds).'
     )
 
 
@@ -451,8 +473,8 @@ def test_who_diverges_has_no_accuracy(make_study):
     runs = {'mean': [None] * 5, 'median': [0.5] * 5, 'krum': [0.4] * 5}
     study = make_study(runs, by='final_accuracy', compare={'baseline': 'median'})
     assert answer(study) == (
-        'Final test accuracy compared with the baseline, median (0.500): −0.1 with krum; diverged '
-        'with mean.'
+        'Final test accuracy compared with the baseline, median (0.500): −0.1 with krum; training'
+        ' diverged with mean. The differences are significant (5 seeds).'
     )
     [first, *_] = answers(study).rows
     assert first.cells[0].text == 'diverged'
@@ -470,8 +492,8 @@ def test_how_far_a_variant_holds(make_study):
         make_study(figures, by='final_accuracy', vary='adversary.workers.count', compare=compare)
     )
     assert told == (
-        'Largest number of Byzantine nodes at which 90 % of the baseline accuracy (at 0) was '
-        'retained: 1 with median; 0 with mean.'
+        'Largest number of Byzantine nodes that retained 90 % of the accuracy at 0 Byzantine '
+        'nodes: 1 with median; 0 with mean.'
     )
 
 
@@ -505,7 +527,10 @@ def test_each_case_has_its_winner(make_study):
     figures = {('heft', 'wide'): [1.0], ('hash', 'wide'): [3.0]}
     figures |= {('heft', 'thin'): [2.0], ('hash', 'thin'): [1.0]}
     study = make_study(figures, by='makespan', vary='training.placement.graph', drawn=False)
-    assert answer(study) == 'Heft finished first with wide; hash finished first with thin.'
+    assert answer(study) == (
+        'Heft finished first with wide; hash finished first with thin. The lead over the next '
+        'variant was a factor of 2.0 to 3.0.'
+    )
 
 
 def test_of_a_single_variant_the_best_condition_is_told(make_study, tmp_path):
@@ -538,14 +563,17 @@ def test_nothing_at_all_is_no_multiple_of_anything(make_study, tmp_path):
         compare = {'by': 'makespan', 'baseline': base}
         study = make_study(figures, by='makespan', compare=compare, folder=tmp_path / base)
         found = answer(study)
-        assert found == f'Makespan compared with the baseline, {base} {told}'
+        assert found == (
+            f'Makespan compared with the baseline, {base} {told} The differences are significant '
+            '(5 seeds).'
+        )
 
 
 def test_growth_from_nothing_has_no_ratio(make_study):
     compare = {'by': 'makespan', 'baseline': 1}
     figures = {('ring', 1): [0.0], ('ring', 4): [2.0]}
     found = make_study(figures, by='makespan', vary='workers', drawn=False, compare=compare)
-    assert answer(found) == 'Makespan at 4 workers, compared with the baseline of 1: +2 s.'
+    assert answer(found) == ('From 1 worker to 4, makespan rose from 0 s to 2 s.')
 
 
 def test_calls_that_never_ended_took_no_time(make_study):
@@ -590,8 +618,7 @@ def test_one_variant_holds_without_a_name(make_study):
     key = 'training.all_reduce.local_steps'
     study = make_study(figures, by='final_accuracy', vary=key, compare={'baseline': 1})
     assert answer(study) == (
-        'Largest number of local steps at which 90 % of the baseline accuracy (at 1) was '
-        'retained: 4.'
+        'Largest number of local steps that retained 90 % of the accuracy at 1 local step: 4.'
     )
 
 
@@ -599,7 +626,7 @@ def test_how_far_a_single_run_holds_is_no_finding(make_study):
     figures = {('', count): [level] for count, level in ((1, 0.9), (4, 0.9), (16, 0.5))}
     key = 'training.all_reduce.local_steps'
     study = make_study(figures, by='final_accuracy', vary=key, compare={'baseline': 1})
-    assert answer(study).endswith('retained: 4 (not tested: needs 5 seeds).')
+    assert answer(study).endswith('at 1 local step: 4 (not tested: needs 5 seeds).')
     [row] = answers(study).rows
     assert row.name == study.groups[0].first.name
 
@@ -618,7 +645,8 @@ def test_who_leads_at_one_place_only_leads_there(make_study):
     figures['direct', '100 kB'] = [1.0]
     study = make_study(figures, by='time_per_call', vary='training.collective.bytes', drawn=False)
     assert answer(study) == (
-        'Tree took the least time at a vector size of 1 kB, direct at 100 kB and ring at 1 MB.'
+        'Tree took the least time at a vector size of 1 kB, direct at 100 kB and ring at 1 MB. '
+        'The lead over the next variant was a factor of 5.0 to 7.0.'
     )
 
 
@@ -636,11 +664,13 @@ def test_who_leads_in_the_middle_or_now_and_then_is_not_said_to_lead_everywhere(
 
     assert told('middle', [level, level, ahead, ahead, behind]) == (
         'Median had the highest final test accuracy at 3 to 5 Byzantine nodes and mean at 6; '
-        'elsewhere, no variant was significantly ahead of all others.'
+        'elsewhere, no variant was significantly ahead of all others. The lead over the next '
+        'variant was 0.09 to 0.76 (significant, 5 seeds).'
     )
     assert told('gap', [ahead, ahead, level, ahead, ahead]) == (
         'Median had the highest final test accuracy up to 1 Byzantine node and at 5 and above; '
-        'elsewhere, no variant was significantly ahead of all others.'
+        'elsewhere, no variant was significantly ahead of all others. The lead over the next '
+        'variant was 0.09 (significant, 5 seeds).'
     )
 
 
@@ -679,7 +709,10 @@ def test_a_key_that_was_varied_elsewhere_has_a_value_here_too(make, tmp_path):
             )  # fmt: skip
     study = Study.of(load(tmp_path))
     assert [c.label for c in study.design.conditions] == ['1 Gb/s', '10 Gb/s', '100 Gb/s']
-    assert answer(study) == 'Ring took the least time at every bandwidth.'
+    assert answer(study) == (
+        'Ring took the least time at every bandwidth. The lead over the next variant was a factor'
+        ' of 2.0.'
+    )
 
 
 def test_variants_that_never_met_are_not_said_to_be_level(make_study):
@@ -753,7 +786,7 @@ def test_a_sweep_over_a_key_that_is_not_a_noun(make_study, tree, ending):
     figures = {('ring', every): FIVE for every in ('10 min', '40 min')}
     figures |= {('tree', '10 min'): times(tree[0]), ('tree', '40 min'): times(tree[1])}
     study = make_study(figures, vary='checkpoint.every')
-    assert answer(study).endswith(ending)
+    assert ending in answer(study)
     assert study.under_which == 'With checkpoint.every = 40 min.'
     assert answers(study).note.startswith('Time to a test accuracy of 0.9 by checkpoint.every.')
 
@@ -800,7 +833,7 @@ def test_a_varied_quantity_keeps_the_unit_of_the_scenario(make_study, key, value
     figures |= {('tree', values[2]): LUCK}
     assert answer(make_study(figures, vary=key)) == (
         f'Ring reached a test accuracy of 0.9 first up to {told}; elsewhere, no variant '
-        'was significantly ahead of all others.'
+        f'was significantly ahead of all others. {TWICE}'
     )
 
 
@@ -808,3 +841,45 @@ def test_a_sweep_with_one_seed_names_its_best_value_as_untested(make_study):
     results = {('', x): [time] for x, time in ((1, 2.0), (2, 1.0), (3, 3.0))}
     text = answer(make_study(results, vary='clock.ssp.staleness'))
     assert 'value was 1 s at a staleness of 2; with 1 seed, significance was not tested' in text
+
+
+def test_a_lead_that_is_not_significant_still_has_its_size(make_study):
+    leads = (0.2, -0.05, 0.15, -0.02, 0.07)  # mean 0.07, t = 1.46
+    figures = {'FedAvg': [0.7] * 5, 'SCAFFOLD': [0.7 + lead for lead in leads]}
+    study = make_study(figures, by='final_accuracy', compare={'baseline': 'FedAvg'})
+    assert answer(study).startswith(
+        'Final test accuracy compared with the baseline, FedAvg (0.700): +0.07 with SCAFFOLD (not '
+        'significant). At the observed effect size, confirming it would take about '
+    )
+
+
+def test_a_sweep_without_a_winner_gives_its_largest_lead(make_study):
+    figures = {('ring', '1 Gb/s'): FIVE, ('tree', '1 Gb/s'): times(1.1, LUCK)}
+    figures |= {('ring', '9 Gb/s'): FIVE, ('tree', '9 Gb/s'): times(1.2, LUCK)}
+    assert answer(make_study(figures, vary='cluster.link.bandwidth')).startswith(
+        'The largest lead was at a bandwidth of 9 Gb/s: 1 s for ring, versus 1.2 s for tree. No '
+        'variant was significantly ahead'
+    )
+
+
+@pytest.mark.parametrize(
+    ('compare', 'expected'),
+    [
+        (
+            {'baseline': 0},
+            'Training had a final test accuracy of 0.937 at 0 Byzantine nodes but diverged at 1. The '
+            'difference is significant (5 seeds).',
+        ),
+        (
+            None,
+            'Training had a final test accuracy of 0.937 at 0 Byzantine nodes and diverged at 1 '
+            'Byzantine node.',
+        ),
+    ],
+)
+def test_divergence_is_an_event_and_not_a_value(make_study, compare, expected):
+    figures = {('mean', 0): [0.937] * 5, ('mean', 1): [None] * 5}
+    study = make_study(
+        figures, by='final_accuracy', vary='adversary.workers.count', compare=compare
+    )
+    assert answer(study) == expected
