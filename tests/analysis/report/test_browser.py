@@ -141,3 +141,21 @@ def test_every_figure_has_a_text_alternative_and_nothing_is_cut_off(seen):
 def colours(picture):
     image = Image.open(picture).convert('RGB')
     return len(image.getcolors(maxcolors=image.width * image.height))
+
+
+OVERFLOW = """
+document.querySelectorAll('details').forEach((part) => { part.open = true; });
+document.body.style.width = '360px';  // narrower than the smallest window of Chromium
+const texts = document.querySelectorAll('th, td, .named, .named span, p, li, figcaption');
+seen.overflowing = [...texts].filter((text) => text.scrollWidth > text.clientWidth + 1).map(
+  (text) => text.textContent);
+"""
+
+
+def test_long_names_do_not_overprint_on_a_phone(make_study, drive, tmp_path):
+    from analysis.report import write
+
+    names = ('nearest_neighbor_mixing_with_geometric_median', 'coordinate_wise_trimmed_mean')
+    make_study(dict.fromkeys(names, (1.0,)))
+    page = write([tmp_path / 'runs'], tmp_path / 'report.html')
+    assert drive(page, OVERFLOW, '--window-size=500,3000')['overflowing'] == []
