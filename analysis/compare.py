@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from math import isnan
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from warnings import warn
 
 import pandas as pd
@@ -27,14 +27,18 @@ from analysis.statistics import (
     interval,
     probability_of_improvement,
 )
+from analysis.text import number
 from simulator.errors import BosphorusError
 from simulator.notices import BosphorusWarning
 from simulator.shards import missing_runs
 
+if TYPE_CHECKING:
+    from analysis.report.brief import Brief
+
 __all__ = ['Comparing', 'compare']
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True, eq=False, repr=False)
 class Comparing:
     """A comparison of variants across seeds.
 
@@ -168,6 +172,32 @@ class Comparing:
             if name.endswith('_to_target') or name not in FIGURES:
                 names[name.replace('_to_target', '_to_chosen_target')] = name
         return names
+
+    def _brief(self) -> Brief:
+        """Return the headline and first table of a report, or the table of the metric `by`."""
+        from markupsafe import Markup
+
+        from analysis.report.brief import Brief
+        from analysis.report.page import brief
+        from analysis.report.study import Study
+        from analysis.report.tables import Cell, Row, Table
+
+        if self.by is None:
+            return brief(Study(self.groups, (), self.skipped))
+        head = ['seeds', 'mean', 'deviation', 'low', 'high']
+        rows = [
+            Row(None, row['variant'], [Cell(number(row[column])) for column in head])
+            for _, row in self.table().iterrows()
+        ]
+        note = f'{self.by} in SI units, best first. Low and high: 95 % CI of the mean.'
+        return Brief([], Markup(''), Table('', 'variant', head, rows, note))
+
+    def __repr__(self) -> str:
+        return self._brief().text() if self.groups else 'Comparison of no finished runs'
+
+    def _repr_html_(self) -> str:
+        """Render the comparison as a short table for notebooks."""
+        return self._brief().html() if self.groups else repr(self)
 
     def __getitem__(self, label: str) -> Group:
         for g in self.groups:

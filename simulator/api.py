@@ -30,13 +30,14 @@ if TYPE_CHECKING:
 
     from analysis.compare import Comparing
     from analysis.load import Run
+    from analysis.report.brief import Brief
     from simulator.sweep import Outcome
     from simulator.sweep.observers import EvaluationEvent
 
 __all__ = ['Results', 'load', 'run']
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, repr=False)
 class Results:
     """The stored runs of a scenario, as returned by `run` and `load`.
 
@@ -231,9 +232,27 @@ class Results:
         order = [*dict.fromkeys(leading), *combined.columns]
         return combined[list(dict.fromkeys(order))]
 
-    def _repr_html_(self) -> str:
-        """Render the table of final metrics as HTML for notebooks."""
-        return str(self.totals().to_html())
+    def _brief(self) -> Brief | None:
+        """Return the headline and first table of the report, or None if no run is readable."""
+        try:
+            require_unshadowed('analysis')
+            from analysis.load import load as load_runs
+            from analysis.report.page import brief
+            from analysis.report.study import Study
+
+            study = Study.of(load_runs(list(self.folders)))
+            return brief(study) if study.groups else None
+        except BosphorusError:  # for example, the folders were deleted
+            return None
+
+    def __repr__(self) -> str:
+        brief = self._brief()
+        return brief.text() if brief else '<Results without readable runs>'
+
+    def _repr_html_(self) -> str | None:
+        """Render the headline and the first table of the report for notebooks."""
+        brief = self._brief()
+        return brief.html() if brief else None
 
 
 Function = TypeVar('Function', bound=Callable[..., Any])

@@ -36,7 +36,8 @@ def format_of(out: Path | None) -> Format:
 def answer_file(report: Path) -> Path:
     """Return the path of the JSON file that stores a report's title and summary.
 
-    The file contains the title, the questions, and the headline and notice as HTML.
+    The file contains the title, the questions, the headline and notice as HTML, and `text`: the
+    headline, notice and first table as plain text.
     """
     return report.with_name(f'{report.stem}-data') / 'answer.json'
 

@@ -48,10 +48,11 @@ def caveat(tests: Sequence[Evidence]) -> str:
     return f' (not tested: needs {SEEDS} seeds)' if too_few else ' (not significant)'
 
 
-def certainty(tests: Sequence[Evidence]) -> list[Markup]:
+def certainty(tests: Sequence[Evidence], *, mixed: bool = False) -> list[Markup]:
     """Return a sentence on the significance of the differences that carry no `caveat`.
 
-    There is none if nothing was tested, as for deterministic results.
+    There is none if nothing was tested, as for deterministic results. Set *mixed* if some
+    variant differs significantly under only some of its conditions.
     """
     tests = [test for test in tests if not (test.contrast.equal or np.isnan(test.contrast.value))]
     tested = [test for test in tests if test.contrast.drawn and not np.isnan(test.p_value)]
@@ -60,6 +61,8 @@ def certainty(tests: Sequence[Evidence]) -> list[Markup]:
     counts = sorted(test.contrast.seeds for test in tested)
     seeds = ' to '.join(dict.fromkeys(map(str, (counts[0], counts[-1]))))
     significant = sum(test.significant for test in tested)
+    if significant and mixed:
+        return [say('Differences without a remark are significant ({} seeds).', seeds)]
     if significant:
         other = 'other ' * (significant < len(tests))
         subject = 'difference is' if significant == 1 else 'differences are'
@@ -102,7 +105,9 @@ def against_baseline(study: Study) -> list[Markup]:
     name = bold(design.variants[baseline])
     template = '{} compared with the baseline, {}{}: {}.'
     all_tests = [test for tests in by_variant.values() for test in tests]
-    return [say(template, criterion.title, name, value, _join_parts(parts)), *certainty(all_tests)]
+    sentence = say(template, criterion.title, name, value, _join_parts(parts))
+    mixed = any(len({test.significant for test in tests}) > 1 for tests in by_variant.values())
+    return [sentence, *certainty(all_tests, mixed=mixed)]
 
 
 def _without_ratio(study: Study, variant: int, baseline: int, tests: Sequence[Evidence]) -> str:

@@ -16,6 +16,7 @@ from analysis.groups import Group
 from analysis.player import STAGES, can_be_watched
 from analysis.player import write as write_player
 from analysis.report import answer_file
+from analysis.report.brief import Brief
 from analysis.report.figures import Figure, Panel, Pictures
 from analysis.report.page import Content, frames, render
 from analysis.report.standalone import standalone
@@ -52,6 +53,7 @@ def save(report: Content, out: Path, form: str, *, state: str = '', before: str 
         'questions': report.questions,
         'headline': ' '.join(report.headline),
         'notice': report.notice,
+        'text': Brief(report.headline, report.notice, report.table).text(),
     }
     answer_file(out).write_text(json.dumps(answer, indent=2, ensure_ascii=False), encoding='utf-8')
     if form != 'html':

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from math import log
 from typing import NamedTuple
 
 import numpy as np
@@ -26,27 +25,19 @@ class _Lead(NamedTuple):
     behind: Group
     contrast: Contrast
 
-    @property
-    def size(self) -> float:
-        """The absolute difference, or the ratio of the larger value to the smaller."""
-        value = self.contrast.value
-        return max(value, 1 / value) if self.contrast.relative else abs(value)
-
 
 def winning_leads(study: Study) -> list[Markup]:
     """Describe how far the winners are ahead of the next variant, and how certain that is."""
     leads = _leads(study, winners=True)
     if not leads:
         return []
-    sizes = []
-    for relative in dict.fromkeys(lead.contrast.relative for lead in leads):
-        values = sorted(lead.size for lead in leads if lead.contrast.relative == relative)
-        extremes = round(values[0], 9), round(values[-1], 9)
-        ends = [times(value) if relative else number(value, 2) for value in extremes]
-        sizes.append('a factor of ' * relative + ' to '.join(dict.fromkeys(ends)))
+    relative = any(lead.contrast.relative for lead in leads)
+    sizes = sorted(round(_size(study, lead, relative=relative), 9) for lead in leads)
+    ends = [times(size) if relative else number(size, 2) for size in (sizes[0], sizes[-1])]
+    amount = 'a factor of ' * relative + ' to '.join(dict.fromkeys(ends))
     seeds = min((lead.contrast.seeds for lead in leads if lead.contrast.drawn), default=0)
     remark = f' (significant, {seeds} seeds)' if seeds else ''
-    return [say('The lead over the next variant was {}{}.', ' or '.join(sizes), remark)]
+    return [say('The lead over the next variant was {}{}.', amount, remark)]
 
 
 def largest_lead(study: Study) -> list[Markup]:
@@ -54,13 +45,25 @@ def largest_lead(study: Study) -> list[Markup]:
     leads = _leads(study, winners=False)
     if not leads:
         return []
-    lead = max(leads, key=lambda one: log(one.size) if one.contrast.relative else one.size)
+    relative = any(lead.contrast.relative for lead in leads)
+    lead = max(leads, key=lambda one: _size(study, one, relative=relative))
     design, criterion = study.design, study.criterion
     parts = [
         say('{} for {}', criterion.format_mean(group), bold(design.variants[group.index]))
         for group in (lead.ahead, lead.behind)
     ]
     return [say('The largest lead was {}: {}, versus {}.', design.where(lead.place), *parts)]
+
+
+def _size(study: Study, lead: _Lead, *, relative: bool) -> float:
+    """Return a lead as a ratio above 1 if *relative*, and otherwise as an absolute difference."""
+    value = lead.contrast.value
+    if not relative:
+        return abs(value)
+    if not lead.contrast.relative:  # losses are compared by ratio only where they differ widely
+        low, high = sorted(map(study.criterion.mean, (lead.ahead, lead.behind)))
+        return high / low if low > 0 else np.inf
+    return max(value, 1 / value)
 
 
 def _leads(study: Study, *, winners: bool) -> list[_Lead]:

@@ -20,6 +20,7 @@ from analysis.report.benchmark import (
     tuned_settings,
     worst_case_table,
 )
+from analysis.report.brief import Brief
 from analysis.report.clients import client_tables
 from analysis.report.defenses import backdoor_sentence, backdoor_table, detection_table, with_costs
 from analysis.report.details import answer, details
@@ -52,7 +53,7 @@ from analysis.totals import find_varied_settings, totals
 from simulator.provenance import plugin_file
 from simulator.traces import IN_MEMORY
 
-__all__ = ['Content', 'Section', 'content', 'frames', 'render']
+__all__ = ['Content', 'Section', 'brief', 'content', 'frames', 'render']
 
 LISTED = 200  # runs that a report lists individually
 
@@ -84,6 +85,15 @@ class Content(NamedTuple):
     explanation: Figure | None = None
 
 
+def brief(study: Study) -> Brief:
+    """Return the headline, the notice and the first table of the report on *study*."""
+    if study.unfinished:
+        runs = single_runs(study)
+        return Brief(partial_headline(runs), _notice(study), progress_table(runs))
+    sentences = [*headline(study.worst_case or study), *backdoor_sentence(study)]
+    return Brief(sentences, _notice(study), _first_table(study))
+
+
 def content(study: Study) -> Content:
     """Build the text, figures and tables of the report on *study*."""
     questions = [q for q in dict.fromkeys(run.question for run in study.runs) if q]
@@ -91,18 +101,19 @@ def content(study: Study) -> Content:
     title = _first_question(questions[0]) if len(questions) == 1 else names
     questions = [_rest(questions[0])] if len(questions) == 1 else questions
     unfinished = single_runs(study)
+    sentences, notice, first_table = brief(study)
     if study.unfinished:
         return Content(
             title=title,
             name=names,
             questions=questions,
-            headline=partial_headline(unfinished),
+            headline=list(sentences),
             figure=partial_curves(unfinished),
-            table=progress_table(unfinished),
+            table=first_table,
             notes=[],
             sections=[],
             study=study,
-            notice=_notice(study),
+            notice=notice,
         )
     sections = _sections(study)
     if unfinished:
@@ -113,13 +124,13 @@ def content(study: Study) -> Content:
         title=title,
         name=names,
         questions=questions,
-        headline=[*headline(study.worst_case or study), *backdoor_sentence(study)],
+        headline=list(sentences),
         figure=figure,
-        table=_first_table(study),
+        table=first_table,
         notes=notes(study),
         sections=sections,
         study=study,
-        notice=_notice(study),
+        notice=notice,
         explanation=explanation(study, figure, (f for part in sections for f in part.figures)),
     )
 

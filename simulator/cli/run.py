@@ -196,6 +196,7 @@ def run(
     if as_json:
         click.echo(json.dumps(_json_output(report, outcomes), ensure_ascii=False, allow_nan=False))
     else:
+        _print_answers(list(by_scenario) if report else [])
         click.echo(report or (out if len(by_scenario) > 1 else next(iter(by_scenario))))
     if any(outcome.status == 'failed' for outcome in outcomes):
         sys.exit(1)
@@ -357,6 +358,16 @@ def _write_reports(
     return write(
         [folder for members in folders.values() for folder in members], out / 'report.html'
     )
+
+
+def _print_answers(homes: Sequence[Path]) -> None:
+    """Print the headline and first table of each report on stderr; stdout holds only the path."""
+    from analysis.report import answer_file
+
+    for home in homes:
+        answer = json.loads(answer_file(home / 'report.html').read_text(encoding='utf-8'))
+        title = f'{home.name}:\n' if len(homes) > 1 else ''
+        click.echo(f'\n{title}{answer["text"]}\n', err=True)
 
 
 def _json_output(report: Path | None, outcomes: Sequence[Outcome]) -> dict[str, Any]:

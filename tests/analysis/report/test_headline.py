@@ -236,7 +236,7 @@ def test_who_never_got_there_is_not_the_same_as_another_that_did_not(make_study,
         'Time to a test accuracy of 0.9 compared with the baseline, star: tree target reached '
         'more often in 1 of 3 cases, otherwise 0.50 to 1.00 times as much (significant in 1 of 2 '
         'cases); ring target missed like the baseline in 1 of 2 cases, target missed more often '
-        'in 1 of 2 cases. The differences are significant (5 seeds).'
+        'in 1 of 2 cases. Differences without a remark are significant (5 seeds).'
     )
 
 
@@ -862,24 +862,14 @@ def test_a_sweep_without_a_winner_gives_its_largest_lead(make_study):
     )
 
 
-@pytest.mark.parametrize(
-    ('compare', 'expected'),
-    [
-        (
-            {'baseline': 0},
-            'Training had a final test accuracy of 0.937 at 0 Byzantine nodes but diverged at 1. The '
-            'difference is significant (5 seeds).',
-        ),
-        (
-            None,
-            'Training had a final test accuracy of 0.937 at 0 Byzantine nodes and diverged at 1 '
-            'Byzantine node.',
-        ),
-    ],
-)
-def test_divergence_is_an_event_and_not_a_value(make_study, compare, expected):
+def test_divergence_is_an_event_and_not_a_value(make_study, tmp_path):
     figures = {('mean', 0): [0.937] * 5, ('mean', 1): [None] * 5}
-    study = make_study(
-        figures, by='final_accuracy', vary='adversary.workers.count', compare=compare
+    options = {'by': 'final_accuracy', 'vary': 'adversary.workers.count'}
+    assert answer(make_study(figures, compare={'baseline': 0}, **options)) == (
+        'Training had a final test accuracy of 0.937 at 0 Byzantine nodes but diverged at 1. The '
+        'difference is significant (5 seeds).'
     )
-    assert answer(study) == expected
+    assert answer(make_study(figures, folder=tmp_path / 'trend', **options)) == (
+        'Training had a final test accuracy of 0.937 at 0 Byzantine nodes and diverged at 1 '
+        'Byzantine node.'
+    )

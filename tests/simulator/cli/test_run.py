@@ -71,7 +71,10 @@ def lasting(folder):
 def test_a_run_leaves_what_the_design_says(place):
     result = bosphorus('run', 'small.yaml')
     assert (result.exit_code, result.stdout.splitlines()) == (0, ['runs/small/report.html'])
-    assert len(result.stderr.splitlines()) == 4
+    progress, headline, table, *_ = result.stderr.split('\n\n')
+    assert len(progress.splitlines()) == 4
+    assert 'took the least time' in ' '.join(headline.split())
+    assert {row.split()[0] for row in table.splitlines()} == {'variant', 'master', 'ring'}
     home = place / 'runs' / 'small'
     assert sorted(path.name for path in home.iterdir()) == [
         'master',
