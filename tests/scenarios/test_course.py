@@ -44,5 +44,9 @@ def test_each_report_makes_its_claim(tmp_path):
     assert result.exit_code == 0, result.stderr
     assert Path(result.stdout.splitlines()[-1]) == tmp_path / 'index.html'
     said = {file: claim(headline(file, tmp_path)) for file, _ in CLAIMS}
-    claimed = {file: claim(sentence) for file, sentence in CLAIMS}
-    assert {file: said[file][: len(claimed[file])] for file in claimed} == claimed
+    # an ellipsis skips text, such as a difference that is not significant, whose sign may vary
+    patterns = {
+        file: '[^(]*'.join(re.escape(claim(part)) for part in sentence.split('…'))
+        for file, sentence in CLAIMS
+    }
+    assert {file: said[file] for file in said if not re.match(patterns[file], said[file])} == {}
