@@ -68,7 +68,7 @@ def export(
     since: str,
     until: str | None,
 ) -> None:
-    """Export runs as a timeline, CSV files, model weights or a GIF, or to a tracker.
+    """Export runs to a timeline, CSV, weights, a GIF or a tracker.
 
     RUN is a run folder, or a folder that contains runs. --timeline and --weights require exactly
     one run. With multiple runs, --csv writes one subfolder per run. --gif shows up to four

@@ -40,7 +40,7 @@ def writer_class(name: str) -> type[Writer]:
     """
     must_be_known('tracker', name, TRACKERS)
     writer, library = TRACKERS[name]
-    remedy = f"Install it with `pip install 'bosphorus[{name}]'`."
+    remedy = f'Install it with `pip install {library}`.'
     spec = find_spec(library)
     if spec is None or spec.origin is None:  # a folder of logs may have the library's name
         raise BosphorusError(f'Tracking with {name} requires the package `{library}`. {remedy}')
