@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import errno
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import TYPE_CHECKING
 
 from simulator.errors import RunFolderError
@@ -13,7 +15,7 @@ from simulator.errors import RunFolderError
 if TYPE_CHECKING:
     from filelock import BaseFileLock
 
-__all__ = ['lock_folder']
+__all__ = ['has_record_locks', 'lock_folder']
 
 _UNSUPPORTED = {errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOTSUP}
 """The error codes of `flock` on file systems that lack it, such as some Lustre and NFS mounts."""
@@ -54,6 +56,19 @@ def lock_folder(folder: Path) -> Iterator[None]:
             lock.release()
         else:
             _release_and_remove(lock, path)
+
+
+def has_record_locks(folder: Path) -> bool:
+    """Return whether the file system of *folder* supports the `fcntl` locks that SQLite uses."""
+    if sys.platform != 'win32':
+        import fcntl
+
+        try:
+            with TemporaryFile(dir=folder, prefix='.', suffix='.tmp') as file:
+                fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except OSError as error:
+            return error.errno not in _UNSUPPORTED
+    return True
 
 
 def _acquire(path: Path) -> BaseFileLock:

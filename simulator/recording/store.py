@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from simulator.recording.encoding import decode, encode
+from simulator.recording.lock import has_record_locks
 
 __all__ = ['STORE', 'Store', 'StoreError', 'StoreFullError']
 
@@ -39,6 +40,8 @@ class Store:
     path : Path
     limit : float, optional
         The maximum size of the file in bytes.
+    is_foreign : bool
+        Whether the file belongs to a run whose folder this process has not locked.
 
     Examples
     --------
@@ -50,8 +53,9 @@ class Store:
     >>> store.remove()
     """
 
-    def __init__(self, path: Path, limit: float | None = None):
+    def __init__(self, path: Path, limit: float | None = None, *, is_foreign: bool = False):
         self.path = path
+        self._is_foreign = is_foreign
         self._limit = limit
         self._connection: sqlite3.Connection | None = None
 
@@ -126,7 +130,11 @@ class Store:
     def _connect(self, *, create: bool = False) -> sqlite3.Connection:
         if self._connection is None:
             is_new = not self.size
-            address = f'{self.path.absolute().as_uri()}?mode={"rwc" if create else "rw"}'
+            mode = 'rwc' if create else 'rw'
+            if not has_record_locks(self.path.parent):
+                # The folder's lock admits one writer, and no reader may roll back its transaction.
+                mode = f'{"ro" if self._is_foreign else mode}&nolock=1'
+            address = f'{self.path.absolute().as_uri()}?mode={mode}'
             self._connection = sqlite3.connect(address, _LOCK_SECONDS, uri=True)
             self._connection.execute('PRAGMA trusted_schema=OFF')
             if create and is_new:

@@ -164,11 +164,17 @@ class Resumption:
         else:
             return False
         self._reject(source, cause)
-        self.discard()
+        self._forget_attempt()
         return True
 
     def discard(self) -> None:
-        """Forget the current attempt, because the simulation starts again."""
+        """Forget the current attempt, because it has revealed more about the algorithm."""
+        if self._source is not None:
+            cause = 'the algorithm made a new kind of call, which changes its earlier rounds'
+            self._reject(self._source, cause)
+        self._forget_attempt()
+
+    def _forget_attempt(self) -> None:
         if self._source is not None:
             remove_notes(self._folder, 'resumed_from')
         self._store.remove()
@@ -220,7 +226,7 @@ class Resumption:
         return None
 
     def _copied(self, source: Source) -> Source:
-        self._store.copy_from(Store(source.folder / STORE))
+        self._store.copy_from(Store(source.folder / STORE, is_foreign=True))
         latest = read_head(self._store)
         head = latest.at_stop or latest
         if not head.bookmark.steps:

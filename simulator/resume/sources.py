@@ -45,10 +45,10 @@ def announce_store(folder: Path) -> None:
 def find_sources(folder: Path, manifest: Mapping[str, Any], stop: Stop) -> Sources:
     """Return the snapshots for the run in *folder*: its own, then those of shorter runs."""
     usable, obstacles = [], []
-    for other in _folders_with_stores(folder):
+    for other in _candidates(folder, manifest):
         is_own = other == folder
         try:
-            with closing(Store(other / STORE)) as store:
+            with closing(Store(other / STORE, is_foreign=not is_own)) as store:
                 head = read_head(store)
         except StoreError as error:
             if is_own or _manifest_of(other).get('resume_key') == manifest['resume_key']:
@@ -57,10 +57,9 @@ def find_sources(folder: Path, manifest: Mapping[str, Any], stop: Stop) -> Sourc
         if not is_own:
             head = head.at_stop or head
         if head.key != manifest['resume_key']:
-            if is_own or _is_superseded(_manifest_of(other), manifest):
-                reason = 'the code, data or settings have changed since the interruption'
-                kind = 'restarted' if head.bookmark.steps else 'no_snapshot'
-                obstacles.append(Diagnostic(_about(other, folder, reason), kind))
+            reason = 'the code, data or settings have changed since the interruption'
+            kind = 'restarted' if head.bookmark.steps else 'no_snapshot'
+            obstacles.append(Diagnostic(_about(other, folder, reason), kind))
         elif is_own or head.is_within(stop):
             if not head.bookmark.steps:
                 obstacles.append(Diagnostic(_about(other, folder, head.obstacle), 'no_snapshot'))
@@ -76,12 +75,22 @@ def find_sources(folder: Path, manifest: Mapping[str, Any], stop: Stop) -> Sourc
     return Sources(usable, obstacles)
 
 
-def _folders_with_stores(folder: Path) -> Iterator[Path]:
+def _candidates(folder: Path, manifest: Mapping[str, Any]) -> Iterator[Path]:
+    """Yield the folders whose stores concern the run in *folder*.
+
+    The stores of unrelated runs stay closed. Another machine may be writing them, and where locks
+    do not reach across machines, SQLite would take that for a crash and roll the write back.
+    """
     if (folder / STORE).exists():
         yield folder
-    if (folder.parent / _MARKER).exists():
-        others = (file.parent for file in sorted(folder.parent.glob(f'*/{STORE}')))
-        yield from (other for other in others if other != folder)
+    if not (folder.parent / _MARKER).exists():
+        return
+    for file in sorted(folder.parent.glob(f'*/{STORE}')):
+        if (other := file.parent) != folder:
+            earlier = _manifest_of(other)
+            has_same_key = earlier.get('resume_key') == manifest['resume_key']
+            if has_same_key or _is_superseded(earlier, folder, manifest):
+                yield other
 
 
 def _about(other: Path, folder: Path, reason: str) -> str:
@@ -95,7 +104,17 @@ def _manifest_of(folder: Path) -> Mapping[str, Any]:
         return {}
 
 
-def _is_superseded(earlier: Mapping[str, Any], manifest: Mapping[str, Any]) -> bool:
-    """Return whether *earlier* is an unfinished run that has the same place in its sweep."""
-    is_same_cell = all(earlier.get(key) == manifest[key] for key in ('vary', 'seed'))
-    return is_same_cell and earlier['status'] != 'finished'
+def _is_superseded(earlier: Mapping[str, Any], folder: Path, manifest: Mapping[str, Any]) -> bool:
+    """Return whether the run in *folder* is the first to replace the unfinished run *earlier*."""
+    if not _has_same_place(earlier, manifest) or earlier['status'] == 'finished':
+        return False
+    others = (file.parent for file in folder.parent.glob('*/manifest.json'))
+    return not any(
+        _has_same_place(later, manifest) and str(later['started']) > str(earlier['started'])
+        for later in (_manifest_of(other) for other in others if other != folder)
+    )
+
+
+def _has_same_place(first: Mapping[str, Any], second: Mapping[str, Any]) -> bool:
+    """Return whether two runs of a variant have the same place in their sweeps."""
+    return all(first.get(key) == second[key] for key in ('vary', 'seed'))

@@ -18,8 +18,10 @@ from zlib import crc32
 
 import numpy as np
 
+from simulator.catalogue import Choice
 from simulator.learning.arrays import Floats
 from simulator.learning.batches import Indices
+from simulator.learning.optimizers.optimizer import rule_of
 from simulator.recording.store import Store, StoreError
 from simulator.training.resume.diagnostics import Diagnostics
 from simulator.training.resume.values import SKIPPED, Tracked, Values
@@ -281,14 +283,21 @@ def observe(journal: Journal | None, compute: Callable[[], Result]) -> Result:
 
 
 def checksum_of(value: Any, start: int = 0) -> int:
-    """Return the CRC-32 of the arrays and numbers in nested tuples and lists."""
+    """Return the CRC-32 of the arrays, numbers and strings in nested tuples and lists.
+
+    It also covers slices, and the options of components and of built-in optimizers.
+    """
     if isinstance(value, np.ndarray | np.generic):
         return start if value.dtype.hasobject else crc32(np.ascontiguousarray(value).data, start)
-    if isinstance(value, int | float):
+    if isinstance(value, int | float | str | slice):
         return crc32(repr(value).encode(), start)
     if isinstance(value, tuple | list):
         for item in value:
             start = checksum_of(item, start)
+    elif isinstance(value, Choice):
+        return checksum_of((value.name, *value.options.values()), start)
+    elif callable(value) and (rule := rule_of(value)) is not None:
+        return checksum_of((rule.formula, *rule.options.values()), start)
     return start
 
 

@@ -342,6 +342,7 @@ class Aggregation:
         """
         first = vectors[0]
         choice = own_rule or self.choice
+        self._graph.check_arguments(own_rule, weights)
         if not keeps_state(choice):
             if weights is None and (own_rule is not None or first.is_model()):
                 return self._graph.derive(stateless(choice), *vectors, like=first, once=True)

@@ -185,6 +185,15 @@ class Graph:
             self.journal.check_value(value)
         return vector
 
+    def check_arguments(self, *arguments: Any) -> None:
+        """Have a replay verify values from a program that a skippable function has bound.
+
+        A replay verifies operands by itself. Built-in programs depend on nothing that could differ.
+        """
+        journal = self.journal
+        if journal is not None and journal.is_active and journal.has_user_code:
+            journal.check_value(arguments)
+
     def later(self, make: Callable[[], Vector], like: Vector) -> Vector:
         """Return a placeholder vector that is resolved by calling *make* when it is first used."""
         vector = self.derive(make, like=like, pure=False)
@@ -284,6 +293,7 @@ class Graph:
         *previous* to continue with the same optimizer state. *factors* scale the learning rate per
         step, and *extras* are the extra inputs that `wrap_optimizer` adds.
         """
+        self.check_arguments(optimizer)
         contribution = Contribution(EMPTY, batches, noise, optimizer, (), factors, worker)
         stepped = self._trained((start, previous, *extras, contribution), start.weight)
         if has_state(optimizer):

@@ -97,6 +97,7 @@ class Mixing:
                     "the node's own vector. Use weights that sum to at most 1."
                 )
         fixed_weights = tuple(map(float, weights))
+        self._graph.check_arguments(fixed_weights)
 
         def combine(own: Floats, *received: Floats) -> Floats:
             return self._combine(own, received, fixed_weights)  # type: ignore[no-any-return]

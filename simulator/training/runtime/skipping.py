@@ -77,7 +77,7 @@ def _check_inputs(journal: Journal, vectors: Sequence[Vector]) -> None:
                 journal.check_training(operand.batches, operand.factors)
             elif kind is float or kind is int:
                 numbers.append(operand)
-            elif kind is np.ndarray:
+            elif kind is np.ndarray or (journal.has_user_code and operand is not None):
                 journal.check_value(operand)
     journal.check(numbers)
 

@@ -125,6 +125,7 @@ class ModelUpdates:
     ) -> Vector:
         if optimizer is None:
             return model + (vector if factor == 1.0 else vector * factor)
+        self._graph.check_arguments(optimizer, factor)
         step, is_stateful = stepping(optimizer, factor)
         gradient = vector if vector.is_gradient else -vector
         previous = find_optimizer_state(node, node.memory, state_key) if is_stateful else None

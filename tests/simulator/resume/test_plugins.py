@@ -25,11 +25,12 @@ from tests.simulator.resume.conftest import (
 slow = pytest.mark.slow
 
 PLUGIN = '''
+import os
 from typing import NamedTuple
 
 import numpy as np
 
-from bosphorus.plugin import Optimizer, algorithm, warn
+from bosphorus.plugin import Optimizer, algorithm, sgd, warn
 
 
 @algorithm
@@ -44,6 +45,37 @@ def greedy(node):
         samples = node.samples(16)
         before, after = yield node.loss([node.model, node.model + change], samples)
         node.apply(change + history * (0.1 if after < before else 0.0))
+
+
+@algorithm
+def erratic(node):
+    """Pass a number that the run ID does not cover to one call of the first round."""
+    for round_ in node.rounds():
+        size = lambda call: 2 if (call, round_) == (os.environ['ERRATIC_CALL'], 1) else 1
+        trained = yield node.train(node.model, 1, sgd(lr=0.1 * size('train')))
+        node.send(node.others, 'model', model=trained)
+        models = yield node.collect('model', len(node.others))
+        mixed = yield node.mix(models, weights=[0.1 * size('mix')] * len(models))
+        weights = [size('aggregate'), *[1] * (len(models) - 1)]
+        center = yield node.aggregate(models, rule='geometric_median', weights=weights)
+        change = mixed - center
+        change = change.put(slice(0, size('put')), 0.0)
+        change = yield node.compute(np.multiply, change, np.float32(size('compute')))
+        node.model = center
+        node.apply(change, sgd(lr=0.5 * size('lr')), factor=size('factor'))
+        node.apply(mixed - center, sgd(lr=0.1))
+
+
+@algorithm
+def late(node):
+    """Call a collective only after the runtime has assumed that there is none."""
+    updates = 0
+    while node.running:
+        gradient = yield node.gradient(node.model)
+        if (updates := updates + 1) == 5:
+            gradient = yield node.all_reduce(gradient)
+        node.apply(gradient)
+        node.updated()
 
 
 class Velocity(NamedTuple):
@@ -74,7 +106,7 @@ def counting():
 
 
 BOSPHORUS = {
-    'training': {'greedy': greedy},
+    'training': {'greedy': greedy, 'erratic': erratic, 'late': late},
     'optimizers': {'heavy_ball': heavy_ball, 'counting': counting},
 }
 '''
@@ -138,6 +170,36 @@ def test_an_undeclared_algorithm_is_extended(plugins, tmp_path):
     extended = attempt(longer, tmp_path, plugins=plugins)
     assert extended.resumed_round >= 2
     assert_same_results(extended.folder, uninterrupted(longer, tmp_path, plugins=plugins).folder)
+
+
+@pytest.mark.parametrize(
+    'call',
+    [
+        'factor',
+        *(pytest.param(call, marks=slow) for call in ('lr', 'train', 'mix', 'aggregate')),
+        *(pytest.param(call, marks=slow) for call in ('put', 'compute')),
+    ],
+)
+def test_a_replay_notices_other_arguments(call, plugins, tmp_path, monkeypatch):
+    scenario = digits('erratic', rounds=4, servers=0, workers=3)
+    monkeypatch.setenv('ERRATIC_CALL', 'none')
+    if call == 'factor':
+        assert_resumes(scenario, tmp_path / 'same', plugins=plugins)
+    attempt(scenario, tmp_path, plugins=plugins, ctrl_c=3)
+    monkeypatch.setenv('ERRATIC_CALL', call)
+    again = attempt(scenario, tmp_path, plugins=plugins)
+    assert_same_results(again.folder, uninterrupted(scenario, tmp_path, plugins=plugins).folder)
+    assert 'the replay differs' in again.manifest['restarted']
+
+
+@slow
+def test_a_restart_after_resuming_is_reported(plugins, tmp_path):
+    scenario = digits('late', servers=0)
+    attempt(scenario, tmp_path, plugins=plugins, ctrl_c=2)
+    again = attempt(scenario, tmp_path, plugins=plugins)
+    assert again.notices[-1].startswith('Starting from round 1 because the algorithm made a new')
+    assert again.resumed_round is None
+    assert_same_results(again.folder, uninterrupted(scenario, tmp_path, plugins=plugins).folder)
 
 
 def test_a_warning_from_skipped_work_is_repeated(plugins, tmp_path):

@@ -1,5 +1,6 @@
 """A run that cannot be resumed exactly starts again, says why, and gives the right results."""
 
+import errno
 import shutil
 import sqlite3
 from contextlib import closing
@@ -98,6 +99,33 @@ def test_other_settings_start_again(out, tmp_path):
     changed = digits(rounds=5, learning={'batch_size': 8})
     whole = uninterrupted(changed, tmp_path)
     assert_restarts(whole, out, 'code, data or settings have changed', changed)
+
+
+def test_a_replaced_run_is_mentioned_once(out):
+    runs = [attempt(digits(rounds=1, learning={'batch_size': size}), out) for size in (4, 8)]
+    assert [len(run.notices) for run in runs] == [1, 0]
+
+
+def test_the_store_of_another_seed_is_not_opened(out):
+    [file] = out.rglob(STORE)
+    journal = file.with_name(f'{STORE}-journal')  # as during a write on another machine
+    journal.write_bytes(b'in progress' * 100)
+    assert not attempt(digits(rounds=1, seed=5), out).notices
+    assert journal.exists()
+
+
+def test_snapshots_need_no_file_locks(prepared, out, monkeypatch):
+    def unsupported(*_):
+        raise OSError(errno.ENOSYS, 'Function not implemented')
+
+    monkeypatch.setattr(pytest.importorskip('fcntl'), 'lockf', unsupported)
+    monkeypatch.setattr(store, '_LOCK_SECONDS', 0)
+    [file] = out.rglob(STORE)
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute('BEGIN EXCLUSIVE')  # SQLite now fails if it asks for a lock
+        runs = [attempt(digits(rounds=rounds), out, ALWAYS) for rounds in (4, 5)]
+    assert [run.resumed_round for run in runs] == [3, 3]
+    assert_same_results(runs[1].folder, prepared[0].folder)
 
 
 def test_resume_false_ignores_and_removes_the_snapshot(prepared, out):
