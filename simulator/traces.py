@@ -409,6 +409,7 @@ NOTES: Final[dict[str, str]] = {
     'resumed_from': 'the snapshot that the run continued from: id, round and wall_seconds',
     'restarted': 'why the run started from round 1 although an earlier one had done part of it',
     'snapshots_stopped': 'why the run saved no further snapshots',
+    'handed_over': 'set while an interrupted run waits to continue in a worker process',
     'model_round': 'in an unfinished run, the round after which model.npz was saved',
     'sums': 'size and sha256 of each file of a finished run, by path',
 }

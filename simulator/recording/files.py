@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import zipfile
@@ -104,6 +105,7 @@ def make_folder(path: Path) -> None:
 
 def _unwritable(path: Path, error: OSError) -> RunFolderError:
     reason = error.strerror or str(error)
-    return RunFolderError(
-        f'{path}: Cannot write to this path ({reason}). Use `--out` to choose another folder.'
-    )
+    remedy = 'Use `--out` to choose another folder.'
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):  # another folder would not have the snapshots
+        remedy = 'Free some space and repeat the command.'
+    return RunFolderError(f'{path}: Cannot write to this path ({reason}). {remedy}')

@@ -308,7 +308,9 @@ def _notes_of_earlier_attempt(path: Path, identity: Identity) -> dict[str, Any]:
     if earlier['id'] != identity.id:
         return {}
     notes = {key: earlier[key] for key in ('model_round',) if key in earlier}
-    if earlier['status'] in ('running', 'interrupted'):  # resuming replaces this
+    if earlier.get('handed_over'):
+        notes |= {key: earlier[key] for key in ('restarted',) if key in earlier}
+    elif earlier['status'] in ('running', 'interrupted'):  # resuming replaces this
         notes['restarted'] = 'the earlier attempt left no snapshot'
     return notes
 

@@ -16,9 +16,11 @@ from statistics import fmean
 from time import monotonic, process_time
 from typing import NamedTuple
 
+from simulator.errors import RunFolderError
 from simulator.memory import free_memory, peak_memory
 from simulator.recording import Progress
 from simulator.recording.curve_points import CurvePoint
+from simulator.recording.folder import note
 from simulator.sweep.job import Execute, Job, Outcome, Watcher
 from simulator.sweep.one import perform
 from simulator.sweep.supervisor import supervise
@@ -212,6 +214,8 @@ def run_adaptively(
         try:
             outcome = perform(job, execute, partial(report, job, waiting))
         except _RestartInWorkersError:
+            with suppress(RunFolderError):  # the worker reports a folder that it cannot write
+                note(job.folder, handed_over=True)
             break
         forecast.end_run(waiting)
         done += 1

@@ -163,7 +163,7 @@ def _digest(jobs: Sequence[Job]) -> str:
     settings = [
         [
             job.spec.variant,
-            without_folders(job.spec.resolved),
+            {**without_folders(job.spec.resolved), 'resume': None},  # it changes no result
             list(job.identity.notes.get('files', {}).values()),
             job.spec.search and job.spec.search.model_dump(),
         ]

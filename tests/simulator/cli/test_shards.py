@@ -117,7 +117,7 @@ def test_each_search_is_in_one_shard_and_gives_the_same_runs():
     ]
     with pytest.warns(bosphorus.BosphorusWarning, match='2 of 4 runs .* shard 2 of 2'):
         bosphorus.load('runs')
-    command('run', 'tuned.yaml', '--shard', '2/2')
+    command('run', 'tuned.yaml', '--shard', '2/2', '--set', 'resume=false')
     plan = read_plan(Path('runs/tuned'))
     assert plan.describe_missing() == ''
     merge_tables(plan)

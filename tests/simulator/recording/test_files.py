@@ -1,5 +1,6 @@
 """Files that are there and whole, or not there."""
 
+import errno
 import json
 import os
 import subprocess
@@ -20,6 +21,11 @@ JSON = st.recursive(
     lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner),
     max_leaves=8,
 )
+
+
+def test_a_full_disk_asks_for_space_and_not_for_another_folder(tmp_path):
+    with pytest.raises(RunFolderError, match='Free some space'), replacing(tmp_path / 'file'):
+        raise OSError(errno.ENOSPC, 'No space left on device')
 
 
 def test_a_failure_in_between_leaves_the_old_file(tmp_path):

@@ -14,6 +14,8 @@ from click.testing import CliRunner
 import bosphorus
 from simulator.cli import main
 from simulator.recording.store import STORE
+from simulator.runner import execute
+from simulator.sweep import _run_serially, parallelism
 from simulator.traces import read_manifest
 from tests.simulator.resume.conftest import ALWAYS, assert_same_results, attempt, digits
 
@@ -51,6 +53,24 @@ def test_a_lost_snapshot_is_a_warning_without_progress(tmp_path):
     [warning] = run_quietly(digits(), tmp_path)
     assert warning.kind == 'restarted'
     assert 'Starting from round 1 because resume.db is damaged' in str(warning)
+
+
+def test_switching_to_worker_processes_is_no_restart(tmp_path, monkeypatch, capsys):
+    def switch(forecast, progress, waiting):
+        forecast.processes = 2
+        raise parallelism._RestartInWorkersError
+
+    def supervise(jobs, start, processes, watcher, shrink):
+        return _run_serially(jobs, execute, watcher)
+
+    monkeypatch.setattr(parallelism._Forecast, 'observe', switch)
+    monkeypatch.setattr(parallelism, 'supervise', supervise)
+    bosphorus.run(digits(rounds=2, resume=False), out=tmp_path, jobs='auto')
+    output = capsys.readouterr().err
+    assert 'continuing in 2 processes' in output
+    assert 'Starting from round 1' not in output
+    [folder] = runs_in(tmp_path)
+    assert not {'restarted', 'handed_over'} & read_manifest(folder).keys()
 
 
 def test_the_model_of_an_interrupted_run_is_exported_with_a_note(tmp_path):
