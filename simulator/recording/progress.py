@@ -28,6 +28,8 @@ class Progress:
     notice, notice_kind : str
         A message about resuming the run, and its kind: ``'resumed'``, ``'restarted'`` if recorded
         work is lost, or ``'no_snapshot'``. Both are empty in an ordinary report.
+    replay_until : int
+        While the run replays skipped work, the round of its snapshot; otherwise 0.
     """
 
     rounds: int = 0
@@ -38,3 +40,4 @@ class Progress:
     share: float | None = None
     notice: str = ''
     notice_kind: str = ''
+    replay_until: int = 0

@@ -87,6 +87,7 @@ class Store:
 
     def write(self, values: Mapping[str, Any], obsolete: Iterable[str] = ()) -> None:
         """Delete the values called *obsolete* and store *values*, or else change nothing."""
+        added_bytes = 0
         try:
             connection = self._connect(create=True)
             if self._limit is not None:
@@ -94,13 +95,15 @@ class Store:
                 connection.execute(f'PRAGMA max_page_count={pages}')
             with connection:
                 connection.executemany('DELETE FROM item WHERE name=?', zip(obsolete))
-                rows = (_row(name, value) for name, value in values.items())
-                connection.executemany('REPLACE INTO item VALUES (?,?,?,?)', rows)
+                for name, value in values.items():
+                    row = _row(name, value)
+                    added_bytes += len(row[2]) + len(row[3]) + 2 * _PAGE_BYTES
+                    connection.execute('REPLACE INTO item VALUES (?,?,?,?)', row)
         except (TypeError, OverflowError) as error:
             raise StoreError(str(error)) from error
         except sqlite3.Error as error:
             is_full = getattr(error, 'sqlite_errorcode', None) == sqlite3.SQLITE_FULL
-            if is_full and self._disk_exceeds_limit():
+            if is_full and self._has_reached_limit(added_bytes):
                 raise StoreFullError(f'{STORE} has reached its size limit') from error
             raise StoreError(f'{STORE} cannot be written ({error})') from error
 
@@ -161,13 +164,15 @@ class Store:
                     return structure, contents
         raise StoreError(f'{STORE} is damaged (a value is missing or does not match its checksum)')
 
-    def _disk_exceeds_limit(self) -> bool:
-        """Return whether the disk has room for a file of the maximum size."""
+    def _has_reached_limit(self, added_bytes: int) -> bool:
+        """Return whether the limit has stopped a write, and not the disk or a quota."""
+        if self._limit is None or 2 * (self.size + added_bytes) < self._limit:
+            return False
         try:
             free = shutil.disk_usage(self.path.parent).free
         except OSError:
             return False
-        return self._limit is not None and free + self.size > self._limit
+        return free + self.size > self._limit
 
 
 def _row(name: str, value: Any) -> tuple[str, int, bytes, bytes]:

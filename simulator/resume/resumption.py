@@ -87,6 +87,8 @@ class Resumption:
             self._journal.check((progress.rounds, progress.simulated_seconds, progress.messages))
         if self._snapshots is not None:
             self._snapshots.round_done()
+        if self._source is not None and self._journal is not None and self._journal.is_replaying:
+            progress = replace(progress, replay_until=self._source.head.rounds)
         self._progress(progress)
 
     def interruptible(

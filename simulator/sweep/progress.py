@@ -99,7 +99,7 @@ class Lines(Watcher):
         """Print the state of all active runs if the interval has elapsed."""
         now = monotonic()
         sample = _Sample(now, progress)
-        self._tally.shares[job.folder] = progress.share or 0.0
+        self._tally.progressed(job, progress)
         self._latest[job.folder] = (job, sample)
         is_first = self._printed.setdefault(job.folder, sample) is sample
         if self._runs_alone or now < self._due or is_first:  # one sample gives no speed
@@ -107,7 +107,9 @@ class Lines(Watcher):
         self._due = now + min(max((now - self._began) / 10, MIN_INTERVAL), MAX_INTERVAL)
         for folder, (active, latest) in self._latest.items():
             if latest is not self._printed[folder]:
-                parts = [*_state(latest.progress), _time_left(self._printed[folder], latest)]
+                parts = _state(latest.progress)
+                if not latest.progress.replay_until:
+                    parts.append(_time_left(self._printed[folder], latest))
                 _print_line(f'{label(active)}: {", ".join(parts)}')
                 self._printed[folder] = latest
         if self._runs > 1:
@@ -185,7 +187,7 @@ class Bars(Watcher):
 
     def progressed(self, job: Job, progress: RunProgress) -> None:
         """Update the run's progress bar."""
-        self._tally.shares[job.folder] = progress.share or 0.0
+        self._tally.progressed(job, progress)
         rate = self._rates[job.folder].of(progress.messages)
         self.shown.update(
             self._rows[job.folder],
@@ -230,7 +232,16 @@ class Tally:
         self.shares: dict[Path, float] = {}
         self._runs = runs
         self._done = self._skipped = self._failed = 0
+        self._replayed: dict[Path, float] = {}  # fractions of runs, which took almost no time
         self._began = monotonic()
+
+    def progressed(self, job: Job, progress: RunProgress) -> None:
+        """Update the completed fraction of an active run."""
+        self.shares[job.folder] = fraction = progress.share or 0.0
+        if progress.replay_until:
+            self._replayed[job.folder] = fraction
+        elif fraction < self._replayed.get(job.folder, 0.0):  # it has started again
+            del self._replayed[job.folder]
 
     def ended(self, outcome: Outcome) -> None:
         """Update the counters when a run ends."""
@@ -251,9 +262,10 @@ class Tally:
     def seconds_left(self) -> float | None:
         """Estimate the remaining time in seconds, or return None if there is no progress yet."""
         executed = self._done - self._skipped + sum(self.shares.values())
-        if not executed:
+        computed = executed - sum(self._replayed.values())
+        if computed < 1e-9:
             return None
-        return (monotonic() - self._began) * (self._runs - self._skipped - executed) / executed
+        return (monotonic() - self._began) * (self._runs - self._skipped - executed) / computed
 
 
 def _clock(seconds: float) -> str:
@@ -287,6 +299,8 @@ class Rate:
 
 
 def _state(progress: RunProgress) -> list[str]:
+    if progress.replay_until:
+        return [f'replaying round {progress.rounds} of {progress.replay_until}']
     parts = [f'round {progress.rounds}', f'{progress.simulated_seconds:.4g} s']
     if progress.loss is not None:
         parts.append(f'loss {progress.loss:.3g}')

@@ -36,6 +36,7 @@ class Attempt:
     trainings: int = 0
     calls: int = 0
     notices: list[str] = field(default_factory=list)
+    replayed_rounds: list[int] = field(default_factory=list)
     is_finished: bool = False
 
     @property
@@ -93,6 +94,8 @@ def attempt(scenario, out, resume=RARELY, *, plugins=(), ctrl_c=None, kill=None,
             signal.raise_signal(signal.SIGINT)
 
     def progress(report):
+        if report.replay_until:
+            result.replayed_rounds.append(report.rounds)
         if report.notice:
             result.notices.append(report.notice)
         elif report.rounds == ctrl_c:

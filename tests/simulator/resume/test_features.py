@@ -133,7 +133,7 @@ def test_an_interrupted_run_leaves_its_latest_model(tmp_path):
     attempt(digits(), tmp_path, ctrl_c=1)  # during the replay
     np.testing.assert_array_equal(parameters_in(cut.folder), expected)
     finished = attempt(digits(), tmp_path)
-    assert finished.resumed_round == 3
+    assert (finished.resumed_round, finished.replayed_rounds) == (3, [1, 2])
     assert 'model_round' not in finished.manifest
     assert finished.summary['wall_seconds'] > finished.manifest['resumed_from']['wall_seconds']
 

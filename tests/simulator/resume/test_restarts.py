@@ -191,7 +191,9 @@ def test_a_full_disk_keeps_the_previous_snapshot(prepared, out, monkeypatch):
 
     def fail_at_head(name, value):
         if name == 'head':  # the last item of a snapshot
-            raise sqlite3.OperationalError('database or disk is full')
+            error = sqlite3.OperationalError('database or disk is full')
+            error.sqlite_errorcode = sqlite3.SQLITE_FULL  # as with a quota, the disk has room
+            raise error
         return make_row(name, value)
 
     with monkeypatch.context() as patch:

@@ -142,3 +142,17 @@ def test_time_left_follows_the_recent_speed(clock, capsys, shares, left):
         clock[0] = 10.0 * step
         lines.progressed(job(0), Progress(step, share=share))
     assert capsys.readouterr().err.splitlines()[-1] == f'Multi-Krum: round 2, 0 s, {left}'
+
+
+def test_a_replay_is_labeled_and_does_not_count_as_speed(clock, capsys):
+    lines = Lines(2)
+    lines.progressed(job(0), Progress(1, share=0.01, replay_until=80))
+    clock[0] = 10.0
+    lines.progressed(job(0), Progress(80, share=0.8, replay_until=80))
+    assert capsys.readouterr().err.splitlines() == [
+        'Multi-Krum: replaying round 80 of 80',
+        'all runs: 0/2, 1 running',
+    ]
+    clock[0] = 60.0
+    lines.progressed(job(0), Progress(90, share=0.9))
+    assert capsys.readouterr().err.endswith('all runs: 0/2, 1 running, 11:00 left\n')
