@@ -45,7 +45,7 @@ def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, mon
     write(USERS)
     monkeypatch.chdir(tmp_path)
     [spec] = load_text(SCENARIO, 'a.yaml')
-    assert spec.resolved['learning']['partition'] == {'column': {'name': 'user'}}
+    assert spec.resolved['learning']['partition'] == {'column': {'name': 'user', 'in_order': False}}
     data, shards = load_and_partition(spec.scenario.learning, 0, 3)
     assert [len(set(data.columns['user'][shard])) for shard in shards] == [1, 1, 1]
     [spec] = load_text(SCENARIO, 'a.yaml', sets=['learning.partition=iid'])
