@@ -52,7 +52,7 @@ doctest: $(READY)
 UNMEASURED := -p no:benchmark --ignore tests/benchmarks
 
 unit: $(READY)
-	$(BIN)/pytest -n auto --dist worksteal -m 'not slow and not torch' $(UNMEASURED) tests
+	$(BIN)/pytest -n auto --dist worksteal -m 'not (slow or torch or ci)' $(UNMEASURED) tests
 
 # Run the kernel tests again with bounds checking.
 KERNEL_TESTS := $(foreach what,kernel fair fifo computations failures graph growth fabric,\
@@ -68,8 +68,9 @@ test-slow: boundscheck
 test-combinations: $(READY) kernel
 	$(BIN)/python -m tests.combinations --jobs 0 '$(only)'
 
-# Test each feature on its own, and the slow federated tests.
+# Run the costly tests, each feature on its own, and the slow federated tests.
 test-ci: $(READY) kernel
+	$(BIN)/pytest -n auto --dist worksteal -m 'ci and not torch' $(UNMEASURED) tests
 	$(BIN)/python -m tests.combinations --jobs 0 --features 1
 	$(BIN)/pytest -n auto --dist worksteal -m 'slow and not torch' $(UNMEASURED) \
 		tests/simulator/training/federated tests/combinations
@@ -98,7 +99,8 @@ with-torch: $(READY)
 	$(BIN)/python -m pip install -qq -c .ci/constraints.txt torch==2.13.0 $(WITH_TORCH)
 
 torch: with-torch
-	$(BIN)/pytest -m torch $$(grep -rl --include='*.py' 'mark\.torch' tests)
+	$(BIN)/pytest -n auto --dist worksteal -m torch $(UNMEASURED) \
+		$$(grep -rl --include='*.py' 'mark\.torch' tests)
 
 # Run the tests of `--track` against the real libraries, which `make test` does not install.
 .PHONY: test-trackers trackers

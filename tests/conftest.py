@@ -46,9 +46,27 @@ def pytest_collection(session):
 
 @pytest.hookimpl(tryfirst=True)  # before any are taken by their markers
 def pytest_collection_modifyitems(items):
-    """Let combinations be slow tests in a matrix whose values have all stood in two others."""
+    """Select the cases of large and costly tests that `make test` runs."""
+    shuffled = sorted(items, key=lambda item: crc32(item.nodeid.encode()))
+    sample_matrices(shuffled)
+    sample_costly_tests(shuffled)
+
+
+def sample_costly_tests(items):
+    """Leave all but every eighth case of a costly test to `make test-ci`."""
     seen = Counter()
-    for item in sorted(items, key=lambda item: crc32(item.nodeid.encode())):
+    for item in items:
+        if item.get_closest_marker('costly') and not item.get_closest_marker('slow'):
+            test = item.nodeid.partition('[')[0]
+            seen[test] += 1
+            if seen[test] % 8:
+                item.add_marker('ci')
+
+
+def sample_matrices(items):
+    """Mark a combination as slow if each of its values occurs in two earlier ones."""
+    seen = Counter()
+    for item in items:
         if item.get_closest_marker('matrix'):
             values = {(item.originalname, value) for value in item.callspec.id.split('-')}
             if min(seen[value] for value in values) < 2:

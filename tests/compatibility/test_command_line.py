@@ -4,6 +4,7 @@ import json
 import shutil
 
 import click
+import pytest
 from click.testing import CliRunner
 
 from simulator.cli import main
@@ -48,6 +49,7 @@ def missing_keys(old, new, path):
         yield path
 
 
+@pytest.mark.costly
 def test_json_output_keeps_its_keys(release, tmp_path, monkeypatch):
     monkeypatch.chdir(shutil.copytree(release / 'inputs', tmp_path / 'inputs'))
     recorded = json.loads((release / 'outputs' / 'json.json').read_text('utf-8'))

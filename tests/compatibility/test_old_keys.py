@@ -142,6 +142,7 @@ def assert_answers(current, stored, path=''):
         assert current == stored, path
 
 
+@pytest.mark.costly
 def test_every_stored_key_answers(release):
     for run in load([release / 'runs', release / 'outputs' / 'runs']).runs:
         assert_answers(run.scenario, stored_scenario(run))

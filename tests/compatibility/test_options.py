@@ -153,11 +153,13 @@ def assert_migrates(name, stored, manifest):
     assert not difference, f'{name}: add the old behavior of these options to {TABLE}'
 
 
+@pytest.mark.costly
 def test_a_migrated_scenario_is_what_this_version_resolves(release):
     for name, stored, manifest in stored_scenarios(release):
         assert_migrates(name, stored, manifest)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('commit', ['871748b', LAST_RELEASE])
 def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases, commit):
     release = releases / commit

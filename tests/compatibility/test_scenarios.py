@@ -64,6 +64,7 @@ def load_shipped(release, *sets, **options):
     return len(files)
 
 
+@pytest.mark.costly
 def test_shipped_scenarios_of_a_release_are_valid(format1_release):
     assert load_shipped(format1_release, seed=1, checks=no_checks) > 50
 
@@ -73,6 +74,7 @@ def test_shipped_scenarios_of_a_release_pass_all_checks(release):
     assert load_shipped(release) > 50
 
 
+@pytest.mark.costly
 def test_shipped_scenarios_keep_their_names_and_paths(release):
     for file in (release / 'scenarios').rglob('*.yaml'):
         relative = file.relative_to(release / 'scenarios')

@@ -141,6 +141,7 @@ def test_a_newer_format_is_reported_but_not_called_damaged(release, tmp_path):
     assert '0 damaged' in result.output
 
 
+@pytest.mark.costly
 def test_every_table_keeps_its_columns(release):
     results = simulator.load(release / 'runs')
     assert len(results.totals()) == count_runs(release)
@@ -187,6 +188,7 @@ def test_a_scenario_run_by_both_releases_counts_once(releases):
         assert len(older) == len(kept)
 
 
+@pytest.mark.costly
 def test_a_scenario_file_resolves_to_the_variants_that_it_stored(release):
     for folder in (release / 'runs').iterdir():
         stored = [settings_of(run.scenario) for run in load(folder).runs]
@@ -223,6 +225,7 @@ def test_a_resolved_scenario_reruns_with_the_same_result(release, tmp_path):
             assert again.summary[key] == pytest.approx(run.summary[key], rel=1e-4), (name, key)
 
 
+@pytest.mark.costly
 def test_every_resolved_scenario_reruns_with_the_same_summary_keys(format1_release, tmp_path):
     for run in load(format1_release / 'runs').runs:
         assert_rerun_matches(run, tmp_path)
@@ -264,6 +267,7 @@ def test_varied_keys_keep_their_spelling_and_match_new_runs(release, tmp_path):
     assert all('learning.batch_size' in run.vary for g in groups for run in g.runs)
 
 
+@pytest.mark.costly
 def test_the_csv_files_of_a_sweep_keep_their_columns(release, tmp_path):
     [file] = (release / 'inputs').glob('*search.yaml')
     simulator.run(file, out=tmp_path, progress=False)
@@ -300,6 +304,7 @@ def test_export(release, tmp_path):
     assert json.loads((tmp_path / 't.json').read_text())['traceEvents']
 
 
+@pytest.mark.costly
 def test_report_of_old_and_new_runs(releases, tmp_path):
     folders = [releases / '5acbe13' / 'runs' / 'gossip', releases / '871748b' / 'runs' / 'diloco']
     text = write(folders, tmp_path / 'report.md', form='md').read_text('utf-8')

@@ -116,6 +116,7 @@ def test_any_length_will_do(name):
             assert decode(data, compressor.form, d).tobytes() == packet.vector.tobytes()
 
 
+@pytest.mark.costly
 def test_it_keeps_its_promises(compressor):
     for check in select_checks(compressor):
         check(compressor, np.random.default_rng(0))

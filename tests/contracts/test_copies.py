@@ -205,6 +205,7 @@ def test_a_copy_has_the_properties_of_the_original(kind):
             assert catalogue.entry(PREFIX + name).properties == catalogue.entry(name).properties
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('kind', 'name'),
     [

@@ -153,6 +153,7 @@ def test_its_layers_share_out_its_parameters_and_its_flops(make, task):
     assert model.forward_flops == sum(layer.flops for layer in model.layers) > 0
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pairs([case for case in CASES if case[0] not in COUNTS])
 def test_its_gradient_agrees_with_finite_differences(make, task):
@@ -239,6 +240,7 @@ def test_one_vector_may_serve_all_workers(make, task):
     assert all((a == b).all() for a, b in zip(one, many, strict=True))
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @all_pairs
 def test_evaluation_is_the_mean_over_samples_of_one_model_or_of_many(make, task):

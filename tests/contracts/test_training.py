@@ -91,6 +91,7 @@ def figures(algorithm, *features):
     return try_scenario(scenario_of(algorithm, *features))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('feature', [None, 'compression', 'attacks on values'])
 @pytest.mark.parametrize('algorithm', ALGORITHMS)
 def test_times_that_are_said_to_be_certain_are_those_of_any_seed(tmp_path, algorithm, feature):
@@ -118,6 +119,7 @@ def plain():
     return of
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('feature', FEATURES)
 @pytest.mark.parametrize('algorithm', ALGORITHMS)

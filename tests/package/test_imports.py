@@ -63,6 +63,7 @@ def test_the_plugin_module_has_all_names_of_its_predecessor():
         from bosphorus.plugin import algoritm  # noqa: F401
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('script', 'jobs'),
     [

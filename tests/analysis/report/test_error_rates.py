@@ -20,6 +20,7 @@ def upper_bound(studies):
     return 0.05 + 2.5 * (0.05 * 0.95 / studies) ** 0.5
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('variants', [2, 5, 10])
 def test_equal_variants_are_rarely_ranked(variants):
     assert rate(simulation['ranking'], variants, 200) <= upper_bound(200)

@@ -190,6 +190,7 @@ def test_results_that_were_cached_before_an_edit_are_found():
     assert trace_component(function).untracked == ()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     'cell', ['import yaml\nf = lambda: yaml.dump', 'def f():\n from yaml import dump']
 )

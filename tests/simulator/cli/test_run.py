@@ -99,6 +99,7 @@ def test_a_run_leaves_what_the_design_says(place):
         assert float(row['simulated_seconds']) == pytest.approx(predicted)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('words', [['--format', 'md'], ['--out', 'runs/small/report.md']])
 def test_a_report_may_be_markdown(place, words):
     bosphorus('run', 'small.yaml', '--no-report')
@@ -191,6 +192,7 @@ def test_without_a_report_the_folder_is_named(place):
     assert not (place / 'runs' / 'small' / 'report.html').exists()
 
 
+@pytest.mark.costly
 def test_several_scenarios_are_compared(place):
     text = SCENARIO.partition('variants')[0]
     (place / 'small.yaml').write_text(text)
@@ -214,6 +216,7 @@ def course(place):
     return place / 'course'
 
 
+@pytest.mark.costly
 def test_an_index_leads_to_the_reports_of_a_folder(course, place):
     result = bosphorus('run', 'course', '--seed', 1, '--json')
     assert json.loads(result.stdout)['report'] == 'runs/index.html'
@@ -293,6 +296,7 @@ BOSPHORUS = {'topologies': {'pair': pair}}
 """
 
 
+@pytest.mark.costly
 def test_the_command_in_a_report_repeats_a_run_that_used_a_plug_in(place, monkeypatch):
     (place / 'pair.py').write_text(PLUGIN)
     words = ['run', 'small.yaml', '--set', 'cluster.topology=pair']
@@ -395,6 +399,7 @@ vary: {seed: [1, 2]}
 """
 
 
+@pytest.mark.costly
 def test_a_search_comes_before_the_runs_that_are_compared(place):
     (place / 'tuned.yaml').write_text(SEARCH)
     planned = json.loads(bosphorus('run', 'tuned.yaml', '--dry-run', '--json').stdout)

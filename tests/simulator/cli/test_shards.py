@@ -68,6 +68,7 @@ def notice(home):
     return json.loads(Path(home, 'report-data', 'answer.json').read_text())['notice']
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('shards', [4, 9])
 def test_shards_are_disjoint_complete_and_balanced(shards):
     files = ('sweep.yaml', 'teacher.yaml')

@@ -66,6 +66,7 @@ def test_collectives_of_ranks_that_come_when_they_like(sharing, seed):
     assert_same(world)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('sharing', SHARING)
 @few(20)
 @given(name=st.sampled_from(sorted(COLLECTIVES)), ranks=st.integers(2, 6), seed=seeds)

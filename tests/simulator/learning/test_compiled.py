@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 NORMALIZE = """
 import numpy as np
 from simulator.learning import compiled
@@ -17,6 +19,7 @@ print([each.tobytes().hex() for each in found])
 """
 
 
+@pytest.mark.costly
 def test_the_first_process_finds_the_same_bits_as_the_next(tmp_path):
     environment = {**os.environ, 'NUMBA_CACHE_DIR': str(tmp_path)}
     command = [sys.executable, '-c', NORMALIZE]

@@ -35,6 +35,7 @@ def random_execution(seed, **world):
     return problem, executor, executor.run(placement)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('scheduler', sorted(SCHEDULERS))
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds)

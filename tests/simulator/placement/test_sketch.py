@@ -7,6 +7,7 @@ from simulator.errors import PlacementError
 from simulator.registry import OPERATION_GRAPHS
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('name', 'options'),
     [

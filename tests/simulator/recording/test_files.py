@@ -38,6 +38,7 @@ def test_a_failure_in_between_leaves_the_old_file(tmp_path):
     assert list(tmp_path.iterdir()) == [path]
 
 
+@pytest.mark.costly
 @settings(max_examples=30, deadline=None)  # it writes files
 @given(content=st.dictionaries(st.text(), JSON))
 def test_json_reads_back(content, tmp_path_factory):

@@ -76,6 +76,7 @@ def test_measures_that_no_run_would_have_are_refused(by, more, words):
     assert words in str(error.value)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('training', 'more', 'may_differ', 'differ'),
     [

@@ -269,6 +269,7 @@ RUN_CASES = {  # each of the four workers has about 360 samples
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(('limited', 'unaffected', 'kind'), RUN_CASES.values(), ids=RUN_CASES)
 def test_run_warns_only_where_the_limitation_applies(limited, unaffected, kind, tmp_path):
     assert kind in summary_of(limited, tmp_path / 'limited')['doubt_kinds']

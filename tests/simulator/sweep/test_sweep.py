@@ -70,6 +70,7 @@ def test_a_run_that_fails_says_why_and_the_others_go_on(tmp_path, stand_in, jobs
     assert (todo[0].folder / 'metrics' / 'part-00000.parquet').exists()
 
 
+@pytest.mark.costly
 @posix
 def test_a_killed_process_is_replaced_and_its_run_redone(tmp_path, stand_in, jobs, lasting):
     log = Log()
@@ -180,6 +181,7 @@ def wait_until(condition):
         time.sleep(0.02)
 
 
+@pytest.mark.costly
 @posix
 @pytest.mark.parametrize(
     ('processes', 'how'),

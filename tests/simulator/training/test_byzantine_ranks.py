@@ -145,6 +145,7 @@ def test_honest_ranks_are_measured(reduce_):
     assert rated == set(range(8)) - {BYZANTINE}
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize(
     'name', [n for n in ATTACKS if ATTACKS.entry(n).properties.acts_on != 'time']

@@ -275,6 +275,7 @@ def test_a_collective_that_was_broken_begins_anew(make_experiment, train):
     assert experiment.clock.now == pytest.approx(1 + whole.clock.now)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
 def test_no_end_of_churn_keeps_a_run_alive_that_cannot_go_on(make_experiment, train, kind):
     experiment = make_experiment(stop={'rounds': 1000})

@@ -78,6 +78,7 @@ UNLIKE = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('topology', UNLIKE)
 @pytest.mark.parametrize(
     ('algorithm', 'rel'),
@@ -171,6 +172,7 @@ def test_trees_of_several_channels_use_all_network_cards(algorithm, tmp_path):
     assert several['bus_bandwidth'] > 4 * one['bus_bandwidth']
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('size', ['1 kB', '1 MB', '1 GB'])
 @pytest.mark.parametrize(

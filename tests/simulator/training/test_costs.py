@@ -49,6 +49,7 @@ def scenario(training, *, cluster=None, **sections):
     }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('name', KINDS)
 def test_all_that_is_charged_grows_with_the_model_that_a_small_one_stands_for(name, tmp_path):
     """Without latencies, 8 times the bytes and operations take 8 times as long.

@@ -76,6 +76,7 @@ CLOCKS = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('clock', CLOCKS, ids=str)
 @pytest.mark.parametrize('more', [{}, {'compression': ['int8']}, {'shards': 2}], ids=str)
@@ -91,6 +92,7 @@ ON_VALUES = [name for name in ATTACKS if ATTACKS.entry(name).properties.acts_on 
 FIT = [name for name in ON_VALUES if not ATTACKS.entry(name).properties.needs_receiver]
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('rule', ['mean', {'krum': {'f': 1}}], ids=str)
 @pytest.mark.parametrize('attack', FIT)
@@ -142,6 +144,7 @@ def test_under_asp_a_round_of_attacks_is_what_the_byzantine_node_wants(attacked)
     assert np.median(found.model) < -10
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('clock', ['asp', {'ssp': {'staleness': 2}}], ids=str)
 def test_a_rule_over_a_buffer_stands_what_a_mean_does_not(attacked, clock):
     loud = {'gaussian': {'deviation': 200.0}}

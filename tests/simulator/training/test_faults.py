@@ -83,6 +83,7 @@ def test_a_scenario_may_hold_every_fault():
     assert messages(short_run({'parameter_server': {}}, cluster, width=4, hidden=[])) == []
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('kind', OPTIONS)
 @pytest.mark.parametrize('fault', PASSING)

@@ -46,6 +46,7 @@ def simulate(tmp_path):
     return simulate
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('algorithm', 'options', 'option', 'rounds', 'servers'),
     [
@@ -99,6 +100,7 @@ def test_a_peer_with_too_few_models_keeps_its_own():
     assert by_rule(own, attack * 3, [0.25] * 3, rule=RULES.read({'krum': {'f': 1}})) == own
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('rule', [{'trimmed_mean': {'f': 1}}, 'median'])
 def test_one_attacker_does_not_pass_a_robust_rule_in_epidemic_gossip(simulate, rule):
     training = {'gossip': {'protocol': 'epidemic', 'aggregation': rule}}

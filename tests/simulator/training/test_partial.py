@@ -257,6 +257,7 @@ def test_it_goes_together_with_everything(reduce_, options, late):
     np.testing.assert_array_equal(run.spans, again.spans)
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('timeout', [None, '15 ms'])
 @pytest.mark.parametrize('options', OTHERS)

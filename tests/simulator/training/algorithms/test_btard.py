@@ -49,6 +49,7 @@ def bans(make_experiment, train):
     return run
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('attack', ['sign_flip', 'label_flip', 'zero', 'nan'])
 def test_all_byzantine_nodes_are_banned_and_nobody_else(bans, attack):
     assert bans(attack).keys() == {1, 4}

@@ -47,6 +47,7 @@ def test_scaffold_with_momentum_and_unequal_steps_reaches_the_optimum(fit_consta
     assert biases[-1] == pytest.approx(TARGETS.mean(), abs=2e-3)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('options', 'rounds'),
     [

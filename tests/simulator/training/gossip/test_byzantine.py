@@ -149,6 +149,7 @@ def test_they_attack_in_their_period_only(attacked):
     np.testing.assert_array_equal(honest.models, later.models)
 
 
+@pytest.mark.costly
 def test_knowledge_of_ones_own_is_less(attacked):
     attack = {'scaled': {'factor': -3.0}}
     runs = [attacked(attack, knowledge=each, start='own', rounds=2) for each in ('all', 'own')]
@@ -219,6 +220,7 @@ def test_an_attack_is_compressed_as_any_model(attacked):
     np.testing.assert_allclose(packed.average, plain.average, atol=0.1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('attack', [None, 'sign_flip', 'little_is_enough', 'equivocate'])
 @pytest.mark.parametrize('protocol', ['dpsgd', 'pairwise', {'push': {'period': '5 ms'}}, 'pull'])
 def test_compression_that_loses_nothing_changes_nothing(attacked, protocol, attack):

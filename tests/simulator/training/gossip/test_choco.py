@@ -42,6 +42,7 @@ def test_it_is_the_algorithm_of_the_paper(tools, sigma):
     np.testing.assert_allclose(run.models, models, atol=1e-5)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     'compression',
     [

@@ -39,6 +39,7 @@ def test_every_fault_is_under_test():
     assert set(FOR_A_WHILE) == set(FAULTS)
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('fault', FOR_A_WHILE)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
@@ -51,6 +52,7 @@ def test_what_passes_is_survived(tools, protocol, fault):
     assert run.summary['consensus'] < 0.1
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('fault', FOR_GOOD)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
@@ -71,6 +73,7 @@ def test_without_a_timeout_it_ends_with_a_diagnosis(tools, protocol, fault):
         tools.gossip(experiment, protocol, **options_of(protocol))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('protocol', [*PROTOCOLS, {'push_sum': {'staleness': 2}}], ids=str)
 def test_peers_that_come_and_go_by_chance(tools, protocol):
     experiment = tools.make('torus', workers=9, stop={'rounds': 30}, rate=0.1)

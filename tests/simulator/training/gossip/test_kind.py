@@ -32,6 +32,7 @@ def small(topology):
     return {key: value for key, value in options.items() if key in known}
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('topology', PLACES)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
@@ -54,6 +55,7 @@ def test_one_and_two_peers(tools, protocol, workers):
     assert run.summary['messages'] > 0 or workers == 1
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_every_protocol_learns(tools, protocol):
     experiment = tools.make('star', workers=5, rounds=60, rate=0.5, sigma=0.5)

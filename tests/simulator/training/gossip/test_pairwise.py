@@ -21,6 +21,7 @@ def test_the_mean_is_kept_and_the_peers_agree(tools, topology, workers, sigma):
     assert run.summary['consensus'] < 0.05 * np.linalg.norm(run.starts - expected, axis=1).mean()
 
 
+@pytest.mark.costly
 @settings(max_examples=12, deadline=None, phases=[Phase.generate])
 @given(
     seed=st.integers(0, 1000),

@@ -30,6 +30,7 @@ def test_one_peer_at_a_time_agrees_exactly_after_log_n_rounds(tools):
     assert run.summary['messages'] == 3 * 8
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('overlay', [*DIRECTED, None])
 @pytest.mark.parametrize('staleness', [pytest.param(0, marks=pytest.mark.slow), 2])
 def test_no_share_is_lost_however_late_it_is(tools, staleness, overlay):

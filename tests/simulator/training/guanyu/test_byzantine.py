@@ -216,6 +216,7 @@ def test_knowledge_of_ones_own_is_less(agree):
     assert not np.allclose(runs[0].model, runs[1].model)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     'name', [n for n in ATTACKS if not ATTACKS.entry(n).properties.needs_receiver]
 )
