@@ -94,8 +94,6 @@ WARNINGS = [
     ),
     # Updates are scaled to one norm, so CGE cannot find the attacker.
     (Cells({'gauntlet'}, {'attacker'}), 'rule_bypassed'),
-    # The weight of an edge server still includes a client that left.
-    (Cells({'hierarchy'}, {'leave'}, {'wide_clipping', 'other_weighting'}), 'biased_objective'),
     # SCAFFOLD keeps the last control variate of a client that left.
     (Cells({'scaffold'}, {'leave'}), 'biased_objective'),
     # A robust rule does not keep the server's control variate at the mean of the clients'.

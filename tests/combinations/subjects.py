@@ -73,6 +73,11 @@ def damp_epochs(setup):
         setup.gain /= 2
 
 
+def keep_edge_weights(setup):
+    """Expect the cloud to weight an edge server by all of its clients, including absent ones."""
+    setup.strata = setup.subject.servers - 1
+
+
 def shorten_updates(setup):
     """Account for merges of short updates, from restarted learners or because CGE prefers them."""
     restarts_mid_round = setup.steps > setup.subject.steps and 'faults' in setup.cluster
@@ -151,7 +156,7 @@ LISTED = {
     'fednova': federated('fednova'),
     'scaffold': federated('scaffold'),
     'fedbuff': racing(federated('fedbuff', gain=0.6, buffer_size=3), adjust=damp_epochs),
-    'hierarchy': federated('hierarchical_fedavg', 3, gain=2),
+    'hierarchy': replace(federated('hierarchical_fedavg', 3, gain=2), adjust=keep_edge_weights),
     'pipeline': Subject('pipeline', {'stages': 1, 'micro_batches': 2}, applies_gradients=True),
     'tensor_parallel': Subject('tensor_parallel', {'degree': 1}, applies_gradients=True),
 }

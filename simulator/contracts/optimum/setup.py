@@ -134,6 +134,9 @@ class Setup:
         'uniform' or 'samples'.
     absent : set of int
         The workers that must have no weight.
+    strata : int
+        The number of consecutive blocks of workers that keep their total weight if some of their
+        workers are absent, as the clients of an edge server do.
     cohort : int
         The clients per server and round, if they are sampled uniformly; otherwise 0.
     trimmed : bool
@@ -164,6 +167,7 @@ class Setup:
         self.slowdowns: dict[int, float] = {}
         self.objective = subject.objective or subject.properties.objective
         self.absent: set[int] = set()
+        self.strata = 1
         self.cohort = 0
         self.trimmed = False
         if subject.races:  # otherwise ties would always favor the same nodes
@@ -251,7 +255,10 @@ class Setup:
         weights: Weights = SIZES * 1.0 if self.objective == 'samples' else np.ones(WORKERS)
         if self.options.get('weighted'):
             weights = weights * self.batches
+        totals = [block.sum() for block in np.array_split(weights, self.strata)]
         weights[list(self.absent)] = 0
+        for block, total in zip(np.array_split(weights, self.strata), totals, strict=True):
+            block[:] = block * total / (block.sum() or 1)
         steps = np.ones(WORKERS)
         if 'local_epochs' in self.options:
             steps = effective_steps(
