@@ -21,7 +21,13 @@ from simulator.learning.batches import Indices
 from simulator.learning.data import Dataset, Samples
 from simulator.learning.data.on_demand import as_targets, lazy_inputs
 from simulator.learning.models import Model
-from simulator.learning.requests import GradientRequest, Result, ResultTuple, compute_batch
+from simulator.learning.requests import (
+    GradientRequest,
+    Result,
+    ResultTuple,
+    compute_batch,
+    decay_statistics,
+)
 from simulator.learning.task import looks_channels_first
 
 __all__ = ['CropAndFlip', 'FreshBatches', 'channel_axis']
@@ -177,8 +183,9 @@ class FreshBatches:
             result = Result(*self._compute_together(model, samples, [part])[0])
             part.parameters, part.state = result.value, result.state
             if part.statistics is not None:
-                part.statistics = result.remains * part.statistics + result.statistics
+                decayed = decay_statistics(part.statistics, result.remains)
+                part.statistics = decayed + result.statistics
             loss += result.loss * len(part.batches) / len(request.batches)
-            statistics = result.remains * statistics + result.statistics
+            statistics = decay_statistics(statistics, result.remains) + result.statistics
             remains *= result.remains
         return part.parameters, loss, part.state, statistics, remains

@@ -31,16 +31,20 @@ __all__ = [
 def normalization_layers(model: Model) -> list[str]:
     """Return the names of the normalization layers that have parameters, such as batch norm.
 
-    In a PyTorch module, any layer that holds only a scale and a shift is included, regardless of
-    its name.
+    In a PyTorch module, a layer also counts if its class is a normalization, or if it holds only a
+    scale and a shift.
     """
+    by_class = model.normalization_layers if isinstance(model, TorchModel) else set()
     return [
         layer.name
         for layer in model.layers
-        if layer.parameters
-        and all(len(array.shape) == 1 for array in layer.arrays.values())
-        and (len(layer.arrays) == 2 or 'norm' in layer.name)
+        if layer.parameters and (layer.name in by_class or _looks_like_normalization(layer))
     ]
+
+
+def _looks_like_normalization(layer: Part) -> bool:
+    are_vectors = all(len(array.shape) == 1 for array in layer.arrays.values())
+    return are_vectors and (len(layer.arrays) == 2 or 'norm' in layer.name)
 
 
 def head_layers(model: Model) -> list[str]:

@@ -19,6 +19,7 @@ from simulator.learning.requests import (
     Result,
     ResultTuple,
     compute_batch,
+    decay_statistics,
     start_in_threads,
 )
 
@@ -214,7 +215,7 @@ class GradientPool:
         """Fold new batch statistics into a worker's running statistics."""
         if self.model.statistics.size:
             before = self.running(worker)
-            self._running[worker] = remains * before + statistics
+            self._running[worker] = decay_statistics(before, remains) + statistics
 
     def running(self, worker: int) -> Floats:
         """Return a worker's current running statistics, such as batch norm means and variances."""

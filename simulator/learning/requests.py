@@ -102,6 +102,17 @@ class Result(NamedTuple):
 ResultTuple: TypeAlias = tuple[Floats, float, State, Floats, float]  # the parts of a `Result`
 
 
+def decay_statistics(statistics: Floats, remains: float) -> Floats:
+    """Return what *remains* of running statistics. With 0, infinite ones vanish too.
+
+    Examples
+    --------
+    >>> decay_statistics(np.array([-np.inf]), 0.0).tolist()
+    [0.0]
+    """
+    return remains * statistics if remains else np.zeros_like(statistics)
+
+
 def compute_batch(
     model: Model,
     samples: Samples,

@@ -39,6 +39,12 @@ class Task(NamedTuple):
     is_native : bool
         Whether the samples are in the layout that the user chose, so that a PyTorch module gets
         them unchanged. Otherwise, images are transposed for a module that expects channels first.
+    ignore_index : int
+        The dataset's own label for a step without a target, which a module's custom loss gets in
+        place of `NONE`.
+    has_scalar_targets : bool
+        Whether the dataset's regression targets are numbers. They are stored with shape (1,), but
+        a module's custom loss gets them without that axis.
     """
 
     inputs: tuple[int, ...]
@@ -50,6 +56,8 @@ class Task(NamedTuple):
     source: int = 0
     dtype: str = ''
     is_native: bool = False
+    ignore_index: int = NONE
+    has_scalar_targets: bool = False
 
     def __repr__(self) -> str:
         pairs = zip(self._fields, self, strict=True)

@@ -321,10 +321,10 @@ class Learning(Section):
     Specify one size, a list with one size per worker, or a mapping such as {0..3: 16, 4: full}.
     """
     eval_batch_size: Annotated[int, Gt(0)] | None = None
-    """Samples per forward pass in evaluation, which affects only host memory and rounding.
+    """Samples per forward pass in evaluation, which limits the host's memory use.
 
-    By default, a PyTorch module uses the largest `batch_size` up to 512, and a built-in network
-    uses 512 samples or time steps.
+    By default, a built-in network uses 512 samples or time steps. A PyTorch module uses up to 512
+    samples, and no more than the largest `batch_size` unless it is small.
     """
     optimizer: Annotated[Choice, OPTIMIZERS]
     """Optimizer and its learning rate."""

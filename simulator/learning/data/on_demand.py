@@ -19,6 +19,7 @@ from simulator.memory import refuse_above
 from simulator.tracebacks import described_error, place_of
 
 __all__ = [
+    'IGNORE_INDEX',
     'LazyInputs',
     'SampleReader',
     'as_targets',

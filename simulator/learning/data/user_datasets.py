@@ -20,6 +20,7 @@ from simulator.errors import DataError
 from simulator.learning.arrays import freeze_array
 from simulator.learning.data.dataset import TEST_EVERY, Dataset, Samples
 from simulator.learning.data.on_demand import (
+    IGNORE_INDEX,
     LazyInputs,
     SampleReader,
     as_targets,
@@ -302,7 +303,8 @@ def _infer_task(reader: SampleReader, scans: Sequence[_Scan]) -> tuple[Task, lis
     targets = [as_targets(s.targets if labels else s.targets.astype(float), shape) for s in scans]
     if not labels:
         steps = shape[0] if len(shape) == 2 else 0
-        return task._replace(outputs=shape[-1], labels=False, steps=steps), targets
+        task = task._replace(outputs=shape[-1], labels=False, steps=steps)
+        return task._replace(has_scalar_targets=not target.shape), targets
     if (lowest := min(int(part.min()) for part in targets)) < (NONE if shape else 0):
         raise DataError(
             f'Class labels must be 0, 1, ..., found {lowest}. Renumber the classes, or return '
@@ -310,6 +312,8 @@ def _infer_task(reader: SampleReader, scans: Sequence[_Scan]) -> tuple[Task, lis
         )
     outputs = max(2, *(int(part.max()) + 1 for part in targets))
     task = task._replace(outputs=outputs, steps=shape[0] if shape else 0)
+    if any((scan.targets == IGNORE_INDEX).any() for scan in scans):
+        task = task._replace(ignore_index=IGNORE_INDEX)
     if tokens and shape == example.shape and _is_shifted(scans[0].inputs, targets[0]):
         vocabulary = max(tokens, outputs)
         task = task._replace(outputs=vocabulary, tokens=vocabulary, causal=True)

@@ -27,6 +27,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import nullcontext
 from functools import cached_property, partial
+from math import prod
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -43,6 +44,7 @@ from simulator.learning.torch_backend.modules.copying import CopyError, copy_mod
 from simulator.learning.torch_backend.modules.inputs import InputFormat, candidate_formats
 from simulator.learning.torch_backend.modules.inspection import inspect_module
 from simulator.learning.torch_backend.modules.instance import is_module
+from simulator.learning.torch_backend.modules.limits import warn_of_limits
 from simulator.learning.torch_backend.modules.objective import Objective, convert_targets
 from simulator.learning.torch_backend.modules.replica import Replica, Replicas
 from simulator.learning.torch_backend.modules.template import Template, make_template
@@ -55,7 +57,6 @@ from simulator.learning.torch_backend.modules.tensors import (
 from simulator.learning.torch_backend.modules.training import Trainer
 from simulator.learning.torch_backend.modules.vectorized import vectorized_gradients
 from simulator.learning.torch_backend.seeding import seeded
-from simulator.notices import warn
 
 if TYPE_CHECKING:
     from simulator.learning.regularization import Regularization
@@ -64,6 +65,10 @@ __all__ = ['TorchModel', 'build_plugin_model']
 
 SAMPLES = 512
 """The largest default evaluation batch size."""
+
+EVALUATION_BYTES = 32 * 2**20
+EVALUATION_FLOPS = 200_000_000
+"""The activations and forward FLOPs up to which evaluation uses larger batches than training."""
 
 
 def build_plugin_model(call: Callable[[], Any], task: Task) -> Any:
@@ -120,7 +125,7 @@ class TorchModel:
         self._torch = self._on.torch
         self._build, self._task = build, task
         self.backend, self.device = self._on.backend, self._on.name
-        template, loss = self._new_template(0, candidate_formats(task), built)
+        template = self._new_template(0, candidate_formats(task), built)
         self._template, self._module, self._inputs = template, template.module, template.inputs
         self.root: str = type(self._module).__name__
         self.dimension: int = sum(p.numel() for p in self._parameters(trainable=True).values())
@@ -131,7 +136,7 @@ class TorchModel:
             )
         self.bytes = 4 * self.dimension
         with seeded(0):
-            self._objective = Objective(task, loss, template.outputs)
+            self._objective = Objective(task, template.loss, template.outputs)
         self.loss_name = self._objective.name
         self.behavior = behavior = inspect_module(template, self._objective)
         self.layers, self.head_layers = behavior.layers, behavior.head
@@ -143,15 +148,10 @@ class TorchModel:
         self._read_statistics()
         self._trainer = Trainer(self._on, self._inputs, self._objective, behavior)
         self._replicas = Replicas(self._new_replica)
-        self._is_copyable = template.is_copy and _can_copy(self._module)
+        may_copy = template.is_copy and not template.loss_reads_module
+        self._is_copyable = may_copy and _can_copy(self._module)
         self.concurrent = self._is_copyable and behavior.is_repeatable and not self._on.is_gpu
-        if not behavior.is_repeatable:
-            warn(
-                f'model: `{self.root}` returns different outputs for the same inputs, buffers and '
-                'seed, so it has state that all workers share, and a run may not be repeatable. '
-                'Keep such state in buffers, and sample from the global generator of PyTorch.',
-                kind='assumption_violated',
-            )
+        warn_of_limits(template, self._objective, behavior)
 
     @reproducible_torch()
     def init(self, rng: np.random.Generator) -> Floats:
@@ -174,22 +174,49 @@ class TorchModel:
         """Whether the module has an `nn.Embedding`, which suggests that it reads tokens."""
         return any(isinstance(part, self._torch.nn.Embedding) for part in self._module.modules())
 
+    @property
+    def normalization_layers(self) -> set[str]:
+        """The layers whose class is a normalization, such as `nn.RMSNorm` or `LlamaRMSNorm`."""
+        return {
+            name
+            for name, part in self._module.named_modules()
+            if isinstance(part, self._torch.nn.LayerNorm)
+            or (type(part).__name__.endswith('Norm') and all(p.ndim < 2 for p in part.parameters()))
+        }
+
+    def default_eval_batch_size(self, training_batch: int) -> int:
+        """Return the training batch size, which fits in memory, or more for a small module."""
+        task = self._task
+        values = prod(task.inputs) + task.outputs * max(1, task.steps)
+        # FLOPs also bound the activations of frozen layers, which autograd does not save.
+        small = min(
+            EVALUATION_BYTES / (4 * values + self.behavior.activation_bytes),
+            EVALUATION_FLOPS / max(1, self.forward_flops),
+        )
+        return min(SAMPLES, max(training_batch, int(small)))
+
     def frozen_arrays(self) -> dict[str, Floats]:
         """Return the frozen parameters, keyed by ``layer/name``."""
         frozen = self._parameters(trainable=False)
         return {self._key(name): tensor.detach().cpu().numpy() for name, tensor in frozen.items()}
 
     def buffer_arrays(self, statistics: Floats | None = None) -> dict[str, Floats]:
-        """Return the buffers of the `state_dict` as float32, with the given *statistics*."""
-        arrays = {
-            name: buffer.detach().cpu().float().numpy()
-            for name, buffer in persistent_buffers(self._module).items()
-            if name in self.behavior.statistics or not name.endswith('num_batches_tracked')
-        }
-        for name, (place, shape) in self.behavior.statistics.items():
-            if statistics is not None and name in arrays:
-                arrays[name] = statistics[place].reshape(shape)
-        return {self._key(name): array for name, array in arrays.items()}
+        """Return the buffers of the `state_dict`, with the given *statistics*.
+
+        They are float32, or float64 if they hold integers that float32 would round.
+        """
+        arrays = {}
+        for name, buffer in persistent_buffers(self._module).items():
+            if name not in self.behavior.statistics and name.endswith('num_batches_tracked'):
+                continue
+            values = buffer.detach().cpu().double().numpy()
+            if name in self.behavior.statistics and statistics is not None:
+                mean = statistics[self.behavior.statistics[name].place].reshape(values.shape)
+                values = mean if buffer.is_floating_point() else np.asarray(mean.round())
+            single = values.astype(np.float32)
+            is_exact = buffer.is_floating_point() or np.array_equal(single, values)
+            arrays[self._key(name)] = single if is_exact else values
+        return arrays
 
     def required_buffers(self) -> list[str]:
         """Return the keys of the running statistics that trained weights must come with."""
@@ -205,9 +232,13 @@ class TorchModel:
         """Overwrite frozen parameters and buffers with *arrays*, keyed like `frozen_arrays`."""
         own = {**self._parameters(trainable=False), **self._buffers()}
         names = [name for name in own if self._key(name) in arrays]
-        self._assign(own, {name: self._torch.tensor(arrays[self._key(name)]) for name in names})
-
-    load_frozen = load_arrays  # the released name
+        values = {name: self._torch.tensor(arrays[self._key(name)]) for name in names}
+        for name in names:  # a large integer is stored rounded, so an equal one is kept
+            if not own[name].is_floating_point():
+                stored = values[name].reshape(own[name].shape)
+                if stored.equal(own[name].to(stored)):
+                    del values[name]
+        self._assign(own, values)
 
     def signals(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
@@ -300,6 +331,8 @@ class TorchModel:
         behavior = self.behavior
         if behavior.is_random or behavior.statistics or not behavior.is_repeatable:
             return False
+        if self._template.loss_reads_module:  # it would not see the workers' parameters
+            return False
         parameters = np.stack([flatten(self._parameters(trainable=True))] * 2)
         with seeded(0):
             inputs = np.stack([self._inputs.raw_sample(2)] * 2)
@@ -355,16 +388,13 @@ class TorchModel:
         values = self.statistics if statistics is None else statistics
         return np.broadcast_to(values, (workers, self.statistics.size))
 
-    def _new_template(
-        self, seed: int, formats: list[InputFormat], built: Any = None
-    ) -> tuple[Template, Any]:
-        """Return a new module and the user's loss, if any."""
+    def _new_template(self, seed: int, formats: list[InputFormat], built: Any = None) -> Template:
         with seeded(seed):
             module, loss = _with_loss(self._build() if built is None else built)
-            return make_template(module, formats, lambda: _with_loss(self._build())[0]), loss
+            return make_template(module, loss, formats, lambda: _with_loss(self._build())[0])
 
     def _initialized(self, rng: np.random.Generator) -> Any:
-        return self._new_template(int(rng.integers(2**63)), [self._inputs])[0].module
+        return self._new_template(int(rng.integers(2**63)), [self._inputs]).module
 
     def _new_replica(self) -> Replica:
         module = copy_module(self._module) if self._is_copyable else self._module
@@ -387,7 +417,8 @@ class TorchModel:
     def _assign(self, own: Mapping[str, Tensor], values: Mapping[str, Tensor]) -> None:
         # Not in place, because frozen parameters share their memory with the user's module.
         for name, tensor in values.items():
-            own[name].data = tensor.detach().reshape(own[name].shape).to(own[name])
+            is_written = name in self.behavior.changed_frozen
+            own[name].data = tensor.detach().reshape(own[name].shape).to(own[name], copy=is_written)
         self._read_statistics()
         self._replicas.clear()
 

@@ -92,9 +92,9 @@ def assemble_learning(
     )
     if section.eval_batch_size and isinstance(model, Network | TorchModel):
         model.eval_batch_size = section.eval_batch_size
-    elif isinstance(model, TorchModel):  # a batch that fits in training also fits in evaluation
+    elif isinstance(model, TorchModel):
         largest = max(size or len(shard) for size, shard in zip(batches, shards, strict=True))
-        model.eval_batch_size = min(largest, TorchModel.eval_batch_size)
+        model.eval_batch_size = model.default_eval_batch_size(largest)
     return Learning(
         data,
         model,

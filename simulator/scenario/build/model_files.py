@@ -125,10 +125,9 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
         raise DataError(f'{file} contains no parameters. Expected the model.npz of a run.')
     if 'frozen_file' in arrays:
         arrays = _with_frozen_parameters(file, arrays)
-    return {
-        name: array.astype(np.float32, copy=False) if array.dtype.kind == 'f' else array
-        for name, array in arrays.items()
-    }
+    # A module's buffers may hold integers that float32 would round.
+    floats = [name for name in arrays if arrays[name].dtype.kind == 'f' and name != 'buffers']
+    return {**arrays, **{name: arrays[name].astype(np.float32, copy=False) for name in floats}}
 
 
 def _with_frozen_parameters(file: Path, arrays: dict[str, NDArray[Any]]) -> dict[str, NDArray[Any]]:

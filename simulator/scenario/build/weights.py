@@ -16,13 +16,16 @@ __all__ = ['SUFFIX', 'read_weights', 'write_weights']
 SUFFIX = '.safetensors'
 
 _FLOATS = {'F64': '<f8', 'F32': '<f4', 'F16': '<f2'}
+_INTEGERS = {'BOOL': '?'} | {
+    f'{kind}{8 * size}': f'<{kind.lower()}{size}' for kind in 'IU' for size in (1, 2, 4, 8)
+}
 
 
 def read_weights(file: Path) -> dict[str, NDArray[Any]]:
     """Load a safetensors file as a checkpoint.
 
     The result holds the flattened `parameters` and their `layout`. Integer and boolean tensors,
-    such as counters and masks, are skipped.
+    such as counters and masks, are its `buffers`.
 
     Raises
     ------
@@ -34,15 +37,21 @@ def read_weights(file: Path) -> dict[str, NDArray[Any]]:
         tensors = dict(library.deserialize(file.read_bytes()))
     except (OSError, library.SafetensorError) as error:
         raise DataError(f'{file}: The file cannot be read as safetensors ({error}).') from error
-    layout, arrays = [], []
+    floats, integers = {}, {}
     for name, tensor in sorted(tensors.items()):
+        layer, _, parameter = name.rpartition('.')
+        text = f'{layer}/{parameter} {"x".join(map(str, tensor["shape"]))}'
         if tensor['dtype'].startswith(('F', 'BF')):
-            layer, _, parameter = name.rpartition('.')
-            layout.append(f'{layer}/{parameter} {"x".join(map(str, tensor["shape"]))}')
-            arrays.append(_float32(tensor, f'{file}: The tensor {name!r}'))
-    if not arrays:
+            floats[text] = _float32(tensor, f'{file}: The tensor {name!r}')
+        elif tensor['dtype'] in _INTEGERS:
+            integers[text] = np.frombuffer(tensor['data'], _INTEGERS[tensor['dtype']])
+    if not floats:
         raise DataError(f'{file} contains no floating-point tensors to use as parameters.')
-    return {'parameters': np.concatenate(arrays), 'layout': np.array(layout)}
+    held = {'parameters': np.concatenate([*floats.values()]), 'layout': np.array([*floats])}
+    if integers:
+        held['buffers'] = np.concatenate([*integers.values()], dtype=np.float64)
+        held['buffer_layout'] = np.array([*integers])
+    return held
 
 
 def _float32(tensor: dict[str, Any], where: str) -> NDArray[np.float32]:
@@ -73,7 +82,10 @@ def write_weights(held: dict[str, NDArray[Any]], file: Path) -> None:
     root = f'{held["root"]}/' if 'root' in held else ''  # has no prefix in a state_dict
     arrays = dict(cut(held['layout'].tolist(), held['parameters']))
     if 'buffers' in held:
-        arrays.update(cut(held['buffer_layout'].tolist(), held['buffers']))
+        for text, values in cut(held['buffer_layout'].tolist(), held['buffers']):
+            single = values.astype(np.float32)  # only large integers do not fit
+            is_exact = np.array_equal(single, values, equal_nan=True)
+            arrays[text] = single if is_exact else values.astype(np.int64)
     for text, values in arrays.items():
         name, _, sizes = text.rpartition(' ')
         tensors[name] = values.reshape([int(size) for size in sizes.split('x') if size])

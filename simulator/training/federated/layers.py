@@ -40,8 +40,8 @@ def resolve_local_layers(
         matches = [layer for layer in layers if _selects(name, layer)]
         if not matches and name == 'normalization' and not norms:
             raise ValueError(
-                'The model has no normalization layers. Remove `normalization` from '
-                '`local_layers`, or use a model that has them.'
+                'The model has no normalization layers with trainable parameters. Remove '
+                '`normalization` from `local_layers`, or use a model that has them.'
             )
         if not matches and name not in groups:
             valid_names = [*groups, *layers]

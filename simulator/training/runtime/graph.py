@@ -18,7 +18,7 @@ from simulator.learning import GradientPool, Learning, Optimizer, freeze_array
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.batches import Indices
 from simulator.learning.optimizers.optimizer import rule_of
-from simulator.learning.requests import GRADIENT, MEMORY
+from simulator.learning.requests import GRADIENT, MEMORY, decay_statistics
 from simulator.training.resume.journal import Journal
 from simulator.training.resume.marks import Rows, Skippable, pure
 from simulator.training.resume.values import SKIPPED
@@ -425,7 +425,7 @@ def _statistics_after_training(before: Floats, _: Any, contribution: Contributio
     added, remains = contribution.measured
     if contribution.optimizer is GRADIENT:
         return added / (1 - remains)
-    return remains * before + added
+    return decay_statistics(before, remains) + added
 
 
 def _start_training(batches: Iterable[list[Vector]]) -> None:

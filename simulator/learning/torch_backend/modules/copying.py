@@ -9,7 +9,7 @@ from typing import Any
 
 from simulator.learning.torch_backend.device import Tensor
 
-__all__ = ['CopyError', 'copy_module', 'independent_of', 'watching_tensors']
+__all__ = ['CopyError', 'copy_module', 'copy_with_loss', 'independent_of', 'watching_tensors']
 
 
 class CopyError(Exception):
@@ -24,6 +24,11 @@ def copy_module(module: Any) -> Any:
     CopyError
         If the module holds an object that cannot be copied.
     """
+    return copy_with_loss(module, None)[0]
+
+
+def copy_with_loss(module: Any, loss: Any) -> tuple[Any, Any]:
+    """Like `copy_module`, and also copy a loss that holds the module, such as its bound method."""
     import torch
 
     memo: dict[int, Any] = {
@@ -31,12 +36,15 @@ def copy_module(module: Any) -> Any:
         for parameter in module.parameters()
         if not parameter.requires_grad and type(parameter) is torch.nn.Parameter
     }
+    for buffer in module.buffers():
+        if torch.nn.parameter.is_lazy(buffer):  # `deepcopy` supports only lazy parameters
+            memo[id(buffer)] = type(buffer)(device=buffer.device, dtype=buffer.dtype)
     for submodule in module.modules():  # such as the weight that `weight_norm` has computed
         for value in vars(submodule).values():
             if isinstance(value, torch.Tensor) and not value.is_leaf:
                 memo[id(value)] = value.detach().clone()
     try:
-        return deepcopy(module, memo)
+        return deepcopy((module, loss), memo)
     except Exception as error:  # third-party objects can raise anything
         raise CopyError(f'`copy.deepcopy` fails ({error})') from error
 

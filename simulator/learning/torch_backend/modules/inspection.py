@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
@@ -12,6 +11,12 @@ from simulator.learning.models.torch_flops import flops_per_sample, gradient_flo
 from simulator.learning.torch_backend.device import Tensor
 from simulator.learning.torch_backend.modules.copying import watching_tensors
 from simulator.learning.torch_backend.modules.objective import Objective
+from simulator.learning.torch_backend.modules.side_effects import (
+    changed_buffers,
+    restoring_buffers,
+    restoring_frozen,
+    saved_buffers,
+)
 from simulator.learning.torch_backend.modules.template import Template
 from simulator.learning.torch_backend.modules.tensors import locate, owner_of, parameters_of
 from simulator.learning.torch_backend.seeding import generator_states, seeded
@@ -44,6 +49,8 @@ class Behavior(NamedTuple):
         The cost of a gradient in forward passes.
     activation_bytes : float
         The bytes per sample that autograd saves for the backward pass.
+    changed_frozen : tuple of str
+        The frozen parameters that the forward pass writes to.
     """
 
     layers: tuple[Part, ...]
@@ -56,6 +63,7 @@ class Behavior(NamedTuple):
     needs_two_samples: bool
     gradient_passes: float
     activation_bytes: float
+    changed_frozen: tuple[str, ...]
 
 
 def inspect_module(template: Template, objective: Objective) -> Behavior:
@@ -66,15 +74,16 @@ def inspect_module(template: Template, objective: Objective) -> Behavior:
     root = type(module).__name__
     with seeded(0):
         batch, targets = sample(2), objective.sample_targets(2)
-    with _restoring_buffers(module), seeded(0):
+    with restoring_buffers(module), restoring_frozen(module) as changed, seeded(0):
         before = generator_states()
         uses, outputs = _parameter_uses(module, batch)
         loss = objective(outputs, targets)
         is_random = generator_states() != before
-    with _restoring_buffers(module), seeded(0):
+    with restoring_buffers(module), seeded(0):
         repeated = objective(_parameter_uses(module, batch)[1], targets)
         is_repeatable = bool(loss.isclose(repeated, equal_nan=True).all())
-    with _restoring_buffers(module), seeded(0), torch.enable_grad():
+    changed_frozen = tuple(sorted(changed | template.changed_frozen))
+    with restoring_buffers(module), seeded(0), torch.enable_grad():
         statistics = _changing_buffers(module, template)
         layers = tuple(_describe_layers(template, uses, root))
         passes, flops = PASSES_PER_GRADIENT, sum(layer.flops for layer in layers)
@@ -85,30 +94,15 @@ def inspect_module(template: Template, objective: Objective) -> Behavior:
             layers,
             tuple(owner or root for owner in _head(module, uses)),
             locate(statistics),
-            _momentum(module, statistics),
+            _momentum(module, statistics, batch),
             is_random,
             is_random and _samples_in_backward(module, batch, objective),
-            is_repeatable,
+            is_repeatable and not changed_frozen,
             _needs_two_samples(module, batch),
             passes,
             _activation_bytes(module, batch),
+            changed_frozen,
         )
-
-
-@contextmanager
-def _restoring_buffers(module: Any) -> Iterator[None]:
-    """Undo the changes that a `with` block makes to the buffers of *module*."""
-    saved = [
-        (layer, name, buffer, buffer.clone())
-        for layer in module.modules()
-        for name, buffer in layer.named_buffers(recurse=False)
-    ]
-    try:
-        yield
-    finally:
-        for layer, name, buffer, values in saved:
-            buffer.data = values
-            setattr(layer, name, buffer)
 
 
 def _parameter_uses(module: Any, batch: Tensor) -> tuple[list[list[str]], Any]:
@@ -151,18 +145,12 @@ def _changing_buffers(module: Any, template: Template) -> dict[str, Tensor]:
     """Return the buffers that training changes, except those that cannot affect a result."""
     import torch
 
-    before = {name: buffer.clone() for name, buffer in module.named_buffers()}
+    before = saved_buffers(module)
     changed = set[str]()
     for _ in range(2):
         with torch.no_grad():
             module(template.inputs.sample(3))
-        changed.update(
-            name
-            for name, buffer in module.named_buffers()
-            if name in before
-            and buffer.shape == before[name].shape  # otherwise it is a cache
-            and not buffer.isclose(before[name], 0, 0, equal_nan=True).all()
-        )
+        changed |= changed_buffers(module, before)
     return {
         name: buffer
         for name, buffer in before.items()
@@ -176,13 +164,25 @@ def is_unused_counter(module: Any, name: str) -> bool:
     return name.endswith('num_batches_tracked') and getattr(owner, 'momentum', None) is not None
 
 
-def _momentum(module: Any, statistics: dict[str, Tensor]) -> float:
-    """Return the largest momentum of PyTorch's normalization layers, or 1 for other buffers."""
-    owners = [module.get_submodule(owner_of(name)) for name in statistics]
-    momenta = [
-        owner.momentum if hasattr(owner, 'track_running_stats') else None for owner in owners
-    ]
-    return max((float(momentum or 1) for momentum in momenta), default=1.0)
+def _momentum(module: Any, statistics: dict[str, Tensor], batch: Tensor) -> float:
+    """Return the largest momentum per pass of PyTorch's normalization layers, or 1 for others."""
+    import torch
+
+    owners = {module.get_submodule(owner_of(name)) for name in statistics}
+    if not owners or not all(hasattr(owner, 'track_running_stats') for owner in owners):
+        return 1.0
+    before = {owner: _batches_tracked(owner) for owner in owners}
+    with torch.no_grad():
+        module(batch)
+    momenta = []
+    for owner in owners:  # a layer may run several times, as in a Siamese network
+        momentum, calls = float(owner.momentum or 1), _batches_tracked(owner) - before[owner]
+        momenta.append(1 - (1 - momentum) ** calls if calls > 1 else momentum)
+    return max(momenta)
+
+
+def _batches_tracked(layer: Any) -> int:
+    return int(getattr(layer, 'num_batches_tracked', None) or 0)
 
 
 def _describe_layers(template: Template, uses: list[list[str]], root: str) -> Iterator[Part]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
@@ -27,10 +28,16 @@ class Objective:
     outputs : object
         What the module has returned for two samples.
 
+    Attributes
+    ----------
+    name : str
+    is_sum : bool
+        Whether the user's loss sums over the batch instead of averaging.
+
     Raises
     ------
     DataError
-        If the outputs do not fit the task.
+        If the outputs do not fit the task, or the loss does not fit the outputs.
     """
 
     def __init__(self, task: Task, custom: Callable[..., Tensor] | None, outputs: Any):
@@ -46,11 +53,15 @@ class Objective:
             )
         if task.labels or not self._takes_raw_outputs:
             self._check_outputs(outputs)
+        if custom is not None:
+            self._check_loss(outputs)
+        self.is_sum = custom is not None and self._doubles_with_batch(outputs)
 
     def __call__(self, outputs: Any, targets: Tensor) -> Tensor:
         """Return the mean loss of a batch."""
         if self._custom is not None:
-            return self._custom(outputs if self._takes_raw_outputs else _logits(outputs), targets)
+            outputs = outputs if self._takes_raw_outputs else _logits(outputs)
+            return self._custom(outputs, self._as_in_dataset(targets))
         functional, logits = self._torch.nn.functional, self.predictions(outputs)
         if not self._task.labels:
             return (logits - targets).square().sum(dim=-1).mean() / 2
@@ -81,10 +92,39 @@ class Objective:
             return self._torch.zeros(shape, dtype=self._torch.int64)
         return self._torch.zeros(*shape, task.outputs)
 
+    def _as_in_dataset(self, targets: Tensor) -> Tensor:
+        """Restore the form of the targets that the user's loss was written for."""
+        if self._task.ignore_index != NONE:
+            return targets.masked_fill(targets == NONE, self._task.ignore_index)
+        return targets[..., 0] if self._task.has_scalar_targets else targets
+
+    def _check_loss(self, outputs: Any) -> None:
+        targets = self.sample_targets(2)
+        with warnings.catch_warnings():
+            warnings.filterwarnings('error', 'Using a target size', UserWarning)
+            try:
+                loss = self(outputs, targets)
+            except UserWarning as warning:
+                raise DataError(f'torch: The loss does not fit the outputs. {warning}') from None
+        if not isinstance(loss, self._torch.Tensor) or loss.numel() != 1:
+            found = f'shape {tuple(loss.shape)}' if hasattr(loss, 'shape') else type(loss).__name__
+            raise DataError(
+                f'torch: Expected the loss to return a tensor with one value, found {found}. '
+                'Return the mean over the batch.'
+            )
+
+    def _doubles_with_batch(self, outputs: Any) -> bool:
+        with suppress(Exception):  # the loss may need the output object, or state of the module
+            logits = _logits(outputs)
+            once = self(logits, self.sample_targets(2))
+            twice = self(self._torch.cat([logits, logits]), self.sample_targets(4))
+            return bool(once != 0 and twice.isclose(2 * once, rtol=1e-4, atol=0))
+        return False
+
     def _accepts(self, custom: Callable[..., Tensor], outputs: Any) -> bool:
         """Return whether the user's loss takes the module's output object and not its logits."""
         with suppress(Exception):  # a loss for tensors can fail in any way
-            return bool(custom(outputs, self.sample_targets(2)).ndim == 0)
+            return bool(custom(outputs, self._as_in_dataset(self.sample_targets(2))).ndim == 0)
         return False
 
     def _check_outputs(self, outputs: Any) -> None:

@@ -9,8 +9,19 @@ from typing import Any, NamedTuple
 
 from simulator.errors import DataError
 from simulator.learning.task import NONE
-from simulator.learning.torch_backend.modules.copying import CopyError, copy_module, independent_of
+from simulator.learning.torch_backend.modules.copying import (
+    CopyError,
+    copy_module,
+    copy_with_loss,
+    independent_of,
+)
 from simulator.learning.torch_backend.modules.inputs import InputFormat
+from simulator.learning.torch_backend.modules.references import refers_to
+from simulator.learning.torch_backend.modules.side_effects import (
+    changed_buffers,
+    restoring_frozen,
+    saved_buffers,
+)
 
 __all__ = ['Template', 'make_template']
 
@@ -25,17 +36,31 @@ class Template(NamedTuple):
         The format in which it accepts samples.
     outputs : object
         Its outputs for two random samples.
+    loss : callable or None
+        The user's loss.
     is_copy : bool
         False if the factory's module cannot be copied, and is used directly.
+    changed_frozen : set of str
+        The frozen parameters that a forward pass in evaluation mode writes to.
+    loss_reads_module : bool
+        Whether the loss refers to `module`, and so would not work with a copy of it.
+    in_eval : frozenset of str
+        The submodules that the user has put in evaluation mode, inside a module in training mode.
     """
 
     module: Any
     inputs: InputFormat
     outputs: Any
+    loss: Any
     is_copy: bool
+    changed_frozen: set[str]
+    loss_reads_module: bool = False
+    in_eval: frozenset[str] = frozenset()
 
 
-def make_template(module: Any, formats: list[InputFormat], rebuild: Callable[[], Any]) -> Template:
+def make_template(
+    module: Any, loss: Any, formats: list[InputFormat], rebuild: Callable[[], Any]
+) -> Template:
     """Copy *module*, and find the first of the input *formats* that it accepts.
 
     *rebuild* calls the module's factory again.
@@ -43,36 +68,59 @@ def make_template(module: Any, formats: list[InputFormat], rebuild: Callable[[],
     Raises
     ------
     DataError
-        If the module cannot be copied and its factory does not create a new one.
+        If the module cannot be copied and its factory does not create a new one, or if it holds
+        TorchScript.
     """
+    import torch
+
+    if any(isinstance(part, torch.jit.ScriptModule) for part in module.modules()):
+        raise DataError(
+            'torch: TorchScript modules are not supported, because their FLOPs cannot be counted. '
+            'Pass the module without `torch.jit.script` or `torch.jit.trace`.'
+        )
+    reads_module = loss is not None and refers_to(loss, module)
+    in_eval = [name for name, part in module.named_modules() if module.training > part.training]
+
+    def copy() -> tuple[Any, Any]:
+        if not reads_module:
+            return copy_module(module), loss
+        copies = copy_with_loss(module, loss)
+        if refers_to(copies[1], module):
+            raise CopyError('its loss refers to it through a closure or a global variable')
+        return copies
+
     try:
-        return _first_accepted(lambda: copy_module(module), formats, module)
+        template = _first_accepted(copy, formats, module)
     except CopyError as error:
         if {*map(id, module.parameters())} & {*map(id, rebuild().parameters())}:
             raise DataError(
                 f'torch: The module cannot be trained without modifying it, because {error}. '
-                'Pass a function that constructs a new module.'
+                f'Pass a function that constructs a new module{" and loss" * reads_module}.'
             ) from None
-    return _first_accepted(lambda: module, formats, None)
+        template = _first_accepted(lambda: (module, loss), formats, None)
+    return template._replace(loss_reads_module=reads_module, in_eval=frozenset(in_eval))
 
 
 def _first_accepted(
-    fresh: Callable[[], Any], formats: list[InputFormat], original: Any
+    fresh: Callable[[], tuple[Any, Any]], formats: list[InputFormat], original: Any
 ) -> Template:
     import torch
 
     failures: list[tuple[tuple[int, ...], Exception]] = []
     for inputs in formats:
-        module = fresh().cpu().float().eval()
-        batch = inputs.sample(2)
+        module, loss = fresh()
+        module.cpu().float().eval()
+        batch, buffers = inputs.sample(2), saved_buffers(module)
         try:
             with ExitStack() as stack, torch.no_grad():
+                changed = stack.enter_context(restoring_frozen(module))
                 stack.enter_context(nullcontext() if original is None else independent_of(original))
                 if inputs is not formats[-1] and original is not None:
                     _guard_lazy_convolutions(stack, module, batch)
                 outputs = module(batch)
                 accepted = _with_accepted_padding(module, inputs, batch)
-                return Template(module, accepted, outputs, original is not None)
+                _reset_running_buffers(module, accepted, buffers)
+                return Template(module, accepted, outputs, loss, original is not None, changed)
         except CopyError:
             raise
         except Exception as error:  # noqa: BLE001 - the user's code can raise anything
@@ -84,6 +132,18 @@ def _first_accepted(
             f'too: {other}'
         )
     raise first
+
+
+def _reset_running_buffers(module: Any, inputs: InputFormat, initial: dict[str, Any]) -> None:
+    """Remove the trial samples from buffers that change in every pass, also in evaluation mode.
+
+    A buffer that only the first pass fills is kept, because the module may not fill it again.
+    """
+    if changed := changed_buffers(module, initial):
+        before = saved_buffers(module)
+        module(inputs.sample(2))
+        for name in changed & changed_buffers(module, before):
+            module.get_buffer(name).data = initial[name]
 
 
 def _with_accepted_padding(module: Any, inputs: InputFormat, batch: Any) -> InputFormat:

@@ -12,7 +12,13 @@ import numpy as np
 
 from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.optimizers.descent import SgdUpdate
-from simulator.learning.requests import GRADIENT, GradientRequest, LoadBatches, ResultTuple
+from simulator.learning.requests import (
+    GRADIENT,
+    GradientRequest,
+    LoadBatches,
+    ResultTuple,
+    decay_statistics,
+)
 from simulator.learning.torch_backend.device import Device, Tensor
 from simulator.learning.torch_backend.modules.inputs import InputFormat
 from simulator.learning.torch_backend.modules.inspection import Behavior
@@ -73,7 +79,7 @@ class Trainer:
         value = device.array(gradient if optimizer is None else replica.vector.clone())
         mean_loss = losses[0] if len(losses) == 1 else device.torch.stack(losses).mean()
         remains = (1 - self.behavior.momentum) ** len(losses)
-        added = replica.statistics() - remains * statistics
+        added = replica.statistics() - decay_statistics(statistics, remains)
         return freeze_array(value), mean_loss.item(), state, freeze_array(added), remains
 
     def _batches(self, request: GradientRequest, load: LoadBatches) -> Iterator[list[Tensor]]:

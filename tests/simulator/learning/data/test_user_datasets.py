@@ -140,10 +140,15 @@ TOKENS = RNG.integers(0, 9, (10, 7))
     [
         (np.zeros((10, 3, 8, 9)), LABELS, Task((3, 8, 9), 3), 'float32'),
         (np.zeros((10, 8, 8), np.uint8), LABELS[:, None], Task((8, 8), 3, dtype='uint8'), 'uint8'),
-        (INPUTS, INPUTS[:, 0], Task((4,), 1, labels=False), 'float32'),
+        (INPUTS, INPUTS[:, 0], Task((4,), 1, labels=False, has_scalar_targets=True), 'float32'),
         (TOKENS, LABELS, Task((7,), 3, tokens=9), 'int64'),
         (TOKENS[:, :-1], TOKENS[:, 1:], Task((6,), 9, tokens=9, steps=6, causal=True), 'int64'),
-        (TOKENS, np.where(TOKENS > 4, -100, TOKENS), Task((7,), 5, tokens=9, steps=7), 'int64'),
+        (
+            TOKENS,
+            np.where(TOKENS > 4, -100, TOKENS),
+            Task((7,), 5, tokens=9, steps=7, ignore_index=-100),
+            'int64',
+        ),
     ],
 )
 def test_samples_keep_their_layout_and_type(inputs, targets, task, dtype):

@@ -338,10 +338,23 @@ class Limited(nn.Linear):
         return super().forward(inputs.flatten(1))
 
 
-def test_evaluation_uses_the_training_batch_size_unless_another_is_set(run):
-    assert not run(scenario(Limited(8), clients=2, batch_size=8)).failed
+def test_a_large_module_is_evaluated_in_training_batches_unless_a_size_is_set(run):
+    def large():  # 26 MFLOP per sample, in frozen layers that save no activations
+        repeated = nn.Linear(512, 512).requires_grad_(False)
+        frozen = nn.Sequential(Limited(8), nn.Linear(10, 512), *[repeated] * 50)
+        return nn.Sequential(frozen.requires_grad_(False), nn.Linear(512, 10))
+
+    learning = {'data': (TensorDataset(torch.randn(20, 64), torch.arange(20) % 10),) * 2}
+    training = {'fedavg': {'local_steps': 1}}
+    small_batches = partial(scenario, large, training, clients=2, batch_size=8, **learning)
+    assert not run(small_batches()).failed
     with pytest.raises(BosphorusError, match='batch of 9'):
-        run(scenario(Limited(8), clients=2, batch_size=8, eval_batch_size=9))
+        run(small_batches(eval_batch_size=9))
+
+
+def test_a_small_module_is_evaluated_in_large_batches(run):
+    with pytest.raises(BosphorusError, match='batch of 355'):  # the whole test set
+        run(scenario(Limited(8), clients=2, batch_size=8))
 
 
 def test_dropout_and_batch_norm_do_not_depend_on_the_number_of_threads(tmp_path, monkeypatch):

@@ -1,0 +1,42 @@
+"""Resuming with a PyTorch module, random transforms and several threads."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import bosphorus
+from simulator.learning import requests
+from tests.simulator.resume.conftest import assert_same_results, digits
+
+torch = pytest.importorskip('torch', reason='for `make test-torch`')
+pytestmark = pytest.mark.torch
+nn = torch.nn
+
+
+class Noisy(torch.utils.data.TensorDataset):
+    def __getitem__(self, index):
+        inputs, label = super().__getitem__(index)
+        return inputs + torch.randn_like(inputs) / 10, label
+
+
+@pytest.mark.parametrize('training', [{'scaffold': {'local_epochs': 1}}, 'parameter_server'])
+def test_an_extended_run_equals_an_uninterrupted_one(tmp_path, monkeypatch, training):
+    torch.manual_seed(0)
+    module = nn.Sequential(nn.Linear(4, 8), nn.BatchNorm1d(8), nn.Dropout(), nn.Linear(8, 3))
+    clients = [Noisy(torch.randn(size, 4), torch.arange(size) % 3) for size in (10, 16, 23)]
+    test = torch.utils.data.TensorDataset(*clients[0].tensors)
+    learning = {'model': module, 'data': (clients, test), 'batch_size': 8}
+
+    def run(folder, rounds, resume):
+        scenario = digits(training, rounds, workers=3, learning=learning, resume=resume)
+        return bosphorus.run(scenario, out=tmp_path / folder, progress=False).runs[0]
+
+    monkeypatch.setattr(requests, '_threads', lambda: None)
+    whole = run('whole', 6, False)
+    with ThreadPoolExecutor(3) as threads:
+        monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)
+        monkeypatch.setattr(requests, '_threads', lambda: threads)
+        run('cut', 4, {'every': '1 ns'})
+        extended = run('cut', 6, {'every': '1 ns'})
+    assert extended.manifest['resumed_from']['round'] == 4
+    assert_same_results(extended.folder, whole.folder)
