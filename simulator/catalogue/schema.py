@@ -173,7 +173,7 @@ def _optional(schema: Any) -> Any:
 
 
 def _nullable(schema: Schema) -> Schema:
-    notes = {key: schema[key] for key in ('description', 'default') if key in schema}
+    notes: Schema = {key: schema[key] for key in ('description', 'default') if key in schema}
     rest = {key: value for key, value in schema.items() if key not in notes}
     return {'anyOf': [rest, {'type': 'null'}], **notes}
 

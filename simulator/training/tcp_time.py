@@ -65,7 +65,9 @@ def tcp_slowdown(info: RunInfo, steps: Sequence[Traffic], rounds: int, pause: fl
     second round stands for all later ones, whose connections may have left slow start.
     """
     connections = _Connections(info, default_tcp(info.routes.network, info.deployment))
-    routes, ideal, tcp = [np.empty(0, np.int64)], [np.empty(0)], [np.empty(0)]
+    routes: list[Integers] = [np.empty(0, np.int64)]
+    ideal: list[Floats] = [np.empty(0)]
+    tcp: list[Floats] = [np.empty(0)]
     for count in filter(None, (1, rounds - 1)):
         for times in connections.time_steps(steps):
             is_far = times.latency >= FAR_LATENCY

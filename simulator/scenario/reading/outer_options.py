@@ -54,7 +54,8 @@ def outer_option(word: str, algorithm: Shape, written: dict[str, Any]) -> OuterO
     option = 'momentum' if match[1] == 'momentum' else 'lr'
     default = algorithm.default(key)
     if isinstance(default, Choice):
-        return OuterOption(key, option, default.plain())
+        plain = default.plain()
+        return OuterOption(key, option, {plain: {}} if isinstance(plain, str) else plain)
     trains_locally = written.get('local_steps', 1) != 1 or bool(
         {'local_epochs', 'inner_steps'} & {*algorithm.names}
     )
