@@ -135,14 +135,6 @@ def _format_model_size(size: Any) -> str:
     return f'{number(size)} parameters'
 
 
-def _note_unfinished(study: Study) -> Markup | None:
-    if study.unfinished:
-        return say('No run of {} finished, so the results are partial.', _names(study.unfinished))
-    count = len(study.aside)
-    subject = 'unfinished run is' if count == 1 else 'unfinished runs are'
-    return say('{} {} excluded.', count, subject) if count else None
-
-
 def _note_mixed_versions(study: Study) -> Markup | None:
     warning = mixed_versions_warning(study.runs)
     return say('{}', warning) if warning else None
@@ -367,7 +359,6 @@ def _names(groups: Iterable[Group]) -> Markup:
 
 NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _note_mixed_versions,
-    _note_unfinished,
     _note_overflows,
     _note_divergence,
     _learned_nothing,
