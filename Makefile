@@ -45,8 +45,9 @@ contracts: $(READY)
 kernel: $(READY)
 	@$(BIN)/python -c 'from simulator.cluster.compiling import compile_kernel; compile_kernel(rare=True)'
 
+# The trackers' writers import optional libraries, and have no examples.
 doctest: $(READY)
-	$(BIN)/pytest --doctest-modules simulator topologies analysis
+	$(BIN)/pytest --doctest-modules --ignore-glob='*/tracking/to_*.py' simulator topologies analysis
 
 # Only `make bench` runs the benchmarks.
 UNMEASURED := -p no:benchmark --ignore tests/benchmarks
