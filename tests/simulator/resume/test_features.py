@@ -109,7 +109,10 @@ def test_any_limit_can_be_raised(key, tmp_path):
 def test_no_skipped_rule_or_attack_keeps_state(kind, name, tmp_path):
     sections = {'learning': {'server_samples': 32}, 'workers': 7}
     rule, attack = (name, 'gaussian') if kind == 'rule' else ('median', name)
-    scenario = digits({'fedavg': {'aggregation': rule}}, adversary=attacked(attack), **sections)
+    options = {'aggregation': rule}
+    if ATTACKS[attack].properties.withholds:
+        options['deadline'] = '1 s'
+    scenario = digits({'fedavg': options}, adversary=attacked(attack), **sections)
     try:
         job_of(scenario, tmp_path, None)
     except BosphorusError as error:
