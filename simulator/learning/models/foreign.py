@@ -240,6 +240,8 @@ class TorchModel:
                     del values[name]
         self._assign(own, values)
 
+    load_frozen = load_arrays  # the released name
+
     def signals(
         self, parameters: Floats, inputs: NDArray[Any], statistics: Floats | None = None
     ) -> Iterator[tuple[str, Floats]]:
