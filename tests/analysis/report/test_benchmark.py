@@ -71,7 +71,8 @@ def test_rules_are_compared_within_each_condition(study_of):
     assert np.allclose(costs, [[0.1, 4000], [0.2, 4000]])
     assert [panel.title for panel in report.figure.panels] == ['a', 'b']
     assert report.headline[0].striptags() == (
-        'a had the highest accuracy under the worst attack at 1 Byzantine node and b at 3.'
+        'a had the highest accuracy under the worst attack at 1 Byzantine node and b at 3. '
+        'The lead over the next variant was 0.2 to 0.3 (significant, 5 seeds).'
     )
 
 

@@ -229,7 +229,8 @@ def test_who_never_got_there_is_not_the_same_as_another_that_did_not(make_study,
     assert told('ring') == (
         'Time to a test accuracy of 0.9 compared with the baseline, ring: tree target reached '
         'more often; star target missed like the baseline at a bandwidth of 1 Gb/s, target '
-        'reached more often at a bandwidth of 9 Gb/s. The differences are significant (5 seeds).'
+        'reached more often at a bandwidth of 9 Gb/s. Differences without a remark are significant '
+        '(5 seeds).'
     )
     more = {('star', '20 Gb/s'): times(2.0), ('tree', '20 Gb/s'): times(1.0)}
     assert told('star', more) == (

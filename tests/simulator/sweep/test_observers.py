@@ -153,7 +153,7 @@ def test_restarted_run_repeats_only_evaluations_that_changed():
         ({'callbacks': ['print']}, '`callbacks` must be a list'),
         ({'track': True}, '`track` must be a name'),
         ({'track': 'tensorbord'}, 'tensorboard'),
-        ({'track': 'wandb'}, r"pip install 'bosphorus\[wandb\]'"),
+        ({'track': 'wandb'}, 'pip install wandb'),
     ],
 )
 def test_bad_observers_are_rejected_before_any_run(tmp_path, monkeypatch, options, message):

@@ -12,14 +12,16 @@ from simulator.learning import Task
 from simulator.learning.layout import normalization_layers
 from simulator.learning.models.foreign import build_plugin_model
 from simulator.notices import collect_warnings
-from tests.simulator.learning.models.test_module_runs import (
+
+torch = pytest.importorskip('torch', reason='for `make test-torch`')
+
+from tests.simulator.learning.models.test_module_runs import (  # noqa: E402 - it needs torch
     assert_same_state,
     data_parallel_step,
     exported,
     scenario,
 )
 
-torch = pytest.importorskip('torch', reason='for `make test-torch`')
 safetensors = pytest.importorskip('safetensors.torch')
 pytestmark = pytest.mark.torch
 nn, functional = torch.nn, torch.nn.functional
