@@ -19,6 +19,7 @@ def command_named(path):
     return command
 
 
+@pytest.mark.costly
 def test_commands_keep_their_flags_and_arguments(release):
     for path, old in json.loads((release / 'api.json').read_text('utf-8'))['cli'].items():
         parameters = command_named(path).params

@@ -104,6 +104,7 @@ def test_an_override_keeps_the_profile_of_5acbe13(releases):
     assert profile.flops == before.scenario.learning.simulate_as().flops
 
 
+@pytest.mark.costly
 def test_a_sweep_over_an_old_key_keeps_the_other_options(tmp_path, releases):
     file = stored_with(tmp_path, releases, {'momentum': {'rate': 0.2, 'beta': 0.5}})
     varied = optimizers(file, 'vary.learning.optimizer.momentum.rate=[0.01, 0.02]')

@@ -66,6 +66,7 @@ def current():
     return all_options()
 
 
+@pytest.mark.costly
 def test_old_names_are_migrated_to_current_ones(frozen, current):
     unknown = [
         f'{owner}.{option}'

@@ -82,6 +82,7 @@ def test_shipped_scenarios_keep_their_names_and_paths(release):
         assert locate_scenario(home() / relative).is_file(), relative
 
 
+@pytest.mark.costly
 def test_inputs_of_the_stored_runs_pass_all_checks(release):
     with use_plugins(sorted((release / 'inputs').glob('*.py'))):
         for file in sorted((release / 'inputs').glob('*.yaml')):
@@ -158,6 +159,7 @@ def test_a_run_stops_at_an_accuracy_alone(tmp_path):
     assert summary['test_accuracy'] >= 0.3
 
 
+@pytest.mark.costly
 def test_plugins_of_5acbe13_run(old, tmp_path):
     files = sorted((old / 'plugins').glob('*.py'))
     assert len(files) == 14

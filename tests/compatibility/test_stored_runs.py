@@ -114,6 +114,7 @@ def flat_keys(mapping, prefix=''):
     return keys
 
 
+@pytest.mark.costly
 def test_verify_finds_no_damage(release):
     result = cli('verify', release / 'runs')
     count = count_runs(release)
@@ -217,6 +218,7 @@ def assert_rerun_matches(run, out):
     return again
 
 
+@pytest.mark.costly
 def test_a_resolved_scenario_reruns_with_the_same_result(release, tmp_path):
     for name in ('all_reduce', 'gossip', 'parameter_server', 'stands_for'):
         run = first_run(release, name)
@@ -254,6 +256,7 @@ def test_a_rerun_keeps_the_old_behavior_of_a_changed_default(release, tmp_path, 
     assert len(group([run, *fresh.runs])) == 2 * len(fresh.runs)
 
 
+@pytest.mark.costly
 def test_varied_keys_keep_their_spelling_and_match_new_runs(release, tmp_path):
     stored = release / 'outputs' / 'runs' / 'batches'
     totals = simulator.load(stored).totals()
@@ -278,6 +281,7 @@ def test_the_csv_files_of_a_sweep_keep_their_columns(release, tmp_path):
         assert set(old.columns) <= set(new.columns), name
 
 
+@pytest.mark.costly
 def test_a_stored_model_starts_and_teaches_a_new_run(release, tmp_path):
     run = first_run(release, 'all_reduce')
     scenario = run.folder / 'scenario.yaml'
@@ -296,6 +300,7 @@ def test_start_takes_the_newer_of_a_run_and_its_rerun(release, tmp_path):
     assert find_model_file(tmp_path / 'gossip', 0).parent == again.folder
 
 
+@pytest.mark.costly
 def test_export(release, tmp_path):
     run = first_run(release, 'gossip')
     result = cli('export', run.folder, '--csv', tmp_path, '--timeline', tmp_path / 't.json')
@@ -339,6 +344,7 @@ def mixing(node):
         node.model = yield node.mix(messages, 'model', own=trained)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('program', 'default', 'other'), [(reducing, 'mean', 'median'), (mixing, 'weighted', 'mean')]
 )

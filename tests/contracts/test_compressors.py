@@ -122,6 +122,7 @@ def test_it_keeps_its_promises(compressor):
         check(compressor, np.random.default_rng(0))
 
 
+@pytest.mark.costly
 def test_where_it_does_not_say_so_it_is_not_unbiased(compressor):
     if compressor.promises.unbiased or compressor.promises.memory:
         return

@@ -197,6 +197,7 @@ def copied(kind, name):
     return install_plugins([plugin], CATALOGUES)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('kind', CATALOGUES)
 def test_a_copy_has_the_properties_of_the_original(kind):
     catalogue = CATALOGUES[kind]

@@ -181,6 +181,7 @@ STACKS = {
 }
 
 
+@pytest.mark.costly
 @settings(max_examples=6, deadline=None)
 @given(**STACKS)
 def test_a_worker_in_a_stack_computes_bitwise_what_it_computes_alone(workers, batch, seed, odd):

@@ -94,6 +94,7 @@ def test_it_keeps_its_promises(label, data):
         check(case.choice, case.rng)
 
 
+@pytest.mark.costly
 @every_choice
 @given(data=st.data())
 @few

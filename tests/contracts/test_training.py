@@ -155,6 +155,7 @@ def test_what_has_no_meaning_is_refused_before_the_run(algorithm, sections, said
         load_text(to_yaml({**scenario, **sections, 'training': {kind: options}}), 'trial')
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('seed', [0, 5])
 def test_members_may_crash_while_others_still_begin_anew(tmp_path, seed):
     churn = {'devices': '0..3', 'up': '3 ms', 'down': '0.5 ms'}

@@ -126,6 +126,7 @@ def test_help_works_after_the_list_command():
         assert CliRunner().invoke(main, [word]).exit_code == 0
 
 
+@pytest.mark.costly
 def test_numba_caches_without_a_writable_installation_or_home(tmp_path):
     for package in ('simulator', 'topologies'):
         ignored = shutil.ignore_patterns('__pycache__')

@@ -32,6 +32,7 @@ def found(tmp_path_factory):
     return run(SCENARIO, out=tmp_path_factory.mktemp('api'), progress=False)
 
 
+@pytest.mark.costly
 def test_frames_name_the_run_of_each_row(found):
     totals = found.totals()
     assert list(zip(totals['variant'], totals['seed'], strict=True)) == [
@@ -47,6 +48,7 @@ def test_frames_name_the_run_of_each_row(found):
     assert 'few' in found._repr_html_()
 
 
+@pytest.mark.costly
 def test_frames_tell_varied_values_that_are_no_numbers(tmp_path):
     models = ['linear', {'mlp': {'hidden': [4, 2]}}]
     varied = {**SCENARIO, 'vary': {'learning.model': models, 'learning.batch': [4, [2, 3]]}}
@@ -204,6 +206,7 @@ def test_runs_that_fail_are_named(tmp_path):
         run(crash, out=tmp_path, sets=['variants.lives=null'], progress=False)
 
 
+@pytest.mark.costly
 def test_a_measure_as_a_heat_map(tmp_path):
     found = run(
         {
@@ -253,6 +256,7 @@ def test_a_heat_map_leaves_out_who_has_no_such_option(tmp_path):
     assert [label.get_text() for label in ax.get_yticklabels()] == ['tree']
 
 
+@pytest.mark.costly
 def test_a_heat_map_says_who_never_got_there(tmp_path):
     found = run(
         {
@@ -337,6 +341,7 @@ def test_what_turns_finite_numbers_into_nan_fails_at_once(tmp_path, own, keys, s
         run(ALONE, plugins=[own], sets=keys, out=tmp_path, progress=False)
 
 
+@pytest.mark.costly
 def test_runs_that_diverge_say_so(tmp_path, capsys):
     def unlucky(view):
         return view.mean / 0

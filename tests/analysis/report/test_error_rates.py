@@ -33,6 +33,7 @@ def test_each_kind_of_sentence_is_false_in_at_most_one_study_of_twenty(trial, va
     assert rate(trial, variants, 1000) <= upper_bound(1000)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('variants', [2, 5, 10])
 def test_five_seeds_find_a_clear_winner(variants):
     assert rate(simulation['finds_winner'](5), variants, 50) >= 0.9

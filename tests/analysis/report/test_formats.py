@@ -69,6 +69,7 @@ def test_markdown_has_its_pictures_beside_it(healthy, tmp_path):
         assert 'var(--' not in (tmp_path / path).read_text()
 
 
+@pytest.mark.costly
 def test_latex_has_booktabs_and_vector_graphics(make_study, tmp_path):
     study = make_study(
         {'环形 & co': [1.0, 1.1, 1.2, 1.0, 1.1], 'tree_2': [3.0, 3.1, 3.2, 3.0, 3.1]}

@@ -813,6 +813,7 @@ def test_variants_that_details_leave_out_are_named(make_study):
     assert notes(study)[-1].striptags() == 'The detail figures omit v3.'
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('key', 'values', 'told'),
     [

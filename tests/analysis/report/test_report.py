@@ -132,6 +132,7 @@ def test_the_page_is_small(html):
     assert len(html) < 400_000
 
 
+@pytest.mark.costly
 def test_what_has_not_changed_is_not_made_again(make_study, tmp_path, monkeypatch):
     from analysis.report import figures
 
@@ -160,6 +161,7 @@ def test_what_has_not_changed_is_not_made_again(make_study, tmp_path, monkeypatc
     assert text.count('data-digest') == first
 
 
+@pytest.mark.costly
 def test_a_study_of_collectives_tells_where_which_one_is_fastest(sizes, tmp_path):
     page = Page(write([sizes], tmp_path / 'r.html').read_text())
 
@@ -179,6 +181,7 @@ def test_runs_with_next_to_nothing_recorded_still_make_a_page(make, tmp_path):
     assert 'failed: device 3 waits <for> 5' in page.text
 
 
+@pytest.mark.costly
 def test_names_cannot_smuggle_markup_in(make_training, tmp_path):
     name = '<script>ring & "co"</script>'
     make_training(tmp_path / 'run', name, 1, workers=2, rounds=8)

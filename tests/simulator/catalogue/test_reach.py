@@ -131,6 +131,7 @@ def test_hashes_are_the_same_in_every_process():
         }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('cell', 'effect'),
     [

@@ -68,6 +68,7 @@ def lasting(folder):
     }
 
 
+@pytest.mark.costly
 def test_a_run_leaves_what_the_design_says(place):
     result = bosphorus('run', 'small.yaml')
     assert (result.exit_code, result.stdout.splitlines()) == (0, ['runs/small/report.html'])
@@ -121,6 +122,7 @@ def test_the_second_time_nothing_is_done_again(place, monkeypatch):
     assert {path: path.read_bytes() for path in manifests} == manifests
 
 
+@pytest.mark.costly
 def test_a_corrected_question_redoes_nothing_and_is_asked(place):
     bosphorus('run', 'small.yaml', '--no-report')
     (place / 'small.yaml').write_text(SCENARIO.replace('Which all-reduce', 'Which of the two'))
@@ -129,6 +131,7 @@ def test_a_corrected_question_redoes_nothing_and_is_asked(place):
     assert 'Which of the two is faster' in (place / 'runs/small/report.html').read_text()
 
 
+@pytest.mark.costly
 def test_a_damaged_run_is_verified_left_out_of_reports_and_redone(place):
     bosphorus('run', 'small.yaml', '--no-report')
     result = bosphorus('verify', 'runs')
@@ -251,6 +254,7 @@ def test_a_folder_without_scenarios_is_refused(place):
     assert (result.exit_code, 'no scenario files' in result.stderr) == (2, True)
 
 
+@pytest.mark.costly
 def test_a_report_is_rebuilt_to_the_byte(place):
     result = bosphorus('run', 'small.yaml', '--seed', 1, '--json')
     assert json.loads(result.stdout)['report'] == 'runs/small/report.html'
@@ -357,6 +361,7 @@ def test_a_plug_in_that_calls_exit_is_told_of(place):
     assert 'own.py:12: exit(None) was called' in result.stderr
 
 
+@pytest.mark.costly
 def test_exhausted_memory_fails_a_run_with_what_helps(place, monkeypatch):
     monkeypatch.setattr('simulator.sweep.memory.free_memory', lambda: 0.0)
     words = ['--no-report', '--set', 'stop.rounds=1000000', '--set', 'cluster.faults=[]']

@@ -111,6 +111,7 @@ def test_runs_with_earlier_settings_do_not_count(recwarn):
     assert not [warning for warning in recwarn if 'incomplete' in str(warning.message)]
 
 
+@pytest.mark.costly
 def test_each_search_is_in_one_shard_and_gives_the_same_runs():
     first = run_folders('tuned.yaml', '--shard', '1/2')
     assert [read_manifest(Path(folder))['vary'] for folder in first] == [

@@ -29,6 +29,7 @@ def few(examples):
     return settings(max_examples=examples, deadline=None)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('sharing', SHARING)
 @few(40)
 @given(seed=seeds)
@@ -37,6 +38,7 @@ def test_random_worlds(sharing, seed):
     assert_same(random_world(np.random.default_rng(seed), sharing))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('sharing', ['fifo', 'none'])
 @few(30)
 @given(seed=seeds)
@@ -55,6 +57,7 @@ def test_fair_flows_that_tie(seed):
     assert_same(world)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('sharing', SHARING)
 @few(15)
 @given(seed=seeds)

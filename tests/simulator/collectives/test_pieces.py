@@ -71,6 +71,7 @@ def played(schedule, graph, folder, sharing, late, reduce=math.inf):
         return sorted(left), cluster.fabric
 
 
+@pytest.mark.costly
 @given(
     st.sampled_from(sorted(set(COLLECTIVES) - {'auto'})),  # which is never streamed
     st.integers(1, 9),

@@ -46,6 +46,7 @@ def test_without_contention_it_is_list_scheduling(scheduler, seed):
     np.testing.assert_allclose(execution.end, wanted, rtol=1e-9)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('sharing', ['none', 'fifo', 'fair'])
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds, scheduler=st.sampled_from(sorted(SCHEDULERS)))

@@ -114,6 +114,7 @@ def test_runs_that_are_there_learn_of_another_measure(tmp_path):
     assert manifest['drawn'] is False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('more', 'drawn'),
     [

@@ -34,6 +34,7 @@ class Log(Watcher):
         self.lines.append((outcome.status, outcome.job.identity.id[-1], outcome.skipped))
 
 
+@pytest.mark.costly
 def test_what_runs_leave_does_not_depend_on_the_processes(tmp_path, stand_in, jobs, lasting):
     specs = [{'seed': seed} for seed in range(5)]
     one = sweep(jobs(tmp_path / 'one', *specs), stand_in.execute)
@@ -46,6 +47,7 @@ def test_what_runs_leave_does_not_depend_on_the_processes(tmp_path, stand_in, jo
     assert [o.status for o in one + two] == ['finished'] * 10
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('processes', [1, 2])
 def test_a_run_that_fails_says_why_and_the_others_go_on(tmp_path, stand_in, jobs, processes):
     todo = jobs(
@@ -114,6 +116,7 @@ def test_finished_runs_are_skipped_and_others_redone(tmp_path, stand_in, jobs, l
     assert all(o.skipped for o in sweep(todo, stand_in.execute, processes=2))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('processes', [1, 2])
 def test_progress_travels_to_the_parent(tmp_path, stand_in, jobs, processes):
     log = Log()
@@ -124,6 +127,7 @@ def test_progress_travels_to_the_parent(tmp_path, stand_in, jobs, processes):
     assert 0 < progress.loss < 1
 
 
+@pytest.mark.costly
 def test_a_new_process_is_prepared_before_its_first_run(tmp_path, stand_in, jobs, monkeypatch):
     monkeypatch.setenv('LEAVE', str(tmp_path / 'left'))
     [outcome] = sweep(

@@ -35,6 +35,7 @@ def spans(experiment, activity):
     return noted
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('clock', CLOCKS)
 @pytest.mark.parametrize(
     'options', [{'local_steps': 3}, {'compression': ['top_k', 'error_feedback']}]
@@ -197,6 +198,7 @@ def test_as_many_replicas_as_servers_are_refused(make_experiment, train):
     ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('timeout', [None, '15 ms'])
 @pytest.mark.parametrize(
     'options',

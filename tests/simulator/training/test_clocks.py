@@ -30,6 +30,7 @@ def compute_spans(experiment):
     return spans
 
 
+@pytest.mark.costly
 @quick
 @given(
     workers=st.integers(2, 6),

@@ -99,6 +99,7 @@ def test_what_passes_makes_a_run_late_and_nothing_else(make_experiment, train, f
         np.testing.assert_array_equal(one.model, other.model)
 
 
+@pytest.mark.costly
 @pytest.mark.matrix
 @pytest.mark.parametrize('kind', OPTIONS)
 @pytest.mark.parametrize('fault', FOR_GOOD)

@@ -87,6 +87,7 @@ def test_an_absent_worker_does_not_count(run):
     assert model['statistics'] == pytest.approx(by_hand(plain, 4, 1, range(3)), abs=1e-4)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ('kind', 'rule'),
     [
@@ -136,6 +137,7 @@ TRAININGS = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     'name',
     [

@@ -73,6 +73,7 @@ def test_global_attention_puts_what_was_seen_of_the_source_beside_each_step():
     assert found[0, 0] == pytest.approx(np.concatenate([answer, seen], axis=1))
 
 
+@pytest.mark.costly
 def test_layer_norm_cares_for_neither_scale_nor_shift_of_a_step():
     layer = layer_norm((4, 5))
     weights = [np.ones((1, 5)), np.zeros((1, 5))]

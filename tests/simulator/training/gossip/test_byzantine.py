@@ -86,6 +86,7 @@ def test_beyond_that_peers_run_apart_and_clipping_holds_them_together(attacked):
     assert held.summary['consensus'] < plain.summary['consensus'] / 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     'mix',
     [
@@ -115,6 +116,7 @@ def test_what_is_measured_is_measured_among_the_honest(attacked):
     assert run.summary['consensus'] < 1e3
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('protocol', MIXING)
 def test_without_byzantine_nodes_nothing_changes(attacked, tools, protocol):
     plain = tools.gossip(tools.make('star', workers=7, rounds=6, rate=0.1), protocol)
@@ -131,6 +133,7 @@ def test_every_protocol_that_mixes_takes_byzantine_nodes(attacked, protocol):
     assert np.isfinite(run.average).all()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('name', ATTACKS)
 def test_every_attack_can_be_carried_out(attacked, name):
     if name == 'withhold':

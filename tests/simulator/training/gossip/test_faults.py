@@ -83,6 +83,7 @@ def test_peers_that_come_and_go_by_chance(tools, protocol):
     assert np.isfinite(run.models).all()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('protocol', ['dpsgd', 'pairwise', 'push'])
 def test_a_peer_that_joins_late_takes_over_a_model(tools, tmp_path, protocol):
     trace = tmp_path / 'sessions.csv'

@@ -46,6 +46,7 @@ def test_every_protocol_runs_on_every_topology(tools, protocol, topology):
         assert run.predicted['messages'] == run.summary['messages']
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('workers', [1, 2])
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_one_and_two_peers(tools, protocol, workers):
@@ -64,6 +65,7 @@ def test_every_protocol_learns(tools, protocol):
     assert run.summary['test_loss'] < 0.93 * before
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_the_same_seed_leaves_the_same_traces(tools, protocol):
     contents = []
@@ -75,6 +77,7 @@ def test_the_same_seed_leaves_the_same_traces(tools, protocol):
     assert contents[0] == contents[1] != {}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_looking_more_often_changes_nothing(tools, protocol):
     models = []
@@ -119,6 +122,7 @@ def test_a_redrawn_overlay_is_another_graph_each_period(tools):
     assert run.predicted['spectral_gap'] == run.summary['spectral_gap']
 
 
+@pytest.mark.costly
 def test_a_redrawn_ring_has_its_peers_in_another_order(tools):
     experiment = tools.make('star', workers=9, rounds=40)
     still = tools.gossip(experiment, overlay='ring', start='own')
@@ -129,6 +133,7 @@ def test_a_redrawn_ring_has_its_peers_in_another_order(tools):
     assert redrawn.summary['consensus'] < 0.1 * still.summary['consensus']
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize('overlay', OVERLAYS)
 def test_every_overlay_carries_gossip_over_one_switch(tools, overlay):
     experiment = tools.make('star', workers=8, rounds=3, rate=0.1)
