@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping
 from itertools import product
 
-from simulator.catalogue.synonyms import DISTINCT_TERMS, KEY_SYNONYMS
+from simulator.catalogue.synonyms import DISTINCT_TERMS, KEY_SYNONYMS, NAME_SYNONYMS
 
 __all__ = ['closest', 'closest_key', 'question', 'synonym', 'valid']
 
@@ -32,6 +32,11 @@ def closest(word: str, spellings: Mapping[str, str]) -> str | None:
     >>> closest('data_parallel', {'model_parallel': 'model_parallel'}) is None
     True
     """
+    if _letters(word) in DISTINCT_TERMS:
+        return None
+    for name in NAME_SYNONYMS.get(_letters(word), ()):
+        if name in spellings:
+            return spellings[name]
     containing = {name for name in spellings.values() if _contains(name, word)}
     return _corrected(word, spellings) or (containing.pop() if len(containing) == 1 else None)
 
@@ -62,40 +67,73 @@ def closest_key(word: str, spellings: Mapping[str, str]) -> str | None:
 
 def synonym(word: str, spellings: Mapping[str, str]) -> str | None:
     """Return the key in *spellings* for which *word* is a known synonym, or None."""
-    keys = KEY_SYNONYMS.get(word.lower(), ())
+    keys = KEY_SYNONYMS.get(word.lower().replace('-', '_'), ())
     return next((spellings[key] for key in keys if key in spellings), None)
 
 
 def _corrected(word: str, spellings: Mapping[str, str]) -> str | None:
     """Return the name of which *word* is an inflection or a likely typo, or None."""
     letters = _letters(word)
-    if letters in DISTINCT_TERMS:
-        return None
     for spelling, name in spellings.items():
         if _stem(letters) == _stem(_letters(spelling)):
             return name
-    allowed = 0 if len(letters) < 3 else 1 if len(letters) < 7 else 2
     distances = {
         spelling: _edit_distance(letters, _letters(spelling))
         for spelling in spellings
-        if abs(len(_letters(spelling)) - len(letters)) <= allowed
-        and not _differ_in_meaning(letters, _letters(spelling))
+        if _may_be_typo(word, spelling)
     }
-    if distances and min(distances.values()) <= allowed:
-        return spellings[min(distances, key=distances.__getitem__)]
-    return None
+    nearest = {
+        spellings[spelling]
+        for spelling, distance in distances.items()
+        if distance == min(distances.values())
+    }
+    return nearest.pop() if len(nearest) == 1 else None
 
 
 def _stem(letters: str) -> str:
-    """Remove an inflection, so that `flipping` matches `flip`, and `scaling` matches `scaled`."""
-    return re.sub(r'(?<=..)(.)\1?(ing|ed)$', r'\1', re.sub('ies$', 'y', letters))
+    """Remove an inflection, so that `flipping` matches `flip`, and `sharded` matches `shards`."""
+    singular = re.sub('(?<=...)s$', '', re.sub('ies$', 'y', letters))
+    return re.sub(r'(?<=..)(.)\1?(ing|ed)$', r'\1', singular)
+
+
+def _may_be_typo(word: str, name: str) -> bool:
+    """Return whether *word* is close to *name*, as a whole and in each of its parts.
+
+    Examples
+    --------
+    >>> _may_be_typo('locl_epochs', 'local_epochs'), _may_be_typo('global_epochs', 'local_epochs')
+    (True, False)
+    """
+    written, valid_name = _letters(word), _letters(name)
+    allowed = 0 if len(written) < 3 else _allowed_edits(written)
+    if abs(len(written) - len(valid_name)) > allowed or _differ_in_meaning(written, valid_name):
+        return False
+    parts, valid_parts = (re.split('[-_ ]', text.lower()) for text in (word, name))
+    return _edit_distance(written, valid_name) <= allowed and (
+        len(parts) != len(valid_parts)
+        or all(
+            _edit_distance(part, other) <= _allowed_edits(max(part, other, key=len))
+            for part, other in zip(parts, valid_parts, strict=True)
+        )
+    )
+
+
+def _allowed_edits(letters: str) -> int:
+    return 1 if len(letters) < 7 else 2
 
 
 def _differ_in_meaning(word: str, name: str) -> bool:
-    """Return whether two similar words have different numbers, or are a minimum and a maximum."""
+    """Return whether two similar words are likely to be different terms.
+
+    They are if they have different numbers, or are a minimum and a maximum. A prefix also makes a
+    new term (`async`, `niid`, `qfedavg`), as does another initial in a short word (`eta`, `beta`).
+    """
     numbers = re.findall(r'\d+', word)
     has_other_number = bool(numbers) and numbers != re.findall(r'\d+', name)
-    return has_other_number or {word[:3], name[:3]} == {'min', 'max'}
+    has_prefix = word.endswith(name) and word[0] != name[0]
+    has_other_initial = len(name) < 5 and word[0] != name[0] and word[:2] != name[1::-1]
+    is_opposite = {word[:3], name[:3]} == {'min', 'max'}
+    return has_other_number or has_prefix or has_other_initial or is_opposite
 
 
 def question(suggestion: str | None) -> str:

@@ -145,7 +145,11 @@ PARTITIONS = Catalogue(
     },
     PartitionProperties,
     returns='simulator.registry.validators:parts',
-    hints=dict.fromkeys(('random', 'uniform'), 'Use `iid` to assign samples uniformly at random.'),
+    hints=dict.fromkeys(('random', 'uniform'), 'Use `iid` to assign samples uniformly at random.')
+    | dict.fromkeys(
+        ('non_iid', 'niid', 'label_skew'),
+        'Use `dirichlet`, `shards` or `labels_per_worker` to skew the labels.',
+    ),
 )
 """``(rng, labels, workers, **options) -> Shards``."""
 

@@ -174,6 +174,8 @@ _FEDAVG_VARIANTS = {
     ),
     'fedyogi': 'server_optimizer: {yogi: {lr: 0.01}}',
     'fedadagrad': 'server_optimizer: {adagrad: {lr: 0.1, eps: 0.001}}',
+    'fedmedian': 'aggregation: median',
+    'fedtrimmedavg': 'aggregation: {trimmed_mean: {f: 1}}',
     'fedper': 'local_layers: [head]',
     'fedbn': 'local_layers: [normalization]',
     'dp_fedavg': 'clients_per_round: 10%, privacy: {clip: 1.0, noise_multiplier: 1.1}',
@@ -220,7 +222,9 @@ KINDS = Catalogue(
     hints={
         name: f'It is a variant of fedavg. Use `training: {{fedavg: {{{options}}}}}`.'
         for name, options in _FEDAVG_VARIANTS.items()
-    },
+    }
+    | {'local_sgd': 'Use `training: {all_reduce: {local_steps: 8}}`.'}
+    | dict.fromkeys(('fsdp', 'zero3'), 'To shard the model, set `parallelism.zero: 3`.'),
 )
 """``(experiment, **options) -> summary metrics``."""
 

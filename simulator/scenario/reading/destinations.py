@@ -13,7 +13,9 @@ from functools import reduce
 from typing import NamedTuple
 
 from simulator.catalogue import Shape
+from simulator.catalogue.hints import synonym
 from simulator.scenario.document import Node
+from simulator.scenario.reading.outer_options import trains_locally
 from simulator.scenario.spelling import scenario_shape
 
 __all__ = ['SECTION_SYNONYMS', 'destinations', 'paths_in', 'selected']
@@ -24,6 +26,7 @@ SECTION_SYNONYMS: dict[str, KeyPath] = {
     'byzantine': ('adversary', 'workers'),
     'attackers': ('adversary', 'workers'),
     'algorithm': ('training',),
+    'strategy': ('training',),
     'network': ('cluster', 'link'),
 }
 """Top-level keys that users often try, mapped to the section that holds those settings."""
@@ -79,10 +82,14 @@ _AMBIGUOUS = {
     'clients': ('clients_per_round', 'concurrency'),
     'workers': ('clients_per_round', 'concurrency'),
     'clip_norm': ('privacy',),
+    'max_grad_norm': ('privacy',),
 }
 """Keys that, written in an algorithm, may also refer to one of these options of that algorithm."""
 
-_COUNTS = ('num_rounds', 'num_epochs', 'num_clients', 'num_workers')
+_MOVED_SYNONYMS = ('rounds', 'epochs', 'steps', 'workers', 'servers', 'max_grad_norm')
+"""Keys whose synonyms, such as `num_server_rounds`, mean the same in every section."""
+_LOCAL_SYNONYMS = ('peers', 'num_peers', 't_max')
+"""Their synonyms that mean something else in an algorithm or an optimizer."""
 _WORKER_PREFIXES = ('client_', 'local_', 'inner_')
 _WORKER_KEYS = ('lr', 'learning_rate', 'momentum', 'optimizer', 'batch_size')
 """Keys of `learning` that papers qualify with one of the prefixes, as in `client_lr`."""
@@ -100,21 +107,42 @@ def destinations(tree: Node, parent: KeyPath, key: str) -> list[KeyPath]:
     >>> destinations(tree, ('training', 'fedavg'), 'patch')
     []
     """
-    if key.startswith(_WORKER_PREFIXES) and key.partition('_')[2] in _WORKER_KEYS:
-        key = key.partition('_')[2]
+    if key in ('client_momentum', 'local_momentum') and _sends_gradients(tree):
+        # The optimizer's momentum would be applied after the aggregation.
+        return [*paths_in(tree, ('training',), 'worker_momentum')]
+    key = _plain_key(key, parent)
     if parent[:1] == ('training',) and len(parent) == 2:
         options = _shape_at(parent).names
         if any(option in options for option in _AMBIGUOUS.get(key, ())):
             return []
         if key == 'noise_multiplier' and 'privacy' in options:
             return [(*parent, 'privacy', key)]
-    key = key.removeprefix('num_') if key in _COUNTS else key
     if key == 'epochs' and [*paths_in(tree, ('training',), 'local_epochs')]:
         return []  # in federated learning, it may mean the epochs per round
     for home in _HOMES:
         if key in home.keys.split() and any(_matches(parent, source) for source in home.sources):
             return [*paths_in(tree, tuple(filter(None, home.section.split('.'))), key)]
     return [*_neighboring_paths(tree, parent, key)] if parent else []
+
+
+def _plain_key(key: str, parent: KeyPath) -> str:
+    """Return the key that a qualified or borrowed word stands for: `lr` for `client_lr`."""
+    if key.startswith(_WORKER_PREFIXES) and key.partition('_')[2] in _WORKER_KEYS:
+        return key.partition('_')[2]
+    if key == 'num_workers' and parent != ('learning',):  # there, it is the data loader's
+        return 'workers'
+    if key.lower() in _LOCAL_SYNONYMS:
+        return key
+    return synonym(key, {name: name for name in _MOVED_SYNONYMS}) or key
+
+
+def _sends_gradients(tree: Node) -> bool:
+    """Return whether the algorithm aggregates gradients before the optimizer sees them."""
+    algorithm = ('training', selected(tree, ('training',)))
+    if 'protocol' in _shape_at(algorithm).names:  # peers step their own models
+        return False
+    options = tree.trail(algorithm)[-1].plain() if _children(tree, algorithm) else {}
+    return not trains_locally(_shape_at(algorithm), options if isinstance(options, dict) else {})
 
 
 def _matches(path: KeyPath, pattern: str) -> bool:

@@ -14,7 +14,7 @@ from simulator._diagnostics import Diagnostic
 from simulator.catalogue import Shape, Violation, format_path
 from simulator.catalogue.hints import question, synonym, valid
 from simulator.catalogue.problems import unknown_key
-from simulator.catalogue.synonyms import CLIENT_FRACTIONS
+from simulator.catalogue.synonyms import CLIENT_FRACTIONS, NAME_SYNONYMS
 from simulator.scenario.document import Node, parse
 from simulator.scenario.reading.destinations import (
     SECTION_SYNONYMS,
@@ -264,6 +264,8 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
     related = _RELATED_CATEGORIES.get(own, ())
     sections = [standard_key(key_of(other)) for other in related if name in CATALOGUES[other]]
     if catalogue is None or not sections or catalogue.hint(name):
+        return violation
+    if name in NAME_SYNONYMS and catalogue.closest(name):  # as a rule, `fedavg` is the mean
         return violation
     advice = f' It belongs in {" or ".join(sections)}.'
     if 'learning.simulate_as' in sections and violation.place[:2] == ('learning', 'model'):

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from simulator.catalogue import Choice, Shape
 
-__all__ = ['OuterOption', 'outer_option']
+__all__ = ['OuterOption', 'outer_option', 'trains_locally']
 
 _KEY = re.compile('(?:outer|server|global)_(lr|learning_rate|momentum)')
 _ADD_MODEL_CHANGE = {'sgd': {'lr': 1.0}}
@@ -56,7 +56,11 @@ def outer_option(word: str, algorithm: Shape, written: dict[str, Any]) -> OuterO
     if isinstance(default, Choice):
         plain = default.plain()
         return OuterOption(key, option, {plain: {}} if isinstance(plain, str) else plain)
-    trains_locally = written.get('local_steps', 1) != 1 or bool(
-        {'local_epochs', 'inner_steps'} & {*algorithm.names}
-    )
-    return OuterOption(key, option, _ADD_MODEL_CHANGE if trains_locally else None)
+    sends_changes = trains_locally(algorithm, written)
+    return OuterOption(key, option, _ADD_MODEL_CHANGE if sends_changes else None)
+
+
+def trains_locally(algorithm: Shape, written: dict[str, Any]) -> bool:
+    """Return whether workers run the optimizer themselves, given an algorithm's options."""
+    has_local_training = bool({'local_epochs', 'inner_steps'} & {*algorithm.names})
+    return has_local_training or written.get('local_steps', 1) != 1

@@ -4,8 +4,9 @@ import re
 
 import pytest
 
+from simulator.catalogue.synonyms import NAME_SYNONYMS
 from simulator.errors import ScenarioError
-from simulator.registry import ATTACKS
+from simulator.registry import ATTACKS, CATALOGUES
 from simulator.scenario import load_text
 
 BASE = """
@@ -36,6 +37,9 @@ def errors(*sets, more=''):
         ('training.all_reduce.client_lr', '0.5', 'learning.optimizer.sgd.lr'),
         ('training.all_reduce.server_lr', '0.5', 'learning.optimizer.sgd.lr'),
         ('training.all_reduce.aggregation.median.timeout', '1 s', 'training.all_reduce.timeout'),
+        ('training.all_reduce.local_momentum', '0.9', 'training.all_reduce.worker_momentum'),
+        ('learning.gradient_clipping', '1.0', 'learning.regularization.max_grad_norm'),
+        ('learning.max_steps', '10', 'stop.steps'),
         ('byzantine', '{count: 1, attack: alie}', 'adversary.workers'),
     ],
 )
@@ -115,6 +119,25 @@ ATTACKED = 'adversary.workers={count: 1, attack: zero}'
         ['learning.optimizer=nadam'],
         ['learning.data=kmnist'],
         ['training.all_reduce.compression=[int4]'],
+        ['learning.optimizer=amsgrad'],
+        ['learning.model=rcnn'],
+        ['training.all_reduce.aggregation=zeno'],
+        # a prefix or another initial makes a new term
+        ['training=QFedAvg'],
+        ['learning.model=xlstm'],
+        ['learning.model=dnn'],
+        ['learning.optimizer=asgd'],
+        ['learning.optimizer.sgd.eta=0.1'],
+        ['learning.model={mlp: {activation: gelu}}'],
+        ['training={parameter_server: {async: true}}'],
+        ['training={parameter_server: {sync: dssp}}'],
+        # one of several words is another word
+        ['training={fedavg: {global_epochs: 2}}'],
+        ['training.all_reduce.aggregation=trimmed_median'],
+        # the word has two meanings here
+        ['training={fedavg: {max_grad_norm: 1}}'],
+        ['learning.num_workers=2'],
+        ['learning.train_batch_size=256'],
         # another category has a component of that name
         ['learning.lr_schedule=linear'],
         ['training.all_reduce.compression=[gaussian]'],
@@ -151,6 +174,21 @@ def test_no_hint_leads_to_a_different_experiment(sets):
         ('cluster.topology={wide_area: {workers: 2, regions: [Paris]}}', "Did you mean 'cities'?"),
         ('training={fedavg: {num_rounds: 5}}', 'It belongs in stop.rounds,'),
         ('training=async', 'It belongs in training.parameter_server.sync.'),
+        ('training={parameter_server: {sync: sync}}', "Did you mean 'bsp'?"),
+        ('learning.partition=shard', "Did you mean 'shards'?"),
+        ('learning.partition=sharded', "Did you mean 'shards'?"),
+        ('learning.partition=niid', 'Use `dirichlet`, `shards` or'),
+        ('training={fedavg: {aggregation: fedavg}}', "Did you mean 'mean'?"),
+        ('training={fedavg: {local_momentum: 0.9}}', 'to learning.optimizer.sgd.momentum.'),
+        ('training={gossip: {local_momentum: 0.9}}', 'to learning.optimizer.sgd.momentum.'),
+        ('num_server_rounds=3', 'It belongs in stop.rounds,'),
+        ('training={fedavg: {round-timeout: 5 s}}', "Did you mean 'deadline'?"),
+        ('learning.model={transformer: {d_model: 8}}', "Did you mean 'hidden_size'?"),
+        ('training.all_reduce.aggregation=TrMean', "Did you mean 'trimmed_mean'?"),
+        ('training.all_reduce.aggregation={krum: {nb_byz: 1}}', "Did you mean 'f'?"),
+        ('training.all_reduce.aggregation=rkum', "Did you mean 'krum'?"),
+        ('training={fedavg: {lcoal_epocs: 1}}', "Did you mean 'local_epochs'?"),
+        ('training=edavg', "Did you mean 'fedavg'?"),
         ('regions=3', '`sites` of multi_site'),
         ('cluster.regions=3', '`sites` of multi_site, or `cities` of wide_area.'),
     ],
@@ -179,6 +217,12 @@ def test_the_noise_multiplier_of_an_algorithm_belongs_in_its_privacy_section():
     found = errors('training={fedavg: {noise_multiplier: 1}}')
     destination = 'training.fedavg.privacy.noise_multiplier'
     assert f'Move it to {destination}.' in found['training.fedavg.noise_multiplier']
+
+
+def test_every_name_synonym_leads_to_a_component_or_a_loss():
+    names = {name for catalogue in CATALOGUES.values() for name in catalogue}
+    targets = {name for targets in NAME_SYNONYMS.values() for name in targets}
+    assert targets - names == {'squared_error', 'cross_entropy'}
 
 
 def test_all_valid_names_are_listed():
@@ -228,7 +272,11 @@ def test_other_corpora_point_to_the_named_dataset(name):
 
 
 @pytest.mark.parametrize(
-    'name', ['fedavgm', 'FedAdam', 'fed_yogi', 'fedadagrad', 'fedper', 'fedbn', 'DP-FedAvg']
+    'name',
+    [
+        *('fedavgm', 'FedAdam', 'fed_yogi', 'fedadagrad', 'fedper', 'fedbn', 'DP-FedAvg'),
+        *('FedMedian', 'FedTrimmedAvg'),
+    ],
 )
 def test_a_variant_of_fedavg_gets_a_valid_replacement(name):
     replacement = errors(f'training={name}')['training'].split('`')[1]
