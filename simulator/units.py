@@ -225,7 +225,8 @@ class Quantity:
         self, schema: CoreSchema, handler: GetJsonSchemaHandler
     ) -> dict[str, Any]:
         spelled = [f'({"|".join(first)})({"|".join(last)})' for first, last in self.spellings]
-        units = '|'.join([*filter(None, self.units), *spelled])
+        micro = [f'[µμ]{unit}' for unit in ('s', 'sec') if self.standard_unit(f'u{unit}')]
+        units = '|'.join([*filter(None, self.units), *spelled, *micro])
         number = r'^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)? *'
         text = {'type': 'string', 'pattern': f'{number}({units}){"?" if self.whole else ""}$'}
         described = {'title': self.name, 'examples': [self.example]}

@@ -18,10 +18,11 @@ from pydantic_core import SchemaSerializer, core_schema
 from simulator.aliases import Spellings
 from simulator.catalogue.catalogue import Catalogue
 from simulator.catalogue.entry import Entry
+from simulator.catalogue.names import BUILTIN
 from simulator.catalogue.shape import spellings_of
 from simulator.units import PERCENTAGE
 
-__all__ = ['descriptions', 'json_schema', 'partial']
+__all__ = ['descriptions', 'json_schema', 'partial', 'with_nulls']
 
 Schema = dict[str, Any]
 
@@ -172,7 +173,33 @@ def _optional(schema: Any) -> Any:
     return loose
 
 
+def with_nulls(schema: Any) -> Any:
+    """Return a copy of *schema* in which keys that have a default may be left empty.
+
+    So may the options of a component, as in ``training: {fedavg: }``, unless one is required.
+    """
+    if isinstance(schema, list):
+        return [with_nulls(item) for item in schema]
+    if not isinstance(schema, dict):
+        return schema
+    loose = {key: with_nulls(value) for key, value in schema.items()}
+    if schema.get('type') != 'object':
+        return loose
+    required = {*schema.get('required', ())}
+    for spellings in schema.get('allOf', ()):
+        required.update(name for form in spellings['anyOf'] for name in form['required'])
+    is_choice = schema.get('maxProperties') == 1
+    for keyword in ('properties', 'patternProperties'):
+        for key, value in loose.get(keyword, {}).items():
+            has_required_options = is_choice and (value.get('required') or value.get('allOf'))
+            if required.isdisjoint(key.strip('^($)').split('|')) and not has_required_options:
+                loose[keyword][key] = _nullable(value)
+    return loose
+
+
 def _nullable(schema: Schema) -> Schema:
+    if not schema or {'type': 'null'} in schema.get('anyOf', ()):
+        return schema
     notes: Schema = {key: schema[key] for key in ('description', 'default') if key in schema}
     rest = {key: value for key, value in schema.items() if key not in notes}
     return {'anyOf': [rest, {'type': 'null'}], **notes}
@@ -232,7 +259,7 @@ def _name_pattern(entries: Iterable[Entry]) -> str:
         ''.join(f'[{c.lower()}{c.upper()}]' if c.isalpha() else re.escape(c) for c in name)
         for name in names
     )
-    return f'^({"|".join(patterns)})$'
+    return f'^({BUILTIN})?({"|".join(patterns)})$'
 
 
 def _required_options(catalogue: Catalogue, entry: Entry) -> set[str]:

@@ -42,11 +42,15 @@ def complete_scenario(
 
 
 def complete_word(_context: click.Context, _parameter: click.Parameter, start: str) -> list[str]:
-    """Return the categories, or else the components, whose name has this *start*."""
+    """Return the categories and sections, or else the components, whose name has this *start*."""
     from simulator.registry import CATALOGUES
+    from simulator.scenario.spelling import scenario_shape
 
+    shape = scenario_shape()
+    sections = [key for key in shape.names if shape.at(key).names]
+    groups = dict.fromkeys((*CATALOGUES, 'scenario', *sections))
     components = {name for catalogue in CATALOGUES.values() for name in catalogue}
-    return [name for name in CATALOGUES if name.startswith(start)] or [
+    return [name for name in groups if name.startswith(start)] or [
         name for name in sorted(components) if name.startswith(start)
     ]
 

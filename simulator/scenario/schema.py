@@ -526,7 +526,7 @@ class Compare(Section):
 
     `bosphorus check` shows the default, which depends on the scenario.
     """
-    baseline: str | int | float | None = None
+    baseline: str | bool | int | float | list[Any] | None = None
     """A variant, or a varied value, with which all others are compared."""
 
 

@@ -9,13 +9,15 @@ The simulation does not depend on it, so changing it does not repeat finished ru
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
 from simulator.catalogue import Shape, format_path, violations
-from simulator.errors import Problem, did_you_mean
+from simulator.catalogue.hints import closest, question, valid
+from simulator.errors import Problem
 from simulator.measures import (
     MEASURED_IN,
     MEASURES,
@@ -59,8 +61,10 @@ def read_comparison(
     known = [*variants, *map(_name, values)]
     baseline = settings.get('baseline')
     if baseline is not None and baseline not in known:
-        suggestion = did_you_mean(str(baseline), map(str, known))
-        message = f'{baseline!r} is neither a variant nor a varied value{suggestion}'
+        names = [name if isinstance(name, str) else json.dumps(name, default=str) for name in known]
+        guess = closest(str(baseline), {name: name for name in names if name != baseline})
+        advice = question(guess) or valid('baselines', dict.fromkeys(names))
+        message = f'{baseline!r} is neither a variant nor a varied value.{advice}'
         problems.append(_problem(message, 'compare.baseline', node.value['baseline']))
     return settings
 

@@ -6,7 +6,7 @@ import json
 import re
 from typing import Any
 
-from simulator.catalogue.schema import json_schema, partial
+from simulator.catalogue.schema import json_schema, partial, with_nulls
 from simulator.scenario.reading.expand import RUN_KEYS
 from simulator.scenario.reading.vary import PLUGIN_RULE
 from simulator.scenario.schema import Scenario, ScenarioFile
@@ -19,11 +19,12 @@ def scenario_schema() -> dict[str, Any]:
 
     Keys are required only in a file that describes a single run. Otherwise any layer may set them.
     """
-    schema = json_schema(ScenarioFile)
+    strict = json_schema(ScenarioFile)
+    schema = with_nulls(strict)
     definitions = schema.pop('$defs')
     part = partial(json_schema(Scenario))
     definitions |= {**part.pop('$defs'), 'variant': part}
-    layers = {key: schema['properties'].pop(key) for key in RUN_KEYS}
+    layers = {key: strict['properties'][key] for key in RUN_KEYS}
     layers['variants'] |= {
         'patternProperties': {re.escape(PLUGIN_RULE): {'type': 'object'}},
         'additionalProperties': {'anyOf': [{'$ref': '#/$defs/variant'}, {'type': 'null'}]},
@@ -36,11 +37,12 @@ def scenario_schema() -> dict[str, Any]:
     # With `parallelism`, the training algorithm, the data and the model are optional.
     learning = {key: definitions['Learning'].pop(key) for key in ('required', 'allOf')}
     single_run = {
-        'properties': schema['properties'],
+        'properties': {k: v for k, v in schema['properties'].items() if k not in RUN_KEYS},
         'required': ['cluster'],
         'if': {'required': ['parallelism']},
         'else': {'required': ['training'], 'properties': {'learning': learning}},
     }
+    layers = with_nulls({'type': 'object', 'properties': layers})['properties']
     return {
         # The draft with the best language server support.
         '$schema': 'http://json-schema.org/draft-07/schema#',

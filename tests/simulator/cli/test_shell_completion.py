@@ -24,6 +24,7 @@ def working_folder(tmp_path, monkeypatch):
         ('plan llama3_70', ['plain,llama3_70b']),
         ('scenarios copy qui', ['plain,quickstart']),
         ('list optimi', ['plain,optimizers']),
+        ('list lear', ['plain,learning']),
         ('list multi_k', ['plain,multi_krum']),
         ('list optimizers adam', ['plain,adam', 'plain,adamw']),
         ('list rule kr', ['plain,krum']),

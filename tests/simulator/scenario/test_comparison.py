@@ -44,7 +44,9 @@ def test_it_is_no_part_of_the_runs_and_stands_in_their_manifests(tmp_path):
     ('compare', 'words'),
     [
         ('{by: speed}', 'compare.by: Expected one of'),
-        ('{baseline: 3 MB}', "'3 MB' is neither a variant nor a varied value. Did you mean '2 MB'"),
+        ('{baseline: 3 MB}', "'3 MB' is neither a variant nor a varied value. Valid baselines: 1"),
+        ('{baseline: 2MB}', "Did you mean '2 MB'?"),
+        ('{baseline: tre}', "Did you mean 'tree'?"),
         ('{by: makespan}', '`training` is placement or model_parallel. Use `time_per_call`'),
         ('{by: final_loss}', 'is not measured when `training` is collective. Use `time_per_call`'),
         ('{with: ring}', 'compare.with: '),
@@ -147,3 +149,18 @@ def test_times_may_be_certain_where_what_is_learned_is_not(tmp_path, more, drawn
     manifest = read_manifest(folder)
     assert manifest['drawn'] is True
     assert manifest['times_drawn'] is drawn
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ('key', 'values', 'baseline'),
+    [
+        ('training.parameter_server.compression', '[[sign], []]', '[]'),
+        ('learning.data.digits.shuffled', '[true, false]', 'false'),
+    ],
+)
+def test_a_list_or_a_boolean_can_be_the_baseline(tmp_path, key, values, baseline):
+    scenario = tmp_path / 'learned.yaml'
+    scenario.write_text(f'{LEARNED}vary: {{{key}: {values}}}\ncompare: {{baseline: {baseline}}}')
+    results = run(scenario, out=tmp_path, progress=False)
+    assert 'compared with' in str(results).lower()

@@ -8,6 +8,7 @@ from jsonschema import Draft7Validator
 from simulator.cli import lookup
 from simulator.registry import CATALOGUES
 from simulator.registry.plugins import use_plugins
+from simulator.scenario import load_text
 from simulator.scenario.document import parse
 from simulator.scenario.tools.editors import scenario_schema
 from simulator.shipped import home, list_shipped
@@ -97,6 +98,24 @@ def test_what_loads_fits(small, more):
     assert fits(parse(small + more).plain())
 
 
+@pytest.mark.parametrize(
+    ('old', 'new'),
+    [
+        ('{aggregation: mean}', ''),
+        ('{aggregation: mean}', '{aggregation: }'),
+        ('{rate: 0.1}', '{rate: null}'),
+        ('seed: 7', 'evaluate:\nvariants:\nvary:\ncompare:'),
+        ('{rounds: 3}', '{rounds: 3, time: 500 µs}'),
+        ('digits', '"builtin:digits"'),
+    ],
+)
+def test_empty_values_and_rare_spellings_load_and_fit(small, old, new):
+    assert old in small
+    text = small.replace(old, new)
+    assert load_text(text, checks=lambda _: ())
+    assert fits(parse(text).plain())
+
+
 def test_what_is_resolved_fits(runs):
     assert fits(runs()[0].resolved)
 
@@ -110,6 +129,8 @@ def test_what_is_resolved_fits(runs):
         ('{rounds: 3}', '{time: 3 Gb/s}'),
         ('star:', 'start:'),
         ('workers: 4, ', ''),
+        ('workers: 4', 'workers: null'),
+        ('digits', 'null'),
         ('digits', 'digts'),
         ('{rate: 0.1}', '{rat: 0.1}'),
         ('{rate: 0.1}', '{rate: fast}'),
