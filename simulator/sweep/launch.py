@@ -37,8 +37,10 @@ __all__ = [
 _MODEL_COPIES = 4  # per node: parameters, gradient, and the messages sent and received
 _DECLINED = (
     'Some runs were executed in this process, because worker processes loaded different code or '
-    'data for their components. This happens if a file is edited after it was imported, or if a '
-    'global variable is changed after import. Pass such values as options to run in parallel.'
+    'data for their components. Each process imports your script again, so a global variable '
+    'differs if it is random, like the initial weights of a PyTorch module, or if it is changed '
+    'after import. To run in parallel, create such a value inside the function that uses it, seed '
+    'it, or pass it as an option. If you edited an imported file, restart Python.'
 )
 
 

@@ -194,6 +194,20 @@ def test_worker_processes_run_only_the_code_in_the_id(tmp_path, change, factor, 
     assert ('worker processes loaded different code' in done.stderr) == declined
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(('seed', 'declined'), [(None, True), (1, False)])
+def test_a_random_global_is_named_as_a_reason_to_run_in_one_process(tmp_path, seed, declined):
+    (tmp_path / 'rules.py').write_text(
+        f'import numpy\nK = numpy.random.default_rng({seed}).random()\n'
+        'def scaled(vectors): return K * vectors.mean(0)'
+    )
+    (tmp_path / 'main.py').write_text(SCRIPT.format(change='pass', content=scenario(None)))
+    done = subprocess.run(
+        [sys.executable, 'main.py'], cwd=tmp_path, capture_output=True, text=True, check=True
+    )
+    assert ('differs if it is random' in done.stderr) == declined
+
+
 NET = """
 from torch import nn
 
