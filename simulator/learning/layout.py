@@ -23,6 +23,7 @@ __all__ = [
     'layout',
     'load_matching_layers',
     'normalization_layers',
+    'normalization_slices',
     'reorder_arrays',
     'restore',
 ]
@@ -40,6 +41,24 @@ def normalization_layers(model: Model) -> list[str]:
         for layer in model.layers
         if layer.parameters and (layer.name in by_class or _looks_like_normalization(layer))
     ]
+
+
+def normalization_slices(model: Model) -> dict[str, slice]:
+    """Return the slice of the parameter vector that each normalization holds, by name.
+
+    Besides `normalization_layers`, these are the normalizations inside the attention and
+    feed-forward layers of a built-in transformer, which are named ``LAYER.norm``.
+    """
+    whole_layers = normalization_layers(model)
+    slices = {}
+    for layer in model.layers:
+        if layer.name in whole_layers:
+            slices[layer.name] = layer.place
+        elif not isinstance(model, TorchModel) and {'scale', 'shift'} <= layer.arrays.keys():
+            scale, shift = layer.arrays['scale'].place, layer.arrays['shift'].place
+            if scale.stop == shift.start:
+                slices[f'{layer.name}.norm'] = slice(scale.start, shift.stop)
+    return slices
 
 
 def _looks_like_normalization(layer: Part) -> bool:

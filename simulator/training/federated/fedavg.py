@@ -10,7 +10,7 @@ from typing import Annotated, Any
 from annotated_types import Ge, MinLen
 
 from simulator.aliases import Alias
-from simulator.learning.layout import head_layers, normalization_layers
+from simulator.learning.layout import head_layers, normalization_slices
 from simulator.registry import SAMPLERS
 from simulator.robust.aggregation import inputs_of
 from simulator.training.algorithm_checks import uses_low_rank
@@ -100,7 +100,7 @@ class FedAvgOptions(PrivateOptions):
         yield from super().problems(info)
         if self.local_layers and info.model is not None:
             layers = [layer.name for layer in info.model.layers if layer.parameters]
-            norms, head = normalization_layers(info.model), head_layers(info.model)
+            norms, head = [*normalization_slices(info.model)], head_layers(info.model)
             try:
                 resolve_local_layers(self.local_layers, layers, norms, head)
             except ValueError as error:

@@ -16,9 +16,9 @@ def resolve_local_layers(
 ) -> list[str]:
     """Resolve the names in `local_layers` to a list of model layers.
 
-    *layers* lists all layers of the model, *norms* its normalization layers, and *head* the
-    layers that `head` stands for (by default the last one). A name also selects the layers inside
-    that submodule, and may be a shell-style pattern.
+    *layers* lists all layers of the model, *norms* its normalizations, which may be parts of
+    layers, and *head* the layers that `head` stands for (by default the last one). A name also
+    selects the layers inside that submodule, and may be a shell-style pattern.
 
     Raises
     ------
@@ -50,12 +50,12 @@ def resolve_local_layers(
                 f'Valid names: {", ".join(valid_names)}.'
             )
         local.update(matches or groups[name])
-    if len(local) == len(layers):
+    if local.issuperset(layers):
         raise ValueError(
             'All layers are local, so nothing would be shared. Remove at least one layer '
             'from `local_layers`.'
         )
-    return [layer for layer in layers if layer in local]
+    return [layer for layer in dict.fromkeys((*layers, *norms)) if layer in local]
 
 
 def _selects(name: str, layer: str) -> bool:
@@ -74,18 +74,18 @@ class SharedLayers:
     """
 
     def __init__(self, node: Node, names: Sequence[str]):
-        self.local = resolve_local_layers(
-            names, [*node.layers], node.normalization_layers, node.head_layers
-        )
+        norms = node.normalization_slices
+        slices = {**node.layers, **norms}
+        self.local = resolve_local_layers(names, [*node.layers], [*norms], node.head_layers)
         self._shares_statistics = set(self.local).isdisjoint(node.normalization_layers)
         self._parts: list[slice] = []
         start = 0
-        bounds = sorted((node.layers[name].start, node.layers[name].stop) for name in self.local)
+        bounds = sorted((slices[name].start, slices[name].stop) for name in self.local)
         end = len(node.initial)
         for local_start, local_stop in [*bounds, (end, end)]:
             if start < local_start:
                 self._parts.append(slice(start, local_start))
-            start = local_stop
+            start = max(start, local_stop)  # a local layer may contain a local normalization
 
     def task(self, model: Vector) -> dict[str, Vector]:
         """Build the message payload that sends the shared layers of *model* to a client.

@@ -15,7 +15,7 @@ from simulator.catalogue.calls import described_value
 from simulator.errors import AlgorithmError, resembling
 from simulator.learning import Optimizer
 from simulator.learning.batches import Indices
-from simulator.learning.layout import head_layers, normalization_layers
+from simulator.learning.layout import head_layers, normalization_layers, normalization_slices
 from simulator.training.experiment import Experiment
 from simulator.training.options import Settings
 from simulator.training.runtime.aggregation import Aggregation
@@ -225,6 +225,14 @@ class Node:
         return normalization_layers(self._services.experiment.learning.model)
 
     @property
+    def normalization_slices(self) -> Mapping[str, slice]:
+        """A mapping from each normalization's name to its slice of the model vector.
+
+        It includes those inside the layers of a built-in transformer, named ``LAYER.norm``.
+        """
+        return normalization_slices(self._services.experiment.learning.model)
+
+    @property
     def head_layers(self) -> list[str]:
         """The name of the last executed layer in `layers`, and of any that shares its weights."""
         return head_layers(self._services.experiment.learning.model)
@@ -234,9 +242,9 @@ class Node:
 
         Each worker is evaluated on the current global model, in which *layers* are replaced by
         those of its `personal_model`. The mean over workers becomes the run's test loss and
-        accuracy.
+        accuracy. The names are those in `layers` or `normalization_slices`.
         """
-        slices = self._services.training.layers
+        slices = {**self.layers, **self.normalization_slices}
         names = list(layers)
         if unknown := [name for name in names if name not in slices]:
             valid = ', '.join(slices)

@@ -249,6 +249,30 @@ def test_local_layers_stay_on_the_client(simulate, name, depth):
     assert result.summary['bytes'] == 4 * 3 * 2 * 4 * (~is_local).sum()
 
 
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ('norm', 'more', 'count'),
+    [('after', [], 2 * 8), ('before', [], 3 * 8), ('after', ['*feed_forward'], 2 * 8 + 40)],
+)
+def test_fedbn_keeps_every_layer_norm_of_a_transformer_local(simulate, norm, more, count):
+    learning = {
+        'data': {'parity': {'samples': 300, 'length': 3}},
+        'model': {'transformer': {'hidden_size': 4, 'num_heads': 1, 'ffn_size': 4, 'norm': norm}},
+    }
+    options = SAMPLED | {'local_layers': ['normalization', *more]}
+    result = simulate({'fedavg': options}, learning=learning)
+    is_local = np.zeros(result.models.shape[1], bool)
+    for layer in result.setup.model.layers:
+        is_whole = bool(more) and layer.name.endswith('feed_forward')
+        for name, array in layer.arrays.items():
+            is_local[array.place] = is_whole or name in ('scale', 'shift')
+    assert is_local.sum() == count
+    has_changed = result.models[-1] != result.models[0]
+    assert not has_changed[is_local].any()
+    assert has_changed[~is_local].mean() > 0.9
+    assert result.summary['bytes'] == 4 * 3 * 2 * 4 * (~is_local).sum()
+
+
 def test_hierarchical_fedavg(simulate):
     blocks = [[0, 1, 2], [3, 4, 5], [6, 7]]
 
