@@ -6,7 +6,15 @@ from pathlib import Path
 
 from simulator.errors import Problem, ScenarioError, did_you_mean
 
-__all__ = ['FOLDER', 'full_name', 'home', 'list_shipped', 'locate_scenario', 'question_of']
+__all__ = [
+    'FOLDER',
+    'full_name',
+    'full_names',
+    'home',
+    'list_shipped',
+    'locate_scenario',
+    'question_of',
+]
 
 FOLDER = 'scenarios'
 
@@ -61,6 +69,12 @@ def full_name(name: str) -> str:
         candidates = {*known, *(full.rpartition('/')[2] for full in known)}
         message = f'No file or built-in scenario has this name{did_you_mean(name, candidates)}'
     raise ScenarioError([Problem(message, file=name)])
+
+
+def full_names(name: str) -> list[str]:
+    """Return the built-in scenarios in the folder *name*, or else the one that has this name."""
+    in_folder = [full for full in list_shipped() if full.startswith(f'{name.rstrip("/")}/')]
+    return in_folder or [full_name(name)]
 
 
 def locate_scenario(path: Path) -> Path:

@@ -47,18 +47,18 @@ def copy(name: str, folder: Path) -> None:
     """Copy the built-in scenario NAME to DIR (default: ./scenarios).
 
     The command also copies the scenario's plug-in, if it has one, and the JSON Schema that editors
-    use for autocompletion.
+    use for autocompletion. If NAME is a folder, such as `own`, it copies all scenarios in it.
     """
     from simulator.errors import BosphorusError
     from simulator.recording.files import make_folder, write_text
-    from simulator.shipped import full_name, home
+    from simulator.shipped import full_names, home
 
-    full = full_name(name)
-    files = [f'{full}{end}' for end in ('.yaml', '.py') if (home() / f'{full}{end}').exists()]
+    candidates = [f'{full}{end}' for full in full_names(name) for end in ('.yaml', '.py')]
+    files = [file for file in candidates if (home() / file).exists()]
     if existing := [folder / file for file in files if (folder / file).exists()]:
         raise BosphorusError(f'{existing[0]} already exists. Choose another folder.')
-    make_folder((folder / full).parent)
     for file in files:
+        make_folder((folder / file).parent)
         write_text(folder / file, (home() / file).read_text('utf-8'))
         click.echo(folder / file)
     schema = folder / 'scenario.schema.json'

@@ -95,6 +95,20 @@ def test_every_page_is_in_the_navigation_once():
     assert sorted(listed) == sorted(map(hooks['site_path'], PAGES)), 'update nav in mkdocs.yml'
 
 
+@pytest.mark.parametrize('index', ['mkdocs.yml', 'README.md'])
+def test_guides_are_listed_in_the_order_of_first_use(index):
+    text = (ROOT / index).read_text()
+    guides = ('federated', 'pytorch', 'reports', 'extending')
+    positions = [text.rindex(f'guides/{guide}.md') for guide in guides]
+    assert positions == sorted(positions)
+
+
+@pytest.mark.parametrize('page', ['performance.md', 'upgrading.md'])
+def test_pages_keep_no_diary(page):
+    diary = r'previous release|simpy|other jobs|busy machine|target (was|is) missed|^#.*commit'
+    assert not re.findall(diary, (DOCS / page).read_text(), re.IGNORECASE | re.MULTILINE)
+
+
 def test_links_out_of_docs_stay_inside_the_site():
     text = '[a](../../README.md#x) [b](../../scenarios/quickstart.yaml) `[c](../../README.md)`'
     relinked, _ = tool('hooks')['relink'](text, DOCS / 'guides' / 'python.md')

@@ -38,6 +38,7 @@ def test_frames_name_the_run_of_each_row(found):
     assert list(zip(totals['variant'], totals['seed'], strict=True)) == [
         ('few', 1), ('few', 2), ('many', 1), ('many', 2)
     ]  # fmt: skip
+    assert list(totals.columns[:5]) == ['scenario', 'variant', 'id', 'status', 'seed']
     assert totals['messages'].tolist() == [12, 12, 24, 24]
     curves = found.curves()
     assert list(curves.columns[:3]) == ['variant', 'seed', 'seconds']

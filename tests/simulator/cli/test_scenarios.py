@@ -1,6 +1,7 @@
 """Shipped scenarios are at hand wherever one is: by name, or as a copy to change."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -66,6 +67,15 @@ def test_a_file_wins():
 def test_names_that_lead_nowhere(name, words):
     with pytest.raises(ScenarioError, match=words):
         load(name)
+
+
+def test_the_command_in_the_guide_to_extending_copies_every_template_that_it_loads():
+    guide = (Path(__file__).parents[3] / 'docs/guides/extending.md').read_text()
+    for name in re.findall(r'`bosphorus scenarios copy (\S+)`', guide):
+        assert run('copy', name).exit_code == 0
+    templates = set(re.findall(r"template\('(\w+)'\)", guide))
+    assert len(templates) > 5
+    assert templates <= {file.stem for file in Path('scenarios/own').glob('*.py')}
 
 
 def test_a_copy_is_there_to_be_changed():
