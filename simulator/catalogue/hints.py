@@ -75,7 +75,7 @@ def _corrected(word: str, spellings: Mapping[str, str]) -> str | None:
     """Return the name of which *word* is an inflection or a likely typo, or None."""
     letters = _letters(word)
     for spelling, name in spellings.items():
-        if _stem(letters) == _stem(_letters(spelling)):
+        if _stem(letters) in (_stem(_letters(spelling)), _letters(spelling).removesuffix('s')):
             return name
     distances = {
         spelling: _edit_distance(letters, _letters(spelling))
@@ -91,9 +91,8 @@ def _corrected(word: str, spellings: Mapping[str, str]) -> str | None:
 
 
 def _stem(letters: str) -> str:
-    """Remove an inflection, so that `flipping` matches `flip`, and `sharded` matches `shards`."""
-    singular = re.sub('(?<=...)s$', '', re.sub('ies$', 'y', letters))
-    return re.sub(r'(?<=..)(.)\1?(ing|ed)$', r'\1', singular)
+    """Remove an inflection, so that `flipping` matches `flip`."""
+    return re.sub(r'(?<=..)(.)\1?(ing|ed)$', r'\1', re.sub('ies$', 'y', letters))
 
 
 def _may_be_typo(word: str, name: str) -> bool:

@@ -177,6 +177,7 @@ def test_no_hint_leads_to_a_different_experiment(sets):
         ('training={parameter_server: {sync: sync}}', "Did you mean 'bsp'?"),
         ('learning.partition=shard', "Did you mean 'shards'?"),
         ('learning.partition=sharded', "Did you mean 'shards'?"),
+        ('learning.partition=shars', "Did you mean 'shards'?"),
         ('learning.partition=niid', 'Use `dirichlet`, `shards` or'),
         ('training={fedavg: {aggregation: fedavg}}', "Did you mean 'mean'?"),
         ('training={fedavg: {local_momentum: 0.9}}', 'to learning.optimizer.sgd.momentum.'),
