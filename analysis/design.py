@@ -8,43 +8,33 @@ it forms an axis along which one variant can overtake another.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 
-from analysis.groups import NAMES, Group, differences, find_changed_keys, plain, setting
+from analysis.groups import Group, differences, find_changed_keys, plain
 from analysis.load import at
-from analysis.text import PLURAL, UNITS, Kind, alike, count
+from analysis.naming import (
+    component_name,
+    display_names,
+    is_wrapper,
+    name_values,
+    noun_of,
+    round_numbers,
+    short_key,
+    with_noun,
+)
+from analysis.text import PLURAL, UNITS, Kind, alike, count, join_items
 from simulator.errors import QuantityError
 from simulator.measures import is_attack_key
 from simulator.units import Count, parse_percentage, parse_quantity
 
-__all__ = ['Condition', 'Design', 'arrange', 'name_values', 'with_rule_names']
+__all__ = ['Condition', 'Design', 'arrange', 'name_values']
 
 Cells = Mapping[tuple[int, int], Group]
-
-_PAPER_NAMES: Final = {
-    'nearest_neighbor_mixing': 'NNM', 'nearest_neighbour_mixing': 'NNM', 'nnm': 'NNM',
-    'bucketing': 'Bucketing', 'arc': 'ARC', 'adaptive_robust_clipping': 'ARC', 'krum': 'Krum',
-    'multi_krum': 'Multi-Krum', 'bulyan': 'Bulyan', 'brute': 'MDA', 'mda': 'MDA', 'rfa': 'RFA',
-    'trimmed_mean': 'trimmed mean', 'geometric_median': 'geometric median',
-    'centered_clipping': 'centered clipping', 'centred_clipping': 'centered clipping',
-}  # fmt: skip
-"""Names used in papers for the parts of a wrapped aggregation rule, as in `NNM + Krum`."""
-
-_NOUNS: Final = frozenset({
-    'accuracy', 'alpha', 'arity', 'bandwidth', 'batch', 'beta', 'buffer', 'concurrency', 'deadline',
-    'decay', 'degree', 'delay', 'delta', 'depth', 'dropout', 'epsilon', 'exponent', 'factor',
-    'fraction', 'gamma', 'gap', 'jitter', 'kappa', 'latency', 'length', 'loss', 'margin', 'memory',
-    'momentum', 'multiplier', 'norm', 'offset', 'oversubscription', 'patience', 'penalty', 'period',
-    'probability', 'quorum', 'radius', 'rank', 'rate', 'scale', 'sigma', 'size', 'slack',
-    'sparsity', 'speed', 'staleness', 'stride', 'target', 'temperature', 'threshold', 'time',
-    'timeout', 'tolerance', 'warmup', 'width', 'window',
-})  # fmt: skip
-"""Last words of key names that fit the phrase "a ... of 5". Other keys appear as `key = 5`."""
 
 
 @dataclass(frozen=True)
@@ -53,13 +43,15 @@ class Condition:
 
     `value` is the condition's position on the numeric axis of the sweep, or NaN if there is no such
     axis. `parts` describes the value of each varied key, such as
-    `('2 Byzantine nodes', 'gamma 0.5')`. `phrase` replaces `label` inside a sentence, if it is set.
+    `('2 Byzantine nodes', 'gamma 0.5')`. `phrase` replaces `label` inside a sentence, and
+    `csv_name` replaces it in CSV files, if they are set.
     """
 
     label: str
     value: float = float('nan')
     parts: tuple[str, ...] = ()
     phrase: str = ''
+    csv_name: str = ''
 
 
 @dataclass(frozen=True, eq=False)
@@ -84,9 +76,11 @@ class Design:
     worst : bool
         Whether the conditions are attacks and variants are evaluated by their worst case.
     axis_is_key : bool
-        Whether `axis` is a scenario key, such as `checkpoint.every`, rather than a noun.
+        Whether `axis` is a scenario key, such as `evaluate.every`, rather than a noun.
     discrete : bool
         Whether the swept parameter is a count, which has no values between the integers.
+    csv_variants : tuple of str
+        The variant names in CSV files, which scripts rely on. By default, they are `variants`.
     """
 
     variants: tuple[str, ...]
@@ -99,6 +93,7 @@ class Design:
     worst: bool = False
     axis_is_key: bool = False
     discrete: bool = False
+    csv_variants: tuple[str, ...] = ()
 
     def under(self, condition: int) -> list[Group]:
         """Return each variant's group of runs for one experimental condition."""
@@ -146,7 +141,7 @@ class Design:
 
     @property
     def axis_noun(self) -> str:
-        """The swept parameter as a noun, such as `bandwidth` or `value of checkpoint.every`."""
+        """The swept parameter as a noun, such as `bandwidth` or `value of evaluate.every`."""
         return f'value of {self.axis}' if self.axis_is_key else self.axis
 
     def phrase(self, condition: int) -> str:
@@ -197,6 +192,12 @@ class Design:
             return label
         phrase = self.on(label)
         return f'{self.axis} {label}' if phrase.endswith(f'{self.axis} of {label}') else phrase
+
+    @property
+    def csv_names(self) -> dict[str, str]:
+        """The name in CSV files of each variant and of each condition's `heading`."""
+        headings = {self.heading(k): c.csv_name or c.label for k, c in enumerate(self.conditions)}
+        return headings | dict(zip(self.variants, self.csv_variants or self.variants, strict=True))
 
     @property
     def groups(self) -> list[Group]:
@@ -253,7 +254,9 @@ def arrange(
     cells = {place: indexed[place[0], g] for place, g in zip(positions, expanded, strict=True)}
     attacks = worst and any(map(_is_attack, conditions))
     headings = _describe_conditions({k: factors[k] for k in factors if k in conditions}, columns)
-    design = Design(tuple(rows.names), headings, cells, worst=attacks)
+    design = Design(
+        tuple(rows.names), headings, cells, worst=attacks, csv_variants=tuple(rows.csv_names)
+    )
     if baseline_key is not None:
         baseline_index = _baseline_index(factors[baseline_key], baseline)
         if baseline_key in conditions:
@@ -265,86 +268,6 @@ def arrange(
         if len(conditions) == 1
         else design
     )
-
-
-def name_values(key: str, values: Sequence[Any]) -> list[str]:
-    """Return a short display name for each value of a setting.
-
-    Equal values get the same name. Numbers are prefixed with the last part of *key*, unless *key*
-    is ''.
-
-    Examples
-    --------
-    >>> name_values('rule', ['mean', {'krum': {'f': 2}}, {'krum': {'f': 3}}, {'bulyan': {'f': 1}}])
-    ['mean', 'krum (f 2)', 'krum (f 3)', 'bulyan']
-    >>> name_values('clock', ['bsp', {'bsp': {'timeout': '30 ms'}}])
-    ['bsp', 'bsp (timeout 30 ms)']
-    >>> name_values('a.link.bandwidth', ['1 Gb/s', '10 Gb/s'])
-    ['bandwidth 1 Gb/s', 'bandwidth 10 Gb/s']
-    >>> name_values('', [[], [{'top_k': {'share': 0.1}}]])
-    ['none', 'top_k']
-    >>> name_values('attack', [['flip', 'rush'], {'flip': {'by': 1}}, {'flip': {'by': 2}}])
-    ['flip + rush', 'flip (by 1)', 'flip (by 2)']
-    >>> name_values('rule', [{'nearest_neighbor_mixing': {'rule': {'krum': {'f': 2}}}}])
-    ['NNM + Krum']
-    """
-    if key in ('variant', 'scenario'):
-        return list(map(str, values))
-    values = [v[0] if isinstance(v, list) and len(v) == 1 else v for v in values]
-    short = [_name(value) or setting(key, value).strip() for value in values]
-    names = []
-    for name, value in zip(short, values, strict=True):
-        same_name = [
-            v for v, other in zip(values, short, strict=True) if other == name and v != value
-        ]
-        options = differences([{'': _by_name(v)} for v in (value, *same_name)]) if same_name else {}
-        details = [
-            f'{option.rpartition(".")[2]} {plain(option_value)}'
-            for option, (option_value, *_) in options.items()
-            if option_value is not None
-        ]
-        names.append(f'{name} ({", ".join(details)})' if details else name)
-    return names
-
-
-def _by_name(value: Any) -> Any:
-    """Convert a component, or a list of components, to a mapping from name to options."""
-    if isinstance(value, list):
-        return {name: options for item in value for name, options in _by_name(item).items()}
-    return {value: {}} if isinstance(value, str) else value
-
-
-def _name(value: Any) -> str:
-    """Return the name of a component such as `{krum: {f: 2}}`, including any rule it wraps."""
-    if isinstance(value, list):
-        names = [item if isinstance(item, str) else _name(item) for item in value]
-        return ' + '.join(names) if all(names) else ''
-    if not isinstance(value, Mapping) or len(value) != 1:
-        return ''
-    ((name, options),) = value.items()
-    if not _is_wrapper(value):
-        return str(name)
-    inner = _name(options['rule']) or str(options['rule'])
-    return ' + '.join(_PAPER_NAMES.get(part.lower(), part) for part in (str(name), inner))
-
-
-def _is_wrapper(value: Any) -> bool:
-    """Return whether a component is a pre-aggregation step that wraps another rule."""
-    options = next(iter(value.values())) if isinstance(value, Mapping) and len(value) == 1 else None
-    return isinstance(options, Mapping) and options.get('rule') is not None
-
-
-def with_rule_names(groups: Sequence[Group]) -> tuple[Group, ...]:
-    """Relabel *groups* so that nested aggregation rules are named as in papers (`NNM + Krum`)."""
-    labels = [g.label for g in groups]
-    for key in dict.fromkeys(key for g in groups for key in g.vary):
-        values = [g.vary.get(key) for g in groups]
-        for index, (value, name) in enumerate(zip(values, name_values('', values), strict=True)):
-            if _is_wrapper(value):
-                labels[index] = labels[index].replace(plain(value), name)
-    if len(set(labels)) < len(labels):
-        return tuple(groups)
-    return tuple(replace(g, label=label) for g, label in zip(groups, labels, strict=True))
 
 
 def _factors(groups: Sequence[Group]) -> dict[str, list[Any]]:
@@ -443,28 +366,21 @@ def _is_method(key: str) -> bool:
 class _Combined:
     """The distinct combinations of settings along one axis of the experiment grid.
 
-    `names` and `parts` describe each combination. `numbers` holds the index of each group's
-    combination.
+    `names`, `parts` and `csv_names` describe each combination. `numbers` holds the index of each
+    group's combination.
     """
 
     names: list[str]
     numbers: list[int]
     parts: list[tuple[str, ...]]
+    csv_names: list[str]
 
 
 def _combine_factors(
     factors: Mapping[str, list[Any]], keys: Sequence[str], groups: Sequence[Group]
 ) -> _Combined:
-    parts = [
-        [
-            name if 'variant' not in keys or _key_applies(group, key) else ''
-            for name, group in zip(name_values(key, factors[key]), groups, strict=True)
-        ]
-        for key in keys
-    ]
     if not keys:
-        return _Combined([''], [0] * len(groups), [()])
-    labels = [', '.join(filter(None, combination)) for combination in zip(*parts, strict=True)]
+        return _Combined([''], [0] * len(groups), [()], [''])
     # two settings can have the same short name, so identify them by their full value
     full = [
         json.dumps(identity, default=str)
@@ -472,11 +388,22 @@ def _combine_factors(
     ]
     order = list(dict.fromkeys(full))
     firsts = [full.index(identity) for identity in order]
-    return _Combined(
-        _unique([labels[first] for first in firsts]),
-        [order.index(identity) for identity in full],
-        [tuple(names[first] for names in parts) for first in firsts],
-    )
+
+    def parts_by(naming: Callable[[str, Sequence[Any]], list[str]]) -> list[tuple[str, ...]]:
+        names = {key: naming(key, factors[key]) for key in keys}
+        return [
+            tuple(
+                names[key][first]
+                if 'variant' not in keys or _key_applies(groups[first], key)
+                else ''
+                for key in keys
+            )
+            for first in firsts
+        ]
+
+    parts = parts_by(display_names)
+    numbers = [order.index(identity) for identity in full]
+    return _Combined(_labels(parts), numbers, parts, _labels(parts_by(name_values)))
 
 
 def _key_applies(group: Group, key: str) -> bool:
@@ -497,39 +424,19 @@ def _describe_conditions(
         phrases = []
         for (key, values), part in zip(factors.items(), parts, strict=True):
             value = values[columns.numbers.index(index)]
-            is_key = part and _number(key, value) and not _noun(key)
-            phrases.append(f'{_short_key(key)} = {plain(value)}' if is_key else part)
-        phrase = '' if tuple(phrases) == parts else ', '.join(filter(None, phrases))
-        conditions.append(Condition(label, parts=parts, phrase=phrase))
+            is_key = part and _number(key, value) and not noun_of(key)
+            phrases.append(
+                f'{short_key(key)} = {plain(value)}' if is_key else with_noun(key, value, part)
+            )
+        phrase = join_items([*filter(None, phrases)]) if columns.parts.count(parts) == 1 else ''
+        csv_name = columns.csv_names[index]
+        conditions.append(Condition(label, parts=parts, phrase=phrase, csv_name=csv_name))
     return tuple(conditions)
 
 
-def _short_key(key: str) -> str:
-    """Return the last two components of a dotted key."""
-    return '.'.join(key.split('.')[-2:])
-
-
-def _noun(key: str, kind: Kind = 'number') -> str:
-    """Return the noun that reports use for a swept key, or '' if none is known.
-
-    Examples
-    --------
-    >>> [_noun(key) for key in ('cluster.link.bandwidth', 'star.workers', 'checkpoint.every')]
-    ['bandwidth', 'number of workers', '']
-    """
-    if _short_key(key) in NAMES:
-        return NAMES[_short_key(key)]
-    name = key.rpartition('.')[2].replace('_', ' ')
-    if name == 'lr':
-        return 'learning rate'
-    head = name.partition(' per ')[0].rpartition(' ')[2]
-    if head in _NOUNS:
-        return name
-    is_plural = PLURAL.search(head) and head != 'eps' and not name.startswith(('max ', 'min '))
-    return f'number of {name}' if is_plural and kind == 'number' else ''
-
-
-def _unique(names: list[str]) -> list[str]:
+def _labels(combinations: Sequence[tuple[str, ...]]) -> list[str]:
+    """Join the parts of each combination, and number the labels that are not unique."""
+    names = [', '.join(filter(None, parts)) for parts in combinations]
     return [
         name if names.count(name) == 1 else f'{name} ({names[: place + 1].count(name)})'
         for place, name in enumerate(names)
@@ -548,15 +455,15 @@ def _with_numeric_axis(
     order = sorted(range(len(values)), key=values.__getitem__)
     texts = [plain(factors[key][columns.numbers.index(c)]) for c in order]
     kind = numbers[0][1]
-    noun = _noun(key, kind)
+    noun = noun_of(key, kind)
     return replace(
         design,
         conditions=tuple(
-            Condition(text, values[c], columns.parts[c])
-            for text, c in zip(texts, order, strict=True)
+            Condition(label, values[c], columns.parts[c], csv_name=text)
+            for label, text, c in zip(round_numbers(texts), texts, order, strict=True)
         ),
         cells={(v, order.index(c)): g for (v, c), g in design.cells.items()},
-        axis=noun or _short_key(key),
+        axis=noun or short_key(key),
         axis_is_key=not noun,
         discrete=_is_count(key, factors[key], design.groups),
         kind=kind,
@@ -596,7 +503,7 @@ def _number(key: str, setting: Any) -> tuple[float, Kind] | None:
 def _baseline_index(values: Sequence[Any], baseline: Any) -> int:
     """Return the index of *baseline* in *values*, or -1 if it is absent."""
     matches = [
-        baseline in (value, _name(value)) or (_is_wrapper(value) and baseline in value)
+        baseline in (value, component_name(value)) or (is_wrapper(value) and baseline in value)
         for value in values
     ]
     return matches.index(True) if baseline is not None and True in matches else -1

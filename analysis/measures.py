@@ -272,6 +272,11 @@ class Criterion:
         return 'the number of ' * is_plural + self.title.replace(', σ', ' (in σ)')
 
     @property
+    def superlative(self) -> str:
+        """The best value as a noun phrase, such as 'lowest number of bytes sent'."""
+        return f'{self.measure.best} {self.subject.removeprefix("the ")}'
+
+    @property
     def heading(self) -> str:
         """The name of the metric, capitalized."""
         return self.title[:1].upper() + self.title[1:]
@@ -293,6 +298,12 @@ class Criterion:
         return f'reached {self.target or "the target"}' if to_target else 'converged'
 
     @property
+    def all_failed(self) -> str:
+        """The sentence for a study in which every run diverged or missed the target."""
+        to_target = self.by.endswith('_to_target')
+        return f'No variant {self.arrives}.' if to_target else 'Every variant diverged.'
+
+    @property
     def worst(self) -> bool:
         """Whether variants are ranked by their worst result across conditions."""
         return self.by in ('worst_accuracy', 'gradient_error')
@@ -300,7 +311,8 @@ class Criterion:
     @property
     def relative(self) -> bool:
         """Whether values are compared by ratio rather than by difference."""
-        return self.measure.kind in ('seconds', 'bytes', 'bytes_per_second') or self.by in RATIOS
+        has_unit = self.measure.kind in ('seconds', 'bytes', 'bytes_per_second')
+        return has_unit or self.by in RATIOS or self.by.endswith('_second')
 
     def titled(self, by: str, target: str = '') -> str:
         """Return the display name of a metric, including the target value if it has one."""

@@ -7,10 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from analysis.design import Design, arrange, name_values
+from analysis.design import Design, arrange
 from analysis.groups import Group, find_changed_keys, unique_labels
 from analysis.load import Run
 from analysis.metrics.robustness import byzantine
+from analysis.naming import name_values
 from simulator.measures import is_attack_key
 
 __all__ = ['Pooled', 'pool_attacks']

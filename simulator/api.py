@@ -171,10 +171,10 @@ class Results:
         import matplotlib.pyplot as plt
         import pandas as pd
 
-        from analysis.design import name_values
         from analysis.figures import heat_map
         from analysis.groups import group
         from analysis.measures import Criterion
+        from analysis.naming import name_values
 
         settings = [
             (run, {'variant': run.variant, 'seed': run.seed, **run.vary}) for run in self.runs

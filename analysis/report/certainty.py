@@ -37,24 +37,24 @@ def remark(tests: Sequence[Evidence], family: Sequence[Evidence]) -> str:
     return caveat(tests).strip(' ()')
 
 
-def certainty(family: Sequence[Evidence]) -> list[Markup]:
+def certainty(family: Sequence[Evidence], against: str = '') -> list[Markup]:
     """Return the sentences on the significance of the differences that carry no `remark`.
 
-    There are none for deterministic results.
+    There are none for deterministic results. *against* is a phrase such as ' from the baseline'.
     """
     tests = _differences(family)
     drawn = [test for test in tests if test.contrast.drawn]
     significant = [test for test in drawn if test.significant]
     if significant:
         other = 'other ' * any(not test.significant for test in tests)
-        verb = 'difference is' if len(significant) == 1 else 'differences are'
+        verb = _differences_are(len(significant), against)
         return [say('The {}{} significant ({} seeds).', other, verb, _seeds(significant))]
     if not drawn or any(test.significant for test in tests):
         return []
     tested = [test for test in drawn if not test.too_few_seeds]
     if not tested:
         return [say('{}.', untested(max(test.contrast.seeds for test in drawn)))]
-    verb = 'difference is' if len(tests) == 1 else 'differences are'
+    verb = _differences_are(len(tests), against)
     sentences = [say('The {} not significant ({} seeds).', verb, _seeds(tested))]
     if needed := [*filter(None, (seeds_needed(test, len(tested)) for test in tested))]:
         template = 'At the observed effect size, confirming {} would take about {} seeds.'
@@ -91,6 +91,10 @@ def more_seeds(undecided: Sequence[Verdict]) -> str:
 def _differences(tests: Sequence[Evidence]) -> list[Evidence]:
     """Return the tests whose variants differ, and did not both fail in every seed."""
     return [test for test in tests if not (test.contrast.equal or np.isnan(test.contrast.value))]
+
+
+def _differences_are(number: int, against: str) -> str:
+    return f'difference{against} is' if number == 1 else f'differences{against} are'
 
 
 def _seeds(tests: Sequence[Evidence]) -> str:

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from analysis.design import name_values
 from analysis.groups import Group, differences, plain
 from analysis.load import at
+from analysis.naming import name_values, round_numbers
 
 __all__ = ['choices', 'differing_defaults', 'effective_differences']
 
@@ -49,7 +49,7 @@ def choices(groups: Sequence[Group]) -> dict[str, list[str]]:
         for place in [*_adversary_keys(path, groups)] or [_component(path, groups[0].scenario)]
     ]
     settings = {
-        path: name_values('', [group.first.chosen(path) for group in groups])
+        path: round_numbers(name_values('', [group.first.chosen(path) for group in groups]))
         for path in dict.fromkeys(paths)
     }
     return _with_network_terms(settings)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import chain
+from itertools import chain, pairwise
 from typing import Final, NamedTuple
 
 from markupsafe import Markup
@@ -59,7 +59,7 @@ def against_baseline(study: Study) -> list[Markup]:
     if (baseline := design.baseline) is None:
         return []
     if study.compared and not any(map(criterion.arrived, study.compared)):
-        return [say('No variant {}.', criterion.arrives)]
+        return [say('{}', criterion.all_failed)]
     cells = {(group.index, 0): group for group in study.compared} or design.cells
     pairs = [
         _Pair(place, cells[variant, place], cells[baseline, place], test)
@@ -73,6 +73,7 @@ def against_baseline(study: Study) -> list[Markup]:
         return _ranges(study, [pair for pair in pairs if _has_size(study, pair)])
     ends = [*dict.fromkeys((places[0], places[-1]))]
     peaks = _peaks(study, pairs, ends)
+    reversals = _reversals(study, pairs) if design.axis and len(places) > 2 else []
     shown = {place: _extremes([pair for pair in pairs if pair.place == place]) for place in ends}
     family = [pair.test for pair in chain(*shown.values(), peaks)]
     sentences = [
@@ -94,7 +95,27 @@ def against_baseline(study: Study) -> list[Markup]:
     failures = [] if study.compared else failures_by_condition(study, others)
     omitted = sum(pair.place in ends for pair in pairs) - sum(map(len, shown.values()))
     more = [say('The table shows {} more results in between.', omitted)] if omitted else []
-    return [*sentences, *certainty(family), *more, *failures]
+    # without a mean for the baseline, the sentences give values rather than differences
+    against = ' from the baseline' * any(has_no_mean(criterion, pair.baseline) for pair in pairs)
+    return [*sentences, *certainty(family, against), *reversals, *more, *failures]
+
+
+def _reversals(study: Study, pairs: Sequence[_Pair]) -> list[Markup]:
+    """Describe between which swept values a variant overtakes the baseline or falls behind it."""
+    design, criterion = study.design, study.criterion
+    by_text: dict[str, list[Markup]] = {}
+    for variant in range(len(design.variants)):
+        line = [pair for pair in pairs if pair.group.index == variant and pair.test.significant]
+        changes = []
+        for before, after in pairwise(sorted(line, key=lambda pair: pair.place)):
+            if (is_behind := criterion.is_worse(after.test)) != criterion.is_worse(before.test):
+                verb = 'fell behind' if is_behind else 'overtook'
+                values = f'{design.label(before.place)} and {design.label(after.place)}'
+                changes.append(f'{verb} the baseline between {design.on(values)}')
+        if changes:
+            by_text.setdefault(', and '.join(changes), []).append(subject(design, variant))
+    clauses = [say('{} {}', shortlist(names), text) for text, names in by_text.items()]
+    return [clauses_of(clauses) + '.'] if clauses else []
 
 
 def _extremes(pairs: Sequence[_Pair]) -> list[_Pair]:
@@ -176,7 +197,7 @@ def _ranges(study: Study, pairs: Sequence[_Pair]) -> list[Markup]:
     for line in by_variant.values():
         size, last = (difference(pair.test.contrast) for pair in (line[0], line[-1]))
         if size != last:
-            where = [study.design.phrase(pair.place) for pair in (line[0], line[-1])]
+            where = [study.design.label(pair.place) for pair in (line[0], line[-1])]
             size = f'between {size} ({where[0]}) and {last} ({where[1]})'
         note = remark([pair.test for pair in line], family)
         results.setdefault((size, note), []).append(line[0])
@@ -264,13 +285,13 @@ def _change(study: Study, test: Evidence, before: Group, after: Group, note: str
 
 
 def _join_changes(changes: Mapping[_Change, list[Markup]], *, named: bool) -> Markup:
-    """List the changes of several variants, without repeating a verb."""
-    parts, previous = [], ''
+    """List the changes of several variants. A verb that all of them share appears once."""
+    parts: list[Markup] = []
+    is_shared = len({change.verb for change in changes}) == 1
     for (verb, values, note), names in changes.items():
         variants = say(' with {}', shortlist(names)) if named else ''
-        start = f'{verb} ' * (verb != previous)
+        start = '' if is_shared and parts else f'{verb} '
         parts.append(say('{}{}{}{}', start, values, variants, note and f' ({note})'))
-        previous = verb
     return shortlist(parts, MAX_CLAUSES)
 
 

@@ -13,7 +13,7 @@ from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.report.certainty import more_seeds, untested
 from analysis.report.comparison import against_baseline, against_reference
-from analysis.report.margins import largest_lead, winning_leads
+from analysis.report.margins import largest_lead, lead_remark, named_leaders, winning_leads
 from analysis.report.outcomes import (
     as_subject,
     failure,
@@ -106,7 +106,7 @@ def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
     if not any(map(criterion.arrived, verdict.order)):
         if len(groups) == 1:
             return [say('Training {}.', criterion.fails)]
-        return [say('No variant {}.', criterion.arrives)]
+        return [say('{}', criterion.all_failed)]
     if len(verdict.order) == 1:
         return [_single_variant(criterion, verdict.order[0], groups)]
     if verdict.winner is not None:
@@ -156,14 +156,15 @@ def _no_winner(criterion: Criterion, verdict: Verdict) -> Markup:
     tests = [verdict.tests[group] for group in rivals]
     names = [_with_value(criterion, group) for group in verdict.level]
     beaten = [_with_value(criterion, group) for group in verdict.order if group in verdict.beaten]
-    best = f'{criterion.measure.best} {criterion.title}'
     if is_tie := all(test.contrast.equal for test in tests):
         equal = shortlist([bold(group) for group in verdict.level])
         value = criterion.format_completed(first)
         sentence = say('{} had the same {}: {}.', equal, criterion.title, value)
     elif seeds := [test.contrast.seeds for test in tests if test.too_few_seeds]:
         template = '{} had the {}, followed by {}; {}.'
-        return say(template, names[0], best, shortlist(names[1:]), untested(seeds[0]))
+        return say(
+            template, names[0], criterion.superlative, shortlist(names[1:]), untested(seeds[0])
+        )
     elif verdict.contested:
         template = '{} had the better mean {}, but {} did better in the paired test, so {}.'
         better = shortlist([_with_value(criterion, group) for group in verdict.contested])
@@ -188,9 +189,8 @@ def _uncertain_lead(criterion: Criterion, level: Sequence[Group]) -> Markup:
     value = criterion.format_mean(first)
     has_lead = value != criterion.format_mean(rivals[0])
     if has_lead and not any(has_no_mean(criterion, group) for group in level):
-        template = '{} had the {} {} on average ({}), but its lead over {} is not significant'
-        best = criterion.measure.best
-        return say(template, bold(first), best, criterion.title, value, shortlist(names))
+        template = '{} had the {} on average ({}), but its lead over {} is not significant'
+        return say(template, bold(first), criterion.superlative, value, shortlist(names))
     if len(rivals) == 1:
         return say('{} and {} did not differ significantly in {}', name, names[0], criterion.title)
     # the rivals may still differ from each other
@@ -242,14 +242,20 @@ def _along_axis(study: Study) -> list[Markup]:
 def _undecided(study: Study, is_open: Callable[[Verdict], bool]) -> list[Markup]:
     """Return a sentence on the conditions without a winner."""
     by_claim: dict[Markup, list[int]] = {}
-    for place, verdict in enumerate(verdicts(study.criterion, study.design)):
+    by_place = verdicts(study.criterion, study.design)
+    for place, verdict in enumerate(by_place):
         if verdict.tests and is_open(verdict) and study.criterion.arrived(verdict.order[0]):
             by_claim.setdefault(_tie(study.design, verdict), []).append(place)
     if len(by_claim) > 2:
         by_claim = {NO_WINNER: sorted(place for places in by_claim.values() for place in places)}
-    clauses = [
-        say('{}, {}', where_all(study.design, places), claim) for claim, places in by_claim.items()
-    ]
+    clauses = []
+    for claim, places in by_claim.items():
+        level = study.named(by_place[places[0]].level)
+        sized = claim + lead_remark(study, places)
+        if claim not in (sized, NO_WINNER) and len(places) == 1:  # name each variant only once
+            names = series([_with_value(study.criterion, group) for group in level])
+            sized = say('{} did not differ significantly', names)
+        clauses.append(say('{}, {}', where_all(study.design, places), sized))
     return [clauses_of(clauses) + '.'] if clauses else []
 
 
@@ -307,13 +313,13 @@ def _describe_undecided(study: Study) -> list[Markup]:
     if not tests:
         return [Markup('Each condition has results for only one variant.')]
     if not any(map(criterion.arrived, study.design.groups)):
-        return [say('No variant {}.', criterion.arrives)]
+        return [say('{}', criterion.all_failed)]
     failures = failures_by_condition(study)
     if all(test.too_few_seeds for test in tests):
         seeds = max(test.contrast.seeds for test in tests)
         return [
             _best_means(study) + '.',
-            *largest_lead(study),
+            *largest_lead(study, after_best=True),
             say('{}.', untested(seeds)),
             *failures,
         ]
@@ -333,7 +339,7 @@ def _best_means(study: Study) -> Markup:
     for condition in range(len(design.conditions)):
         if (group := _best_mean(criterion, design.under(condition))) is not None:
             by_variant.setdefault(group.index, {})[condition] = group
-    claim = f'had the {criterion.measure.best} {criterion.title}'
+    claim = f'had the {criterion.superlative}'
     if not by_variant:
         return say('No single variant {} under any condition', claim)
     parts: list[Markup] = []
@@ -379,10 +385,8 @@ def _by_condition(study: Study) -> list[Markup]:
         return _single_condition(study, design.groups)
     won: dict[tuple[int, ...], list[int]] = {}
     for place, verdict in enumerate(verdicts(criterion, design)):
-        if 0 < len(verdict.leaders) <= MAX_NAMES:
-            won.setdefault(tuple(sorted(group.index for group in verdict.leaders)), []).append(
-                place
-            )
+        if groups := named_leaders(study, verdict):
+            won.setdefault(tuple(sorted(group.index for group in groups)), []).append(place)
     if not won:
         return _describe_undecided(study)
     parts = []
@@ -396,5 +400,5 @@ def _by_condition(study: Study) -> list[Markup]:
         Markup('; ').join(parts) + '.',
         *winning_leads(study),
         *failures_by_condition(study, first=[variant for leaders in won for variant in leaders]),
-        *_undecided(study, lambda verdict: not 0 < len(verdict.leaders) <= MAX_NAMES),
+        *_undecided(study, lambda verdict: not named_leaders(study, verdict)),
     ]

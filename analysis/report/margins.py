@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 import numpy as np
 from markupsafe import Markup
 
 from analysis.groups import Group
-from analysis.report.outcomes import where_again
+from analysis.report.outcomes import where_again, where_all
 from analysis.report.study import Study
-from analysis.report.words import bold, say
+from analysis.report.words import MAX_NAMES, bold, say
 from analysis.statistics import SAME, Contrast
 from analysis.text import number, times
-from analysis.verdict import verdicts
+from analysis.verdict import Verdict, verdicts
 
-__all__ = ['largest_lead', 'winning_leads']
+__all__ = ['largest_lead', 'lead_remark', 'named_leaders', 'winning_leads']
+
+TIE: Final = 0.05
+"""Largest relative difference between the means of variants that a headline calls tied."""
 
 
 class _Lead(NamedTuple):
@@ -25,6 +29,20 @@ class _Lead(NamedTuple):
     ahead: Group
     behind: Group
     contrast: Contrast
+
+
+def named_leaders(study: Study, verdict: Verdict) -> Sequence[Group]:
+    """Return the winner under one condition, or the few variants that are tied for first place.
+
+    Variants whose means are far apart are not tied, even if the seeds do not separate them.
+    """
+    if len(verdict.leaders) < 2:
+        return verdict.leaders
+    if study.design.axis or len(verdict.leaders) > MAX_NAMES:  # a sweep names only sole winners
+        return ()
+    means = [*map(study.criterion.mean, verdict.leaders)]
+    is_tie = np.isfinite(means).all() and np.ptp(means) <= TIE * np.abs(means).max()
+    return verdict.leaders if is_tie else ()
 
 
 def winning_leads(study: Study) -> list[Markup]:
@@ -62,19 +80,48 @@ def _amount(study: Study, lead: _Lead, *, relative: bool) -> str:
     return 'less than 1 %' if size < 1.01 else f'a factor of {times(size)}'
 
 
-def largest_lead(study: Study) -> list[Markup]:
-    """Describe the largest lead of a variant over the next, without claiming significance."""
+def largest_lead(study: Study, *, after_best: bool = False) -> list[Markup]:
+    """Describe the largest lead of a variant over the next, without claiming significance.
+
+    Pass *after_best* if the previous sentence has given the best means.
+    """
     leads = _leads(study, winners=False)
     if not leads:
         return []
+    lead = _largest(study, leads)
+    values = _values(study, lead)
+    if all(_values(study, other) == values for other in leads):
+        if after_best:
+            name = bold(study.design.variants[lead.behind.index])
+            return [say('Next was {} ({}).', name, study.criterion.format_mean(lead.behind))]
+        where = where_all(study.design, [other.place for other in leads])
+        return [say('{}, the best mean was {}.', where, values)]
+    return [say('The largest lead was {}: {}.', study.design.where(lead.place), values)]
+
+
+def lead_remark(study: Study, places: Sequence[int]) -> Markup:
+    """Return the two best means where they differ most among *places*, in parentheses, or ''."""
+    leads = [lead for lead in _leads(study, winners=False) if lead.place in places]
+    if not leads:
+        return Markup('')
+    lead = _largest(study, leads)
+    if len(places) == 1:
+        return say(' ({})', _values(study, lead))
+    where = where_again(study.design, lead.place)
+    return say(' (the largest lead was {}: {})', where, _values(study, lead))
+
+
+def _largest(study: Study, leads: Sequence[_Lead]) -> _Lead:
     relative = any(lead.contrast.relative for lead in leads)
-    lead = max(leads, key=lambda one: _size(study, one, relative=relative))
-    design, criterion = study.design, study.criterion
-    parts = [
-        say('{} for {}', criterion.format_mean(group), bold(design.variants[group.index]))
-        for group in (lead.ahead, lead.behind)
-    ]
-    return [say('The largest lead was {}: {}, versus {}.', design.where(lead.place), *parts)]
+    return max(leads, key=lambda lead: _size(study, lead, relative=relative))
+
+
+def _values(study: Study, lead: _Lead) -> Markup:
+    ahead, behind = (
+        say('{} for {}', study.criterion.format_mean(g), bold(study.design.variants[g.index]))
+        for g in (lead.ahead, lead.behind)
+    )
+    return say('{}, versus {}', ahead, behind)
 
 
 def _size(study: Study, lead: _Lead, *, relative: bool) -> float:
@@ -92,9 +139,8 @@ def _leads(study: Study, *, winners: bool) -> list[_Lead]:
     """Return the finite leads: of the significant winners, or else of the best mean."""
     criterion, leads = study.criterion, []
     for place, verdict in enumerate(verdicts(criterion, study.design)):
-        count = len(verdict.leaders) if winners else 1
-        is_tie = count > 1 and bool(study.design.axis)  # a sweep names only sole winners
-        if is_tie or not 0 < count < len(verdict.order):
+        count = len(named_leaders(study, verdict)) if winners else 1
+        if not 0 < count < len(verdict.order):
             continue
         ahead = verdict.leaders[-1] if winners else verdict.order[0]
         behind = next(group for group in verdict.order[1:] if group not in verdict.leaders[:count])

@@ -84,9 +84,13 @@ def where_all(design: Design, places: Sequence[int]) -> str:
     if len(places) == len(design.conditions):
         return f'at every {design.axis_noun}' if design.axis else 'under all conditions'
     if len(places) >= MAX_NAMES:
+        if design.axis and list(places) == list(range(places[0], places[-1] + 1)):
+            return f'at {design.on(f"{design.label(places[0])} to {design.label(places[-1])}")}'
         return f'under {len(places)} of {len(design.conditions)} conditions'
     if design.axis:
         return f'at {design.on(series([*map(design.label, places)]).unescape())}'
+    if any(len(design.conditions[place].parts) > 1 for place in places):
+        return series([*map(design.where, places)]).unescape()
     return f'with {series([*map(design.phrase, places)]).unescape()}'
 
 

@@ -194,8 +194,9 @@ def frames(report: Content) -> dict[str, pd.DataFrame]:
     study = report.study
     data = {'runs': totals([*study.runs, *study.aside]), 'variants': frame(report.table)}
     cells = dict(zip(study.runs, find_varied_settings(study.runs), strict=True))
+    csv_names = study.design.csv_names
     curves = [
-        curve(run).assign(variant=g.label, **cells[run], seed=run.seed)
+        curve(run).assign(variant=csv_names.get(g.label, g.label), **cells[run], seed=run.seed)
         for g in study.named(study.design.groups)
         for run in g.runs
         if len(curve(run))

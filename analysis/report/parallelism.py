@@ -23,7 +23,13 @@ from analysis.report.study import Study
 __all__ = ['is_one_plan', 'plan_figures']
 
 _FIGURES = (
-    ('step', 'Step time', 'Exposed time, averaged over pipeline stages.', step_bars, STEP_PARTS),
+    (
+        'step',
+        'Breakdown of a step',
+        'Exposed time, averaged over pipeline stages.',
+        step_bars,
+        STEP_PARTS,
+    ),
     (
         'step_bytes',
         'Traffic within a worker',
@@ -38,7 +44,7 @@ _FIGURES = (
         memory_bars,
         MEMORY_PARTS,
     ),
-    ('seconds', 'Goodput', 'Breakdown of the total simulated time.', run_bars, RUN_PARTS),
+    ('seconds', 'Breakdown of the run', 'Total simulated time.', run_bars, RUN_PARTS),
 )
 
 

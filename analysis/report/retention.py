@@ -75,7 +75,7 @@ def _values(study: Study, limit: _Limit) -> str:
         return f'{held}; not run {after}'
     if criterion.failed_seeds(group):
         return f'{held}, then {with_verb(criterion, group)} {after}'
-    doubt = '' if limit.conclusive else f', which is inconclusive{_at_end(study, limit)}'
+    doubt = '' if limit.conclusive else f', which is {_doubt(limit)}{_at_end(study, limit)}'
     return f'{held}, then {criterion.format_mean(group)} {after}{doubt}'
 
 
@@ -88,17 +88,22 @@ def _first_step(study: Study, limit: _Limit) -> str:
     if group is None:
         return f'was not run {where}'
     if criterion.failed_seeds(group):
-        return f'{with_verb(criterion, group)} already {where}'
+        return f'{with_verb(criterion, group)} {where}'
     change = f'from {criterion.format_mean(start)} to {criterion.format_mean(group)}'
     if limit.conclusive:
         loss = f'{share(1 - RETAINED)} of the {criterion.title}'
-        return f'lost more than {loss} already {where} ({change})'
-    doubt = f'inconclusive for a loss of {share(1 - RETAINED)}{_at_end(study, limit)}'
-    return f'went {change} {where} ({doubt})'
+        return f'lost more than {loss} {where} ({change}{_at_end(study, limit)})'
+    return f'went {change} {where} ({_doubt(limit)}{_at_end(study, limit)})'
+
+
+def _doubt(limit: _Limit) -> str:
+    """Describe an accuracy that is too close to the threshold for the last test to decide."""
+    side = 'above' if limit.tests[-1].contrast.value >= 0 else 'below'
+    return f'not significantly {side} {share(RETAINED)} of the baseline'
 
 
 def _at_end(study: Study, limit: _Limit) -> str:
-    """Give the result at the end of the sweep, which an inconclusive test before it would hide."""
+    """Give the result at the end of the sweep, which a limit before it would hide."""
     design = study.design
     [end] = design.ends
     group = design.cells.get((limit.variant, end))

@@ -9,11 +9,12 @@ from typing import Any
 
 import numpy as np
 
-from analysis.design import Design, arrange, with_rule_names
+from analysis.design import Design, arrange
 from analysis.groups import Group, group, split_superseded
 from analysis.load import Loaded, Run, Skipped
 from analysis.measures import Criterion, applies
 from analysis.metrics.clients import deltas
+from analysis.naming import with_rule_names
 from analysis.text import at_delta
 from analysis.worst_case import Pooled, pool_attacks
 

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import pandas as pd
 
-from analysis.design import Design, name_values
+from analysis.design import Design
 from analysis.figures.parallelism import mean_parts
 from analysis.groups import Group
 from analysis.load import Run
@@ -24,12 +24,12 @@ from analysis.metrics.robustness import (
     voters,
     voting_byzantine,
 )
+from analysis.naming import name_values
 from analysis.report.certainty import caveat
 from analysis.report.choices import choices, differing_defaults, effective_differences
 from analysis.report.formulas import put_in
 from analysis.report.outcomes import has_no_mean
 from analysis.report.parallelism import is_one_plan
-from analysis.report.privacy import sweeps_epsilon
 from analysis.report.scaling import scaling_curves
 from analysis.report.study import Study
 from analysis.report.words import by_how_much
@@ -137,7 +137,7 @@ class Table(NamedTuple):
 
     `first` is the heading of the first column, and `head` holds the other headings. `protocol`
     describes the experiment, and is part of an exported table's caption. `csv_names` maps a
-    heading to its column name in a CSV file, if the two differ.
+    heading or a row's name to its name in a CSV file, if the two differ.
     """
 
     title: str
@@ -158,15 +158,11 @@ def answers(study: Study) -> Table:
     columns: dict[str, Column] = {}
     if study.compared:
         verdict = evaluate(criterion, study.compared)
-        columns[criterion.title] = _ranked_column(criterion, study.compared, verdict)
+        columns[criterion.title] = _ranked_column(study, study.compared, verdict)
     if len(design.conditions) > 1:
         by_condition = verdicts(criterion, design)
-        shows_epsilon = sweeps_epsilon(study)
         for place in _shown_conditions(len(design.conditions)):
-            column = _ranked_column(criterion, design.under(place), by_condition[place])
-            for group in design.under(place) if shows_epsilon else ():
-                if (epsilon := epsilon_of(group)) is not None:
-                    column[group.index] = column[group.index].with_detail(f'ε = {number(epsilon)}')
+            column = _ranked_column(study, design.under(place), by_condition[place])
             columns[design.heading(place)] = column
         columns |= _setting_columns(study.representatives, differing_defaults)
     else:
@@ -181,8 +177,8 @@ def answers(study: Study) -> Table:
         for variant, name in enumerate(design.variants)
     ]
     bold = any(cell.best for row in rows for cell in row.cells)
-    csv_names = {design.heading(place): c.label for place, c in enumerate(design.conditions)}
-    return Table('', 'variant', list(columns), rows, _note(study, bold=bold), csv_names=csv_names)
+    note = _note(study, bold=bold)
+    return Table('', 'variant', list(columns), rows, note, csv_names=design.csv_names)
 
 
 def everything(study: Study) -> Table:
@@ -389,10 +385,11 @@ def frame(table: Table) -> pd.DataFrame:
     Each metric has columns for its mean, standard deviation and number of seeds.
     """
     rows = []
+    csv_names = table.csv_names or {}
     for row in table.rows:
-        values: dict[str, Any] = {table.first: row.name}
+        values: dict[str, Any] = {table.first: csv_names.get(row.name, row.name)}
         for title, cell in zip(table.head, row.cells, strict=True):
-            name = {**_CSV_NAMES, **(table.csv_names or {})}.get(title, title)
+            name = {**_CSV_NAMES, **csv_names}.get(title, title)
             if cell.value is None:
                 values[name] = cell.text
             else:
@@ -406,10 +403,20 @@ def frame(table: Table) -> pd.DataFrame:
     return pd.DataFrame(rows)
 
 
-def _ranked_column(criterion: Criterion, groups: Sequence[Group], verdict: Verdict) -> Column:
-    """Return the table cells of the primary metric, with the winning variant highlighted."""
-    cells = zip(groups, metric_cells(criterion, groups), strict=True)
-    return {group.index: cell._replace(best=verdict.winner is group) for group, cell in cells}
+def _ranked_column(study: Study, groups: Sequence[Group], verdict: Verdict) -> Column:
+    """Return the cells of the primary metric, with privacy budgets and the winner highlighted."""
+    column = {}
+    for group, cell in zip(groups, metric_cells(study.criterion, groups), strict=True):
+        epsilon = epsilon_of(group) if _shows_epsilon(study) else None
+        detail = '' if epsilon is None else f'ε = {number(epsilon)}'
+        column[group.index] = cell._replace(best=verdict.winner is group).with_detail(detail)
+    return column
+
+
+def _shows_epsilon(study: Study) -> bool:
+    """Return whether the first table gives the privacy budget beside another metric."""
+    is_private = any(epsilon_of(group) is not None for group in study.groups)
+    return is_private and study.criterion.by != 'epsilon'
 
 
 def metric_cells(criterion: Criterion, groups: Sequence[Group]) -> list[Cell]:
@@ -460,7 +467,7 @@ def _baseline_column(study: Study) -> dict[str, Column]:
         if not test.significant and (seeds := seeds_needed(test, max(1, undecided))):
             qualifier = f' (not significant; needs about {seeds} seeds)'
         column[variant] = Cell(by_how_much(test.contrast) + qualifier)
-    return {f'compared with {study.compared[baseline].label}': column}
+    return {f'compared with {study.compared[baseline].label}': column} if column else {}
 
 
 def _setting_columns(
@@ -518,7 +525,7 @@ def _note(study: Study, *, bold: bool) -> str:
     seeds = f'{counts[0]} to {counts[-1]}' if len(counts) > 1 else f'{counts[0]}'
     by = f' by {design.axis}' if design.axis else ''
     note = '' if study.compared else f'{criterion.heading}{by}. '
-    if sweeps_epsilon(study):
+    if _shows_epsilon(study):
         note += f'Epsilon (ε) is reported{at_delta(deltas(study.groups))}. '
     if (count := len(design.conditions)) > MAX_CONDITIONS:
         note += f'{MAX_CONDITIONS} of {count} conditions are shown; see All metrics for the rest. '
@@ -528,9 +535,10 @@ def _note(study: Study, *, bold: bool) -> str:
     if deterministic and not any(run.manifest.get('drawn', True) for run in study.runs):
         return f'{note}The results are deterministic: every seed gives these values.'
     if deterministic:
-        note += f'{criterion.heading} does not depend on the seed. '
         if not study.compared:  # the table shows no other metric
-            return note.strip()
+            return f'{note}The values do not depend on the seed.'
+        subject = criterion.subject
+        note += f'{subject[0].upper()}{subject[1:]} does not depend on the seed. '
     if counts[-1] == 1:
         return f'{note}One seed.'
     note += f'Mean ± standard deviation over {seeds} seeds.'

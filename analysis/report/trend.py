@@ -11,7 +11,6 @@ from analysis.report.certainty import more_seeds, untested
 from analysis.report.outcomes import (
     failures_by_condition,
     has_no_mean,
-    outcome,
     where_again,
     where_all,
 )
@@ -31,7 +30,7 @@ def trend(study: Study) -> list[Markup]:
     groups = list(places)
     first, last = groups[0], groups[-1]
     if has_no_mean(criterion, first) or has_no_mean(criterion, last):
-        return [_with_failures(study, places)]
+        return _with_failures(study, places)
     same = ' was the same for all variants' if len(design.variants) > 1 else ''
     start, end = map(criterion.format_mean, (first, last))
     if all(criterion.format_mean(group) == start for group in groups):
@@ -80,19 +79,20 @@ def _certainty(study: Study, verdict: Verdict, places: Places) -> list[Markup]:
     return [say(template, where, seeds, more_seeds([verdict]))]
 
 
-def _with_failures(study: Study, places: Places) -> Markup:
+def _with_failures(study: Study, places: Places) -> list[Markup]:
     """Describe a sweep at one of whose ends training diverged or missed the target.
 
-    The sentence gives the outcome at both ends, and at the value with the best mean.
+    The sentences give the best mean, the first and last means, and every value that failed.
     """
     design, criterion = study.design, study.criterion
-    groups = list(places)
-    if not any(map(criterion.arrived, groups)):
-        return say('Training {} at every {}.', criterion.fails, design.axis_noun)
-    best = criterion.ranked(groups)[0]
-    parts = [
-        f'{outcome(criterion, group)} {design.where(places[group])}'
-        for group in groups
-        if group in (groups[0], best, groups[-1])
-    ]
-    return say('Training {}.', series(parts))
+    if not any(map(criterion.arrived, places)):
+        return [say('Training {} at every {}.', criterion.fails, design.axis_noun)]
+    failures = failures_by_condition(study)
+    groups = [group for group in places if not has_no_mean(criterion, group)]
+    if not groups:
+        return failures
+    shown = [g for g in groups if g in (groups[0], criterion.ranked(groups)[0], groups[-1])]
+    first, *others = (places[group] for group in shown)
+    wheres = [design.where(first), *(f'at {design.label(place)}' for place in others)]
+    parts = [f'{criterion.format_mean(g)} {where}' for g, where in zip(shown, wheres, strict=True)]
+    return [say('{} was {}.', criterion.subject, series(parts)), *failures]

@@ -39,7 +39,9 @@ MAX_CLAUSES: Final = 12
 
 _SMALL_RATIO: Final = 0.015  # below it, a reduction would be rounded to 99 % or 100 %
 
-_FIRST_LETTER = re.compile(r'^((?:<[^>]*>)*)([a-z])(?=[a-z]* |[a-z]+\b)')
+# No English word has only consonants, or starts with three others than these: sgd, rmsprop.
+_ABBREVIATION = r'[^aeiouy\W]+\b|(?!s[cpt][hlr]|[cst]hr)[^aeiouy\W]{3}'
+_FIRST_LETTER = re.compile(rf'^((?:<[^>]*>)*)(?!{_ABBREVIATION})([a-z])(?=[a-z]* |[a-z]+\b)')
 _CODE = re.compile(r'(?<!`)`([^`\n]+)`(?!`)')
 
 
@@ -111,12 +113,14 @@ def shortlist(parts: Sequence[Markup | str], limit: int = MAX_NAMES) -> Markup:
 
 
 def capital(sentence: Markup) -> Markup:
-    """Capitalize a sentence, unless it starts with an identifier.
+    """Capitalize a sentence, unless it starts with an identifier or an abbreviation.
 
     Examples
     --------
     >>> [str(capital(say('{} is first', bold(name)))) for name in ('ring', 'f=2', 'all_to_all')]
     ['<b>Ring</b> is first', '<b>f=2</b> is first', '<b>all_to_all</b> is first']
+    >>> [str(capital(say(name))) for name in ('sgd', 'rmsprop', 'streaming', 'three', 'sync')]
+    ['sgd', 'rmsprop', 'Streaming', 'Three', 'Sync']
     """
     capitalized = _FIRST_LETTER.sub(lambda match: match[1] + match[2].upper(), sentence)
     return Markup(capitalized)  # noqa: S704 (only a letter was changed)
@@ -206,6 +210,8 @@ def evidence(contrast: Contrast) -> str:
     ' (difference 0.2, 95 % CI 0.1 to 0.3, 5 seeds)'
     >>> evidence(Contrast(0.02802, 0.00341, 0.05263, 5, False))
     ' (difference 0.028, 95 % CI 0.003 to 0.053, 5 seeds)'
+    >>> evidence(Contrast(0.0307, 0.00006, 0.0613, 5, False))
+    ' (difference 0.0307, 95 % CI 0.00006 to 0.0613, 5 seeds)'
     >>> evidence(Contrast(1.3, 1.2999, 1.3001, 5, True))
     ' (ratio 1.30 over 5 seeds)'
     >>> evidence(Contrast(0.0, 0.0, 0.0, 5, True))  # a ratio to zero is undefined
@@ -239,7 +245,9 @@ def _ratios(values: Sequence[float]) -> list[str]:
 def _differences(values: Sequence[float]) -> list[str]:
     """Format differences with enough decimals to distinguish each from 0."""
     decimals = _decimals(values, 3)
-    return ['−' * (value < 0) + number(abs(round(value, decimals))) for value in values]
+    sizes = [abs(round(value, decimals)) for value in values]
+    texts = [f'{size:.{decimals}f}' if 0 < size < 1e-4 else number(size) for size in sizes]
+    return ['−' * (value < 0) + text for value, text in zip(values, texts, strict=True)]
 
 
 def _decimals(distances: Sequence[float], usual: int) -> int:

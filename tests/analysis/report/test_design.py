@@ -10,7 +10,7 @@ from analysis.report.headline import headline
 from analysis.report.study import Study
 from analysis.report.tables import answers
 
-KEYS = {'training.diloco.steps': 'steps', 'learning.optimizer.sgd.rate': 'rate'}
+KEYS = {'training.diloco.steps': '{} steps', 'learning.optimizer.sgd.rate': 'rate {}'}
 
 
 def five(mean):
@@ -36,7 +36,8 @@ def test_who_lacks_what_is_varied_stands_beside_all_that_have_it(make_study):
 def test_options_that_others_lack_belong_to_their_variant(make_study, key, compare):
     figures = {'ring': five(4.0), ('mine', 5): five(2.0), ('mine', 20): five(1.0)}
     rows = answers(make_study(figures, vary=key, compare=compare)).rows
-    assert [row.name for row in rows] == ['ring', f'mine, {KEYS[key]} 5', f'mine, {KEYS[key]} 20']
+    mine = [f'mine, {KEYS[key].format(value)}' for value in (5, 20)]
+    assert [row.name for row in rows] == ['ring', *mine]
 
 
 def test_options_that_the_baseline_has_are_conditions(make_study):
@@ -83,7 +84,7 @@ def test_a_count_per_unit_follows_its_value(make_study, key, phrases):
 def test_a_key_that_is_not_a_noun_reads_well_among_other_conditions(make, tmp_path):
     cases = product(('ring', 'star'), ('10 min', '40 min'), (4, 8))
     for order, (variant, every, workers) in enumerate(cases):
-        vary = {'checkpoint.every': every, 'cluster.workers': workers}
+        vary = {'evaluate.every': every, 'cluster.workers': workers}
         scenario = {'checkpoint': {'every': every}, 'cluster': {'workers': workers}}
         make(
             tmp_path / str(order),
@@ -92,4 +93,4 @@ def test_a_key_that_is_not_a_noun_reads_well_among_other_conditions(make, tmp_pa
             tables={},
         )
     design = Study.of(load(tmp_path)).design
-    assert design.where(3) == 'with checkpoint.every = 40 min, workers 8'
+    assert design.where(3) == 'with evaluate.every = 40 min and 8 workers'

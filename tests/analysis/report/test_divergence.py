@@ -57,9 +57,7 @@ def test_no_difference_from_a_baseline_includes_a_diverged_run(make_study, basel
     results = {'mean': PARTLY, 'median': STEADY}
     study = make_study(results, by='final_accuracy', compare={'baseline': baseline})
     assert text_of(study).startswith(f'{expected}of 5 seeds (0.920 in the others).')
-    table = answers(study)
-    column = table.head.index(f'compared with {baseline}')
-    assert [row.cells[column].text for row in table.rows] == ['–', '–']
+    assert f'compared with {baseline}' not in answers(study).head
 
 
 def test_a_winner_that_diverged_in_a_seed_is_not_named_without_saying_so(make_study, tmp_path):
@@ -80,7 +78,7 @@ def test_a_variant_that_diverges_does_not_retain_its_accuracy(make_study):
     study = make_study(results, by='final_accuracy', vary=COUNT, compare={'baseline': 0})
     assert text_of(study).startswith(
         'Compared with 0 Byzantine nodes, median retained 90 % of its final test accuracy up to 1 '
-        'Byzantine node (0.320, then diverged in 2 of 5 seeds at 2). Mean diverged already at 0 '
+        'Byzantine node (0.320, then diverged in 2 of 5 seeds at 2). Mean diverged at 0 '
     )
 
 

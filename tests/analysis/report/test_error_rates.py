@@ -83,7 +83,7 @@ def test_retained_accuracy_is_tested():
     values = np.array([[[0.80] * 5, [0.79, 0.78, 0.80, 0.79, 0.78], [0.9, 0.6, 0.8, 0.7, 0.75]]])
     text = text_of(values, by='final_accuracy', axis='size', reference=0)
     assert 'retained 90 % of its final test accuracy up to a size of 1 ' in text
-    assert '(0.788, then 0.750 at 2, which is inconclusive)' in text
+    assert '(0.788, then 0.750 at 2, which is not significantly above 90 % of the baseline)' in text
 
 
 @pytest.mark.slow

@@ -108,7 +108,7 @@ def test_few_seeds_decide_nothing_beside_a_variant_with_chance(make_study):
 def test_reaching_the_target_in_every_seed_is_no_finding_by_itself(make_study, tmp_path):
     told = answer(make_study({'ring': times(1.0), 'asp': [None] * 5, 'ssp': [1.0, None, 1, 1, 1]}))
     assert told == (
-        'Ssp missed the target in 1 of 5 seeds (1 s in the others); asp missed the target. '
+        'ssp missed the target in 1 of 5 seeds (1 s in the others); asp missed the target. '
         'Ring (1 s) and ssp did not differ significantly in time to a test accuracy of 0.9 '
         '(rank-sum test, p = 0.68, 5 seeds). Asp was significantly behind ring. At the '
         'observed effect size, naming a winner would take about 129 seeds.'
@@ -185,8 +185,8 @@ def test_a_baseline_without_a_figure_somewhere_is_compared_elsewhere(make_study)
         compare={'by': 'makespan', 'baseline': 'ring'},
     )  # fmt: skip
     assert answer(study) == (
-        'With iid, compared with ring (1 s), makespan was 2.0 times as high with tree. The '
-        'difference is significant (5 seeds).'
+        'With the iid partition, compared with ring (1 s), makespan was 2.0 times as high with '
+        'tree. The difference is significant (5 seeds).'
     )
 
 
@@ -207,12 +207,12 @@ def test_a_baseline_may_fail_sometimes_or_always(make_study, tmp_path):
         'Time to a test accuracy of 0.9 was 1 s with half. The baseline, all, missed the '
         'target in 1 of 5 seeds (2 s in the others); some missed the target in 2 of 5 seeds '
         '(1.67 s in the others; not significant); the variant none missed the target (not '
-        'significant). The other difference is significant (5 seeds).'
+        'significant). The other difference from the baseline is significant (5 seeds).'
     )
     figures = {'all': [None] * 5, 'half': FIVE}
     assert answer(make_study(figures, compare=compare, folder=tmp_path / 'never')) == (
         'Time to a test accuracy of 0.9 was 1 s with half. The baseline, all, missed the '
-        'target. The difference is significant (5 seeds).'
+        'target. The difference from the baseline is significant (5 seeds).'
     )
 
 
@@ -236,15 +236,15 @@ def test_who_never_got_there_is_not_the_same_as_another_that_did_not(make_study,
     assert told('ring') == (
         'At a bandwidth of 1 Gb/s, time to a test accuracy of 0.9 was 3 s with tree. The '
         'baseline, ring, missed the target; star missed the target. At 9 Gb/s, it was 1 s with '
-        'tree and star. The baseline, ring, missed the target. The differences are significant '
-        '(5 seeds).'
+        'tree and star. The baseline, ring, missed the target. The differences from the baseline '
+        'are significant (5 seeds).'
     )
     more = {('star', '20 Gb/s'): times(2.0), ('tree', '20 Gb/s'): times(1.0)}
     assert told('star', more) == (
         'At a bandwidth of 1 Gb/s, time to a test accuracy of 0.9 was 3 s with tree. The '
         'baseline, star, missed the target; ring missed the target. At 20 Gb/s, compared with '
-        'star (2 s), it was 50 % lower with tree. The differences are significant (5 seeds). '
-        'Ring missed the target at a bandwidth of 9 Gb/s.'
+        'star (2 s), it was 50 % lower with tree. The differences from the baseline are '
+        'significant (5 seeds). Ring missed the target at a bandwidth of 9 Gb/s.'
     )
 
 
@@ -288,16 +288,16 @@ def test_where_nobody_is_ahead_it_is_told(make_study):
     figures |= {('heft', 'thin'): FIVE, ('hash', 'thin'): LUCK}
     study = make_study(figures, by='makespan', vary='training.placement.graph')
     assert answer(study) == (
-        'Heft finished first with wide. The lead over the next variant was a factor of 2.0 (1 '
-        's, versus 2 s for hash). It is significant (5 seeds). With thin, heft and hash did '
-        'not differ significantly.'
+        'Heft finished first with the wide graph. The lead over the next variant was a factor of '
+        '2.0 (1 s, versus 2 s for hash). It is significant (5 seeds). With the thin graph, heft '
+        'and hash did not differ significantly.'
     )
 
 
 @pytest.mark.parametrize(
     ('vary', 'sizes', 'where'),
     [
-        ('training.placement.graph', ('wide', 'thin'), 'with wide'),
+        ('training.placement.graph', ('wide', 'thin'), 'with the wide graph'),
         ('training.collective.bytes', ('1 kB', '1 MB'), 'at a vector size of 1 kB'),
     ],
 )
@@ -373,7 +373,7 @@ def test_where_no_variant_keeps_its_accuracy_it_is_told(make_study):
     )
     assert answer(study) == (
         'Compared with 0 Byzantine nodes, mean and sum lost more than 10 % of the final test '
-        'accuracy already at 1 Byzantine node (from 0.900 to 0.450). The limits were tested '
+        'accuracy at 1 Byzantine node (from 0.900 to 0.450; 0.300 at 2). The limits were tested '
         'over 5 seeds.'
     )
 
@@ -508,7 +508,7 @@ def test_how_far_a_variant_holds(make_study):
     assert told == (
         'Compared with 0 Byzantine nodes, median retained 90 % of its final test accuracy up '
         'to 1 Byzantine node (0.930, then 0.300 at 2). Mean lost more than 10 % of the final '
-        'test accuracy already at 1 Byzantine node (from 0.950 to 0.200). The limits were '
+        'test accuracy at 1 Byzantine node (from 0.950 to 0.200; 0.100 at 2). The limits were '
         'tested over 5 seeds.'
     )
 
@@ -544,9 +544,9 @@ def test_each_case_has_its_winner(make_study):
     figures |= {('heft', 'thin'): [2.0], ('hash', 'thin'): [1.0]}
     study = make_study(figures, by='makespan', vary='training.placement.graph', drawn=False)
     assert answer(study) == (
-        'Heft finished first with wide; hash finished first with thin. The lead over the next '
-        'variant ranged from a factor of 2.0 with thin to a factor of 3.0 with wide (1 s, '
-        'versus 3 s for hash).'
+        'Heft finished first with the wide graph; hash finished first with the thin graph. The '
+        'lead over the next variant ranged from a factor of 2.0 with the thin graph to a factor of '
+        '3.0 with the wide graph (1 s, versus 3 s for hash).'
     )
 
 
@@ -741,8 +741,7 @@ def test_variants_that_never_met_are_not_said_to_be_level(make_study):
     figures |= {('server', '9 Gb/s'): times(3.0)[:4]}
     assert answer(make_study(figures, vary=key, folder=study.runs[0].folder.parents[1] / 'b')) == (
         'Tree had the lowest time to a test accuracy of 0.9 at a bandwidth of 9 Gb/s (2 s). '
-        'The largest lead was at a bandwidth of 9 Gb/s: 2 s for tree, versus 2.99 s for '
-        'server. With 4 seeds, significance was not tested (5 are needed).'
+        'Next was server (2.99 s). With 4 seeds, significance was not tested (5 are needed).'
     )
 
 
@@ -769,14 +768,15 @@ def test_an_untested_sweep_names_the_best_mean_before_the_caveat(make_study, rin
     }
     sentences = answer(make_study(figures, vary='cluster.link.bandwidth')).split('. ')
     assert sentences[0] == result.format('time to a test accuracy of 0.9')
-    assert sentences[1].startswith('The largest lead was at a bandwidth of ')
+    several = 'The largest lead was at a bandwidth of '
+    assert sentences[1].startswith('Next was tree (3 s)' if None in ring else several)
     assert sentences[2].startswith('With 1 seed, significance was not tested (5 are needed)')
 
 
 @pytest.mark.parametrize(
     ('key', 'shown'),
     [
-        ('checkpoint.every', 'checkpoint.every'),
+        ('evaluate.every', 'evaluate.every'),
         ('cluster.faults.crash.at', 'crash.at'),
         ('training.my_algorithm.redraw_every', 'my_algorithm.redraw_every'),
         ('training.my_algorithm.eps', 'my_algorithm.eps'),
@@ -794,18 +794,18 @@ def test_a_varied_key_that_is_not_a_noun_is_written_as_an_assignment(make_study,
 @pytest.mark.parametrize(
     ('tree', 'ending'),
     [
-        ((2.0, 2.0), 'first at every value of checkpoint.every.'),
-        ((2.0, 0.5), 'first at checkpoint.every = 10 min and tree at 40 min.'),
-        ((1.0, 1.0), 'for all variants at every value of checkpoint.every: 1 s.'),
+        ((2.0, 2.0), 'first at every value of evaluate.every.'),
+        ((2.0, 0.5), 'first at evaluate.every = 10 min and tree at 40 min.'),
+        ((1.0, 1.0), 'for all variants at every value of evaluate.every: 1 s.'),
     ],
 )
 def test_a_sweep_over_a_key_that_is_not_a_noun(make_study, tree, ending):
     figures = {('ring', every): FIVE for every in ('10 min', '40 min')}
     figures |= {('tree', '10 min'): times(tree[0]), ('tree', '40 min'): times(tree[1])}
-    study = make_study(figures, vary='checkpoint.every')
+    study = make_study(figures, vary='evaluate.every')
     assert ending in answer(study)
-    assert study.under_which == 'With checkpoint.every = 40 min.'
-    assert answers(study).note.startswith('Time to a test accuracy of 0.9 by checkpoint.every.')
+    assert study.under_which == 'With evaluate.every = 40 min.'
+    assert answers(study).note.startswith('Time to a test accuracy of 0.9 by evaluate.every.')
 
 
 def test_who_was_tuned_is_told_and_by_what(make_study):
@@ -892,8 +892,7 @@ def test_divergence_is_an_event_and_not_a_value(make_study, tmp_path):
         'difference is significant (5 seeds).'
     )
     assert answer(make_study(figures, folder=tmp_path / 'trend', **options)) == (
-        'Training had a final test accuracy of 0.937 at 0 Byzantine nodes and diverged at 1 '
-        'Byzantine node.'
+        'Final test accuracy was 0.937 at 0 Byzantine nodes. Training diverged at 1 Byzantine node.'
     )
 
 
@@ -1020,4 +1019,4 @@ def test_an_inconclusive_limit_does_not_hide_a_collapse_after_it(make_study):
     figures = {('clipping', count): values for count, values in line.items()}
     options = {'vary': 'adversary.workers.count', 'compare': {'baseline': 0}}
     text = answer(make_study(figures, by='final_accuracy', **options))
-    assert '(inconclusive for a loss of 10 %; 0.300 at 5).' in text
+    assert '(not significantly below 90 % of the baseline; 0.300 at 5).' in text

@@ -1,0 +1,118 @@
+"""Headlines give the size of every result, and name values so that a reader knows what they are."""
+
+from __future__ import annotations
+
+import pytest
+
+from analysis.measures import Criterion
+from analysis.report.headline import headline
+from analysis.report.page import content, frames
+from analysis.report.tables import answers, frame
+
+FIVE = (0.98, 0.99, 1.0, 1.01, 1.02)
+LUCK = (1.3, 0.7, 1.1, 0.9, 1.0)
+RATE = 'learning.optimizer.sgd.lr'
+
+
+def text_of(study):
+    return ' '.join(sentence.striptags() for sentence in headline(study))
+
+
+def scaled(factor, values=FIVE):
+    return [factor * value for value in values]
+
+
+def test_a_sweep_says_where_a_variant_overtakes_the_baseline(make_study):
+    lines = {
+        'base': (2, 2, 2, 2),
+        'early': (3, 1, 1, 1),
+        'late': (1, 1, 1, 3),
+        'slow': (3, 3, 3, 3),
+    }
+    figures = {
+        (name, workers): scaled(seconds)
+        for name, line in lines.items()
+        for workers, seconds in zip((2, 4, 8, 16), line, strict=True)
+    }
+    compare = {'by': 'time_to_target', 'baseline': 'base'}
+    study = make_study(figures, vary='cluster.topology.star.workers', compare=compare)
+    assert text_of(study).endswith(
+        'Early overtook the baseline between 2 and 4 workers; late fell behind the baseline '
+        'between 8 and 16 workers.'
+    )
+
+
+def test_a_change_of_sign_within_the_noise_is_not_an_overtaking(make_study):
+    figures = {('base', workers): FIVE for workers in (2, 4, 8)}
+    figures |= {('other', 2): scaled(2), ('other', 4): scaled(2), ('other', 8): scaled(0.9, LUCK)}
+    compare = {'by': 'time_to_target', 'baseline': 'base'}
+    study = make_study(figures, vary='cluster.topology.star.workers', compare=compare)
+    assert 'overtook' not in text_of(study)
+
+
+def test_variants_with_distant_means_are_not_called_tied(make_study):
+    """Both rules beat the mean, and five seeds do not separate 0.6 from 0.7."""
+    figures = {
+        ('mean', 'iid'): scaled(0.1), ('median', 'iid'): scaled(0.7), ('nnm', 'iid'): scaled(0.9),
+        ('mean', 'shards'): scaled(0.1), ('median', 'shards'): scaled(0.6, LUCK),
+        ('nnm', 'shards'): scaled(0.7),
+    }  # fmt: skip
+    text = text_of(make_study(figures, by='final_accuracy', vary='learning.partition'))
+    assert 'tied' not in text
+    assert text.endswith(
+        'With the shards partition, nnm (0.700) and median (0.600) did not differ significantly.'
+    )
+
+
+def test_the_undecided_part_of_a_sweep_has_its_largest_lead(make_study):
+    figures = {('ring', gbps): FIVE for gbps in ('1 Gb/s', '2 Gb/s', '3 Gb/s')}
+    figures |= {('tree', '1 Gb/s'): scaled(2), ('tree', '2 Gb/s'): scaled(1.2, LUCK)}
+    figures |= {('tree', '3 Gb/s'): scaled(1.1, LUCK)}
+    assert text_of(make_study(figures, vary='cluster.link.bandwidth')).endswith(
+        'ring and tree did not differ significantly (the largest lead was at 2 Gb/s: 1 s for ring, '
+        'versus 1.2 s for tree).'
+    )
+
+
+@pytest.mark.parametrize(
+    ('rates', 'failed'),
+    [((50, 5000), '50 and 5000'), ((5, 50, 500, 5000), '5 to 5000')],
+)
+def test_a_sweep_names_every_value_that_diverged(make_study, rates, failed):
+    figures = {('sgd', 0.01): scaled(0.5), ('sgd', 0.1): scaled(0.9)}
+    figures |= {('sgd', rate): [None] * 5 for rate in rates}
+    assert text_of(make_study(figures, by='final_accuracy', vary=RATE)) == (
+        'Final test accuracy was 0.500 at a learning rate of 0.01 and 0.900 at 0.1. Training '
+        f'diverged at a learning rate of {failed}.'
+    )
+
+
+def test_a_study_in_which_everything_diverges_says_so(make_study):
+    study = make_study({'ring': [None] * 2, 'tree': [None] * 2}, by='final_accuracy')
+    assert text_of(study) == 'Every variant diverged.'
+
+
+def test_a_comparison_column_without_a_value_is_left_out(make_study):
+    compare = {'by': 'time_to_target', 'baseline': 'slow'}
+    study = make_study({'slow': [None] * 5, 'fast': FIVE}, compare=compare)
+    assert 'compared with slow' not in answers(study).head
+
+
+def test_long_numbers_are_rounded_in_text_but_not_in_csv_files(make_study):
+    rates = (0.5572531543657844, 1e12)
+    figures = {(name, rate): scaled(k) for k, name in enumerate('ab', 1) for rate in rates}
+    table = answers(make_study(figures, vary=RATE))
+    assert list(table.head) == ['learning rate 0.557', 'learning rate 1e+12']
+    assert {'0.5572531543657844', '1000000000000.0'} <= set(frame(table))
+
+
+def test_an_empty_value_is_named_by_its_key_in_text_but_not_in_csv_files(make_study):
+    figures = {('', None): scaled(2), ('', 'sign'): FIVE}
+    study = make_study(figures, vary='training.all_reduce.compression')
+    assert 'versus 2 s for no compression' in text_of(study)
+    assert list(frames(content(study))['variants']['variant']) == ['compression none', 'sign']
+
+
+def test_rates_per_second_are_compared_by_ratio(make_study):
+    study = make_study({'ring': FIVE, 'tree': FIVE}, beside={'tokens_per_second': 5.0})
+    assert Criterion(study.groups, 'tokens_per_second').relative
