@@ -111,7 +111,17 @@ def _single_condition(study: Study, groups: Sequence[Group]) -> list[Markup]:
         return [_single_variant(criterion, verdict.order[0], groups)]
     if verdict.winner is not None:
         return [_winner(criterion, verdict), *_failures(criterion, verdict.order[1:])]
-    return [*_failures(criterion, verdict.order), _no_winner(criterion, verdict)]
+    failures = _failures(criterion, verdict.order)
+    return [*_only_reliable(criterion, verdict.order), *failures, _no_winner(criterion, verdict)]
+
+
+def _only_reliable(criterion: Criterion, groups: Sequence[Group]) -> list[Markup]:
+    """Name the one variant that never failed, if each of the others failed in most seeds."""
+    reliable = [g for g in groups if 2 * len(criterion.failed_seeds(g)) <= len(criterion.values(g))]
+    if len(reliable) != 1 or criterion.failed_seeds(reliable[0]):
+        return []
+    template = 'Only {} {} in every seed ({}).'
+    return [say(template, bold(reliable[0]), criterion.arrives, criterion.format_mean(reliable[0]))]
 
 
 def _single_variant(criterion: Criterion, group: Group, groups: Sequence[Group]) -> Markup:

@@ -90,9 +90,23 @@ def _with_failures(study: Study, places: Places) -> list[Markup]:
     failures = failures_by_condition(study)
     groups = [group for group in places if not has_no_mean(criterion, group)]
     if not groups:
-        return failures
+        return [_never_in_every_seed(study, places), *failures]
     shown = [g for g in groups if g in (groups[0], criterion.ranked(groups)[0], groups[-1])]
     first, *others = (places[group] for group in shown)
     wheres = [design.where(first), *(f'at {design.label(place)}' for place in others)]
     parts = [f'{criterion.format_mean(g)} {where}' for g, where in zip(shown, wheres, strict=True)]
     return [say('{} was {}.', criterion.subject, series(parts)), *failures]
+
+
+def _never_in_every_seed(study: Study, places: Places) -> Markup:
+    """Describe a sweep in which some seeds failed at every value, by its most reliable value."""
+    design, criterion = study.design, study.criterion
+    best = next(filter(criterion.arrived, criterion.ranked(places)))
+    return say(
+        'No {} {} in every seed; {}, {} was {} in the seeds that did.',
+        design.axis_noun,
+        criterion.arrives,
+        design.where(places[best]),
+        criterion.subject,
+        criterion.format_completed(best),
+    )

@@ -116,3 +116,19 @@ def test_an_empty_value_is_named_by_its_key_in_text_but_not_in_csv_files(make_st
 def test_rates_per_second_are_compared_by_ratio(make_study):
     study = make_study({'ring': FIVE, 'tree': FIVE}, beside={'tokens_per_second': 5.0})
     assert Criterion(study.groups, 'tokens_per_second').relative
+
+
+def test_the_only_variant_that_always_converges_comes_first(make_study):
+    figures = {'cold': scaled(0.55), 'warm': [0.36, 0.35, None, None, None], 'hot': [None] * 5}
+    assert text_of(make_study(figures, by='final_loss')).startswith(
+        'Only cold converged in every seed (0.55). Warm diverged in 3 of 5 seeds'
+    )
+
+
+def test_a_sweep_that_misses_the_target_in_some_seeds_everywhere_names_the_target(make_study):
+    figures = {('', 1): [None] * 5, ('', 4): [1.0, 3.0, None, None, None]}
+    assert text_of(make_study(figures, vary='cluster.topology.star.workers')) == (
+        'No number of workers reached a test accuracy of 0.9 in every seed; at 4 workers, time to '
+        'a test accuracy of 0.9 was 2 s in the seeds that did. Training missed the target at 1 '
+        'worker, and in 3 of 5 seeds at 4 workers.'
+    )
