@@ -1,7 +1,8 @@
 """Write the reports of `bosphorus run` in a second process, which starts during the simulation.
 
 Importing pandas and matplotlib takes as long as a small run. The second process does that on
-another core. If it fails for any reason, the command writes the reports itself.
+another core. If it fails for any reason, the command writes the reports itself and prints a
+warning with the cause.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen
+
+import click
 
 from simulator.memory import rare_collections
 from simulator.shadowing import child_path
@@ -36,7 +39,7 @@ def report_writer() -> Iterator[Popen[bytes] | None]:
             env=environment,
             stdin=PIPE,
             stdout=DEVNULL,
-            stderr=DEVNULL,
+            stderr=PIPE,
         )
     except OSError:
         yield None
@@ -52,11 +55,27 @@ def write_reports(reports: Mapping[Path, Sequence[Path]], writer: Popen[bytes] |
     """Write HTML reports, given as a mapping from each file to its run folders."""
     from analysis.report import is_current, write
 
+    failure = ''
     if writer is not None and not all(is_current(runs, out) for out, runs in reports.items()):
         request = {str(out): [*map(str, runs)] for out, runs in reports.items()}
-        writer.communicate(json.dumps(request).encode())
+        _, errors = writer.communicate(json.dumps(request).encode())
+        failure = _describe_failure(writer.returncode, errors)
     for out, runs in reports.items():
         write(runs, out)  # returns at once if the writer succeeded
+    if failure:  # an error that both processes have is raised above, and is shown only once
+        click.echo(
+            f'warning: The process that writes reports failed ({failure}). The reports are '
+            'complete, but took longer. Use `--jobs 1` to run without that process.',
+            err=True,
+        )
+
+
+def _describe_failure(code: int, errors: bytes) -> str:
+    """Return why the writer failed, from its exit code and stderr, or '' if it succeeded."""
+    if code < 0:
+        return f'killed by signal {-code}'
+    lines = errors.decode(errors='replace').strip().splitlines()
+    return ': '.join([f'exit code {code}', *lines[-1:]]) if code else ''
 
 
 @rare_collections()

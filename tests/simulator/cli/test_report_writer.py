@@ -33,7 +33,7 @@ def runs(tmp_path_factory):
     return [folder]
 
 
-def test_the_writer_produces_the_same_page_as_the_command(runs, tmp_path, monkeypatch):
+def test_the_writer_produces_the_same_page_as_the_command(runs, tmp_path, monkeypatch, capsys):
     expected = write(runs, tmp_path / 'own' / 'report.html').read_text()
     out = tmp_path / 'other' / 'report.html'
     monkeypatch.setattr(analysis.report, '_save', None)  # this process must not write it
@@ -42,9 +42,10 @@ def test_the_writer_produces_the_same_page_as_the_command(runs, tmp_path, monkey
         write_reports({out: runs}, writer)
 
     assert out.read_text() == expected
+    assert capsys.readouterr().err == ''
 
 
-def test_the_command_writes_the_report_if_the_writer_died(runs, tmp_path):
+def test_the_command_writes_the_report_if_the_writer_died(runs, tmp_path, capsys):
     out = tmp_path / 'report.html'
 
     with report_writer() as writer:
@@ -53,6 +54,19 @@ def test_the_command_writes_the_report_if_the_writer_died(runs, tmp_path):
         write_reports({out: runs}, writer)
 
     assert is_current(runs, out)
+    assert 'failed (killed by signal 9)' in capsys.readouterr().err
+
+
+def test_the_error_of_a_failed_writer_is_shown(runs, tmp_path, monkeypatch, capsys):
+    out = tmp_path / 'report.html'
+    (tmp_path / 'simulator.py').write_text("raise ImportError('broken installation')")
+    monkeypatch.setattr('simulator.cli.report_writer.child_path', lambda: [str(tmp_path)])
+
+    with report_writer() as writer:
+        write_reports({out: runs}, writer)
+
+    assert is_current(runs, out)
+    assert '(exit code 1: ImportError: broken installation)' in capsys.readouterr().err
 
 
 def test_an_unused_writer_is_stopped():
