@@ -18,6 +18,7 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.backend_bases import RendererBase
 from matplotlib.figure import Figure
+from matplotlib.text import Text
 from matplotlib.ticker import FixedLocator, FuncFormatter, LogLocator, MaxNLocator, NullLocator
 from matplotlib.transforms import ScaledTranslation
 
@@ -75,6 +76,9 @@ USE_COLOURS: Final = ('#ccd1d9', '#9ecae1', '#5aa5d0', '#2171b5', '#08519c', '#0
 """Color scale for link utilization, from idle to busiest."""
 
 _CROSS_SPACING: Final = 10.0  # points
+_MAX_LINES: Final = 3  # of an axis label or a title
+_MIN_CHARACTERS: Final = 4  # per line
+_MAX_PASSES: Final = 4  # wrapping one label leaves less room for the others
 _LARGE: Final = 1e7  # larger ticks use scientific notation
 _ROUND_DURATIONS: Final = (
     *(10.0**power for power in range(-9, 3)), 300, 600, 1800, 7200, 18_000, 36_000, 86_400,
@@ -218,14 +222,51 @@ def fit(
     If *box* (left, bottom, right, top, in points) is given, fit into that part of the figure.
     *renderer* measures the labels; the default is that of the figure's canvas.
 
-    One pass is enough because the ticks do not depend on the size. This is ten times faster than
-    matplotlib's layout engine.
+    An axis label or title that is too long is wrapped. Otherwise one pass is enough, because the
+    ticks do not depend on the size. This is ten times faster than matplotlib's layout engine.
     """
+    x0, y0, x1, y1 = box = box or (0.0, 0.0, ax.figure.bbox.width, ax.figure.bbox.height)
+    side: Any = mpl.rcParams['axes.titlelocation']
+    heading = ax.get_title(side)
+    title = ax.set_title('', loc=side) if heading else None  # at full length it would squeeze ax
+    x_label, y_label = ax.get_xlabel(), ax.get_ylabel()
+    for _ in range(_MAX_PASSES):
+        _place(ax, margin, box, renderer)
+        area = ax.get_window_extent()
+        x, y = area.x0 + area.width / 2, area.y0 + area.height / 2  # the centers of the labels
+        top = min(y1, area.y1 + margin + _CROSS_SPACING / 2)  # below the label of the crosses
+        changed = _wrap(ax.xaxis.label, x_label, 2 * (min(x - x0, x1 - x) - margin), renderer)
+        changed |= _wrap(ax.yaxis.label, y_label, 2 * (min(y - y0, top - y) - margin), renderer)
+        if title is not None:
+            changed |= _wrap(title, heading, area.width, renderer)
+        if not changed:
+            return
+    _place(ax, margin, box, renderer)
+
+
+def _wrap(text: Text, content: str, room: float, renderer: RendererBase | None) -> bool:
+    """Set *text* to *content*, in lines of at most *room* points, and return whether it changed."""
+    before, characters = text.get_text(), len(content)
+    text.set_text(content)
+    while characters > _MIN_CHARACTERS:
+        size = text.get_window_extent(renderer)
+        length = size.height if text.get_rotation() == 90 else size.width
+        if length <= room:
+            break
+        longest = max(map(len, text.get_text().splitlines()))
+        characters = max(_MIN_CHARACTERS, min(characters - 1, int(longest * room / length)))
+        text.set_text(wrap_label(content, characters, _MAX_LINES))
+    return text.get_text() != before
+
+
+def _place(
+    ax: Axes, margin: float, box: tuple[float, float, float, float], renderer: RendererBase | None
+) -> None:
     inner, outer = ax.get_window_extent(), ax.get_tightbbox(renderer)
     if outer is None:
         return
     width, height = ax.figure.bbox.width, ax.figure.bbox.height
-    x0, y0, x1, y1 = box or (0.0, 0.0, width, height)
+    x0, y0, x1, y1 = box
     left, low = max(0.0, inner.x0 - outer.x0) + margin, max(0.0, inner.y0 - outer.y0) + margin
     right, high = max(0.0, outer.x1 - inner.x1) + margin, max(0.0, outer.y1 - inner.y1) + margin
     room = (max(1.0, x1 - x0 - left - right), max(1.0, y1 - y0 - low - high))
@@ -350,7 +391,11 @@ def _log_ticks(ax: Axes, which: str, kind: Kind) -> None:
 def _duration_ticks(low: float, high: float) -> list[float]:
     """Return up to six round-number ticks between *low* and *high* seconds."""
     ticks = [tick for tick in _ROUND_DURATIONS if low <= tick <= high]
-    return ticks[:: max(1, -(-len(ticks) // 6))]
+    kept = ticks[:1]
+    for tick in ticks[1:]:  # the round durations are not evenly spaced
+        if tick / kept[-1] >= (high / low) ** (1 / 6):
+            kept.append(tick)
+    return kept[:6]
 
 
 def _tick(value: float, kind: Kind) -> str:

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from itertools import pairwise
+
 import numpy as np
 import pytest
 from hypothesis import given, settings
@@ -8,6 +10,7 @@ from hypothesis import strategies as st
 from analysis.figures.style import (
     VARIANT_COLOURS,
     fit,
+    label_crosses,
     look,
     measure,
     name_rows,
@@ -122,3 +125,46 @@ def test_names_of_rows_are_whole_or_told_by_both_ends(words):
         assert len(shown) > 32
     else:
         assert shown == name
+
+
+@pytest.mark.parametrize('size', [(400, 245), (340, 130)])
+@pytest.mark.parametrize(
+    'label', ['initial gradient norm ratio (first to last layer)', 'many words ' * 40, 'W' * 90]
+)
+def test_long_labels_and_titles_stay_inside_the_figure(size, label):
+    with use_report_style():
+        figure, ax = panel(*size)
+        ax.set(xlabel=label, ylabel=label)
+        title = ax.set_title(label)
+        fit(ax)
+        figure.draw_without_rendering()
+
+        for text in (ax.xaxis.label, ax.yaxis.label, title):
+            assert figure.bbox.count_contains(text.get_window_extent().corners()) == 4
+        assert ax.get_window_extent().width > size[0] / 2
+
+
+def test_a_long_label_keeps_its_words_and_stays_below_the_label_of_the_crosses():
+    label = 'time to a mean test accuracy of 0.95 (min)'
+    with use_report_style():
+        figure, ax = panel(400, 245)
+        ax.set_ylabel(label)
+        label_crosses(ax, 'target missed')
+        fit(ax)
+        figure.draw_without_rendering()
+
+        assert ax.get_ylabel().split() == label.split()
+        assert ax.yaxis.label.get_window_extent().y1 <= ax.texts[0].get_window_extent().y0
+
+
+def test_durations_on_a_logarithmic_axis_do_not_touch():
+    with use_report_style():
+        figure, ax = panel(400, 245)
+        ax.set_xlim(2, 5000)
+        measure(ax, 'x', 'seconds', 'simulated time', log=True)
+        fit(ax)
+        figure.draw_without_rendering()
+
+        boxes = [label.get_window_extent() for label in ax.get_xticklabels()]
+        assert len(boxes) >= 3
+        assert min(right.x0 - left.x1 for left, right in pairwise(boxes)) > 8
