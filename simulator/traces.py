@@ -397,7 +397,7 @@ NOTES: Final[dict[str, str]] = {
     'drawn': 'whether the run used randomness; if not, every seed gives the same result',
     'times_drawn': 'whether times and traffic depend on randomness',
     'promises': "the aggregation rule's guarantees: rule, n, f, tolerance, needs, ...",
-    'byzantine': 'Byzantine nodes by role: nodes, attack, from, until, knowledge',
+    'byzantine': 'Byzantine nodes by role: nodes, attack, acts_on, from, until, knowledge',
     'attack_defaults': 'minimum and maximum of each option that an attack computed, by attack',
     'tuned': 'the search result: objective, trial count, chosen values, and keys at a range limit',
     'default_f': "how the rule's f was chosen if the scenario does not set it",

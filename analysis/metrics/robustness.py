@@ -20,6 +20,7 @@ __all__ = [
     'byzantine',
     'condition',
     'configured_f',
+    'corrupt_inputs',
     'is_resilience',
     'promises',
     'resilience',
@@ -83,6 +84,20 @@ def voting_byzantine(run: Run) -> int:
     by_role = run.manifest.get('byzantine')
     servers = by_role.get('servers', {}).get('nodes', []) if isinstance(by_role, Mapping) else []
     return byzantine(run) - len(servers)
+
+
+def corrupt_inputs(run: Run) -> int:
+    """Return the number of corrupted vectors that the aggregation rule alone must withstand.
+
+    It is 0 if the attacks change only the timing of messages, or if the algorithm filters the
+    updates before the rule. Older runs record neither, so all their Byzantine inputs count.
+    """
+    by_role = run.manifest.get('byzantine')
+    roles = by_role.values() if isinstance(by_role, Mapping) else ()
+    targets = {target for role in roles for target in role.get('acts_on', ['values'])}
+    if targets == {'time'} or promises(run).get('filtered'):
+        return 0
+    return voting_byzantine(run)
 
 
 def configured_f(run: Run) -> int | None:

@@ -13,7 +13,7 @@ from analysis.design import name_values
 from analysis.groups import Group, plain
 from analysis.measures import Criterion, even
 from analysis.metrics.clients import deltas
-from analysis.metrics.robustness import attacks, configured_f, promises, voting_byzantine
+from analysis.metrics.robustness import attacks, configured_f, corrupt_inputs, promises
 from analysis.metrics.scaling import simulated_model
 from analysis.report.outcomes import where_all
 from analysis.report.stability import is_unstable
@@ -181,7 +181,7 @@ def _tolerance_exceeded(study: Study) -> Markup | None:
     """Warn about rules that face more Byzantine nodes than they tolerate."""
     worst: dict[str, tuple[int, int]] = {}
     for group in study.groups:
-        tolerance, count = promises(group.first).get('tolerance'), voting_byzantine(group.first)
+        tolerance, count = promises(group.first).get('tolerance'), corrupt_inputs(group.first)
         if tolerance is not None and count > tolerance:
             rule = _rule(group)
             worst[rule] = (int(tolerance), max(count, worst.get(rule, (0, 0))[1]))
@@ -203,7 +203,7 @@ def _f_too_small(study: Study) -> Markup | None:
     """Warn about aggregation rules whose `f` is less than the number of Byzantine nodes."""
     counts: dict[tuple[str, int], int] = {}
     for group in study.groups:
-        f, count = configured_f(group.first), voting_byzantine(group.first)
+        f, count = configured_f(group.first), corrupt_inputs(group.first)
         if f is not None and count > f:
             counts[_rule(group), f] = max(count, counts.get((_rule(group), f), 0))
     parts = [say('{} (f = {}, {} present)', bold(rule), f, n) for (rule, f), n in counts.items()]

@@ -127,6 +127,9 @@ class TrainingProperties(Properties):
     biased_by : mapping of str to str
         The features of that test under which it misses its objective by design, each with the
         reason, such as ``{'slow_worker': 'Faster workers send more updates.'}``.
+    filters_updates : bool
+        Whether it rejects suspicious updates before the aggregation rule gets them. Reports then do
+        not compare the number of Byzantine nodes with the rule's tolerance.
     """
 
     check: Callable[..., Iterable[str]] = nothing
@@ -164,6 +167,7 @@ class TrainingProperties(Properties):
     objective: Literal['uniform', 'samples', 'none'] | None = None
     corrects: Collection[Literal['unequal_steps', 'client_drift']] = ()
     biased_by: Mapping[str, str] = field(default_factory=dict)
+    filters_updates: bool = False
 
 
 _FEDAVG_VARIANTS = {

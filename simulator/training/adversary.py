@@ -212,6 +212,7 @@ class Adversary:
             role: {
                 'nodes': list(party.devices),
                 'attack': [attack.plain() for attack in party.attacks],
+                'acts_on': sorted({attack.properties.acts_on for attack in party.attacks}),
                 'from': when(party.period.start),
                 'until': when(party.period.end),
                 'knowledge': party.knowledge,

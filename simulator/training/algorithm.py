@@ -289,7 +289,9 @@ class Algorithm:
         rule = self._rule(options)
         if rule is None or (rule.properties.is_mean and 'server' not in self._hosts):
             return {}  # a sum in transit has no single aggregator
-        return describe_guarantees(rule, self._declared.aggregated(info, **options), info.byzantine)
+        count = self._declared.aggregated(info, **options)
+        guarantees = describe_guarantees(rule, count, info.byzantine)
+        return guarantees | {'filtered': True} if self._declared.filters_updates else guarantees
 
     def _roles(self, **options: Any) -> dict[str, Role]:
         return attack_roles(self._calls or self._hosts, self._declared, options)
