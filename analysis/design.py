@@ -157,6 +157,7 @@ class Design:
         if self.axis_is_key:
             return f'{self.axis} = {value}'
         counted = self.axis.removeprefix('number of ')
+        counted = counted.removeprefix('fraction of ') if value.endswith('%') else counted
         things, per, unit = counted.partition(' per ')
         if per and PLURAL.search(things):
             amount = f'{value} of {things}' if value.endswith('%') else count(value, things)
@@ -456,6 +457,8 @@ def _with_numeric_axis(
     texts = [plain(factors[key][columns.numbers.index(c)]) for c in order]
     kind = numbers[0][1]
     noun = noun_of(key, kind)
+    if all(text.endswith('%') for text in texts):
+        noun = noun.replace('number of ', 'fraction of ')
     return replace(
         design,
         conditions=tuple(

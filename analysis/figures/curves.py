@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -27,10 +27,18 @@ from analysis.metrics import AXES, band, curve
 from analysis.metrics.curves import Axis, curve_before_divergence, curve_points, has_diverged
 from analysis.text import Kind, quantity
 
-__all__ = ['Extent', 'extent', 'learning', 'tails']
+__all__ = ['CurveAxis', 'Extent', 'extent', 'learning', 'progress_axis', 'tails', 'zero_curves']
+
+CurveAxis = Axis | Literal['epochs']
 
 _SAME_LENGTH: Final = 1.05  # ratio up to which runs count as equally long
-_KINDS: Final[dict[Axis, Kind]] = {'seconds': 'seconds', 'rounds': 'number', 'bytes': 'bytes'}
+_ROUNDING: Final = 1e-5  # aggregation errors below this fraction of the largest are rounding errors
+_KINDS: Final[dict[CurveAxis, Kind]] = {
+    'seconds': 'seconds',
+    'rounds': 'number',
+    'epochs': 'number',
+    'bytes': 'bytes',
+}
 _LABELS: Final = {
     'test_perplexity': 'test perplexity',
     'test_accuracy': 'test accuracy',
@@ -59,7 +67,24 @@ class Extent(NamedTuple):
     log_y: bool
 
 
-def extent(groups: Sequence[Group], x: Axis, y: str) -> Extent | None:
+def progress_axis(groups: Sequence[Group]) -> CurveAxis:
+    """Return 'epochs' if *groups* differ in rounds but not in epochs, and otherwise 'rounds'."""
+    curves = [curve(g.first) for g in groups if not has_diverged(g.first)]
+    ends = np.array([[c['rounds'].max(), c['epochs'].max()] for c in curves if len(c)], float)
+    if not len(ends) or not (ends > 0).all():
+        return 'rounds'
+    rounds, epochs = ends.max(axis=0) / ends.min(axis=0)
+    return 'epochs' if epochs <= 1.1 and rounds >= 1.5 else 'rounds'
+
+
+def zero_curves(groups: Sequence[Group], x: CurveAxis, y: str) -> list[Group]:
+    """Return the groups whose curves are always 0, if the axis of *y* is logarithmic."""
+    zeros = [g for g in groups if len(mean := _mean(g, x, y)) and not mean['mean'].any()]
+    limits = extent(groups, x, y) if zeros else None
+    return zeros if limits is not None and limits.log_y else []
+
+
+def extent(groups: Sequence[Group], x: CurveAxis, y: str) -> Extent | None:
     """Return the range that contains all curves of *groups*, or None if they have no curve."""
     parts = [(_mean(g, x, y), *tails(g, x, y), *_diverged(g, x, y)) for g in groups]
     bands = [part for group_parts in parts for part in group_parts if len(part)]
@@ -68,9 +93,12 @@ def extent(groups: Sequence[Group], x: Axis, y: str) -> Extent | None:
     points = pd.concat(bands).replace([np.inf, -np.inf], np.nan)
     # use a log axis if one slow variant would squeeze the others into a corner
     ends = [float(mean[x].iloc[-1]) for mean, *_ in parts if len(mean)]
+    ends += [float(points[x].max())]  # the longest seed
     log_x = spans_decades([end for end in ends if end > 0], 1.3)
     # a distance that starts at zero may still grow by orders of magnitude
-    heights = [mean['mean'][mean['mean'] != 0] for mean in bands]
+    floor = _ROUNDING if y == 'aggregate_distance' else 0.0
+    means = [part['mean'] for part in bands]
+    heights = [mean[mean.abs() > floor * mean[np.isfinite(mean)].max()] for mean in means]
     log_y = not _is_share(y) and any(spans_decades(values, 1.2) for values in heights)
     points = points[points[x] > 0] if log_x else points
     lows = points['low'][points['low'] > 0] if log_y else points['low']
@@ -81,7 +109,7 @@ def learning(
     ax: Axes,
     groups: Sequence[Group],
     *,
-    x: Axis = 'seconds',
+    x: CurveAxis = 'seconds',
     y: str = 'test_accuracy',
     target: float | None = None,
     legend: bool = True,
@@ -99,7 +127,7 @@ def learning(
     groups : sequence of Group
         One line per group, in the group's color and line style.
     x : str
-        A key of `analysis.metrics.AXES`.
+        A key of `analysis.metrics.AXES`, or `epochs`.
     y : str
         A metric, such as `test_accuracy`, `test_loss`.
     target : float, optional
@@ -144,17 +172,17 @@ def learning(
     return ax
 
 
-def _mean(g: Group, x: Axis, y: str) -> pd.DataFrame:
+def _mean(g: Group, x: CurveAxis, y: str) -> pd.DataFrame:
     """Return the band of the runs that did not diverge, or of all runs if all diverged."""
     runs = [run for run in g.runs if not has_diverged(run)] or g.runs
     return band([curve_before_divergence(run) for run in runs], x, y)
 
 
-def _diverged(g: Group, x: Axis, y: str) -> list[pd.DataFrame]:
+def _diverged(g: Group, x: CurveAxis, y: str) -> list[pd.DataFrame]:
     return [band([curve_before_divergence(run)], x, y) for run in g.runs if has_diverged(run)]
 
 
-def tails(g: Group, x: Axis, y: str) -> list[pd.DataFrame]:
+def tails(g: Group, x: CurveAxis, y: str) -> list[pd.DataFrame]:
     """Return the parts of a group's curves that come after the end of its shortest run.
 
     There are none if the runs have almost the same length.
@@ -175,17 +203,17 @@ def tails(g: Group, x: Axis, y: str) -> list[pd.DataFrame]:
     return parts
 
 
-def _visible(points: pd.DataFrame, x: Axis, *, log: bool) -> pd.DataFrame:
+def _visible(points: pd.DataFrame, x: CurveAxis, *, log: bool) -> pd.DataFrame:
     return points[points[x] > 0] if log else points
 
 
-def _thin_line(ax: Axes, g: Group, points: pd.DataFrame, x: Axis) -> None:
+def _thin_line(ax: Axes, g: Group, points: pd.DataFrame, x: CurveAxis) -> None:
     color = look(g.index).colour
     [line] = ax.plot(points[x], points['mean'], color=color, linewidth=0.7, alpha=0.7, zorder=1.5)
     mark(line, variant=g.index)
 
 
-def _mark_arrival(ax: Axes, g: Group, position: float, target: float, x: Axis) -> None:
+def _mark_arrival(ax: Axes, g: Group, position: float, target: float, x: CurveAxis) -> None:
     color, _, marker = look(g.index)
     style: Any = {'markersize': 9, 'markerfacecolor': PAPER, 'markeredgewidth': 2, 'zorder': 5}
     [symbol] = ax.plot(position, target, marker, color=color, clip_on=False, **style)
@@ -215,14 +243,14 @@ def _is_share(y: str) -> bool:
     return y.endswith(('accuracy', 'success_rate')) or y in ('byzantine_share', 'dead_units')
 
 
-def _scales(ax: Axes, limits: Extent | None, x: Axis, y: str) -> None:
+def _scales(ax: Axes, limits: Extent | None, x: CurveAxis, y: str) -> None:
     log_x, log_y = (limits.log_x, limits.log_y) if limits else (False, False)
     if limits is not None:
         ax.update_datalim([(limits.start, limits.low), (limits.end, limits.high)])
         ax.autoscale_view()
-        if limits.end and not log_x:
-            ax.set_xlim(0, 1.02 * limits.end)
-    measure(ax, 'x', _KINDS[x], AXES[x], log=log_x, integer=x == 'rounds')
+        if not log_x:
+            ax.set_xlim(0, 1.02 * limits.end or 1)
+    measure(ax, 'x', _KINDS[x], x if x == 'epochs' else AXES[x], log=log_x, integer=x == 'rounds')
     if _is_share(y):  # fractions cannot be negative
         low, high = ax.get_ylim()
         ax.set_ylim(bottom=max(low, -0.04 * high))

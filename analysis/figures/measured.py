@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from statistics import median_low
 from typing import Final
 
 import numpy as np
@@ -32,13 +33,24 @@ from analysis.measures import Criterion
 from analysis.text import Kind, quantity, wrap_label
 from analysis.verdict import Crossing, select_crossovers
 
-__all__ = ['along', 'dots', 'heat_map', 'heat_map_size', 'plotted_values']
+__all__ = [
+    'along',
+    'dots',
+    'heat_map',
+    'heat_map_size',
+    'lead_changes',
+    'off_scale',
+    'plotted_values',
+]
 
 _TICKS = 8  # maximum number of individually labeled values on an axis
 _CHARACTER_WIDTH = 0.1  # width of a character on an axis, in inches
 _DARK = 3  # first color that needs light text
 _MIN_RANGE = 0.2  # smallest relative difference that spans all colors of a heat map
 _SHORT = 9  # characters that fit in a cell
+_CLOSE = 0.1  # range of fractions below which a heat map shows a third decimal
+_LOSSES = ('final_loss', 'final_perplexity')  # unbounded above, and seldom near 0
+_OFF_SCALE = 1000  # ratio to the median from which a loss would flatten all other lines
 
 
 def plotted_values(g: Group, criterion: Criterion) -> dict[int, float]:
@@ -98,24 +110,23 @@ def along(ax: Axes, design: Design, criterion: Criterion) -> Axes:
     """Plot the metric against the swept parameter, with one line per variant.
 
     Vertical lines mark the points at which one variant overtakes another, and shading marks a range
-    in which that happens. Where runs diverged or missed the target, a cross above the plot replaces
-    the mean.
+    in which the lead changes. Where runs diverged or missed the target, a cross above the plot
+    replaces the mean. An arrow replaces a loss that would flatten all other lines.
     """
     drawn: list[float] = []
+    outliers = off_scale(design, criterion)
     names = {c.value: c.label for c in design.conditions}
     for variant, name in enumerate(design.variants):
         colour, dash, marker = look(variant)
         line = design.along(variant)
-        means = [
-            np.nan if any(map(criterion.failed, g.runs)) else criterion.mean(g) for _, g in line
-        ]
+        means = [np.nan if g in outliers else _plotted_mean(g, criterion) for _, g in line]
         places = [x for x, _ in line]
         [drawing] = ax.plot(
             places, means, color=colour, linestyle=dash, marker=marker, label=literal(name)
         )
         trace(drawing, variant=variant, name=name, at=[names[x] for x in places])
         for x, g in line:
-            values = [*plotted_values(g, criterion).values()]
+            values = [] if g in outliers else [*plotted_values(g, criterion).values()]
             if values and (min(values) < max(values) or len(values) < len(g.runs)):
                 ends = '_' if len(values) < len(g.runs) else ''
                 span = [min(values), max(values)]
@@ -124,17 +135,61 @@ def along(ax: Axes, design: Design, criterion: Criterion) -> Axes:
         drawn += [mean for mean in means if not np.isnan(mean)]
     _axis(ax, design)
     log = criterion.measure.kind != 'share' and spans_decades(drawn, 1.0)
-    if not log and min(drawn, default=0.0) >= 0:
+    if not log and min(drawn, default=0.0) >= 0 and criterion.by not in _LOSSES:
         ax.set_ylim(bottom=0)
+    if outliers:
+        ax.margins(y=0.3)  # room for the arrows
     measure(ax, 'y', criterion.measure.kind, criterion.axis_label, log=log)
+    _mark_off_scale(ax, design, criterion, outliers)
     _mark_failures(ax, design, criterion)
-    shaded: set[tuple[float, float]] = set()  # repeated shading would add up to a dark area
-    for crossing in select_crossovers(criterion, design):
-        if (crossing.low, crossing.high) not in shaded or not np.isnan(crossing.at):
-            _mark_crossing(ax, design, crossing)
-        if np.isnan(crossing.at):
-            shaded.add((crossing.low, crossing.high))
+    located = [c for c in select_crossovers(criterion, design) if not np.isnan(c.at)]
+    for crossing in (*located, *lead_changes(design, criterion)):
+        _mark_crossing(ax, design, crossing)
     return ax
+
+
+def lead_changes(design: Design, criterion: Criterion) -> list[Crossing]:
+    """Return the crossings without a position in which the best variant is overtaken.
+
+    Their ranges do not overlap, because repeated shading would add up to a dark area.
+    """
+    places = {condition.value: place for place, condition in enumerate(design.conditions)}
+    changes: list[Crossing] = []
+    for crossing in sorted(select_crossovers(criterion, design), key=lambda c: (c.high, -c.low)):
+        if not np.isnan(crossing.at) or (changes and crossing.low < changes[-1].high):
+            continue
+        means = {g.index: criterion.mean(g) for g in design.under(places[crossing.low])}
+        if not any(criterion.better(mean, means[crossing.before]) for mean in means.values()):
+            changes.append(crossing)
+    return changes
+
+
+def off_scale(design: Design, criterion: Criterion) -> list[Group]:
+    """Return the groups whose final loss is finite, but orders of magnitude above the others."""
+    means = {g: mean for g in design.groups if np.isfinite(mean := _plotted_mean(g, criterion))}
+    if criterion.by not in _LOSSES or not means:
+        return []
+    # losses near 0 are decades apart without any of them having exploded
+    typical = max(1.0, median_low(means.values()))
+    return [g for g, mean in means.items() if mean > _OFF_SCALE * typical]
+
+
+def _plotted_mean(g: Group, criterion: Criterion) -> float:
+    return np.nan if any(map(criterion.failed, g.runs)) else criterion.mean(g)
+
+
+def _mark_off_scale(
+    ax: Axes, design: Design, criterion: Criterion, outliers: Sequence[Group]
+) -> None:
+    """Write the means of *outliers* at the top of the plot, each after an arrow."""
+    for place, condition in enumerate(design.conditions):
+        for row, g in enumerate(g for g in design.under(place) if g in outliers):
+            text = ax.annotate(
+                f'↑ {criterion.mean(g):.0e}', (condition.value, 1), (0, -2 - 11 * row),
+                xycoords=ax.get_xaxis_transform(), textcoords='offset points', ha='center',
+                va='top', fontsize=9, color=look(g.index).colour,
+            )  # fmt: skip
+            mark(text, variant=g.index, tip=f'{g.label}: {criterion.format_mean(g)}')
 
 
 def _mark_failures(ax: Axes, design: Design, criterion: Criterion) -> None:
@@ -224,9 +279,12 @@ def heat_map(
     if limits is not None:
         fractions = np.nan_to_num((table - limits[0]) / (limits[1] - limits[0]))
         levels = (fractions * len(USE_COLOURS)).clip(0, len(USE_COLOURS) - 1).astype(np.int64)
+    finite = table[np.isfinite(table)]
+    is_close = limits is None and len(finite) > 1 and np.ptp(finite) < _CLOSE
+    digits = 2 if kind == 'share' and not is_close else 3
     for (row, column), value in np.ndenumerate(table):
         replacement = (instead or {}).get((row, column))
-        text = replacement or quantity(value, kind, 2 if kind == 'share' else 3)
+        text = replacement or quantity(value, kind, digits)
         _cell(ax, row, column, int(levels[row, column]), text)
     room = max(11, min(24, 58 // len(names)))  # characters, at the smallest figure size
     room = room if limits is None else 11  # heat maps with a shared scale are drawn smaller

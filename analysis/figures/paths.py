@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 import numpy as np
 from matplotlib.axes import Axes
 
 from analysis.figures.marks import mark, trace
+from analysis.figures.network import busiest
 from analysis.figures.style import (
     ACTIVITY_COLOURS,
     INK,
@@ -20,10 +21,14 @@ from analysis.figures.style import (
     name_rows,
 )
 from analysis.groups import Group
-from analysis.metrics import ON_PATH, critical_shares, round_windows, use_over_time
+from analysis.metrics import ON_PATH, call_seconds, critical_shares, use_over_time
+from analysis.metrics.critical import mean_round_seconds
 from analysis.text import quantity, share
 
-__all__ = ['path_bars', 'use_curves']
+__all__ = ['CALL_PARTS', 'call_bars', 'path_bars', 'reach_target', 'use_curves']
+
+CALL_PARTS: Final = {'transfer': 'busiest link transmits', 'wait': 'latency and waiting'}
+"""The parts of a collective call, by the activity whose color they have."""
 
 _ROOM_FOR_LABELS = 1.25  # length of the axis, relative to the longest bar
 _ON_COLOUR = {'wait': INK, 'transfer': '#101114', 'reduce': '#101114'}
@@ -34,24 +39,10 @@ def path_bars(ax: Axes, groups: Sequence[Group], *, in_seconds: bool = False) ->
 
     With *in_seconds*, a bar is as long as the round. Otherwise all bars have the length 1.
     """
-    durations = [_round_seconds(g) for g in groups]
-    lengths = durations if in_seconds else [1.0] * len(groups)
-    end = _ROOM_FOR_LABELS * max(lengths, default=0.0) or 1.0
-    for row, (g, seconds, length) in enumerate(zip(groups, durations, lengths, strict=True)):
-        left = 0.0
-        for name, part in critical_shares(g).items():
-            activity, width = str(name), float(part) * length
-            [bar] = ax.barh(row, width, 0.62, left, color=ACTIVITY_COLOURS[activity], linewidth=0)
-            mark(bar, variant=g.index, tip=f'{g.label}: {share(part)} {ON_PATH[activity]}')
-            if width > 0.12 * end:
-                style: Any = {'ha': 'center', 'va': 'center', 'fontsize': 9}
-                colour = _ON_COLOUR.get(activity, '#ffffff')
-                text = ax.text(left + width / 2, row, share(part), color=colour, **style)
-                mark(text, variant=g.index)
-            left += width
-        beside(ax, length, row, quantity(seconds, 'seconds'))
-    name_rows(ax, [*map(_row_name, groups)])
-    ax.set_xlim(0, end)
+    parts = {g: {str(name): part for name, part in critical_shares(g).items()} for g in groups}
+    durations = [mean_round_seconds(g.first) for g in groups]
+    _bars(ax, parts, ON_PATH, durations, durations if in_seconds else [1.0] * len(groups))
+    name_rows(ax, [*map(_row_name, groups)] if reach_target(groups) else [g.label for g in groups])
     if in_seconds:
         measure(ax, 'x', 'seconds', 'time per round')
     else:
@@ -60,16 +51,56 @@ def path_bars(ax: Axes, groups: Sequence[Group], *, in_seconds: bool = False) ->
     return ax
 
 
-def _round_seconds(g: Group) -> float:
-    """Return the mean duration of the rounds whose critical paths were traced."""
-    seconds = [end - start for start, end in round_windows(g.first)]
-    return float(np.mean(seconds)) if seconds else 0.0
+def call_bars(ax: Axes, groups: Sequence[Group]) -> Axes:
+    """Split the time of a collective call into the load of its busiest link and the rest."""
+    used = {g: min(1.0, busiest(g.first)) for g in groups}
+    parts = {g: {'transfer': part, 'wait': 1 - part} for g, part in used.items()}
+    durations = np.nan_to_num([call_seconds(g.first) for g in groups]).tolist()
+    _bars(ax, parts, CALL_PARTS, durations, durations)
+    name_rows(ax, [g.label for g in groups])
+    measure(ax, 'x', 'seconds', 'time per call')
+    return ax
+
+
+def _bars(
+    ax: Axes,
+    parts: Mapping[Group, Mapping[str, float]],
+    names: Mapping[str, str],
+    durations: Sequence[float],
+    lengths: Sequence[float],
+) -> None:
+    """Draw one stacked bar per group from the fractions in *parts*, labeled with its duration."""
+    end = _ROOM_FOR_LABELS * max(lengths, default=0.0) or 1.0
+    for row, (g, seconds, length) in enumerate(zip(parts, durations, lengths, strict=True)):
+        left = 0.0
+        for activity, part in parts[g].items():
+            width = part * length
+            [bar] = ax.barh(row, width, 0.62, left, color=ACTIVITY_COLOURS[activity], linewidth=0)
+            mark(bar, variant=g.index, tip=f'{g.label}: {share(part)} {names[activity]}')
+            if width > 0.12 * end:
+                style: Any = {'ha': 'center', 'va': 'center', 'fontsize': 9}
+                colour = _ON_COLOUR.get(activity, '#ffffff')
+                text = ax.text(left + width / 2, row, share(part), color=colour, **style)
+                mark(text, variant=g.index)
+            left += width
+        beside(ax, length, row, quantity(seconds, 'seconds'))
+    ax.set_xlim(0, end)
+
+
+def reach_target(groups: Sequence[Group]) -> bool:
+    """Return whether any run of *groups* reached its target."""
+    return any(run.summary.get('rounds_to_target') for g in groups for run in g.runs)
 
 
 def _row_name(g: Group) -> str:
-    """Return a group's label, and the number of rounds in which it reached its target."""
-    rounds = g.first.summary.get('rounds_to_target')
-    return f'{g.label}\ntarget in round {rounds:,.0f}' if rounds else g.label
+    """Return a group's label, and the mean number of rounds in which it reached its target."""
+    reached = (run.summary.get('rounds_to_target') for run in g.runs)
+    rounds = [count for count in reached if count is not None]
+    if not rounds:
+        return f'{g.label}\ntarget missed'
+    if missed := len(g.runs) - len(rounds):
+        return f'{g.label}\n{missed} of {len(g.runs)} missed target'
+    return f'{g.label}\ntarget in round {np.mean(rounds):,.0f}'
 
 
 def use_curves(ax: Axes, groups: Sequence[Group], *, of: str, legend: bool = True) -> Axes:

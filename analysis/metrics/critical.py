@@ -18,7 +18,7 @@ from analysis.metrics.activity import whole
 from analysis.metrics.curves import round_ends
 from analysis.metrics.memory import once
 
-__all__ = ['ON_PATH', 'critical_path', 'critical_shares', 'round_windows']
+__all__ = ['ON_PATH', 'critical_path', 'critical_shares', 'mean_round_seconds', 'round_windows']
 
 ON_PATH: Final[dict[str, str]] = {
     'compute': 'computing',
@@ -26,11 +26,11 @@ ON_PATH: Final[dict[str, str]] = {
     'aggregate': 'aggregating',
     'transfer': 'communication',
     'down': 'down',
-    'wait': 'unattributed',
+    'wait': 'waiting',
 }
 """The activities on a critical path."""
 
-_ROUNDS = 8  # sampled per run
+_ROUNDS = 7  # sampled per run, in addition to the shortest
 _MESSAGES = 1_000_000  # per round; larger rounds are skipped
 
 
@@ -47,7 +47,8 @@ def critical_path(run: Run, start: float, end: float) -> pd.DataFrame:
     The path is traced backward from the last event. Each step goes to the latest earlier
     computation on the same device, or message to it. A message counts from its first attempt and
     leads to its sender, or to its receiver if the receiver was ready last. Time that no recorded
-    event explains is `wait`. An outage is on the path only if later work followed from it.
+    event explains is `wait`. An outage is on the path only if later work followed from it, or
+    if it interrupted a computation on the path.
 
     Parameters
     ----------
@@ -77,20 +78,50 @@ def critical_path(run: Run, start: float, end: float) -> pd.DataFrame:
 
 @once
 def round_windows(run: Run) -> list[tuple[float, float]]:
-    """Return the start and end times, in seconds, of an evenly spaced sample of rounds.
+    """Return the start and end times, in seconds, of a sample of rounds.
 
-    The first round is excluded unless it is the only one.
+    Rounds are sampled in proportion to their duration, and the longest is always included, so that
+    a rare stall is not missed. The first round is excluded unless it is the only one.
     """
-    ends = round_ends(run)
-    instants = ends.to_numpy()
-    windows = list(zip(instants[:-1].tolist(), instants[1:].tolist(), strict=True))
-    windows = windows or [(0.0, float(end)) for end in instants]
-    chosen = np.unique(np.linspace(0, len(windows) - 1, _ROUNDS).round().astype(int))
-    return [windows[place] for place in chosen] if windows else []
+    windows = _all_windows(run)
+    if not len(windows):
+        return []
+    durations = _nanoseconds(windows)
+    order = np.argsort(durations, kind='stable')
+    elapsed = np.cumsum(durations[order])
+    places = np.searchsorted(elapsed, elapsed[-1] * np.arange(1, _ROUNDS + 1) / _ROUNDS)
+    chosen = np.unique(order[np.r_[0, places].clip(max=len(order) - 1)])
+    return [(start, end) for start, end in windows[chosen].tolist()]
+
+
+def mean_round_seconds(run: Run) -> float:
+    """Return the mean duration of all rounds but the first, or of the only one; 0 without any."""
+    windows = _all_windows(run)
+    return float(np.diff(windows).mean()) if len(windows) else 0.0
+
+
+def _all_windows(run: Run) -> NDArray[np.float64]:
+    ends = round_ends(run).to_numpy(float)
+    instants = np.r_[0.0, ends] if len(ends) == 1 else ends
+    return np.column_stack([instants[:-1], instants[1:]])
+
+
+def _nanoseconds(windows: NDArray[np.float64]) -> NDArray[np.float64]:
+    return np.asarray(np.round(1e9 * np.diff(windows).ravel()))
+
+
+def _represented_time(run: Run) -> NDArray[np.float64]:
+    """Return, for each sampled round, the total time of the rounds closest to it in duration."""
+    durations = _nanoseconds(_all_windows(run))
+    gaps = np.abs(durations[:, None] - _nanoseconds(np.array(round_windows(run))))
+    closest = gaps == gaps.min(axis=1, keepdims=True)
+    return np.asarray(durations @ (closest / closest.sum(axis=1, keepdims=True)))
 
 
 def critical_shares(group: Group) -> pd.Series[float]:
-    """Return the fraction of the critical path spent on each activity in a sample of rounds.
+    """Return the fraction of the critical path spent on each activity.
+
+    Each round of `round_windows` stands for the rounds that are closest to it in duration.
 
     Returns
     -------
@@ -107,8 +138,12 @@ def _shares(run: Run) -> pd.Series[float]:
     windows = round_windows(run) if recorded else []
     if not windows or run.rows('messages') > _MESSAGES * _rounds(run):
         return pd.Series(dtype=float)
-    paths = pd.concat([critical_path(run, *window) for window in windows])
-    durations = (paths['end'] - paths['start']).groupby(paths['activity']).sum()
+    paths = pd.concat(
+        critical_path(run, start, end).assign(weight=time / (end - start) if end > start else 0.0)
+        for (start, end), time in zip(windows, _represented_time(run), strict=True)
+    )
+    weighted = (paths['end'] - paths['start']) * paths['weight']
+    durations = weighted.groupby(paths['activity']).sum()
     shares: pd.Series[float] = (durations / durations.sum()).reindex(list(ON_PATH), fill_value=0.0)
     return shares
 
@@ -191,11 +226,33 @@ def _trace_back(
             yield 'wait', device, first, now
             return
         end = ended[device].ends[index]
-        start, activity, source = ended[device].rows[index]
+        start, _, source = ended[device].rows[index]
         if end < now:
             yield 'wait', device, end, now
-        yield activity, device, max(start, first), end
+        yield from _without_outages(ended[device], index, device, max(start, first))
         now, device = start, _cause(ended, source, device, start)
+
+
+def _without_outages(
+    tasks: _Ended, index: int, device: int, start: int
+) -> Iterable[tuple[str, int, int, int]]:
+    """Yield the segments of a task from *start* on, latest first, with its outages as `down`."""
+    end, activity = tasks.ends[index], tasks.rows[index][1]
+    during = (
+        () if activity in ('transfer', 'down') else range(index - 1, _last(tasks.ends, start), -1)
+    )
+    for other in during:
+        began, kind, _ = tasks.rows[other]
+        if kind != 'down':
+            continue
+        began, recovered = max(began, start), min(tasks.ends[other], end)
+        if recovered < end:
+            yield activity, device, recovered, end
+        if began < recovered:
+            yield 'down', device, began, recovered
+        end = min(end, began)
+    if start < end:
+        yield activity, device, start, end
 
 
 def _cause(ended: dict[int, _Ended], source: int, target: int, sent: int) -> int:

@@ -6,13 +6,14 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from analysis.figures.curves import extent, learning, tails
+from analysis.figures.curves import CurveAxis, extent, learning, progress_axis, tails, zero_curves
 from analysis.figures.style import LOOKS
 from analysis.groups import Group
-from analysis.metrics import curve
-from analysis.metrics.curves import Axis, has_diverged
+from analysis.metrics import AXES, curve
+from analysis.metrics.curves import has_diverged
 from analysis.report.figures import HALF, Figure, Mark, Panel, sample
 from analysis.report.study import Study
+from analysis.text import join_items
 
 __all__ = ['LINES', 'SEEDS', 'curve_caption', 'has_curve', 'sweep_curves']
 
@@ -34,13 +35,24 @@ def has_curve(g: Group, metric: str) -> bool:
 
 
 def curve_caption(
-    groups: Sequence[Group], metric: str, caption: str = SEEDS, axes: Sequence[Axis] = ('rounds',)
+    groups: Sequence[Group],
+    metric: str,
+    caption: str = SEEDS,
+    axes: Sequence[CurveAxis] = ('rounds',),
 ) -> str:
     """Return *caption* adapted to the number of seeds, and explain thin lines and crosses."""
-    if caption == SEEDS and all(len(g.runs) == 1 for g in groups):
-        caption = ''
-    if any(tails(g, x, metric) for g in groups for x in axes):
+    caption = caption.removesuffix(SEEDS)
+    if any(len(g.runs) > 1 for g in groups):
+        caption += f' {SEEDS}'
+    longer = [x for x in axes if any(tails(g, x, metric) for g in groups)]
+    if axes[0] in longer:
         caption += ' Thin lines: seeds that ran longer.'
+    elif longer:
+        names = join_items([name for x, name in AXES.items() if x in longer], 'or')
+        caption += f' Thin lines, when plotted by {names}: seeds that ran longer.'
+    if zeros := zero_curves(groups, axes[0], metric):
+        names = join_items([*dict.fromkeys(g.label for g in zeros)])
+        caption += f' Always 0, and so below the logarithmic axis: {names}.'
     if any(has_diverged(run) for g in groups for run in g.runs):
         caption += ' A cross marks the last evaluation before a run diverged.'
     return caption.strip()
@@ -65,15 +77,14 @@ def sweep_curves(study: Study, metric: str, title: str, caption: str) -> Figure 
         return None
     shown = parts[: LOOKS // LINES if study.swept else MAX_PANELS]
     groups = [g for _, members in shown for g in members]
-    draw = partial(
-        learning, x='rounds', y=metric, legend=False, shared=extent(groups, 'rounds', metric)
-    )
+    x = progress_axis(groups)
+    draw = partial(learning, x=x, y=metric, legend=False, shared=extent(groups, x, metric))
     size = HALF if len(shown) < 3 else _SMALL
     panels = [
         Panel(f'{key}-{number}' if number else key, partial(draw, groups=members), size, name)
         for number, (name, members) in enumerate(shown)
     ]
-    sentences = [curve_caption(groups, metric, caption)]
+    sentences = [curve_caption(groups, metric, caption, [x])]
     if len(shown) > 1:
         sentences.append('The panels share their axes.')
     if (total := sum(len(members) for _, members in parts)) > len(groups):

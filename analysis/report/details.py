@@ -28,7 +28,9 @@ from analysis.figures import (
 from analysis.figures.activity import lanes
 from analysis.figures.byzantine import cells_size, directions, lie_picture, quorum_picture
 from analysis.figures.collectives import STEPS
+from analysis.figures.curves import progress_axis
 from analysis.figures.layers import gradients_by_layer
+from analysis.figures.paths import CALL_PARTS, call_bars, reach_target
 from analysis.figures.search import search_curves
 from analysis.figures.staleness import staleness_shares
 from analysis.figures.traffic import link_load
@@ -111,6 +113,11 @@ def _has_tables(*tables: str) -> Callable[[Group], bool]:
 
 def _in_summary(key: str) -> Callable[[Group], bool]:
     return lambda g: bool(g.first.summary.get(key))
+
+
+def _is_collective(g: Group) -> bool:
+    """Return whether a group times a collective, and recorded its traffic by link."""
+    return 'collective' in g.first.summary and _has_tables('links')(g) and _in_summary('bytes')(g)
 
 
 def _curve(metric: str, title: str, caption: str) -> Detail:
@@ -202,7 +209,7 @@ DETAILS: Final = (
     ),
     Detail(
         'Time', 'path', 'Critical path of a round',
-        'The computations and messages that determine the round time; mean over sampled rounds.',
+        'The computations and messages that determine the mean time of a round.',
         lambda g: g.first.rows('spans') > 0 and len(critical_shares(g)) > 0,
         partial(path_bars, in_seconds=True), legend=ON_PATH,
     ),
@@ -226,9 +233,12 @@ DETAILS: Final = (
     Detail(
         'Traffic', 'links', 'Load by link',
         'Time that each link needs to carry its bytes at its full bandwidth.',
-        lambda g: 'collective' in g.first.summary and _has_tables('links')(g)
-        and _in_summary('bytes')(g),
-        link_load,
+        _is_collective, link_load,
+    ),
+    Detail(
+        'Traffic', 'call', 'Breakdown of a call',
+        'The busiest link needs the first part to carry its bytes at its full bandwidth.',
+        _is_collective, call_bars, legend=CALL_PARTS,
     ),
     Detail(
         'Traffic', 'latency', 'Message latency', 'Cumulative distribution over all messages.',
@@ -286,12 +296,19 @@ def _detail_figure(study: Study, detail: Detail) -> Figure | None:
     if detail.section in FIRST:
         # a single worker computes all the time and sends nothing
         traced = [g for g in groups if len(hosts(g.first)) > 1 and not is_one_plan(g)]
-        groups = [replace(g, runs=g.runs[:1]) for g in traced]
+        # the labels of the critical paths cover all seeds
+        groups = traced if detail.legend is ON_PATH else [_first_seed(g) for g in traced]
     if not (groups := [g for g in groups if detail.has(g)]):
         return None
     figure = _figure(study, detail, groups)
     seed = study.which_seed if detail.section in FIRST or detail.each is not None else ''
+    if seed and detail.legend is ON_PATH and reach_target(groups):
+        seed = 'Bars: first seed. Rounds to the target: mean over seeds.'
     return figure._replace(caption=' '.join(filter(None, (figure.caption, seed, condition))))
+
+
+def _first_seed(g: Group) -> Group:
+    return replace(g, runs=g.runs[:1])
 
 
 def _sweep_curve(study: Study) -> str:
@@ -319,15 +336,19 @@ def _figure(study: Study, detail: Detail, groups: Sequence[Group]) -> Figure:
     legend = _activities(names, groups) if names else variant_legend(study, groups)
     rows = sum(len(activity_shares(g)) if detail.key == 'activity' else 1 for g in groups)
     size = HALF if names is None else (HALF[0], 70.0 + 40 * rows)
-    panel = Panel(detail.key, partial(detail.draw, groups=groups), size)
-    caption = (
-        curve_caption(groups, detail.metric, detail.caption) if detail.metric else detail.caption
-    )
-    return Figure(detail.key, detail.title, caption, [panel], legend)
+    draw, caption = partial(detail.draw, groups=groups), detail.caption
+    if detail.metric:
+        x = progress_axis(groups)
+        draw, caption = partial(draw, x=x), curve_caption(groups, detail.metric, caption, [x])
+    if names is ON_PATH and any(mark.name == ON_PATH['wait'] for mark in legend):
+        caption += ' Waiting: other time, such as a timeout or a delay.'
+    return Figure(detail.key, detail.title, caption, [Panel(detail.key, draw, size)], legend)
 
 
 def _activities(names: Mapping[str, str], groups: Sequence[Group]) -> list[Mark]:
     """Return legend entries for the device activities that appear in a breakdown."""
+    if names is CALL_PARTS:
+        return [Mark(swatch(activity), name) for activity, name in names.items()]
     fractions = [
         critical_shares(g) if names is ON_PATH else activity_shares(g).max() for g in groups
     ]

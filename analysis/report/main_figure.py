@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 
 from analysis.figures import along, dots, heat_map, learning
-from analysis.figures.measured import heat_map_size, plotted_values
+from analysis.figures.measured import heat_map_size, lead_changes, off_scale, plotted_values
 from analysis.figures.style import LOOKS
 from analysis.groups import Group
 from analysis.measures import Criterion
@@ -21,7 +21,7 @@ from analysis.report.privacy import epsilon_figure, sweeps_epsilon
 from analysis.report.study import Study
 from analysis.verdict import select_crossovers
 
-__all__ = ['answer', 'final_values', 'main_curve', 'variant_legend']
+__all__ = ['answer', 'dot_figure', 'final_values', 'main_curve', 'variant_legend']
 
 CURVES: Final = {
     'final_accuracy': 'test_accuracy', 'worst_accuracy': 'test_accuracy',
@@ -47,11 +47,11 @@ def answer(study: Study) -> Figure | None:
     if design.worst:
         return _variants_by_condition(study)
     if groups:
-        return _curve_figure(study, groups) or _dot_figure(study.criterion, groups)
+        return _curve_figure(study, groups) or dot_figure(study.criterion, groups)
     if design.axis and len(design.variants) <= LOOKS:
         return _sweep_figure(study)
     if study.swept:
-        return _grid_figure(study) or _dot_figure(study.criterion, study.swept)
+        return _grid_figure(study) or dot_figure(study.criterion, study.swept)
     return _variants_by_condition(study)
 
 
@@ -65,7 +65,7 @@ def final_values(study: Study) -> Figure | None:
         return None
     if not any(has_curve(g, CURVES[criterion.by]) for g in groups):
         return None
-    figure = _dot_figure(criterion, groups)
+    figure = dot_figure(criterion, groups)
     [panel] = figure.panels
     zoomed = Panel('final', partial(panel.draw, from_zero=False), panel.size)
     return figure._replace(key='final', panels=[zoomed])
@@ -106,11 +106,12 @@ def _curve_figure(study: Study, groups: Sequence[Group]) -> Figure | None:
     return Figure('answer', title, caption, panels, variant_legend(study, drawn))
 
 
-def _dot_figure(criterion: Criterion, groups: Sequence[Group]) -> Figure:
+def dot_figure(criterion: Criterion, groups: Sequence[Group], key: str = 'answer') -> Figure:
+    """Return a dot plot of a metric, with one row per group."""
     draw = partial(dots, groups=groups, criterion=criterion)
     size = (FULL[0], 70.0 + 30 * len(groups))
     caption = _seed_caption('One marker per seed; the vertical line is the mean.', groups)
-    return Figure('answer', criterion.heading, caption, [Panel('answer', draw, size)])
+    return Figure(key, criterion.heading, caption, [Panel(key, draw, size)])
 
 
 def _sweep_figure(study: Study) -> Figure:
@@ -121,8 +122,10 @@ def _sweep_figure(study: Study) -> Figure:
     crossings = select_crossovers(criterion, design)
     if any(not np.isnan(crossing.at) for crossing in crossings):
         sentences.append('Vertical lines mark crossings.')
-    if any(np.isnan(crossing.at) for crossing in crossings):
+    if lead_changes(design, criterion):
         sentences.append('Shaded: the lead changes between these values.')
+    if off_scale(design, criterion):
+        sentences.append('Arrows: means far above the axis.')
     failed = [g for g in design.groups if any(map(criterion.failed, g.runs))]
     if failed:
         sentences.append(f'Crosses: {criterion.failure} in at least one seed, so no mean is drawn.')

@@ -70,7 +70,7 @@ class Section(NamedTuple):
 class Content(NamedTuple):
     """The content of a report, independent of its format.
 
-    `explanation` is one of the figures in `sections`. HTML moves it beside the main figure.
+    HTML shows `explanation` beside the main figure, and then omits it from `sections`.
     """
 
     title: str

@@ -227,9 +227,9 @@ class Study:
     def _middle(self) -> int:
         """The middle condition. Of two, it is the one under which the variants differ more."""
         count = len(self.design.conditions)
-        return max(count // 2, (count - 1) // 2, key=self._spread)
+        return max(count // 2, (count - 1) // 2, key=self.spread)
 
-    def _spread(self, condition: int) -> float:
+    def spread(self, condition: int) -> float:
         """Return the range of the variants' results under a condition, relative to the largest."""
         means = np.array([self.criterion.mean(g) for g in self.design.under(condition)])
         means = means[np.isfinite(means)]

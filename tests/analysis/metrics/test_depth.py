@@ -154,6 +154,13 @@ def test_a_path_is_cut_at_the_round_and_may_lack_a_cause(line):
     assert critical_path(run, 0.04, 0.05).empty
 
 
+def test_an_outage_during_a_computation_is_not_computing(line):
+    run = line(spans=spans((1, 'compute', 0, 30 * MS), (1, 'down', 5 * MS, 25 * MS)))
+    path = critical_path(run, 0.0, 0.03)
+    assert path['activity'].tolist() == ['compute', 'down', 'compute']
+    assert path['end'].tolist() == pytest.approx([0.005, 0.025, 0.03])
+
+
 def test_stretches_of_a_path_touch_and_cover_the_round(healthy):
     for run in load(healthy).runs:
         for start, end in round_windows(run)[:3]:

@@ -362,6 +362,38 @@ def test_close_final_values_are_shown_per_seed_beside_the_curves(make_curves):
     assert max(ax.get_xticks()) <= 1 + 1e-9
 
 
+def test_only_a_change_of_the_best_variant_is_shaded(make_study):
+    levels = {'best': (0.9, 0.9), 'krum': (0.7, 0.4), 'median': (0.5, 0.6)}
+    figures = {(name, f): around(ends[f]) for name, ends in levels.items() for f in (0, 1)}
+    figure = answer(make_study(figures, by='final_accuracy', vary=BYZANTINE))
+    assert not drawn(figure.panels[0]).patches
+    assert 'lead changes' not in figure.caption
+
+
+def test_an_exploded_loss_does_not_flatten_the_other_lines(make_study):
+    levels = {'guarded': (9.0, 9.5), 'exploited': (9.1, 1e200)}
+    figures = {(name, f): around(ends[f]) for name, ends in levels.items() for f in (0, 1)}
+    figure = answer(make_study(figures, by='final_perplexity', vary=BYZANTINE))
+    ax = drawn(figure.panels[0])
+    assert 8 < ax.get_ylim()[0] < 9 < 9.5 < ax.get_ylim()[1] < 11
+    assert [text.get_text() for text in ax.texts] == ['↑ 1e+200']
+    assert 'Arrows' in figure.caption
+
+
+def test_a_heat_map_of_close_accuracies_has_a_third_decimal(make_study):
+    figures = {('a', 'iid'): [0.96], ('a', 'shards'): [0.959], ('b', 'iid'): [0.964]}
+    study = make_study(figures, by='final_accuracy', vary='learning.partition')
+    texts = {text.get_text() for text in drawn(answer(study).panels[0]).texts}
+    assert {'0.960', '0.959', '0.964'} <= texts
+
+
+def test_an_axis_of_percentages_is_a_fraction(make_study):
+    figures = {('', '5%'): [1.0], ('', '50%'): [2.0]}
+    study = make_study(figures, vary='training.fedavg.clients_per_round')
+    assert drawn(answer(study).panels[0]).get_xlabel() == 'fraction of clients per round'
+    assert study.design.at(0) == '5% of clients per round'
+
+
 def test_accuracy_has_a_linear_axis_and_a_range_is_shaded_once(make_study):
     levels = {'mean': (0.9, 0.05), 'krum': (0.7, 0.4), 'median': (0.5, 0.6)}
     figures = {(name, f): around(ends[f]) for name, ends in levels.items() for f in (0, 1)}
