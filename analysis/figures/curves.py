@@ -163,6 +163,8 @@ def learning(
         for g, position in (arrivals or {}).items():
             _mark_arrival(ax, g, position, target, x)
     _scales(ax, limits, x, y)
+    if not log and any(has_diverged(run) for g in groups for run in g.runs):
+        ax.set_xlim(left=-0.02 * ax.get_xlim()[1])  # a cross at 0 would touch the tick labels
     if early:
         tips = {g.index: f'{g.label}: diverged before the first evaluation shown' for g in early}
         crosses_above(ax, ax.get_xlim()[0], tips, centered=False)

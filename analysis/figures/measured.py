@@ -46,7 +46,7 @@ __all__ = [
 _TICKS = 8  # maximum number of individually labeled values on an axis
 _CHARACTER_WIDTH = 0.1  # width of a character on an axis, in inches
 _DARK = 3  # first color that needs light text
-_MIN_RANGE = 0.2  # smallest relative difference that spans all colors of a heat map
+_MIN_RANGE = 0.2  # smallest relative difference that spans a heat map's colors or an axis of losses
 _SHORT = 9  # characters that fit in a cell
 _CLOSE = 0.1  # range of fractions below which a heat map shows a third decimal
 _LOSSES = ('final_loss', 'final_perplexity')  # unbounded above, and seldom near 0
@@ -139,6 +139,10 @@ def along(ax: Axes, design: Design, criterion: Criterion) -> Axes:
         ax.set_ylim(bottom=0)
     if outliers:
         ax.margins(y=0.3)  # room for the arrows
+    if not log and criterion.by in _LOSSES:  # a small difference must not fill the plot
+        low, high = ax.get_ylim()
+        padding = max(0.0, _MIN_RANGE * abs(high) - (high - low)) / 2
+        ax.set_ylim(low - padding, high + padding)
     measure(ax, 'y', criterion.measure.kind, criterion.axis_label, log=log)
     _mark_off_scale(ax, design, criterion, outliers)
     _mark_failures(ax, design, criterion)

@@ -92,10 +92,10 @@ def _widest_gap(study: Study) -> Figure | None:
     return Figure('widest-gap', title, caption, [panel], variant_legend(study, groups))
 
 
-def _gap(study: Study, condition: int) -> tuple[bool, float]:
-    """Rank a condition by whether only some variants succeed under it, then by their spread."""
-    arrived = {study.criterion.arrived(g) for g in study.design.under(condition)}
-    return len(arrived) > 1, study.spread(condition)
+def _gap(study: Study, condition: int) -> tuple[int, float]:
+    """Rank a condition by how many variants fail while another succeeds, then by their spread."""
+    arrived = [study.criterion.arrived(g) for g in study.design.under(condition)]
+    return arrived.count(False) if any(arrived) else 0, study.spread(condition)
 
 
 def _is_complete(study: Study, figure: Figure) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from itertools import product
 
 import pytest
 from matplotlib.figure import Figure
@@ -88,14 +89,16 @@ def test_a_sweep_of_losses_is_explained_by_the_curves_that_differ_most(write_cur
 
 def test_a_target_missed_under_attack_is_explained_by_the_curves(write_curve):
     manifest = {'compare': {'by': 'time_to_target'}, 'byzantine': {'workers': {'nodes': [0]}}}
-    for variant, lr, seconds in [('a', 0.1, 1), ('b', 0.1, 9), ('a', 0.2, None), ('b', 0.2, 1)]:
+    times = {'a': (1, None, None), 'b': (9, 1, None), 'c': (1, 9, 1)}
+    for (variant, row), (place, lr) in product(times.items(), enumerate((0.1, 0.2, 0.5))):
+        seconds = row[place]
         accuracies = [0.1, 0.9 if seconds else 0.2]
         summary = {'target': 0.9, 'time_to_target': seconds, 'test_loss': 1.0}
         study = write_curve(
             variant, accuracies, metric='test_accuracy', lr=lr, manifest=manifest, summary=summary
         )
     ax = drawn(content(study).explanation)
-    assert [line.get_ydata()[-1] for line in ax.lines] == [0.2, 0.9]
+    assert [line.get_ydata()[-1] for line in ax.lines] == [0.2, 0.2, 0.9]
 
 
 def test_a_caption_names_a_curve_that_a_logarithmic_axis_cannot_show(write_curve):

@@ -380,6 +380,19 @@ def test_an_exploded_loss_does_not_flatten_the_other_lines(make_study):
     assert 'Arrows' in figure.caption
 
 
+def test_a_small_change_of_a_loss_does_not_fill_the_plot(make_study):
+    study = make_study({('', 0.1): [61.5], ('', 0.2): [60.1]}, by='final_perplexity', vary=LR)
+    low, high = drawn(answer(study).panels[0]).get_ylim()
+    assert 50 < low < 56 < 66 < high < 70
+
+
+def test_a_cross_at_the_start_is_clear_of_the_tick_labels(make_curves):
+    study = make_curves({('a', 1, 1): [0.1, 0.9], ('b', 1, 1): [0.1, None]})
+    ax = learning(Figure().add_subplot(), study.groups, x='rounds')
+    [cross] = crosses(ax)
+    assert cross.get_window_extent().x0 >= ax.get_window_extent().x0
+
+
 def test_a_heat_map_of_close_accuracies_has_a_third_decimal(make_study):
     figures = {('a', 'iid'): [0.96], ('a', 'shards'): [0.959], ('b', 'iid'): [0.964]}
     study = make_study(figures, by='final_accuracy', vary='learning.partition')
