@@ -27,12 +27,22 @@ from analysis.metrics import AXES, band, curve
 from analysis.metrics.curves import Axis, curve_before_divergence, curve_points, has_diverged
 from analysis.text import Kind, quantity
 
-__all__ = ['CurveAxis', 'Extent', 'extent', 'learning', 'progress_axis', 'tails', 'zero_curves']
+__all__ = [
+    'CurveAxis',
+    'Extent',
+    'extent',
+    'learning',
+    'leaves_axis',
+    'progress_axis',
+    'tails',
+    'zero_curves',
+]
 
 CurveAxis = Axis | Literal['epochs']
 
 _SAME_LENGTH: Final = 1.05  # ratio up to which runs count as equally long
 _ROUNDING: Final = 1e-5  # aggregation errors below this fraction of the largest are rounding errors
+_HEADROOM: Final = 10  # factor by which a diverged run may extend the axis of the other runs
 _KINDS: Final[dict[CurveAxis, Kind]] = {
     'seconds': 'seconds',
     'rounds': 'number',
@@ -85,11 +95,16 @@ def zero_curves(groups: Sequence[Group], x: CurveAxis, y: str) -> list[Group]:
 
 
 def extent(groups: Sequence[Group], x: CurveAxis, y: str) -> Extent | None:
-    """Return the range that contains all curves of *groups*, or None if they have no curve."""
+    """Return the range of the curves of *groups*, or None if they have no curve.
+
+    It excludes the values of diverged runs that are far above all runs that did not diverge.
+    """
     parts = [(_mean(g, x, y), *tails(g, x, y), *_diverged(g, x, y)) for g in groups]
     bands = [part for group_parts in parts for part in group_parts if len(part)]
     if not bands:
         return None
+    ceiling = _ceiling(groups, x, y)
+    bands = [_below(part, ceiling) for part in bands]
     points = pd.concat(bands).replace([np.inf, -np.inf], np.nan)
     # use a log axis if one slow variant would squeeze the others into a corner
     ends = [float(mean[x].iloc[-1]) for mean, *_ in parts if len(mean)]
@@ -103,6 +118,29 @@ def extent(groups: Sequence[Group], x: CurveAxis, y: str) -> Extent | None:
     points = points[points[x] > 0] if log_x else points
     lows = points['low'][points['low'] > 0] if log_y else points['low']
     return Extent(points[x].min(), points[x].max(), lows.min(), points['high'].max(), log_x, log_y)
+
+
+def leaves_axis(groups: Sequence[Group], x: CurveAxis, y: str) -> bool:
+    """Return whether a diverged run rises above the axis that fits the other runs."""
+    ceiling = _ceiling(groups, x, y)
+    parts = [part for g in groups for part in _diverged(g, x, y) if len(part)]
+    return any(part['mean'].max() > ceiling for part in parts)
+
+
+def _ceiling(groups: Sequence[Group], x: CurveAxis, y: str) -> float:
+    """Return the value above which a diverged run would flatten the curves of the other runs."""
+    if _is_share(y) or not any(has_diverged(run) for g in groups for run in g.runs):
+        return np.inf
+    stable = [g for g in groups if not all(map(has_diverged, g.runs))]
+    parts = [part for g in stable for part in (_mean(g, x, y), *tails(g, x, y)) if len(part)]
+    highest = max((float(part['high'].max()) for part in parts), default=0.0)
+    return _HEADROOM * highest if highest > 0 else np.inf
+
+
+def _below(points: pd.DataFrame, ceiling: float) -> pd.DataFrame:
+    """Replace the values above *ceiling* with NaN."""
+    heights = points[['mean', 'low', 'high']]
+    return points.assign(**dict(heights.where(heights <= ceiling).items()))
 
 
 def learning(
@@ -119,7 +157,8 @@ def learning(
     """Plot a metric against time, rounds or bytes, with its mean and range over seeds.
 
     The mean ends with the shortest run, and the longer runs continue as thin lines. A run that
-    diverged is drawn separately, and ends in a cross at its last finite evaluation.
+    diverged is drawn separately, and ends in a cross at its last finite evaluation. If that is far
+    above the other runs, the cross is at the top edge.
 
     Parameters
     ----------
@@ -148,8 +187,9 @@ def learning(
     limits = shared or extent(groups, x, y)
     log = limits is not None and limits.log_x
     early = []  # diverged before the first point that the axes can show
+    top = np.inf if limits is None else limits.high
     for g in groups:
-        _line(ax, g, _visible(_mean(g, x, y), x, log=log), x)
+        _line(ax, g, _visible(_mean(g, x, y), x, log=log), x, top)
         for points in tails(g, x, y):
             _thin_line(ax, g, _visible(points, x, log=log), x)
         for points in (_visible(part, x, log=log) for part in _diverged(g, x, y)):
@@ -157,7 +197,8 @@ def learning(
                 early.append(g)
                 continue
             _thin_line(ax, g, points, x)
-            cross(ax, points[x].iloc[-1], points['mean'].iloc[-1], g.index, f'{g.label}: diverged')
+            _mark_divergence(ax, g, points[x].iloc[-1], points['mean'].iloc[-1], top)
+    _limit_height(ax, limits)
     if target is not None:
         ax.axhline(target, color=MUTED, linewidth=1.0, dashes=(2, 2), zorder=1)
         for g, position in (arrivals or {}).items():
@@ -215,6 +256,20 @@ def _thin_line(ax: Axes, g: Group, points: pd.DataFrame, x: CurveAxis) -> None:
     mark(line, variant=g.index)
 
 
+def _limit_height(ax: Axes, limits: Extent | None) -> None:
+    """Keep a diverged run that rises above *limits* from stretching the y axis."""
+    if limits is not None and ax.dataLim.y1 > limits.high:
+        ax.dataLim.intervaly = (limits.low, limits.high)
+
+
+def _mark_divergence(ax: Axes, g: Group, position: float, value: float, top: float) -> None:
+    tip = f'{g.label}: diverged'
+    if value > top:
+        cross(ax, position, 1, g.index, tip, transform=ax.get_xaxis_transform())
+    else:
+        cross(ax, position, value, g.index, tip)
+
+
 def _mark_arrival(ax: Axes, g: Group, position: float, target: float, x: CurveAxis) -> None:
     color, _, marker = look(g.index)
     style: Any = {'markersize': 9, 'markerfacecolor': PAPER, 'markeredgewidth': 2, 'zorder': 5}
@@ -222,9 +277,10 @@ def _mark_arrival(ax: Axes, g: Group, position: float, target: float, x: CurveAx
     mark(symbol, variant=g.index, tip=f'{g.label}: {quantity(position, _KINDS[x])} on average')
 
 
-def _line(ax: Axes, g: Group, mean: pd.DataFrame, x: str) -> None:
+def _line(ax: Axes, g: Group, mean: pd.DataFrame, x: str, top: float) -> None:
     colour, dash, marker = look(g.index)
-    if len(g.runs) > 1:
+    is_off_scale = all(map(has_diverged, g.runs)) and mean['high'].max() > top
+    if len(g.runs) > 1 and not is_off_scale:
         ends = (mean['low'], mean['high'])
         band_ = ax.fill_between(mean[x], *ends, color=colour, alpha=0.18, linewidth=0)
         mark(band_, variant=g.index)

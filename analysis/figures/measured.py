@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from statistics import median_low
-from typing import Final
 
 import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
-from matplotlib.patches import Rectangle
+from matplotlib.patches import Patch, Rectangle
 from numpy.typing import ArrayLike, NDArray
 
 from analysis.design import Condition, Design
 from analysis.figures.marks import mark, trace
+from analysis.figures.shades import Shades, shades
 from analysis.figures.style import (
     INK,
     MUTED,
@@ -41,12 +41,13 @@ __all__ = [
     'lead_changes',
     'off_scale',
     'plotted_values',
+    'with_worst_column',
 ]
 
 _TICKS = 8  # maximum number of individually labeled values on an axis
 _CHARACTER_WIDTH = 0.1  # width of a character on an axis, in inches
 _DARK = 3  # first color that needs light text
-_MIN_RANGE = 0.2  # smallest relative difference that spans a heat map's colors or an axis of losses
+_MIN_RANGE = 0.2  # smallest relative difference that spans an axis of losses
 _SHORT = 9  # characters that fit in a cell
 _CLOSE = 0.1  # range of fractions below which a heat map shows a third decimal
 _LOSSES = ('final_loss', 'final_perplexity')  # unbounded above, and seldom near 0
@@ -233,8 +234,11 @@ def heat_map(
     by_column: bool = False,
     instead: Mapping[tuple[int, int], str] | None = None,
     limits: tuple[float, float] | None = None,
+    legend: bool = True,
 ) -> Axes:
     """Plot a table of values as a heat map in which darker is better.
+
+    Colors show how far a value is behind the best one. A cell without a finite value has no color.
 
     Parameters
     ----------
@@ -248,11 +252,13 @@ def heat_map(
     worst : bool
         Whether to add a column with each row's worst value.
     by_column : bool
-        Whether to scale the colors per column, for columns that are not comparable.
+        Whether to compare each value with the best of its column, instead of the best overall.
     instead : mapping of (int, int) to str, optional
         Text to show instead of a cell's value, by row and column, such as `3 of 5 seeds`.
     limits : (float, float), optional
         The values of the lightest and darkest colors, for a linear scale shared between heat maps.
+    legend : bool
+        Whether to add a legend of the colors. There is none if *limits* are given.
 
     Examples
     --------
@@ -268,19 +274,19 @@ def heat_map(
     table = np.array(values, float)
     names = list(columns)
     if worst:
-        pick = np.nanmin if best == 'highest' else np.nanmax
-        column = [pick(row) if not np.isnan(row).all() else np.nan for row in table]
-        table, names = np.column_stack([table, column]), [*columns, 'worst case']
+        table, names = with_worst_column(table, best), [*columns, 'worst case']
         instead = dict(instead or {})
         instead |= {
             (row, table.shape[1] - 1): text
             for (row, place), text in instead.items()
             if table[row, place] == table[row, -1]
         }
-    levels = _levels(table, kind, best) if not by_column else np.column_stack(
-        [_levels(column, kind, best) for column in table.T]
-    )  # fmt: skip
-    if limits is not None:
+    if limits is None:
+        scale = shades(table, kind, best, by_column=by_column)
+        levels = scale.levels
+        if legend:
+            _add_shade_legend(ax, scale)
+    else:
         fractions = np.nan_to_num((table - limits[0]) / (limits[1] - limits[0]))
         levels = (fractions * len(USE_COLOURS)).clip(0, len(USE_COLOURS) - 1).astype(np.int64)
     finite = table[np.isfinite(table)]
@@ -289,7 +295,7 @@ def heat_map(
     for (row, column), value in np.ndenumerate(table):
         replacement = (instead or {}).get((row, column))
         text = replacement or quantity(value, kind, digits)
-        _cell(ax, row, column, int(levels[row, column]), text)
+        _cell(ax, row, column, int(levels[row, column]) if np.isfinite(value) else None, text)
     room = max(11, min(24, 58 // len(names)))  # characters, at the smallest figure size
     room = room if limits is None else 11  # heat maps with a shared scale are drawn smaller
     ax.set_xticks(range(len(names)), [_tick_label(name, room, 4) for name in names])
@@ -302,13 +308,30 @@ def heat_map(
     return ax
 
 
+def with_worst_column(table: NDArray[np.float64], best: str) -> NDArray[np.float64]:
+    """Append a column with the worst value of each row, ignoring NaN."""
+    pick = np.fmin if best == 'highest' else np.fmax
+    return np.column_stack([table, pick.reduce(table, axis=1)])
+
+
+def _add_shade_legend(ax: Axes, scale: Shades) -> None:
+    ax.legend(
+        [Patch(color=color) for color in scale.legend], [*scale.legend.values()],
+        title=scale.meaning, loc='upper center', bbox_to_anchor=(0.5, 0), borderaxespad=0,
+        ncols=len(scale.legend), frameon=False, fontsize='x-small', title_fontsize='small',
+        handlelength=1, handletextpad=0.4, columnspacing=0.8,
+    )  # fmt: skip
+
+
 def _tick_label(name: str, width: int, lines: int) -> str:
-    return literal(wrap_label(name.replace('_', ' '), width, lines))
+    """Wrap a name, breaking a word that is too long for one line after an underscore."""
+    words = [word.replace('_', '_ ') if len(word) > width else word for word in name.split(' ')]
+    return literal(wrap_label(' '.join(words), width, lines).replace('_ ', '_'))
 
 
 def heat_map_size(rows: int, columns: int) -> tuple[float, float]:
     """Return the size, in points, at which a heat map is legible."""
-    return max(130.0 + 58.0 * columns, 440.0), 62.0 + 27.0 * rows
+    return max(130.0 + 58.0 * columns, 440.0), 62.0 + max(27.0 * rows, min(48.0 * rows, 150.0))
 
 
 def _axis(ax: Axes, design: Design) -> None:
@@ -342,28 +365,18 @@ def _fitting_ticks(ax: Axes, conditions: Sequence[Condition]) -> list[Condition]
     return shown
 
 
-def _levels(values: NDArray[np.float64], kind: Kind, best: str) -> NDArray[np.int64]:
-    """Map each value to a color index, with the darkest color for the best value.
-
-    Almost equal values do not spread over the whole scale.
-    """
-    finite = np.where(np.isfinite(values), values, np.nan)
-    if np.isnan(finite).all():
-        return np.zeros(values.shape, np.int64)
-    if kind == 'share':  # by error rate: 0.99 is as far from 0.9 as 0.9 is from 0
-        scaled, min_range = -np.log(1.01 - np.clip(finite, 0, 1)), _MIN_RANGE
-    elif spans_decades(values, 1.2):
-        scaled, min_range = np.log(finite), _MIN_RANGE
+def _cell(ax: Axes, row: int, column: int, level: int | None, text: str) -> None:
+    """Draw a cell in the color *level*, or only its outline if it has no value."""
+    box = Rectangle((column - 0.48, row - 0.46), 0.96, 0.92, linewidth=0)
+    if level is not None:
+        box.set_color(USE_COLOURS[level])
+        color = PAPER if level >= _DARK else INK
+    elif text == '–':  # nothing was measured
+        box.set_fill(False)
+        color = MUTED
     else:
-        scaled, min_range = finite, _MIN_RANGE * float(np.nanmax(np.abs(finite))) or 1.0
-    gaps = np.nanmax(scaled) - scaled if best == 'highest' else scaled - np.nanmin(scaled)
-    parts = np.nan_to_num(1 - gaps / max(np.nanmax(gaps), min_range))
-    return np.asarray((parts * len(USE_COLOURS)).astype(np.int64).clip(max=len(USE_COLOURS) - 1))
-
-
-def _cell(ax: Axes, row: int, column: int, level: int, text: str) -> None:
-    box = Rectangle((column - 0.48, row - 0.46), 0.96, 0.92, color=USE_COLOURS[level], linewidth=0)
+        box.set(fill=False, edgecolor=MUTED, linewidth=0.8, linestyle=(0, (3, 2)))
+        color = INK
     ax.add_patch(box)
-    colour: Final = MUTED if text == '–' else PAPER if level >= _DARK else INK
     size = 'small' if len(text) > _SHORT else 'medium'
-    ax.text(column, row, literal(text), ha='center', va='center', color=colour, size=size)
+    ax.text(column, row, literal(text), ha='center', va='center', color=color, size=size)

@@ -79,7 +79,7 @@ _CROSS_SPACING: Final = 10.0  # points
 _MAX_LINES: Final = 3  # of an axis label or a title
 _MIN_CHARACTERS: Final = 4  # per line
 _MAX_PASSES: Final = 4  # wrapping one label leaves less room for the others
-_LARGE: Final = 1e7  # larger ticks use scientific notation
+_LARGE: Final = 1e7  # an axis that reaches this uses scientific notation
 _ROUND_DURATIONS: Final = (
     *(10.0**power for power in range(-9, 3)), 300, 600, 1800, 7200, 18_000, 36_000, 86_400,
     *(86_400 * days for days in (2, 5, 10, 30, 100, 300, 1000, 3000, 10_000)),
@@ -385,7 +385,8 @@ def _log_ticks(ax: Axes, which: str, kind: Kind) -> None:
     if kind == 'seconds' and high >= 600:
         axis.set_major_locator(FixedLocator(_duration_ticks(low, high)))
     axis.set_minor_locator(NullLocator())
-    axis.set_major_formatter(FuncFormatter(lambda value, _: _tick(value, kind)))
+    is_large = kind == 'number' and high >= _LARGE
+    axis.set_major_formatter(FuncFormatter(lambda value, _: _tick(value, kind, is_large=is_large)))
 
 
 def _duration_ticks(low: float, high: float) -> list[float]:
@@ -398,6 +399,6 @@ def _duration_ticks(low: float, high: float) -> list[float]:
     return kept[:6]
 
 
-def _tick(value: float, kind: Kind) -> str:
-    """Format a tick label, using scientific notation for very large numbers."""
-    return f'{value:.0e}' if kind == 'number' and value >= _LARGE else quantity(value, kind, 2)
+def _tick(value: float, kind: Kind, *, is_large: bool) -> str:
+    """Format a tick label, in scientific notation from 1,000 on an axis of very large numbers."""
+    return f'{value:.0e}' if is_large and value >= 1000 else quantity(value, kind, 2)

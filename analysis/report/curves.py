@@ -6,7 +6,15 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from analysis.figures.curves import CurveAxis, extent, learning, progress_axis, tails, zero_curves
+from analysis.figures.curves import (
+    CurveAxis,
+    extent,
+    learning,
+    leaves_axis,
+    progress_axis,
+    tails,
+    zero_curves,
+)
 from analysis.figures.style import LOOKS
 from analysis.groups import Group
 from analysis.metrics import AXES, curve
@@ -55,6 +63,8 @@ def curve_caption(
         caption += f' Always 0, and so below the logarithmic axis: {names}.'
     if any(has_diverged(run) for g in groups for run in g.runs):
         caption += ' A cross marks the last evaluation before a run diverged.'
+    if leaves_axis(groups, axes[0], metric):
+        caption += ' At the top edge, its value is above the axis.'
     return caption.strip()
 
 

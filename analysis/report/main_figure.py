@@ -9,14 +9,21 @@ from typing import Final
 import numpy as np
 
 from analysis.figures import along, dots, heat_map, learning
-from analysis.figures.measured import heat_map_size, lead_changes, off_scale, plotted_values
+from analysis.figures.measured import (
+    heat_map_size,
+    lead_changes,
+    off_scale,
+    plotted_values,
+    with_worst_column,
+)
+from analysis.figures.shades import shades
 from analysis.figures.style import LOOKS
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.metrics import AXES, curve
 from analysis.metrics.curves import Axis, has_diverged
 from analysis.report.curves import LINES, curve_caption, has_curve
-from analysis.report.figures import FULL, Figure, Mark, Panel, sample
+from analysis.report.figures import FULL, Figure, Mark, Panel, patch, sample
 from analysis.report.privacy import epsilon_figure, sweeps_epsilon
 from analysis.report.study import Study
 from analysis.verdict import select_crossovers
@@ -140,7 +147,9 @@ def _variants_by_condition(study: Study) -> Figure:
     """Return a heat map with one row per variant and one column per condition."""
     design = study.design
     columns = [design.heading(place) for place in range(len(design.conditions))]
-    options = {'worst': design.worst, 'by_column': not design.worst}
+    # fractions are comparable across attacks, but errors under a weak attack would set the scale
+    by_column = not design.worst or study.criterion.measure.kind != 'share'
+    options = {'worst': design.worst, 'by_column': by_column}
     return _heat_map_figure(study.criterion, design.cells, design.variants, columns, **options)
 
 
@@ -167,19 +176,32 @@ def _heat_map_figure(
     worst: bool = False,
     by_column: bool = False,
 ) -> Figure:
+    kind, best = criterion.measure.kind, criterion.measure.best
     values = np.full((len(rows), len(columns)), np.nan)
     instead: dict[tuple[int, int], str] = {}
     for place, g in cells.items():
         values[place] = criterion.mean(g)
-        if not np.isfinite(values[place]) or criterion.diverged(g):
+        if criterion.diverged(g):  # its last loss may be finite, but must not get a color
+            values[place] = -np.inf if best == 'highest' else np.inf
+        if not np.isfinite(values[place]):
             instead[place] = criterion.format_mean(g)
     draw = partial(
-        heat_map, values=values.tolist(), rows=rows, columns=columns, kind=criterion.measure.kind,
-        best=criterion.measure.best, worst=worst, by_column=by_column, instead=instead,
+        heat_map, values=values.tolist(), rows=rows, columns=columns, kind=kind, best=best,
+        worst=worst, by_column=by_column, instead=instead, legend=False,
     )  # fmt: skip
-    size = heat_map_size(len(rows), len(columns) + worst)
-    caption = 'Darker is better' + (' within each column.' if by_column else '.')
-    return Figure('answer', criterion.heading, caption, [Panel('answer', draw, size)])
+    table = with_worst_column(values, best) if worst else values
+    size = heat_map_size(*table.shape)
+    scale = shades(table, kind, best, by_column=by_column)
+    sentences, legend = [], []
+    if np.isfinite(values).any():
+        sentences.append(f'Color: {scale.meaning}.')
+        legend = [Mark(patch(color), name) for color, name in scale.legend.items()]
+    if np.isinf(values).any():
+        sentences.append(f'Outlined: {criterion.failure} in at least one seed.')
+    if np.isnan(values).any():
+        sentences.append('Dash: no value.')
+    panel = Panel('answer', draw, size)
+    return Figure('answer', criterion.heading, ' '.join(sentences), [panel], legend)
 
 
 def _seed_caption(caption: str, groups: Sequence[Group]) -> str:

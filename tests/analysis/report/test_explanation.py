@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 from itertools import product
 
+import numpy as np
 import pytest
+from matplotlib.colors import to_hex
 from matplotlib.figure import Figure
 
 import bosphorus
@@ -14,6 +16,7 @@ from analysis.load import load
 from analysis.metrics import critical_shares
 from analysis.report.curves import curve_caption
 from analysis.report.details import details
+from analysis.report.figures import color_of
 from analysis.report.notes import notes
 from analysis.report.page import content
 from analysis.report.study import Study
@@ -99,6 +102,82 @@ def test_a_target_missed_under_attack_is_explained_by_the_curves(write_curve):
         )
     ax = drawn(content(study).explanation)
     assert [line.get_ydata()[-1] for line in ax.lines] == [0.2, 0.2, 0.9]
+
+
+def test_a_target_is_explained_under_a_condition_in_which_it_was_reached(write_curve):
+    manifest = {'compare': {'by': 'time_to_target'}}
+    for variant, lr in product('ab', (0.1, 0.2, 0.5)):
+        summary = {'target': 0.9, 'time_to_target': 1 if lr == 0.5 else None, 'test_loss': 1.0}
+        accuracies = [0.1, 0.9 if lr == 0.5 else 0.2]
+        study = write_curve(
+            variant, accuracies, metric='test_accuracy', lr=lr, manifest=manifest, summary=summary
+        )
+    assert [line.get_ydata()[-1] for line in drawn(content(study).explanation).lines] == [0.9, 0.9]
+
+
+def test_a_heat_map_explains_its_colors_and_empty_cells(make_study):
+    results = {('a', 'iid'): [1.0], ('a', 'shards'): [None], ('b', 'iid'): [3.0]}
+    figure = content(make_study(results, vary='learning.partition')).figure
+    assert figure.caption == (
+        'Color: factor behind the best value in the column. '
+        'Outlined: target missed in at least one seed. Dash: no value.'
+    )
+    legend = {mark.name: color_of(mark) for mark in figure.legend}
+    assert to_hex(drawn(figure).patches[2].get_facecolor()) == legend['2 to 5×']
+
+
+def test_makespans_that_vary_by_seed_are_explained_by_their_ratios(make, tmp_path):
+    makespans = {'optimum': [1, 2, 4, 8, 16], 'greedy': [1, 3, 5, 16, 16]}
+    for order, (variant, values) in enumerate(makespans.items()):
+        for seed, makespan in enumerate(values):
+            manifest = {
+                'variant': variant, 'vary': {'seed': seed}, 'seed': seed, 'order': order,
+                'drawn': True, 'compare': {'by': 'makespan', 'baseline': 'optimum'},
+            }  # fmt: skip
+            make(
+                tmp_path / f'{variant}-{seed}',
+                scenario=json.dumps({'seed': seed, 'training': {'placement': {'method': variant}}}),
+                manifest=manifest,
+                summary={'placement': {'makespan': makespan}},
+            )
+    ax = drawn(content(Study.of(load(tmp_path))).explanation)
+    markers = [line.get_xdata()[0] for line in ax.lines if len(line.get_xdata()) == 1]
+    assert markers == [1, 1.5, 1.25, 2, 1]
+    assert [text.get_text() for text in ax.texts] == ['median 1.25']
+
+
+def regression(*rates):
+    learning = {'data': 'diabetes', 'model': 'linear', 'optimizer': 'sgd'}
+    variants = {f'lr {lr}': {'learning': {'optimizer': {'sgd': {'lr': lr}}}} for lr in rates}
+    changes = {'stop': {'rounds': 12}, 'evaluate': {'every': '1 round'}, 'variants': variants}
+    return TRAINING | changes | {'learning': learning}
+
+
+@pytest.mark.costly
+def test_a_diverged_run_does_not_flatten_the_other_curves(simulate):
+    figure = content(simulate(regression(0.1, 5000))).figure
+    ax = drawn(figure)
+    low, high = ax.get_ylim()
+    assert np.ptp(ax.lines[0].get_ydata()) > (high - low) / 2
+    [cross] = [line for line in ax.lines if line.get_marker() == 'x']
+    assert cross.get_transform().transform(cross.get_xydata())[0, 1] == pytest.approx(ax.bbox.y1)
+    assert 'above the axis' in figure.caption
+
+
+@pytest.mark.costly
+def test_no_cost_explains_that_all_variants_diverged(simulate):
+    report = content(simulate(regression(5000, 50000)))
+    assert report.explanation is None
+    ax = drawn(report.figure)
+    assert ax.get_ylim()[1] > 1e20
+    assert ax.yaxis.get_major_formatter()(1e5) == '1e+05'
+
+
+@pytest.mark.costly
+def test_identical_variants_are_explained_by_their_seeds(simulate):
+    variants = {'a': {}, 'b': {}}
+    changes = {'variants': variants, 'evaluate': {'every': '1 round'}, 'vary': {'seed': [1, 2]}}
+    assert content(simulate(TRAINING | changes)).explanation.key == 'final'
 
 
 def test_a_caption_names_a_curve_that_a_logarithmic_axis_cannot_show(write_curve):
@@ -191,3 +270,19 @@ def test_tolerance_is_noted_only_if_the_rule_alone_faces_corrupt_values(
     adversary = {'workers': {'count': 1, 'attack': attack}}
     study = simulate(TRAINING | {'training': training, 'adversary': adversary})
     assert any('tolerates no Byzantine nodes' in note for note in notes(study)) == is_noted
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ('link', 'key'), [({'latency': '1 ms'}, 'call'), ({'bandwidth': '500 Mb/s'}, 'links')]
+)
+def test_link_loads_explain_a_slower_collective_only_if_they_differ(simulate, link, key):
+    # a step takes 4 ms; the latency adds 2 ms, and half the bandwidth 4 ms
+    cluster = {
+        'topology': {'star': {'workers': 4}},
+        'link': {'bandwidth': '1 Gb/s', 'latency': '1 us'},
+    }
+    training = {'collective': {'algorithm': 'ring', 'bytes': '2 MB'}}
+    variants = {'fast': {}, 'slow': {'cluster': {'link': link}}}
+    study = simulate({'cluster': cluster, 'training': training, 'variants': variants})
+    assert content(study).explanation.key == key
