@@ -41,7 +41,6 @@ __all__ = [
     'lead_changes',
     'off_scale',
     'plotted_values',
-    'with_worst_column',
 ]
 
 _TICKS = 8  # maximum number of individually labeled values on an axis
@@ -234,7 +233,6 @@ def heat_map(
     by_column: bool = False,
     instead: Mapping[tuple[int, int], str] | None = None,
     limits: tuple[float, float] | None = None,
-    legend: bool = True,
 ) -> Axes:
     """Plot a table of values as a heat map in which darker is better.
 
@@ -257,8 +255,7 @@ def heat_map(
         Text to show instead of a cell's value, by row and column, such as `3 of 5 seeds`.
     limits : (float, float), optional
         The values of the lightest and darkest colors, for a linear scale shared between heat maps.
-    legend : bool
-        Whether to add a legend of the colors. There is none if *limits* are given.
+        Without them, a legend below the table explains the colors.
 
     Examples
     --------
@@ -274,7 +271,7 @@ def heat_map(
     table = np.array(values, float)
     names = list(columns)
     if worst:
-        table, names = with_worst_column(table, best), [*columns, 'worst case']
+        table, names = _with_worst_column(table, best), [*columns, 'worst case']
         instead = dict(instead or {})
         instead |= {
             (row, table.shape[1] - 1): text
@@ -284,8 +281,7 @@ def heat_map(
     if limits is None:
         scale = shades(table, kind, best, by_column=by_column)
         levels = scale.levels
-        if legend:
-            _add_shade_legend(ax, scale)
+        _add_shade_legend(ax, scale)
     else:
         fractions = np.nan_to_num((table - limits[0]) / (limits[1] - limits[0]))
         levels = (fractions * len(USE_COLOURS)).clip(0, len(USE_COLOURS) - 1).astype(np.int64)
@@ -308,7 +304,7 @@ def heat_map(
     return ax
 
 
-def with_worst_column(table: NDArray[np.float64], best: str) -> NDArray[np.float64]:
+def _with_worst_column(table: NDArray[np.float64], best: str) -> NDArray[np.float64]:
     """Append a column with the worst value of each row, ignoring NaN."""
     pick = np.fmin if best == 'highest' else np.fmax
     return np.column_stack([table, pick.reduce(table, axis=1)])
@@ -317,9 +313,9 @@ def with_worst_column(table: NDArray[np.float64], best: str) -> NDArray[np.float
 def _add_shade_legend(ax: Axes, scale: Shades) -> None:
     ax.legend(
         [Patch(color=color) for color in scale.legend], [*scale.legend.values()],
-        title=scale.meaning, loc='upper center', bbox_to_anchor=(0.5, 0), borderaxespad=0,
-        ncols=len(scale.legend), frameon=False, fontsize='x-small', title_fontsize='small',
-        handlelength=1, handletextpad=0.4, columnspacing=0.8,
+        title=scale.meaning, loc='upper left', bbox_to_anchor=(0, 0), alignment='left', ncols=3,
+        frameon=False, fontsize=9, title_fontsize=9, borderaxespad=0, borderpad=0.3,
+        labelspacing=0.3, handlelength=1.4, handletextpad=0.4, columnspacing=1,
     )  # fmt: skip
 
 
@@ -331,7 +327,7 @@ def _tick_label(name: str, width: int, lines: int) -> str:
 
 def heat_map_size(rows: int, columns: int) -> tuple[float, float]:
     """Return the size, in points, at which a heat map is legible."""
-    return max(130.0 + 58.0 * columns, 440.0), 62.0 + max(27.0 * rows, min(48.0 * rows, 150.0))
+    return max(130.0 + 58.0 * columns, 440.0), 102.0 + max(27.0 * rows, min(48.0 * rows, 150.0))
 
 
 def _axis(ax: Axes, design: Design) -> None:

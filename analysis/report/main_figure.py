@@ -9,21 +9,14 @@ from typing import Final
 import numpy as np
 
 from analysis.figures import along, dots, heat_map, learning
-from analysis.figures.measured import (
-    heat_map_size,
-    lead_changes,
-    off_scale,
-    plotted_values,
-    with_worst_column,
-)
-from analysis.figures.shades import shades
+from analysis.figures.measured import heat_map_size, lead_changes, off_scale, plotted_values
 from analysis.figures.style import LOOKS
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.metrics import AXES, curve
 from analysis.metrics.curves import Axis, has_diverged
 from analysis.report.curves import LINES, curve_caption, has_curve
-from analysis.report.figures import FULL, Figure, Mark, Panel, patch, sample
+from analysis.report.figures import FULL, Figure, Mark, Panel, sample
 from analysis.report.privacy import epsilon_figure, sweeps_epsilon
 from analysis.report.study import Study
 from analysis.verdict import select_crossovers
@@ -187,21 +180,16 @@ def _heat_map_figure(
             instead[place] = criterion.format_mean(g)
     draw = partial(
         heat_map, values=values.tolist(), rows=rows, columns=columns, kind=kind, best=best,
-        worst=worst, by_column=by_column, instead=instead, legend=False,
+        worst=worst, by_column=by_column, instead=instead,
     )  # fmt: skip
-    table = with_worst_column(values, best) if worst else values
-    size = heat_map_size(*table.shape)
-    scale = shades(table, kind, best, by_column=by_column)
-    sentences, legend = [], []
-    if np.isfinite(values).any():
-        sentences.append(f'Color: {scale.meaning}.')
-        legend = [Mark(patch(color), name) for color, name in scale.legend.items()]
+    size = heat_map_size(len(rows), len(columns) + worst)
+    sentences = [_seed_caption('Mean over seeds.', [*cells.values()])]
     if np.isinf(values).any():
         sentences.append(f'Outlined: {criterion.failure} in at least one seed.')
     if np.isnan(values).any():
         sentences.append('Dash: no value.')
     panel = Panel('answer', draw, size)
-    return Figure('answer', criterion.heading, ' '.join(sentences), [panel], legend)
+    return Figure('answer', criterion.heading, ' '.join(sentences).strip(), [panel])
 
 
 def _seed_caption(caption: str, groups: Sequence[Group]) -> str:

@@ -7,18 +7,18 @@ from itertools import product
 
 import numpy as np
 import pytest
-from matplotlib.colors import to_hex
 from matplotlib.figure import Figure
 
 import bosphorus
 from analysis.figures import learning
+from analysis.figures.style import use_report_style
 from analysis.load import load
 from analysis.metrics import critical_shares
 from analysis.report.curves import curve_caption
 from analysis.report.details import details
-from analysis.report.figures import color_of
 from analysis.report.notes import notes
 from analysis.report.page import content
+from analysis.report.standalone import standalone
 from analysis.report.study import Study
 
 LR = 'learning.optimizer.sgd.lr'
@@ -118,12 +118,13 @@ def test_a_target_is_explained_under_a_condition_in_which_it_was_reached(write_c
 def test_a_heat_map_explains_its_colors_and_empty_cells(make_study):
     results = {('a', 'iid'): [1.0], ('a', 'shards'): [None], ('b', 'iid'): [3.0]}
     figure = content(make_study(results, vary='learning.partition')).figure
-    assert figure.caption == (
-        'Color: factor behind the best value in the column. '
-        'Outlined: target missed in at least one seed. Dash: no value.'
-    )
-    legend = {mark.name: color_of(mark) for mark in figure.legend}
-    assert to_hex(drawn(figure).patches[2].get_facecolor()) == legend['2 to 5×']
+    assert figure.caption == 'Outlined: target missed in at least one seed. Dash: no value.'
+    with use_report_style():  # as in the gallery and in PDF reports
+        [ax] = standalone(figure, figure.panels[0]).axes
+        legend = ax.get_legend()
+        box = legend.get_window_extent()
+        assert 0 <= box.y0 < box.y1 <= ax.bbox.y0 + 1  # the column names are above the table
+    assert legend.get_title().get_text() == 'factor behind the best value in the column'
 
 
 def test_makespans_that_vary_by_seed_are_explained_by_their_ratios(make, tmp_path):
