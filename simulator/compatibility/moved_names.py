@@ -101,6 +101,7 @@ MOVED: dict[str, str] = {
     'simulator.catalogue.calls:guarded': 'simulator.catalogue.calls:call_plugin',
     'simulator.catalogue.calls:handed': 'simulator.catalogue.calls:format_arguments',
     'analysis.design:called': 'analysis.design:name_values',
+    'analysis.design:with_rule_names': 'analysis.naming:with_rule_names',
     'analysis.figures.marks:plotted': 'analysis.figures.marks:serialize_lines',
     'analysis.figures.style:styled': 'analysis.figures.style:use_report_style',
     'analysis.groups:superseded': 'analysis.groups:split_superseded',
