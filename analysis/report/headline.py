@@ -243,8 +243,7 @@ def _along_axis(study: Study) -> list[Markup]:
     for before, lead in pairwise(shown):
         name = '' if lead.variant == before.variant else bold(design.variants[lead.variant]) + ' '
         parts.append(say('{}{}', name, _range(design, lead)))
-    omitted = len(ranges) - len(shown)
-    between = f' (the winner changes {omitted} more times in between)' if omitted else ''
+    between = ' (the table shows the winners in between)' if len(shown) < len(ranges) else ''
     undecided = _undecided(study, lambda verdict: verdict.winner is None)
     return [say('{}{}.', series(parts), between), *after, *undecided]
 

@@ -132,3 +132,10 @@ def test_a_sweep_that_misses_the_target_in_some_seeds_everywhere_names_the_targe
         'a test accuracy of 0.9 was 2 s in the seeds that did. Training missed the target at 1 '
         'worker, and in 3 of 5 seeds at 4 workers.'
     )
+
+
+def test_ties_between_the_wins_of_one_variant_are_no_change_of_winner(make_study):
+    figures = {('ring', workers): [1.0] for workers in range(1, 10)}
+    figures |= {('tree', workers): [1.0 + workers % 2] for workers in range(1, 10)}
+    text = text_of(make_study(figures, vary='cluster.topology.star.workers', drawn=False))
+    assert 'first at 1 worker and at 9 (the table shows the winners in between).' in text
