@@ -43,8 +43,8 @@ class Condition:
 
     `value` is the condition's position on the numeric axis of the sweep, or NaN if there is no such
     axis. `parts` describes the value of each varied key, such as
-    `('2 Byzantine nodes', 'gamma 0.5')`. `phrase` replaces `label` inside a sentence, and
-    `csv_name` replaces it in CSV files, if they are set.
+    `('2 Byzantine nodes', 'gamma 0.5')`. `phrase` replaces `label` inside a sentence, if it is set.
+    `csv_name` and `csv_parts` are the label and the joined parts as CSV files spell them.
     """
 
     label: str
@@ -52,6 +52,7 @@ class Condition:
     parts: tuple[str, ...] = ()
     phrase: str = ''
     csv_name: str = ''
+    csv_parts: str = ''
 
 
 @dataclass(frozen=True, eq=False)
@@ -159,12 +160,12 @@ class Design:
         counted = self.axis.removeprefix('number of ')
         counted = counted.removeprefix('fraction of ') if value.endswith('%') else counted
         things, per, unit = counted.partition(' per ')
+        amount = f'{value} of {things}' if value.endswith('%') else count(value, things)
         if per and PLURAL.search(things):
-            amount = f'{value} of {things}' if value.endswith('%') else count(value, things)
             return f'{amount} per {unit}'
         if counted == self.axis:
             return f'a{"n" * (self.axis[0] in "aeiou")} {self.axis} of {value}'
-        return count(value, counted)
+        return f'{amount}{per}{unit}'
 
     def where(self, condition: int) -> str:
         """Format a condition as a prepositional phrase, such as `at 16 workers` or `with krum`.
@@ -430,8 +431,10 @@ def _describe_conditions(
                 f'{short_key(key)} = {plain(value)}' if is_key else with_noun(key, value, part)
             )
         phrase = join_items([*filter(None, phrases)]) if columns.parts.count(parts) == 1 else ''
-        csv_name = columns.csv_names[index]
-        conditions.append(Condition(label, parts=parts, phrase=phrase, csv_name=csv_name))
+        name = columns.csv_names[index]
+        conditions.append(
+            Condition(label, parts=parts, phrase=phrase, csv_name=name, csv_parts=name)
+        )
     return tuple(conditions)
 
 
@@ -462,7 +465,9 @@ def _with_numeric_axis(
     return replace(
         design,
         conditions=tuple(
-            Condition(label, values[c], columns.parts[c], csv_name=text)
+            Condition(
+                label, values[c], columns.parts[c], csv_name=text, csv_parts=columns.csv_names[c]
+            )
             for label, text, c in zip(round_numbers(texts), texts, order, strict=True)
         ),
         cells={(v, order.index(c)): g for (v, c), g in design.cells.items()},
@@ -505,8 +510,13 @@ def _number(key: str, setting: Any) -> tuple[float, Kind] | None:
 
 def _baseline_index(values: Sequence[Any], baseline: Any) -> int:
     """Return the index of *baseline* in *values*, or -1 if it is absent."""
-    matches = [
-        baseline in (value, component_name(value)) or (is_wrapper(value) and baseline in value)
-        for value in values
-    ]
+    matches = [_is_baseline(value, baseline) for value in values]
     return matches.index(True) if baseline is not None and True in matches else -1
+
+
+def _is_baseline(value: Any, baseline: Any) -> bool:
+    if isinstance(baseline, str):
+        return baseline in (value, component_name(value)) or (
+            is_wrapper(value) and baseline in value
+        )
+    return bool(baseline == value) and isinstance(baseline, bool) == isinstance(value, bool)

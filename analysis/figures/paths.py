@@ -97,7 +97,8 @@ def _row_name(g: Group) -> str:
     reached = (run.summary.get('rounds_to_target') for run in g.runs)
     rounds = [count for count in reached if count is not None]
     if not rounds:
-        return f'{g.label}\ntarget missed'
+        has_target = any(g.first.summary.get(key) is not None for key in ('target', 'target_loss'))
+        return f'{g.label}\ntarget missed' if has_target else g.label
     if missed := len(g.runs) - len(rounds):
         return f'{g.label}\n{missed} of {len(g.runs)} missed target'
     return f'{g.label}\ntarget in round {np.mean(rounds):,.0f}'

@@ -38,7 +38,12 @@ def worst_case_table(study: WorstCase) -> Table:
     ]
     note = _note(study, [cell for row in rows for cell in row.cells])
     protocol = describe_protocol([run for group in study.groups for run in group.runs])
-    return Table(study.criterion.heading, 'rule', _headings(design), rows, note, protocol)
+    head = _headings(design)
+    csv_head = {
+        title: c.csv_parts or title for title, c in zip(head, design.conditions, strict=True)
+    }
+    csv_names = design.csv_names | csv_head
+    return Table(study.criterion.heading, 'rule', head, rows, note, protocol, csv_names)
 
 
 def _column(study: WorstCase, groups: list[Group], verdict: Verdict) -> dict[int, Cell]:
@@ -155,7 +160,7 @@ def heat_maps(study: WorstCase) -> Figure:
         panels.append(
             Panel(f'worst-{variant}', draw, size, _name(design, variant), variant=variant)
         )
-    caption = 'Mean over seeds. Darker is better; all panels share one scale from 0 to 1.'
+    caption = 'Mean over seeds. A stronger color is better; all panels share one scale from 0 to 1.'
     return Figure('worst-case', study.criterion.heading, caption, panels)
 
 

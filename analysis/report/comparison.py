@@ -33,6 +33,7 @@ from analysis.report.words import (
 )
 from analysis.significance import Evidence
 from analysis.verdict import baseline_tests, reference_tests
+from simulator.notices import plural
 
 __all__ = ['MOST', 'against_baseline', 'against_reference', 'caveat']
 
@@ -76,10 +77,11 @@ def against_baseline(study: Study) -> list[Markup]:
     reversals = _reversals(study, pairs) if design.axis and len(places) > 2 else []
     shown = {place: _extremes([pair for pair in pairs if pair.place == place]) for place in ends}
     family = [pair.test for pair in chain(*shown.values(), peaks)]
+    named = not all(has_no_mean(criterion, pair.group) for pair in shown[ends[0]])
     sentences = [
         sentence
         for place in ends
-        for sentence in _condition(study, shown[place], family, again=place != ends[0])
+        for sentence in _condition(study, shown[place], family, again=place != ends[0], named=named)
     ]
     if peaks:
         parts = [
@@ -139,9 +141,12 @@ def _with(study: Study, size: str, pairs: Sequence[_Pair], note: str = '') -> Ma
 
 
 def _condition(
-    study: Study, pairs: Sequence[_Pair], family: Sequence[Evidence], *, again: bool
+    study: Study, pairs: Sequence[_Pair], family: Sequence[Evidence], *, again: bool, named: bool
 ) -> list[Markup]:
-    """Compare the variants with the baseline under one condition; *again* for the second one."""
+    """Compare the variants with the baseline under one condition; *again* for the second one.
+
+    *named* is whether the sentences on the first condition name the metric.
+    """
     design, criterion = study.design, study.criterion
     baseline = pairs[0].baseline
     name = bold(design.variants[baseline.index])
@@ -158,7 +163,7 @@ def _condition(
             results.setdefault((criterion.format_mean(pair.group), note), []).append(pair)
     parts = [_with(study, size, alike, note) for (size, note), alike in results.items()]
     sentence = say(
-        '{} was {}.', 'it' if again else criterion.subject, shortlist(parts, MAX_CLAUSES)
+        '{} was {}.', 'it' if again and named else criterion.subject, shortlist(parts, MAX_CLAUSES)
     )
     clauses = [say('{} {}', shortlist(names), text) for text, names in failures.items()]
     if parts and not has_no_mean(criterion, baseline):
@@ -203,9 +208,9 @@ def _ranges(study: Study, pairs: Sequence[_Pair]) -> list[Markup]:
         results.setdefault((size, note), []).append(line[0])
     parts = [_with(study, size, alike, note) for (size, note), alike in results.items()]
     sentence = say(
-        'Compared with {} under {} conditions, {} was {}.',
+        'Compared with {} under {}, {} was {}.',
         bold(study.design.variants[pairs[0].baseline.index]),
-        len({pair.place for pair in pairs}),
+        plural(len({pair.place for pair in pairs}), 'condition'),
         study.criterion.subject,
         shortlist(parts, MAX_CLAUSES),
     )

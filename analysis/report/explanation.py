@@ -80,7 +80,7 @@ def _rounds_to_target(study: Study) -> Figure | None:
 
 
 def _have_equal_rounds(groups: Iterable[Group]) -> bool:
-    seconds = [mean_round_seconds(g.first) for g in groups]
+    seconds = [float(np.mean([*map(mean_round_seconds, g.runs)])) for g in groups]
     return 0 < max(seconds) <= _SAME_TIME * min(seconds)
 
 

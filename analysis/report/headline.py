@@ -228,7 +228,8 @@ def _failures(criterion: Criterion, groups: Sequence[Group]) -> list[Markup]:
 def _along_axis(study: Study) -> list[Markup]:
     """Describe which variant is best in each range of the swept parameter."""
     design, criterion = study.design, study.criterion
-    if len(design.variants) == 1 or _all_equal(study):
+    is_complete = len(design.along(0)) == len(design.conditions)  # `trend` reads the first variant
+    if len(design.variants) == 1 or (is_complete and _all_equal(study)):
         return trend(study)
     ranges = leads(criterion, design)
     if not ranges:

@@ -66,6 +66,8 @@ def winning_leads(study: Study) -> list[Markup]:
         size = say('ranged from {} {} to {} {} ({})', *ends, values)
     else:
         size = say('was {} ({})', high, values) if len(leads) == 1 else say('was {}', high)
+        if len(leads) < sum(bool(named_leaders(study, v)) for v in verdicts(criterion, design)):
+            size += say(' {}', where_all(design, sorted(lead.place for lead in leads)))
     sentences = [say('The lead over the next variant {}.', size)]
     if seeds := [lead.contrast.seeds for lead in leads if lead.contrast.drawn]:
         verb = 'It is' if len(leads) == 1 else 'The leads are'
@@ -91,7 +93,7 @@ def largest_lead(study: Study, *, after_best: bool = False) -> list[Markup]:
     lead = _largest(study, leads)
     values = _values(study, lead)
     if all(_values(study, other) == values for other in leads):
-        if after_best:
+        if after_best and len(leads) == _unequal_conditions(study):
             name = bold(study.design.variants[lead.behind.index])
             return [say('Next was {} ({}).', name, study.criterion.format_mean(lead.behind))]
         where = where_all(study.design, [other.place for other in leads])
@@ -109,6 +111,16 @@ def lead_remark(study: Study, places: Sequence[int]) -> Markup:
         return say(' ({})', _values(study, lead))
     where = where_again(study.design, lead.place)
     return say(' (the largest lead was {}: {})', where, _values(study, lead))
+
+
+def _unequal_conditions(study: Study) -> int:
+    """Count the conditions under which some variant has a mean, and the best two differ."""
+    return sum(
+        study.criterion.arrived(verdict.order[0])
+        and not verdict.tests[verdict.order[1]].contrast.equal
+        for verdict in verdicts(study.criterion, study.design)
+        if verdict.tests
+    )
 
 
 def _largest(study: Study, leads: Sequence[_Lead]) -> _Lead:

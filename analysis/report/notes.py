@@ -5,16 +5,18 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from math import isnan
 from typing import Any, Final
 
 from markupsafe import Markup
 
-from analysis.design import name_values
 from analysis.groups import Group, plain
 from analysis.measures import Criterion, even
 from analysis.metrics.clients import deltas
+from analysis.metrics.curves import has_diverged
 from analysis.metrics.robustness import attacks, configured_f, corrupt_inputs, promises
 from analysis.metrics.scaling import simulated_model
+from analysis.naming import name_values
 from analysis.report.outcomes import where_all
 from analysis.report.stability import is_unstable
 from analysis.report.study import Study
@@ -31,6 +33,9 @@ __all__ = ['chance_notice', 'notes', 'proxy_notice']
 
 MAX_ITEMS: Final = 6
 """Number of variants or rules that a note lists by name."""
+
+UNCHANGED: Final = 0.001
+"""Largest change of accuracy during training that counts as none."""
 
 _NUMBER: Final = re.compile(r'\b\d[\d,.]*')
 
@@ -106,18 +111,40 @@ def proxy_notice(study: Study) -> Markup:
     names = dict.fromkeys(group.first.variant or group.label for group in groups)
     subset = say('For {}, loss', shortlist([*map(bold, names)], MAX_ITEMS))
     return say(
-        '{} and accuracy come from {}; compute time, traffic and memory are simulated for {}. '
-        'Use time to target to compare algorithms, not as a forecast for the simulated model.',
+        '{} and accuracy come from {}; {} simulated for {}. Use time to target to compare '
+        'algorithms, not as a forecast for the simulated model.',
         'Loss' if len(groups) == len(study.groups) else subset,
         shortlist([*trained], MAX_ITEMS),
+        _simulated_costs(groups),
         shortlist([*simulated], MAX_ITEMS),
     )
+
+
+def _simulated_costs(groups: Sequence[Group]) -> str:
+    """Name the costs that are the large model's in all *groups*, with their verb.
+
+    A model that is given by its size replaces only the costs for which it has a number.
+    """
+    models = filter(None, (simulated_model(group.first) for group in groups))
+    sizes = [options for name, options in models if name == 'size']
+    has_flops, has_parameters = (
+        all(options.get(key) for options in sizes) for key in ('flops', 'parameters')
+    )
+    if has_flops and has_parameters:
+        return 'compute time, traffic and memory are'
+    if has_flops or has_parameters:
+        return 'compute time is' if has_flops else 'traffic and memory are'
+    return 'some costs are'
 
 
 def chance_notice(study: Study) -> Markup:
     """Return a notice if variants are ranked by accuracy although none of them learned anything."""
     design, criterion = study.design, study.criterion
-    if criterion.by not in ('final_accuracy', 'worst_accuracy') or len(design.variants) < 2:
+    if criterion.by not in ('final_accuracy', 'worst_accuracy') or len(design.groups) < 2:
+        return Markup('')
+    if all(_is_unchanged(group) for group in design.groups):
+        return say('Training did not change the test accuracy by more than {}.', UNCHANGED)
+    if len(design.variants) < 2:
         return Markup('')
     places = []
     for place in range(len(design.conditions)):
@@ -128,6 +155,12 @@ def chance_notice(study: Study) -> Markup:
         return Markup('')
     where = f' {where_all(design, places)}' if len(places) < len(design.conditions) else ''
     return say('No variant did better than always predicting the majority class{}.', where)
+
+
+def _is_unchanged(group: Group) -> bool:
+    """Return whether a group's mean accuracy is about the same as before training."""
+    accuracy = Criterion((group,), 'final_accuracy')
+    return abs(accuracy.mean(group) - accuracy.before(group)) <= UNCHANGED
 
 
 def _is_at_chance(criterion: Criterion, group: Group) -> bool:
@@ -231,9 +264,13 @@ def _note_overflows(study: Study) -> Markup | None:
 def _note_divergence(study: Study) -> Markup | None:
     parts = []
     for group in study.groups:
-        if rounds := [run.summary['diverged'] for run in group.runs if 'diverged' in run.summary]:
+        if runs := [*filter(has_diverged, group.runs)]:
+            # if only the test loss overflowed, the run has no round of divergence
+            first = min(
+                run.summary.get('diverged') or run.summary.get('rounds') or 0 for run in runs
+            )
             template = '{} ({} of {} runs, first by round {})'
-            parts.append(say(template, bold(group), len(rounds), len(group.runs), min(rounds)))
+            parts.append(say(template, bold(group), len(runs), len(group.runs), first))
     template = 'Training diverged to NaN or infinity in {}.'
     return say(template, shortlist(parts, MAX_ITEMS)) if parts else None
 
@@ -302,6 +339,17 @@ def _incomparable(study: Study) -> Markup | None:
     reason = '' if study.unlike else study.criterion.unlike(study.groups)
     template = '{} is not comparable between conditions because {}.'
     return say(template, study.criterion.heading, reason) if reason else None
+
+
+def _metric_missing(study: Study) -> Markup | None:
+    """Explain the empty cells of finished runs to which the primary metric does not apply."""
+    criterion = study.criterion
+    groups = [g for g in study.groups if g.first.finished and isnan(criterion.mean(g))]
+    if not 0 < len(groups) < len(study.groups):
+        return None
+    template = '{} was not recorded for {}. To include these runs, set {} to another metric.'
+    subject = criterion.subject[0].upper() + criterion.subject[1:]
+    return say(template, subject, _variant_names(study, groups), message('`compare.by`'))
 
 
 def _unequal_deltas(study: Study) -> Markup | None:
@@ -403,6 +451,7 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _target_resolution,
     _unequal_samples,
     _incomparable,
+    _metric_missing,
     _unequal_deltas,
     _default_f,
     _note_tuning,

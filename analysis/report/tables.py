@@ -178,7 +178,9 @@ def answers(study: Study) -> Table:
     ]
     bold = any(cell.best for row in rows for cell in row.cells)
     note = _note(study, bold=bold)
-    return Table('', 'variant', list(columns), rows, note, csv_names=design.csv_names)
+    csv_names = design.csv_names
+    csv_names |= {f'compared with {a}': f'compared with {b}' for a, b in csv_names.items()}
+    return Table('', 'variant', list(columns), rows, note, csv_names=csv_names)
 
 
 def everything(study: Study) -> Table:
@@ -461,13 +463,15 @@ def _baseline_column(study: Study) -> dict[str, Column]:
     column: Column = {}
     for (variant, _), test in tests.items():
         failed = any(has_no_mean(study.criterion, study.compared[v]) for v in (variant, baseline))
-        if failed or not test.contrast.finite or test.contrast.equal:
-            continue
         qualifier = caveat([test])
+        if failed or not test.contrast.finite or test.contrast.equal:
+            if test.significant:  # the difference has a direction, but no size
+                column[variant] = Cell('worse' if study.criterion.is_worse(test) else 'better')
+            continue
         if not test.significant and (seeds := seeds_needed(test, max(1, undecided))):
             qualifier = f' (not significant; needs about {seeds} seeds)'
         column[variant] = Cell(by_how_much(test.contrast) + qualifier)
-    return {f'compared with {study.compared[baseline].label}': column} if column else {}
+    return {f'compared with {study.compared[baseline].label}': column}
 
 
 def _setting_columns(

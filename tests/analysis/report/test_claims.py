@@ -11,10 +11,10 @@ from analysis.load import load
 from analysis.measures import Criterion
 from analysis.report import answer_file, write
 from analysis.report.headline import headline
-from analysis.report.notes import notes, proxy_notice
-from analysis.report.page import content, render
+from analysis.report.notes import chance_notice, notes, proxy_notice
+from analysis.report.page import brief, content, render
 from analysis.report.study import Study
-from analysis.report.tables import answers, crossings, everything, scaling, settings
+from analysis.report.tables import answers, crossings, everything, frame, scaling, settings
 from simulator import run
 from simulator.cli import main
 from simulator.errors import ScenarioError
@@ -74,10 +74,53 @@ def test_a_model_given_by_its_size_has_the_notice_too(tmp_path):
         .striptags()
         .startswith(
             'For large, loss and accuracy come from a proxy model with 15 parameters; '
-            'compute time, '
             'traffic and memory are simulated for a model with 25M parameters.'
         )
     )
+
+
+@pytest.mark.parametrize(
+    ('size', 'costs'),
+    [
+        ({'flops': '1 Gflop'}, '; compute time is simulated'),
+        (
+            {'flops': '1 Gflop', 'parameters': '1M'},
+            '; compute time, traffic and memory are simulated',
+        ),
+    ],
+)
+def test_the_proxy_notice_names_only_the_costs_that_are_simulated(tmp_path, size, costs):
+    assert costs in proxy_notice(study_of(tmp_path, learning=LEARNING | {'simulate_as': size}))
+
+
+@pytest.mark.parametrize(('lr', 'is_untrained'), [(1e-9, True), (0.1, False)])
+def test_models_that_did_not_move_get_a_notice(tmp_path, lr, is_untrained):
+    learning = LEARNING | {'optimizer': {'sgd': {'lr': lr}}}
+    vary = {'learning.batch_size': [4, 8]}
+    study = study_of(tmp_path, learning=learning, vary=vary, stop={'rounds': 20})
+    assert ('did not change the test accuracy' in chance_notice(study)) == is_untrained
+
+
+def test_runs_without_the_primary_metric_are_named(tmp_path):
+    study = study_of(tmp_path, vary={'learning.data': ['iris', 'diabetes']})
+    assert 'Final test accuracy was not recorded for <b>diabetes</b>.' in ' '.join(notes(study))
+
+
+def test_the_note_on_divergence_counts_the_same_runs_as_the_table(make_study):
+    study = make_study({'slow': [0.5, 0.6], 'fast': [0.4, None]}, by='final_loss')
+    assert '1 of 2 seeds diverged' in answers(study).rows[1].cells[0].detail
+    assert 'infinity in <b>fast</b> (1 of 2 runs' in ' '.join(notes(study))
+
+
+def test_the_first_table_gives_the_privacy_budget(tmp_path):
+    private = {'privacy': {'clip': 1.0, 'noise_multiplier': 1.0, 'delta': 1e-3}}
+    variants = {'plain': {'training': 'fedavg'}, 'private': {'training': {'fedavg': private}}}
+    cluster = {'topology': {'star': {'workers': 4, 'servers': 1}}}
+    study = study_of(tmp_path, cluster=cluster, variants=variants)
+    epsilon = study.groups[1].first.summary['epsilon']
+    table = answers(study)
+    assert [row.cells[0].detail for row in table.rows] == ['', f'ε = {epsilon:.3g}']
+    assert 'δ = 0.001' in table.note
 
 
 def test_default_compression_is_shown_although_the_scenario_omits_it(proxy):
@@ -199,3 +242,31 @@ def test_an_axis_accepts_units_as_people_type_them(make_study, key, values, phra
     study = make_study(figures, vary=key, drawn=False)
     assert phrase in text_of(study)
     assert crossings(study)[0].rows[0].cells[1].text == crossing
+
+
+RULES = {'training.all_reduce.aggregation': ['geometric_median', {'bucketing': {'rule': 'median'}}]}
+
+
+def test_csv_files_keep_the_name_of_a_rule_beside_a_wrapped_one(tmp_path):
+    table = answers(study_of(tmp_path, vary=RULES, compare={'baseline': 'geometric_median'}))
+    assert 'compared with geometric median' in table.head
+    assert 'compared with geometric_median' in frame(table)
+    assert list(frame(table)['variant']) == ['geometric_median', 'Bucketing + median']
+
+
+def test_the_worst_case_table_keeps_its_names_in_csv_files(tmp_path):
+    vary = RULES | {
+        'adversary.workers.attack': ['sign_flip', 'zero'],
+        'learning.optimizer.sgd.lr': [0.1, 0.2],
+    }
+    study = study_of(
+        tmp_path,
+        cluster={'topology': {'star': {'workers': 8}}},
+        adversary={'workers': {'count': 1, 'attack': 'zero'}},
+        vary=vary,
+        compare={'by': 'worst_accuracy'},
+    )
+    table = brief(study).table
+    assert (table.rows[0].name, table.head[0]) == ('geometric median', 'learning rate 0.1')
+    assert frame(table)['rule'][0] == 'geometric_median'
+    assert 'lr 0.1' in frame(table)

@@ -57,7 +57,9 @@ def test_no_difference_from_a_baseline_includes_a_diverged_run(make_study, basel
     results = {'mean': PARTLY, 'median': STEADY}
     study = make_study(results, by='final_accuracy', compare={'baseline': baseline})
     assert text_of(study).startswith(f'{expected}of 5 seeds (0.920 in the others).')
-    assert f'compared with {baseline}' not in answers(study).head
+    table = answers(study)
+    column = table.head.index(f'compared with {baseline}')
+    assert [row.cells[column].text for row in table.rows] == ['–', '–']
 
 
 def test_a_winner_that_diverged_in_a_seed_is_not_named_without_saying_so(make_study, tmp_path):

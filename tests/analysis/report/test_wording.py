@@ -92,10 +92,12 @@ def test_a_study_in_which_everything_diverges_says_so(make_study):
     assert text_of(study) == 'Every variant diverged.'
 
 
-def test_a_comparison_column_without_a_value_is_left_out(make_study):
+def test_a_comparison_without_a_size_gives_its_direction(make_study):
     compare = {'by': 'time_to_target', 'baseline': 'slow'}
     study = make_study({'slow': [None] * 5, 'fast': FIVE}, compare=compare)
-    assert 'compared with slow' not in answers(study).head
+    table = answers(study)
+    column = table.head.index('compared with slow')
+    assert [row.cells[column].text for row in table.rows] == ['–', 'better']
 
 
 def test_long_numbers_are_rounded_in_text_but_not_in_csv_files(make_study):
@@ -139,3 +141,24 @@ def test_ties_between_the_wins_of_one_variant_are_no_change_of_winner(make_study
     figures |= {('tree', workers): [1.0 + workers % 2] for workers in range(1, 10)}
     text = text_of(make_study(figures, vary='cluster.topology.star.workers', drawn=False))
     assert 'first at 1 worker and at 9 (the table shows the winners in between).' in text
+
+
+def test_a_baseline_of_false_is_not_the_number_zero(make_study):
+    figures = {('ring', count): FIVE for count in (0, 1)}
+    compare = {'by': 'time_to_target', 'baseline': False}
+    assert make_study(figures, vary='adversary.workers.count', compare=compare).design.ends == []
+
+
+def test_a_lead_that_has_a_size_under_only_one_condition_names_it(make_study):
+    figures = {('ring', gbps): FIVE for gbps in ('1 Gb/s', '2 Gb/s')}
+    figures |= {('tree', '1 Gb/s'): [None] * 5, ('tree', '2 Gb/s'): scaled(2)}
+    text = text_of(make_study(figures, vary='cluster.link.bandwidth'))
+    assert '(1 s, versus 2 s for tree) at a bandwidth of 2 Gb/s.' in text
+
+
+def test_the_metric_is_named_if_every_variant_failed_at_the_start_of_a_sweep(make_study):
+    figures = {('ring', gbps): FIVE for gbps in ('1 Gb/s', '2 Gb/s')}
+    figures |= {('tree', '1 Gb/s'): [None] * 5, ('tree', '2 Gb/s'): scaled(2)}
+    compare = {'by': 'time_to_target', 'baseline': 'ring'}
+    text = text_of(make_study(figures, vary='cluster.link.bandwidth', compare=compare))
+    assert 'compared with ring (1 s), time to a test accuracy of 0.9 was 2.0 times' in text
