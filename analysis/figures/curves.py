@@ -139,8 +139,10 @@ def _ceiling(groups: Sequence[Group], x: CurveAxis, y: str) -> float:
 
 def _below(points: pd.DataFrame, ceiling: float) -> pd.DataFrame:
     """Replace the values above *ceiling* with NaN."""
-    heights = points[['mean', 'low', 'high']]
-    return points.assign(**dict(heights.where(heights <= ceiling).items()))
+    heights = {
+        name: points[name].where(points[name] <= ceiling) for name in ('mean', 'low', 'high')
+    }
+    return points.assign(**heights)
 
 
 def learning(

@@ -6,16 +6,16 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from math import isnan
-from typing import Any, Final
+from typing import Final
 
 from markupsafe import Markup
 
 from analysis.groups import Group, plain
+from analysis.load import Run
 from analysis.measures import Criterion, even
 from analysis.metrics.clients import deltas
 from analysis.metrics.curves import has_diverged
 from analysis.metrics.robustness import attacks, configured_f, corrupt_inputs, promises
-from analysis.metrics.scaling import simulated_model
 from analysis.naming import name_values
 from analysis.report.outcomes import where_all
 from analysis.report.stability import is_unstable
@@ -24,12 +24,11 @@ from analysis.report.transport import transport_notes
 from analysis.report.words import bold, clauses_of, message, say, series, shortlist
 from analysis.revisions import mixed_versions_warning
 from analysis.statistics import SAME, estimate
-from analysis.text import number
 from simulator.errors import as_sentence
 from simulator.measures import is_attack_key
 from simulator.notices import plural, stored_warnings
 
-__all__ = ['chance_notice', 'notes', 'proxy_notice']
+__all__ = ['chance_notice', 'notes']
 
 MAX_ITEMS: Final = 6
 """Number of variants or rules that a note lists by name."""
@@ -90,53 +89,6 @@ def _variant_names(study: Study, groups: Sequence[Group]) -> Markup:
     return shortlist([*map(bold, names)], MAX_ITEMS)
 
 
-def proxy_notice(study: Study) -> Markup:
-    """Return a notice that a large model's costs were simulated but the model was not trained.
-
-    Returns '' if no run sets `learning.simulate_as`.
-    """
-    groups = [group for group in study.groups if simulated_model(group.first)]
-    if not groups:
-        return Markup('')
-    if all('model' not in group.scenario['learning'] for group in groups):
-        return say(
-            'The runs are timing-only: compute time, traffic and memory are simulated for '
-            '{}. The optimizer is assumed to be Adam. Convergence is not simulated, so higher '
-            'throughput does not imply a shorter time to a target loss.',
-            shortlist([*dict.fromkeys(map(_simulated_model, groups))], MAX_ITEMS),
-        )
-    groups = [group for group in groups if 'model' in group.scenario['learning']]
-    trained = dict.fromkeys(map(_trained_model, groups))
-    simulated = dict.fromkeys(map(_simulated_model, groups))
-    names = dict.fromkeys(group.first.variant or group.label for group in groups)
-    subset = say('For {}, loss', shortlist([*map(bold, names)], MAX_ITEMS))
-    return say(
-        '{} and accuracy come from {}; {} simulated for {}. Use time to target to compare '
-        'algorithms, not as a forecast for the simulated model.',
-        'Loss' if len(groups) == len(study.groups) else subset,
-        shortlist([*trained], MAX_ITEMS),
-        _simulated_costs(groups),
-        shortlist([*simulated], MAX_ITEMS),
-    )
-
-
-def _simulated_costs(groups: Sequence[Group]) -> str:
-    """Name the costs that are the large model's in all *groups*, with their verb.
-
-    A model that is given by its size replaces only the costs for which it has a number.
-    """
-    models = filter(None, (simulated_model(group.first) for group in groups))
-    sizes = [options for name, options in models if name == 'size']
-    has_flops, has_parameters = (
-        all(options.get(key) for options in sizes) for key in ('flops', 'parameters')
-    )
-    if has_flops and has_parameters:
-        return 'compute time, traffic and memory are'
-    if has_flops or has_parameters:
-        return 'compute time is' if has_flops else 'traffic and memory are'
-    return 'some costs are'
-
-
 def chance_notice(study: Study) -> Markup:
     """Return a notice if variants are ranked by accuracy although none of them learned anything."""
     design, criterion = study.design, study.criterion
@@ -169,40 +121,6 @@ def _is_at_chance(criterion: Criterion, group: Group) -> bool:
     if not majority or group.first.summary.get('rounds') == 1:  # one round only measures a step
         return False
     return bool(estimate(criterion.completed(group)).mean <= majority + SAME)
-
-
-def _trained_model(group: Group) -> str:
-    size = (group.first.manifest.get('model') or {}).get('parameters')
-    return f'a proxy model with {_format_model_size(size)}' if size else 'a small proxy model'
-
-
-def _simulated_model(group: Group) -> str:
-    name, options = simulated_model(group.first) or ('', {})
-    manifest = group.first.manifest
-    profile = manifest.get('simulate_as') or manifest.get('stands_for') or {}
-    size = profile.get('parameters') or options.get('parameters')
-    if name == 'size':
-        return (
-            f'a model with {_format_model_size(size)}'
-            if size
-            else 'a model with a different FLOP count'
-        )
-    if adapters := profile.get('adapter_parameters'):
-        return (
-            f'{name} with {_format_model_size(size)}, frozen under LoRA adapters with '
-            f'{_format_model_size(adapters)}'
-        )
-    return f'{name} with {_format_model_size(size)}' if size else name
-
-
-def _format_model_size(size: Any) -> str:
-    """Format a model size as text, such as `1.3 billion parameters`."""
-    if isinstance(size, str):
-        return f'{size} parameters'
-    for unit, name in ((1e12, 'trillion'), (1e9, 'billion'), (1e6, 'million')):
-        if size >= unit:
-            return f'{number(size / unit)} {name} parameters'
-    return f'{number(size)} parameters'
 
 
 def _note_mixed_versions(study: Study) -> Markup | None:
@@ -352,6 +270,25 @@ def _metric_missing(study: Study) -> Markup | None:
     return say(template, subject, _variant_names(study, groups), message('`compare.by`'))
 
 
+def _earlier_checkpoint(study: Study) -> Markup | None:
+    """Explain why the final values of some runs differ from the end of their learning curves."""
+    groups = [group for group in study.groups if any(map(_keeps_earlier_model, group.runs))]
+    if not groups or not study.criterion.by.startswith('final_'):
+        return None
+    return say(
+        'The final values of {} are those of the best checkpoint on the validation set, not the '
+        'end of the learning curve. {} reports the last round.',
+        _variant_names(study, groups),
+        message('`learning.validation.keep: last`'),
+    )
+
+
+def _keeps_earlier_model(run: Run) -> bool:
+    validation = (run.scenario.get('learning') or {}).get('validation') or {}
+    best, last = run.summary.get('best_round'), run.summary.get('rounds')
+    return validation.get('keep') == 'best' and best is not None and best != last
+
+
 def _unequal_deltas(study: Study) -> Markup | None:
     values = [f'{delta:g}' for delta in deltas(study.groups)]
     template = 'The epsilons are not directly comparable, because their deltas differ ({}).'
@@ -452,6 +389,7 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _unequal_samples,
     _incomparable,
     _metric_missing,
+    _earlier_checkpoint,
     _unequal_deltas,
     _default_f,
     _note_tuning,

@@ -28,8 +28,9 @@ from analysis.report.explanation import explanation
 from analysis.report.figures import Figure, sample
 from analysis.report.headline import headline
 from analysis.report.main_figure import answer
-from analysis.report.notes import chance_notice, notes, proxy_notice
+from analysis.report.notes import chance_notice, notes
 from analysis.report.protocol import describe_checkpoint, describe_protocol
+from analysis.report.proxy import proxy_notice
 from analysis.report.study import Study
 from analysis.report.tables import (
     Table,

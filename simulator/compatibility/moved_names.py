@@ -102,6 +102,7 @@ MOVED: dict[str, str] = {
     'simulator.catalogue.calls:handed': 'simulator.catalogue.calls:format_arguments',
     'analysis.design:called': 'analysis.design:name_values',
     'analysis.design:with_rule_names': 'analysis.naming:with_rule_names',
+    'analysis.report.notes:proxy_notice': 'analysis.report.proxy:proxy_notice',
     'analysis.figures.marks:plotted': 'analysis.figures.marks:serialize_lines',
     'analysis.figures.style:styled': 'analysis.figures.style:use_report_style',
     'analysis.groups:superseded': 'analysis.groups:split_superseded',

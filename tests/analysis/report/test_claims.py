@@ -11,8 +11,9 @@ from analysis.load import load
 from analysis.measures import Criterion
 from analysis.report import answer_file, write
 from analysis.report.headline import headline
-from analysis.report.notes import chance_notice, notes, proxy_notice
+from analysis.report.notes import chance_notice, notes
 from analysis.report.page import brief, content, render
+from analysis.report.proxy import proxy_notice
 from analysis.report.study import Study
 from analysis.report.tables import answers, crossings, everything, frame, scaling, settings
 from simulator import run
@@ -270,3 +271,19 @@ def test_the_worst_case_table_keeps_its_names_in_csv_files(tmp_path):
     assert (table.rows[0].name, table.head[0]) == ('geometric median', 'learning rate 0.1')
     assert frame(table)['rule'][0] == 'geometric_median'
     assert 'lr 0.1' in frame(table)
+
+
+@pytest.mark.parametrize('keep', ['best', 'last'])
+def test_a_note_says_if_the_final_value_is_not_the_end_of_the_curve(tmp_path, keep):
+    overfitting = {
+        'optimizer': {'adam': {'lr': 0.5}},
+        'validation': {'keep': keep, 'by': 'accuracy'},
+    }
+    study = study_of(
+        tmp_path,
+        learning=LEARNING | overfitting,
+        stop={'rounds': 30},
+        evaluate={'every': '1 round'},
+    )
+    assert study.runs[0].summary['best_round'] < 30
+    assert ('best checkpoint' in ' '.join(notes(study))) == (keep == 'best')
