@@ -275,13 +275,13 @@ def test_the_worst_case_table_keeps_its_names_in_csv_files(tmp_path):
 
 @pytest.mark.parametrize('keep', ['best', 'last'])
 def test_a_note_says_if_the_final_value_is_not_the_end_of_the_curve(tmp_path, keep):
-    overfitting = {
+    changes = {
         'optimizer': {'adam': {'lr': 0.5}},
-        'validation': {'keep': keep, 'by': 'accuracy'},
+        'validation': {'fraction': 0.2, 'keep': keep, 'by': 'accuracy'},
     }
     study = study_of(
         tmp_path,
-        learning=LEARNING | overfitting,
+        learning=LEARNING | changes,
         stop={'rounds': 30},
         evaluate={'every': '1 round'},
     )
