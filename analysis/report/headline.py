@@ -244,7 +244,9 @@ def _along_axis(study: Study) -> list[Markup]:
     for before, lead in pairwise(shown):
         name = '' if lead.variant == before.variant else bold(design.variants[lead.variant]) + ' '
         parts.append(say('{}{}', name, _range(design, lead)))
-    between = ' (the table shows the winners in between)' if len(shown) < len(ranges) else ''
+    omitted = dict.fromkeys(lead.variant for lead in ranges if lead not in shown)
+    names = shortlist([bold(design.variants[variant]) for variant in omitted])
+    between = say(' ({} also won at some values in between)', names) if omitted else ''
     undecided = _undecided(study, lambda verdict: verdict.winner is None)
     return [say('{}{}.', series(parts), between), *after, *undecided]
 

@@ -176,7 +176,7 @@ def _heat_map_figure(
         values[place] = criterion.mean(g)
         if criterion.diverged(g):  # its last loss may be finite, but must not get a color
             values[place] = -np.inf if best == 'highest' else np.inf
-        if not np.isfinite(values[place]):
+        if np.isinf(values[place]):
             instead[place] = criterion.format_mean(g)
     draw = partial(
         heat_map, values=values.tolist(), rows=rows, columns=columns, kind=kind, best=best,

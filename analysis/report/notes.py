@@ -14,9 +14,10 @@ from analysis.groups import Group, plain
 from analysis.load import Run
 from analysis.measures import Criterion, even
 from analysis.metrics.clients import deltas
-from analysis.metrics.curves import has_diverged
+from analysis.metrics.curves import curve, has_diverged
 from analysis.metrics.robustness import attacks, configured_f, corrupt_inputs, promises
 from analysis.naming import name_values
+from analysis.report.main_figure import CURVES
 from analysis.report.outcomes import where_all
 from analysis.report.stability import is_unstable
 from analysis.report.study import Study
@@ -94,7 +95,7 @@ def chance_notice(study: Study) -> Markup:
     design, criterion = study.design, study.criterion
     if criterion.by not in ('final_accuracy', 'worst_accuracy') or len(design.groups) < 2:
         return Markup('')
-    if all(_is_unchanged(group) for group in design.groups):
+    if all(map(_is_unchanged, study.runs)):
         return say('Training did not change the test accuracy by more than {}.', UNCHANGED)
     if len(design.variants) < 2:
         return Markup('')
@@ -109,10 +110,12 @@ def chance_notice(study: Study) -> Markup:
     return say('No variant did better than always predicting the majority class{}.', where)
 
 
-def _is_unchanged(group: Group) -> bool:
-    """Return whether a group's mean accuracy is about the same as before training."""
-    accuracy = Criterion((group,), 'final_accuracy')
-    return abs(accuracy.mean(group) - accuracy.before(group)) <= UNCHANGED
+def _is_unchanged(run: Run) -> bool:
+    """Return whether a run's accuracy stayed at its value before training in every evaluation."""
+    records = curve(run)
+    if 'test_accuracy' not in records or len(records) < 2 or records['rounds'].iloc[0]:
+        return False
+    return bool(records['test_accuracy'].max() - records['test_accuracy'].min() <= UNCHANGED)
 
 
 def _is_at_chance(criterion: Criterion, group: Group) -> bool:
@@ -273,7 +276,7 @@ def _metric_missing(study: Study) -> Markup | None:
 def _earlier_checkpoint(study: Study) -> Markup | None:
     """Explain why the final values of some runs differ from the end of their learning curves."""
     groups = [group for group in study.groups if any(map(_keeps_earlier_model, group.runs))]
-    if not groups or not study.criterion.by.startswith('final_'):
+    if not groups or study.criterion.by not in CURVES:
         return None
     return say(
         'The final values of {} are those of the best checkpoint on the validation set, not the '

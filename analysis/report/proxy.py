@@ -9,6 +9,7 @@ from markupsafe import Markup
 
 from analysis.groups import Group
 from analysis.metrics.scaling import simulated_model
+from analysis.naming import component_name
 from analysis.report.notes import MAX_ITEMS
 from analysis.report.study import Study
 from analysis.report.words import bold, say, shortlist
@@ -50,10 +51,10 @@ def proxy_notice(study: Study) -> Markup:
 def _simulated_costs(groups: Sequence[Group]) -> str:
     """Name the costs that are the large model's in all *groups*, with their verb.
 
-    A model that is given by its size replaces only the costs for which it has a number.
+    A size without a `profile` replaces only the costs for which it has a number.
     """
     models = filter(None, (simulated_model(group.first) for group in groups))
-    sizes = [options for name, options in models if name == 'size']
+    sizes = [options for name, options in models if name == 'size' and not options.get('profile')]
     has_flops, has_parameters = (
         all(options.get(key) for options in sizes) for key in ('flops', 'parameters')
     )
@@ -74,6 +75,8 @@ def _simulated_model(group: Group) -> str:
     manifest = group.first.manifest
     profile = manifest.get('simulate_as') or manifest.get('stands_for') or {}
     size = profile.get('parameters') or options.get('parameters')
+    if name == 'size' and (base := options.get('profile')):
+        name = f'a model like {component_name(base) or base}'
     if name == 'size':
         return (
             f'a model with {_format_model_size(size)}'

@@ -84,6 +84,8 @@ def test_a_model_given_by_its_size_has_the_notice_too(tmp_path):
     ('size', 'costs'),
     [
         ({'flops': '1 Gflop'}, '; compute time is simulated'),
+        ({'profile': 'resnet50', 'parameters': '1M'}, 'time, traffic and memory are simulated'),
+        ({'profile': 'resnet50', 'precision': 'float16'}, 'simulated for a model like resnet50'),
         (
             {'flops': '1 Gflop', 'parameters': '1M'},
             '; compute time, traffic and memory are simulated',
@@ -100,6 +102,15 @@ def test_models_that_did_not_move_get_a_notice(tmp_path, lr, is_untrained):
     vary = {'learning.batch_size': [4, 8]}
     study = study_of(tmp_path, learning=learning, vary=vary, stop={'rounds': 20})
     assert ('did not change the test accuracy' in chance_notice(study)) == is_untrained
+
+
+def test_a_kept_initial_model_is_not_said_to_be_unchanged(tmp_path):
+    """The accuracy rises, but the validation loss is lowest before training."""
+    learning = LEARNING | {'optimizer': {'sgd': {'lr': 50}}, 'validation': {'fraction': 0.2}}
+    vary = {'learning.batch_size': [4, 8]}
+    study = study_of(tmp_path, learning=learning, vary=vary, stop={'rounds': 12})
+    assert {run.summary['best_round'] for run in study.runs} == {0}
+    assert not chance_notice(study)
 
 
 def test_runs_without_the_primary_metric_are_named(tmp_path):

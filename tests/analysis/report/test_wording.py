@@ -140,7 +140,14 @@ def test_ties_between_the_wins_of_one_variant_are_no_change_of_winner(make_study
     figures = {('ring', workers): [1.0] for workers in range(1, 10)}
     figures |= {('tree', workers): [1.0 + workers % 2] for workers in range(1, 10)}
     text = text_of(make_study(figures, vary='cluster.topology.star.workers', drawn=False))
-    assert 'first at 1 worker and at 9 (the table shows the winners in between).' in text
+    assert 'first at 1 worker and at 9 (ring also won at some values in between).' in text
+
+
+def test_a_variant_that_wins_only_inside_a_long_sweep_is_named(make_study):
+    figures = {('ring', workers): [2.0] for workers in range(1, 13)}
+    figures |= {('tree', workers): [1.0 if workers % 3 == 2 else 3.0] for workers in range(1, 13)}
+    text = text_of(make_study(figures, vary='cluster.topology.star.workers', drawn=False))
+    assert '(tree and ring also won at some values in between).' in text
 
 
 def test_a_baseline_of_false_is_not_the_number_zero(make_study):
