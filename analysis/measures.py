@@ -272,6 +272,11 @@ class Criterion:
         return 'the number of ' * is_plural + self.title.replace(', σ', ' (in σ)')
 
     @property
+    def capitalized_subject(self) -> str:
+        """The `subject` for the start of a sentence."""
+        return self.subject[:1].upper() + self.subject[1:]
+
+    @property
     def superlative(self) -> str:
         """The best value as a noun phrase, such as 'lowest number of bytes sent'."""
         return f'{self.measure.best} {self.subject.removeprefix("the ")}'

@@ -21,6 +21,7 @@ from analysis.figures.style import (
     name_rows,
 )
 from analysis.groups import Group
+from analysis.measures import run_target
 from analysis.metrics import ON_PATH, call_seconds, critical_shares, use_over_time
 from analysis.metrics.critical import mean_round_seconds
 from analysis.text import quantity, share
@@ -97,8 +98,7 @@ def _row_name(g: Group) -> str:
     reached = (run.summary.get('rounds_to_target') for run in g.runs)
     rounds = [count for count in reached if count is not None]
     if not rounds:
-        has_target = any(g.first.summary.get(key) is not None for key in ('target', 'target_loss'))
-        return f'{g.label}\ntarget missed' if has_target else g.label
+        return g.label if run_target(g.first) is None else f'{g.label}\ntarget missed'
     if missed := len(g.runs) - len(rounds):
         return f'{g.label}\n{missed} of {len(g.runs)} missed target'
     return f'{g.label}\ntarget in round {np.mean(rounds):,.0f}'

@@ -262,12 +262,14 @@ def _undecided(study: Study, is_open: Callable[[Verdict], bool]) -> list[Markup]
         by_claim = {NO_WINNER: sorted(place for places in by_claim.values() for place in places)}
     clauses = []
     for claim, places in by_claim.items():
-        level = study.named(by_place[places[0]].level)
-        sized = claim + lead_remark(study, places)
-        if claim not in (sized, NO_WINNER) and len(places) == 1:  # name each variant only once
+        remark = lead_remark(study, places)
+        if remark and claim != NO_WINNER and len(places) == 1:  # name each variant only once
+            level = study.named(by_place[places[0]].level)
             names = series([_with_value(study.criterion, group) for group in level])
-            sized = say('{} did not differ significantly', names)
-        clauses.append(say('{}, {}', where_all(study.design, places), sized))
+            result = say('{} did not differ significantly', names)
+        else:
+            result = claim + remark
+        clauses.append(say('{}, {}', where_all(study.design, places), result))
     return [clauses_of(clauses) + '.'] if clauses else []
 
 

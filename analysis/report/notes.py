@@ -269,8 +269,8 @@ def _metric_missing(study: Study) -> Markup | None:
     if not 0 < len(groups) < len(study.groups):
         return None
     template = '{} was not recorded for {}. To include these runs, set {} to another metric.'
-    subject = criterion.subject[0].upper() + criterion.subject[1:]
-    return say(template, subject, _variant_names(study, groups), message('`compare.by`'))
+    names = _variant_names(study, groups)
+    return say(template, criterion.capitalized_subject, names, message('`compare.by`'))
 
 
 def _earlier_checkpoint(study: Study) -> Markup | None:

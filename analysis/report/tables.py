@@ -541,8 +541,7 @@ def _note(study: Study, *, bold: bool) -> str:
     if deterministic:
         if not study.compared:  # the table shows no other metric
             return f'{note}The values do not depend on the seed.'
-        subject = criterion.subject
-        note += f'{subject[0].upper()}{subject[1:]} does not depend on the seed. '
+        note += f'{criterion.capitalized_subject} does not depend on the seed. '
     if counts[-1] == 1:
         return f'{note}One seed.'
     note += f'Mean ± standard deviation over {seeds} seeds.'
