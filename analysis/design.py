@@ -519,4 +519,6 @@ def _is_baseline(value: Any, baseline: Any) -> bool:
         return baseline in (value, component_name(value)) or (
             is_wrapper(value) and baseline in value
         )
-    return bool(baseline == value) and isinstance(baseline, bool) == isinstance(value, bool)
+    if isinstance(baseline, bool):
+        return baseline is value
+    return bool(baseline == value)  # older versions select `false` with a baseline of 0

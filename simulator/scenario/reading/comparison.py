@@ -60,7 +60,9 @@ def read_comparison(
     values = [value.plain() for key, axis in varied.items() if key != 'seed' for value in axis]
     known = [*variants, *map(_name, values)]
     baseline = settings.get('baseline')
-    if baseline is not None and baseline not in known:
+    # `false` equals 0, but does not select it
+    candidates = [v for v in known if isinstance(v, bool)] if isinstance(baseline, bool) else known
+    if baseline is not None and baseline not in candidates:
         names = [name if isinstance(name, str) else json.dumps(name, default=str) for name in known]
         guess = closest(str(baseline), {name: name for name in names if name != baseline})
         advice = question(guess) or valid('baselines', dict.fromkeys(names))

@@ -204,6 +204,12 @@ def test_a_misspelled_column_is_rejected(tmp_path):
         study_of(tmp_path, compare={'by': 'test_acuracy'})
 
 
+def test_a_baseline_of_false_is_rejected_if_only_numbers_are_varied(tmp_path):
+    vary = {'learning.optimizer.sgd.momentum': [0, 0.9]}
+    with pytest.raises(ScenarioError, match='neither a variant nor a varied value'):
+        study_of(tmp_path, vary=vary, compare={'baseline': False})
+
+
 def test_a_column_has_one_duration_unit(make_study):
     study = make_study({'fast': [1777.0], 'slow': [24898.0], 'never': [None]})
     assert column(everything(study), 'time to target') == ['0.494 h', '6.92 h', 'never']

@@ -156,6 +156,13 @@ def test_a_baseline_of_false_is_not_the_number_zero(make_study):
     assert make_study(figures, vary='adversary.workers.count', compare=compare).design.ends == []
 
 
+def test_a_baseline_of_zero_still_selects_false(make_study):
+    figures = {('', False): scaled(2), ('', True): FIVE}
+    compare = {'by': 'time_to_target', 'baseline': 0}
+    study = make_study(figures, vary='learning.optimizer.sgd.nesterov', compare=compare)
+    assert text_of(study).startswith('Compared with nesterov off (2 s)')
+
+
 def test_a_lead_that_has_a_size_under_only_one_condition_names_it(make_study):
     figures = {('ring', gbps): FIVE for gbps in ('1 Gb/s', '2 Gb/s')}
     figures |= {('tree', '1 Gb/s'): [None] * 5, ('tree', '2 Gb/s'): scaled(2)}
