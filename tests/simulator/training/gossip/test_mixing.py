@@ -198,6 +198,7 @@ def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, ov
     rule, protocol = {'trimmed_mean': {'f': 2}}, {'epidemic': {'receivers': 2}}
     [found] = problems(info, protocol, rule, overlay)
     assert found.startswith('trimmed_mean requires n >= 2f + 1')
+    assert found.count('trimmed_mean') == 1
     assert found.endswith(f'{words}.')
 
 
