@@ -10,7 +10,6 @@ from simulator.learning.arrays import Floats
 
 MAX_GAIN = 0.1  # fraction of a round, or of the whole run
 MIN_AFFECTED = 0.1  # fraction of the rounds
-MAX_ROUNDS = 1000  # that are examined one by one
 
 
 class _Gain(NamedTuple):
@@ -30,15 +29,22 @@ class Overbooking:
         self._cluster = cluster
         self._gained = cluster.fabric.overbooked_seconds.copy()
         self._since = 0.0
-        self._rounds: list[_Gain] = []
+        self._rounds = 0
+        self._affected_rounds = 0
+        self._worst_round = _Gain(0.0, 0)
 
     def round_done(self) -> None:
         """Record the gain of the round that has just ended."""
         now = self._cluster.clock.now
-        if len(self._gained) and len(self._rounds) < MAX_ROUNDS and now > self._since:
-            gained = self._cluster.fabric.overbooked_seconds.copy()
-            self._rounds.append(_largest(gained - self._gained, now - self._since))
-            self._gained, self._since = gained, now
+        if not len(self._gained) or now <= self._since:
+            return
+        gained = self._cluster.fabric.overbooked_seconds.copy()
+        gain = _largest(gained - self._gained, now - self._since)
+        self._gained, self._since = gained, now
+        self._rounds += 1
+        if gain.fraction > MAX_GAIN:
+            self._affected_rounds += 1
+            self._worst_round = max(self._worst_round, gain)
 
     def warn(self) -> None:
         """Warn if the run, or a tenth of its rounds, would really take over 10 % longer."""
@@ -46,11 +52,10 @@ class Overbooking:
         if not len(self._gained) or not cluster.clock.now:
             return
         gain, period = _largest(cluster.fabric.overbooked_seconds, cluster.clock.now), 'this run'
-        affected = [gain for gain in self._rounds if gain.fraction > MAX_GAIN]
         if gain.fraction <= MAX_GAIN:
-            if not affected or len(affected) < MIN_AFFECTED * len(self._rounds):
+            if self._affected_rounds < max(1, MIN_AFFECTED * self._rounds):
                 return
-            gain, period = max(affected), 'a round'
+            gain, period = self._worst_round, 'a round'
         source, target = cluster.network.source[gain.link], cluster.network.target[gain.link]
         warn(
             f'The link from node {source} to node {target} carried more than its capacity, because '

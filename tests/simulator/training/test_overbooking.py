@@ -1,8 +1,13 @@
 """A run warns if `fair` sharing has overbooked a link."""
 
+from types import SimpleNamespace
+
+import numpy as np
 import pytest
 
 from simulator import run
+from simulator.diagnostics.notices import collect_warnings
+from simulator.training.diagnosis.overbooking import Overbooking
 
 
 def fan_out(folder, algorithm_name, unit='ms', bandwidth='1 Gb/s', repeat=1, **cluster):
@@ -53,3 +58,31 @@ def test_a_long_pause_does_not_hide_overbooked_rounds(tmp_path):
     summary = fan_out(tmp_path, 'broadcast', repeat=4, faults=[outage])
     assert summary['simulated_seconds'] > 100
     assert any('a round would take up to' in warning for warning in summary['doubts'])
+
+
+def warnings_after(rounds):
+    """Return the warnings of a run whose rounds each last 1 s and gain the given seconds."""
+    cluster = SimpleNamespace(
+        clock=SimpleNamespace(now=0.0),
+        fabric=SimpleNamespace(overbooked_seconds=np.zeros(2)),
+        network=SimpleNamespace(source=[0, 1], target=[2, 2]),
+    )
+    overbooking = Overbooking(cluster)
+    for gain in rounds:
+        cluster.clock.now += 1.0
+        cluster.fabric.overbooked_seconds[1] += gain
+        overbooking.round_done()
+    with collect_warnings() as messages:
+        overbooking.warn()
+    return messages
+
+
+def test_late_overbooked_rounds_warn():
+    """An eighth of the rounds are affected, but the run as a whole gains only 3 %."""
+    [warning] = warnings_after([0.0] * 2100 + [0.5] + [0.25] * 299)
+    assert 'from node 1 to node 2' in warning
+    assert 'a round would take up to 50 % longer' in warning
+
+
+def test_early_overbooked_rounds_count_against_all_rounds():
+    assert not warnings_after([0.25] * 200 + [0.0] * 2200)
