@@ -24,8 +24,8 @@ class TrainingProperties(Properties):
 
     All are optional. They are listed in these groups:
 
-    - Kind of workload: `learns`, `timeless`, `federated`, `sharded`, `splits_model`,
-      `micro_batches`, `shards`.
+    - Kind of workload: `learns`, `timeless`, `federated`, `asynchronous`, `sharded`,
+      `splits_model`, `micro_batches`, `shards`.
     - Options: `defaults`, `option_names`, `steps_option`, `accepts_all_options`.
     - Checks before a run: `check`, `uses_device_kinds`, `unused_settings`.
     - Predictions: `predict`, `bytes_formulas`, `traffic`, `memory`, `steps_per_round`.
@@ -42,6 +42,10 @@ class TrainingProperties(Properties):
         Whether it only operates on vectors and depends on the cluster only for the worker count.
     federated : bool
         Whether the run records per-client results: accuracy, labels, traffic and wasted work.
+    asynchronous : bool or callable
+        Whether the workers of an `@algorithm` run without a barrier, or ``(workers, **own options)
+        -> bool``. Links are then shared unequally from the start, instead of from the first stale
+        update or `Node.updated`.
     sharded : bool
         Whether each server keeps one slice of the model.
     splits_model : bool
@@ -137,6 +141,7 @@ class TrainingProperties(Properties):
     learns: bool = True
     timeless: bool = False
     federated: bool = False
+    asynchronous: bool | Callable[..., bool] = False
     sharded: bool = False
     splits_model: bool = False
     micro_batches: Callable[..., int] = lambda **_: 1

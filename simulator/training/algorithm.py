@@ -143,7 +143,7 @@ class Algorithm:
         shared = {name: value for name, value in options.items() if name not in self.own}
         programs = self._build(len(experiment.workers), **own)
         costs = GroupCosts if experiment.groups else ComputeCosts
-        settings = self._settings(shared, own, programs)
+        settings = self._settings(shared, own, programs, len(experiment.workers))
         runtime = Runtime(experiment, programs, settings, costs)
         clients = None
         if self._declared.federated:
@@ -189,7 +189,7 @@ class Algorithm:
         return resolved
 
     def _settings(
-        self, shared: Mapping[str, Any], own: Mapping[str, Any], programs: Programs
+        self, shared: Mapping[str, Any], own: Mapping[str, Any], programs: Programs, workers: int
     ) -> Settings:
         settings = {name: value for name, value in shared.items() if value is not None}
         aggregation = settings.pop('aggregation', None)
@@ -199,6 +199,7 @@ class Algorithm:
         settings |= {name: value for name, value in programs.settings.items() if value is not None}
         settings |= resolve_exchange(**{'exchange': 'auto', **settings})
         declared = self._declared
+        asynchronous = declared.asynchronous
         return Settings(
             **settings,
             center=declared.center,
@@ -206,6 +207,7 @@ class Algorithm:
             notes_quorums=declared.notes_quorums,
             federated=declared.federated,
             if_withheld=declared.if_withheld(**own),
+            asynchronous=asynchronous(workers, **own) if callable(asynchronous) else asynchronous,
         )
 
     def _renamed(self, options: Mapping[str, Any]) -> dict[str, Any]:

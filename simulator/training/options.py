@@ -118,6 +118,8 @@ class Settings:
         The weights of the mixing matrix.
     sharded, center, notes_quorums, federated
         See `TrainingProperties`.
+    asynchronous : bool
+        Whether the algorithm declares that its workers run without a barrier.
     if_withheld : str
         The remedy to suggest if a federated run stalls because clients withhold their updates.
     """
@@ -152,6 +154,7 @@ class Settings:
     notes_quorums: bool = False
     federated: bool = False
     if_withheld: str = ''
+    asynchronous: bool = False
 
     @property
     def one_step(self) -> bool:

@@ -21,7 +21,6 @@ from simulator.signatures import Choice
 from simulator.training.algorithm import algorithm
 from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime import Message, Node, Steps, joined
-from simulator.training.runtime.node import experiment_of
 from simulator.units import Seconds
 
 BSP = CLOCKS.choice('bsp')
@@ -211,6 +210,13 @@ def clock_rule(sync: Choice, workers: int, buffer: int | None) -> ClockRule:
     return bsp(workers) if rule.lockstep and buffer is None else rule
 
 
+def is_asynchronous(
+    workers: int, *, sync: Choice = BSP, buffer: int | None = None, **_: Any
+) -> bool:
+    """Return whether the workers run without a barrier."""
+    return not clock_rule(sync, workers, buffer).synchronous
+
+
 def tolerates_withheld(info: RunInfo, *, sync: Choice, buffer: int | None, **_: Any) -> int | None:
     """Return how many workers can withhold their gradients without a stall, or None for any."""
     rule = clock_rule(sync, info.workers, buffer)
@@ -281,6 +287,7 @@ def worker(node: Node) -> Steps:
         'server': ('receive', 'aggregate', 'apply', 'send'),
     },
     vector_names={'worker': ('gradient',), 'server': ()},
+    asynchronous=is_asynchronous,
     sharded=True,
     tolerates_withheld=tolerates_withheld,
     if_withheld=lambda **_: (
@@ -348,7 +355,8 @@ def parameter_server(
     tracker = WorkerTracker(rule, node.workers, buffer, buffer_staleness)
     staleness, deadline = 0, None
     can_be_stale = rule.collects < len(node.workers) or rule.timeout is not None
-    declare_synchrony(node, rule, can_be_stale=can_be_stale)
+    if not can_be_stale:
+        node.metric('staleness', 0, listed=False)
     required = None  # gradients per update, if too few workers are online to fill the buffer
     while node.running:
         can_update = required is None or required <= len(node.online)
@@ -377,14 +385,6 @@ def parameter_server(
             node.finish() if rule.synchronous else node.updated()
         else:
             fail_if_buffer_cannot_fill(node, tracker, buffer)
-
-
-def declare_synchrony(node: Node, rule: ClockRule, *, can_be_stale: bool) -> None:
-    """Report what the policy implies before the first transfer."""
-    if not rule.synchronous:
-        experiment_of(node).cluster.mark_asynchronous()
-    if not can_be_stale:
-        node.metric('staleness', 0, listed=False)
 
 
 def fail_if_buffer_cannot_fill(node: Node, tracker: WorkerTracker, buffer: int | None) -> None:

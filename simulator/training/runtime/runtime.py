@@ -311,6 +311,8 @@ class Runtime:
         """Run the simulation to the end, and return the values for the run's summary."""
         experiment = self.experiment
         nodes = self.roster.nodes
+        if self.settings.asynchronous:
+            experiment.cluster.mark_asynchronous()
         if servers := sorted({nodes[id_].device for id_ in self.servers if id_ in nodes}):
             experiment.transport.expect(servers, experiment.workers)
         else:

@@ -118,6 +118,25 @@ def test_a_custom_algorithm_that_applies_stale_updates_itself_drifts_apart(tmp_p
     assert 1.6 < seconds(tmp_path, immediate, rounds=60)[0] / 60 < 2.3  # as measured for ASP
 
 
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ('declared', 'spread'),
+    [(True, 0.2), (False, 0), (lambda workers, *, limit: workers > limit, 0.2)],
+    ids=['true', 'false', 'callable'],
+)
+def test_a_declared_lack_of_a_barrier_applies_from_the_start(tmp_path, declared, spread):
+    @algorithm(worker=worker, asynchronous=declared)
+    def summing(node, *, limit: int = 3):
+        """Use no stale gradient, so that only the declaration can matter."""
+        for _ in node.rounds():
+            node.send(node.workers, model=node.model)
+            node.apply((yield node.aggregate((yield node.collect('gradient', limit)))))
+
+    first = seconds(tmp_path, summing, rounds=1)
+    assert first == seconds(tmp_path, summing, rounds=1, sharing_spread=spread)
+    assert first != seconds(tmp_path, summing, rounds=1, sharing_spread=0.2 - spread)
+
+
 def test_a_custom_algorithm_that_sums_fresh_updates_itself_stays_exact(tmp_path):
     @algorithm(worker=worker)
     def summing(node):
