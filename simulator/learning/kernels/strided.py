@@ -50,7 +50,8 @@ TILE_ROWS = 6
 """Rows of a tile. More would evict each other from the L1 cache if they are 4 KiB apart."""
 
 _SHORT_ROWS = 4
-_TILE_VECTORS = 4 if LANES == 16 else 2  # 24 sums in 32 registers, or 12 in 16
+_TILE_SUMS = 24 if LANES == 16 else 12  # in 32 or 16 registers
+_TILE_VECTORS = 4 if LANES == 16 else 3
 _CACHE_LINE = 64
 
 
@@ -105,6 +106,15 @@ def _emit_prefetch(builder: Any, pointer: Any, offset: Any) -> None:
     builder.call(
         cgutils.get_or_insert_function(builder.module, kind, 'llvm.prefetch.p0'), arguments
     )
+
+
+def _prevent_unrolling(branch: Any) -> None:
+    """Mark the loop that *branch* repeats. Unrolled, a tile would run out of registers."""
+    module = branch.module
+    option = module.add_metadata(['llvm.loop.unroll.disable'])
+    loop = ir.MDValue(module, [], name=str(len(module.metadata)))
+    loop.operands = loop, option  # LLVM identifies a loop by a node that refers to itself
+    branch.set_metadata('llvm.loop', loop)
 
 
 class _Columns:
@@ -173,6 +183,8 @@ def _tile(height: int, vectors: int) -> Any:
                 factor = emit_broadcast(builder, builder.load(builder.gep(source, [column])))
                 for vector, total in zip(line, totals, strict=True):
                     builder.store(emit_fma(builder, factor, vector, builder.load(total)), total)
+            body = builder.block
+        _prevent_unrolling(body.terminator)
         for index, totals in zip(indices, sums, strict=True):
             columns.store(row_start(out, index), [builder.load(total) for total in totals])
 
@@ -192,8 +204,10 @@ def _compute_tile(operands: Any, rows: int, vectors: int) -> None:
     is_tall = rows > _SHORT_ROWS
     if vectors == 1:
         _tall_by_one(operands) if is_tall else _short_by_one(operands)
-    elif _TILE_VECTORS == 2 or vectors == 2:
+    elif vectors == 2:
         _tall_by_two(operands) if is_tall else _short_by_two(operands)
+    elif _TILE_VECTORS == 3:
+        _short_by_three(operands)
     elif vectors == 3:
         _tall_by_three(operands) if is_tall else _short_by_three(operands)
     else:
@@ -214,7 +228,7 @@ def _product(
     panels = (vectors + _TILE_VECTORS - 1) // _TILE_VECTORS
     pace = fetched = 0  # in bytes; spreading the prefetches hides them behind the arithmetic
     if prefetch[1]:
-        iterations = panels * ((height + TILE_ROWS - 1) // TILE_ROWS) * depth
+        iterations = (height * vectors + _TILE_SUMS - 1) // _TILE_SUMS * depth
         pace = min(2 * _CACHE_LINE, (4 * int(prefetch[1]) + iterations - 1) // iterations)
     column = 0
     while panels:
@@ -223,9 +237,10 @@ def _product(
         while count * panels > vectors:
             count -= 1
         columns, row = min(count * LANES, width - column), 0
+        tallest = TILE_ROWS if TILE_ROWS * count <= _TILE_SUMS else _SHORT_ROWS
         while row < height:
             rows = height - row
-            rows = _SHORT_ROWS if TILE_ROWS < rows <= 2 * _SHORT_ROWS else min(rows, TILE_ROWS)
+            rows = _SHORT_ROWS if TILE_ROWS < rows <= 2 * _SHORT_ROWS else min(rows, tallest)
             operands = (
                 (at(left[0], row * left[1]), left[1], left[2]),
                 (at(right[0], column), right[1]),
