@@ -17,9 +17,6 @@ Values = TypeVar('Values', bound=NDArray[Any])
 CACHE = 8 * 1024**2
 """Working-set limit in bytes per chunk of workers: about one core's share of the outer caches."""
 
-BLOCK = 2**15
-"""Elements per block of a long vector, so that a few blocks stay in a core's own cache."""
-
 HEAP = 31 * 1024**2
 """Blocks up to this many bytes reuse freed memory. glibc allows at most 32 MB."""
 
@@ -65,17 +62,6 @@ def chunks(count: int, bytes_each: float) -> Iterator[slice]:
     size = max(1, int(CACHE // max(1.0, bytes_each)))
     for start in range(0, count, size):
         yield slice(start, min(start + size, count))
-
-
-def blocks(length: int) -> list[slice]:
-    """Split a vector into blocks, so that several passes over each read main memory only once.
-
-    Examples
-    --------
-    >>> blocks(40_000)
-    [slice(0, 32768, None), slice(32768, 65536, None)]
-    """
-    return [slice(start, start + BLOCK) for start in range(0, length, BLOCK)]
 
 
 @cache

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Sequence
 from functools import reduce
 
 import numpy as np
 
-from simulator.learning.arrays import Floats, freeze_array
+from simulator.learning.arrays import Floats, chunks
 
 COMPILED_FROM = 20_000
 """The vector length from which a compiled sum is worth its compile time."""
@@ -47,18 +48,30 @@ def sum_in_order(
     return out
 
 
-def sum_in_float64(vectors: Sequence[Floats]) -> Floats:
-    """Return the sum of *vectors*, added from first to last in float64."""
-    total = vectors[0].astype(np.float64)
-    if total.size >= COMPILED_FROM and _suit_kernel(vectors):
-        from simulator.learning.kernels.updates import add_widened
+def add_difference(base: Floats, end: Floats, start: Floats) -> Floats:
+    """Return ``base + (end - start)``, without storing the difference of long vectors."""
+    if base.size >= COMPILED_FROM and _suit_kernel((base, end, start)):
+        return sum_in_order((end, start, base), (1.0, -1.0, 1.0))
+    return base + (end - start)
 
-        for vector in vectors[1:]:
-            add_widened(total, freeze_array(vector.ravel()))
-    else:
-        for vector in vectors[1:]:
-            total += vector
-    return total
+
+def mean_in_float64(vectors: Sequence[Floats]) -> Floats:
+    """Return the mean of *vectors* in their own type, accumulated in float64.
+
+    The vectors of each of the `chunks` are added from first to last, and then the chunks' sums.
+    """
+    mean = np.empty_like(vectors[0])
+    groups = [vectors[chunk] for chunk in chunks(len(vectors), mean.nbytes)]
+    if mean.size >= COMPILED_FROM and _suit_kernel(vectors):
+        from simulator.learning.kernels.updates import average_widened
+
+        average_widened(vectors, len(groups[0]), mean)
+        return mean
+    total = np.zeros(mean.shape)
+    for first, *others in groups:
+        total += reduce(operator.iadd, others, first.astype(np.float64))
+    np.divide(total, len(vectors), out=mean)
+    return mean
 
 
 def _suit_kernel(vectors: Sequence[Floats]) -> bool:

@@ -84,7 +84,8 @@ def allocate_aligned(*shape: int, zeroed: bool = False) -> Buffer:
 
 def read_only(array: NDArray[Any], dtype: type[np.generic]) -> NDArray[Any]:
     """Return a contiguous read-only view or copy, so that a kernel sees a single signature."""
-    return freeze_array(np.ascontiguousarray(array, dtype).view())
+    array = np.ascontiguousarray(array, dtype)
+    return freeze_array(array.view()) if array.flags.writeable else array
 
 
 def round_up(count: int, multiple: int) -> int:

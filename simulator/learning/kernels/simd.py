@@ -111,6 +111,16 @@ def at(_: Any, source: Any, offset: Any) -> Any:
 
 
 @instruction
+def at_address(_: Any, address: Any) -> Any:
+    """Return a pointer to the float32 values at an integer address."""
+
+    def generate(context: Any, builder: Any, signature: Any, values: Any) -> Any:
+        return builder.inttoptr(values[0], ir.FloatType().as_pointer())
+
+    return types.CPointer(types.float32)(address), generate
+
+
+@instruction
 def load(_: Any, pointer: Any, offset: Any) -> Any:
     """Load a SIMD vector from *offset* elements past *pointer*."""
 

@@ -30,6 +30,8 @@ from simulator.learning.kernels.simd import (
     emit_masked,
     emit_store,
     instruction,
+    load,
+    load_first,
     store,
     store_first,
 )
@@ -71,6 +73,17 @@ def transposed(matrix: Matrix) -> LeftOperand:
 def submatrix(matrix: Matrix, row: int, column: int) -> Matrix:
     """Return the part of a matrix that starts at *row* and *column*."""
     return at(matrix[0], row * matrix[1] + column), matrix[1]
+
+
+@inner
+def load_row_part(row: Pointer, column: int, width: int) -> Vector:
+    """Load a vector from a row of *width* elements, with zeros in the lanes past its end.
+
+    Use it for long rows: on AMD processors, masked loads from the outer caches take twice as long.
+    """
+    if column + LANES <= width:
+        return load(row, column)
+    return load_first(row, column, width - column)
 
 
 @inner

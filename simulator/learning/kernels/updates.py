@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from simulator.learning.arrays import Floats, freeze_array
+from simulator.learning.arrays import Floats, Integers, freeze_array
 from simulator.learning.kernels.jit import inner, kernel, read_only, subroutine
-from simulator.learning.kernels.simd import LANES, Pointer, at, load_first, square_root
-from simulator.learning.kernels.strided import store_row_part
+from simulator.learning.kernels.simd import LANES, Pointer, at, at_address, load, square_root, store
+from simulator.learning.kernels.strided import load_row_part, store_row_part
 
 AdamTerms = tuple[float, float, float, float, float]
 """The two betas, their bias corrections 1 - beta^t, and epsilon. Epsilon is 0 for SGD."""
@@ -22,6 +22,12 @@ The first options are the learning rate, weight decay, momentum and Nesterov fla
 
 _STREAMS = 8
 """Vectors that one pass reads. Their number is fixed, so that one compilation serves every sum."""
+
+_BLOCK = 8192
+"""Elements that are averaged together, so that their float64 sums stay in a core's own cache."""
+
+_STRIP = 64
+"""Elements that are read from each vector in turn, so that the processor fetches all at once."""
 
 
 def add_scaled(base: Floats, factor: float, term: Floats) -> Floats:
@@ -61,20 +67,46 @@ def sum_weighted(vectors: Sequence[Floats], weights: Sequence[float], out: Float
 @kernel
 def _sum_weighted(vectors: tuple[Floats, ...], weights: Floats, out: Floats) -> None:
     length, count = len(out), len(weights)
-    for index in range(0, length, LANES):
-        total = load_first(at(vectors[0], 0), index, length - index) * weights[0]
+    whole = length - length % LANES
+    for index in range(0, whole, LANES):
+        total = load(at(vectors[0], 0), index) * weights[0]
         for term in range(1, _STREAMS):  # a loop of fixed length is unrolled
             if term < count:
-                values = load_first(at(vectors[term], 0), index, length - index)
-                total = total + values * weights[term]
-        store_row_part(at(out, 0), index, length, total)
+                total = total + load(at(vectors[term], 0), index) * weights[term]
+        store(at(out, 0), index, total)
+    for index in range(whole, length):
+        out[index] = vectors[0][index] * weights[0]
+        for term in range(1, count):
+            out[index] += vectors[term][index] * weights[term]
+
+
+def average_widened(vectors: Sequence[Floats], group_size: int, out: Floats) -> None:
+    """Write the mean of float32 vectors to *out*. Each group is first summed alone, in float64."""
+    terms = [np.ascontiguousarray(vector) for vector in vectors]
+    addresses = np.array([term.ctypes.data for term in terms], np.uintp)
+    _average_widened(addresses, group_size, np.zeros(_BLOCK), np.zeros(_STRIP), out)
 
 
 @kernel
-def add_widened(total: Floats, vector: Floats) -> None:
-    """Add a float32 vector to a float64 one, without a converted copy."""
-    for index in range(len(total)):
-        total[index] += vector[index]
+def _average_widened(
+    addresses: Integers, group_size: int, total: Floats, subtotal: Floats, out: Floats
+) -> None:
+    count = len(addresses)
+    for start in range(0, len(out), _BLOCK):
+        length, mean = min(_BLOCK, len(out) - start), at(out, start)
+        for first in range(0, count, group_size):
+            for offset in range(0, length, _STRIP):
+                width, sums = min(_STRIP, length - offset), at(total, offset)
+                for term in range(first, min(first + group_size, count)):
+                    values = at(at_address(addresses[term]), start + offset)
+                    for index in range(width):
+                        subtotal[index] += values[index]
+                for index in range(width):
+                    sums[index] += subtotal[index]
+                    subtotal[index] = 0
+        for index in range(length):
+            mean[index] = total[index] / count
+            total[index] = 0
 
 
 @subroutine
@@ -93,13 +125,16 @@ def descend(descent: Descent, gradient: Pointer, start: int, count: int) -> None
 def _sgd_step(descent: Descent, gradient: Pointer, start: int, count: int) -> None:
     lr, weight_decay, momentum, nesterov = descent[4]
     before, after, velocities = at(descent[0], start), at(descent[1], start), at(descent[2], start)
-    for index in range(0, count, LANES):
-        weights = load_first(before, index, count - index)
-        step = load_first(gradient, index, count - index)
+    plain = 0 if weight_decay or momentum else count - count % LANES
+    for index in range(0, plain, LANES):  # the common case needs no mask and no branch
+        store(after, index, load(before, index) - load(gradient, index) * lr)
+    for index in range(plain, count, LANES):
+        weights = load_row_part(before, index, count)
+        step = load_row_part(gradient, index, count)
         if weight_decay:
             step = step + weights * weight_decay
         if momentum:
-            velocity = step + load_first(velocities, index, count - index) * momentum
+            velocity = step + load_row_part(velocities, index, count) * momentum
             store_row_part(velocities, index, count, velocity)
             step = step + velocity * momentum if nesterov else velocity
         store_row_part(after, index, count, weights - step * lr)
@@ -112,10 +147,10 @@ def _adam_step(descent: Descent, gradient: Pointer, start: int, count: int) -> N
     before, after = at(descent[0], start), at(descent[1], start)
     means, squares = at(descent[2], start), at(descent[3], start)
     for index in range(0, count, LANES):
-        weights = load_first(before, index, count - index)
-        slope = load_first(gradient, index, count - index)
-        mean = load_first(means, index, count - index) * beta1 + slope * (1 - beta1)
-        square = load_first(squares, index, count - index) * beta2 + slope * slope * (1 - beta2)
+        weights = load_row_part(before, index, count)
+        slope = load_row_part(gradient, index, count)
+        mean = load_row_part(means, index, count) * beta1 + slope * (1 - beta1)
+        square = load_row_part(squares, index, count) * beta2 + slope * slope * (1 - beta2)
         store_row_part(means, index, count, mean)
         store_row_part(squares, index, count, square)
         size = square_root(square / squares_weight) + epsilon

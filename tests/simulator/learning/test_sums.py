@@ -5,7 +5,8 @@ from functools import reduce
 import numpy as np
 import pytest
 
-from simulator.learning.sums import COMPILED_FROM, sum_in_float64, sum_in_order
+from simulator.learning import arrays
+from simulator.learning.sums import COMPILED_FROM, add_difference, mean_in_float64, sum_in_order
 
 
 @pytest.mark.parametrize('length', [5, COMPILED_FROM + 3])
@@ -19,5 +20,21 @@ def test_a_sum_has_the_bits_of_a_loop(count, length):
     total = sum_in_order(list(vectors))
     assert total.tobytes() == reduce(np.add, vectors).tobytes()
     assert not np.shares_memory(total, vectors)
-    widened = reduce(np.add, vectors.astype(np.float64))
-    assert sum_in_float64(list(vectors)).tobytes() == widened.tobytes()
+    mean = sum(vectors.astype(np.float64)) / count
+    assert mean_in_float64(list(vectors)).tobytes() == mean.astype(np.float32).tobytes()
+
+
+@pytest.mark.parametrize('length', [5, COMPILED_FROM + 3])
+def test_a_mean_sums_each_chunk_by_itself(length, monkeypatch):
+    """In float64, (1 + 2) + (1e30 - 1e30) + 7 is 10, but from first to last it is 7."""
+    monkeypatch.setattr(arrays, 'CACHE', 2 * 4 * length)
+    vectors = [np.full(2 * length, value, np.float32)[::2] for value in (1, 2, 1e30, -1e30, 7)]
+    assert mean_in_float64(vectors).tolist() == [2.0] * length
+
+
+@pytest.mark.parametrize('dtype', [np.float32, np.float64])
+@pytest.mark.parametrize('length', [5, COMPILED_FROM + 3])
+def test_a_difference_is_rounded_before_it_is_added(length, dtype):
+    base, end, start = np.random.default_rng(0).standard_normal((3, length), np.float32)
+    base = base.astype(dtype)
+    assert add_difference(base, end, start).tobytes() == (base + (end - start)).tobytes()

@@ -11,9 +11,9 @@ import numpy as np
 from simulator.diagnostics.errors import StalledError
 from simulator.diagnostics.notices import warn
 from simulator.learning import freeze_array
-from simulator.learning.arrays import Floats, blocks, chunks
+from simulator.learning.arrays import Floats, chunks
 from simulator.learning.models import Evaluation
-from simulator.learning.sums import sum_in_float64
+from simulator.learning.sums import mean_in_float64
 from simulator.signatures import Choice
 from simulator.training.diagnosis.gossip import other_peers, warn_if_unrepresentative
 from simulator.training.experiment import Experiment
@@ -294,16 +294,7 @@ def average(models: Sequence[Floats]) -> Floats:
     >>> average([np.array([1, 2], np.float32), np.array([3, 2], np.float32)])
     array([2., 2.], dtype=float32)
     """
-    if len(models) == 1:
-        return models[0]
-    mean = np.empty_like(models[0])
-    groups = [models[chunk] for chunk in chunks(len(models), mean.nbytes)]
-    for block in blocks(len(mean)):
-        total = np.zeros(mean[block].shape)
-        for group in groups:
-            total += sum_in_float64([model[block] for model in group])
-        np.divide(total, len(models), out=mean[block])
-    return freeze_array(mean)
+    return models[0] if len(models) == 1 else freeze_array(mean_in_float64(models))
 
 
 def distances(models: Sequence[Floats], center: Floats) -> Floats:

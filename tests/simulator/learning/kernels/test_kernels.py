@@ -24,7 +24,7 @@ from simulator.learning.models.mlp import mlp
 from simulator.learning.models.recurrent_networks import lstm
 from simulator.learning.optimizers.descent import sgd
 from simulator.learning.pool import GradientPool
-from simulator.learning.sums import COMPILED_FROM, sum_in_float64, sum_in_order
+from simulator.learning.sums import COMPILED_FROM, mean_in_float64, sum_in_order
 from simulator.learning.torch_backend.network import by_torch
 
 IMAGES = Task((13, 10, 3), 4)
@@ -132,7 +132,7 @@ def test_each_kernel_is_compiled_for_one_signature():
             model.fused_sgd_step(stack, *data, np.array(0.1, np.float32))
             sgd().update(stack[0], (), stack[0])
     for vector in (np.ones(COMPILED_FROM, np.float32), np.ones(2 * COMPILED_FROM, np.float32)[::2]):
-        sum_in_float64([vector, vector])
+        mean_in_float64([vector, vector])
         sum_in_order([vector, vector])
     kernels = [
         function
