@@ -39,6 +39,8 @@ THREAD_FLOPS = 1e6
 LoadBatches: TypeAlias = Callable[[Indices], tuple[NDArray[Any], NDArray[Any]]]
 """Returns the inputs and targets of the samples with the given indices."""
 
+_NO_STATISTICS = freeze_array(np.empty(0, np.float32))
+
 GRADIENT = Optimizer(lambda _: (), lambda gradient, state, _, __=1.0: (gradient, state))
 """A pseudo-optimizer whose step returns the gradient in place of the parameters."""
 
@@ -251,7 +253,7 @@ def _kernel_gradient(mlp: CompiledMlp, samples: Samples, request: GradientReques
     inputs, targets = _load_batches(samples, request.batches[0])
     noise = None if request.noise is None else request.noise[0]
     loss = np.float32(mlp.gradient(request.parameters, inputs, targets, noise, gradient))
-    added = freeze_array((1 - MEMORY) * mlp.statistics)
+    added = freeze_array((1 - MEMORY) * mlp.statistics) if mlp.statistics.size else _NO_STATISTICS
     return freeze_array(gradient), float(loss), request.state, added, MEMORY
 
 
@@ -270,7 +272,7 @@ def _fused_steps(mlp: CompiledMlp, samples: Samples, request: GradientRequest) -
         options[name][...] = values
     corrections = list(state[2:])
     factors = [1.0] * steps if request.factors is None else request.factors.tolist()
-    losses, added = np.empty(steps, np.float32), np.zeros_like(mlp.statistics)
+    losses, added = np.empty(steps, np.float32), np.zeros(mlp.statistics.size, np.float32)
     for step, batch in enumerate(request.batches):
         inputs, targets = _load_batches(samples, batch)
         noise = None if request.noise is None else request.noise[step]
@@ -287,7 +289,7 @@ def _fused_steps(mlp: CompiledMlp, samples: Samples, request: GradientRequest) -
         parts = map(freeze_array, [*(options[name] for name in moments), *corrections])
         state = MomentsState(*parts) if is_adam else MomentumState(*parts)
     # Stored runs of each optimizer have the bits of its order of summation.
-    loss = np.add.accumulate(losses)[-1] / steps if is_adam else losses.mean()
+    loss = (np.add.accumulate(losses)[-1] if is_adam else np.add.reduce(losses)) / steps
     return freeze_array(out), float(loss), state, freeze_array(added), MEMORY**steps
 
 

@@ -40,13 +40,18 @@ class Curve(NamedTuple):
     slope: Callable[[Floats], Any]
 
 
+def _relu(x: Floats) -> Floats:
+    # NumPy is twice as fast with an array of zeros as with a scalar, given long runs in memory.
+    has_long_rows = x.flags.c_contiguous and x.shape[-1] >= 32
+    return np.maximum(x, np.zeros(x.shape[-1], x.dtype) if has_long_rows else np.zeros_like(x[:1]))
+
+
 def _leak(y: Floats) -> Floats:
     return np.where(y > 0, y.dtype.type(1), y.dtype.type(LEAK))
 
 
 CURVES: dict[ActivationName, Curve] = {
-    # Twice as fast as comparing with a scalar 0, if the zeros have the same memory order as x.
-    'relu': Curve(lambda x: np.maximum(x, np.zeros_like(x[:1])), lambda y: y > 0),
+    'relu': Curve(_relu, lambda y: y > 0),
     'tanh': Curve(np.tanh, lambda y: 1 - y * y),
     'sigmoid': Curve(logistic, lambda y: y * (1 - y)),
     'leaky_relu': Curve(lambda x: np.maximum(x, LEAK * x), _leak),

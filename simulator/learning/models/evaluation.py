@@ -96,7 +96,8 @@ def _fill_missing(targets: Targets, axes: int) -> tuple[Targets, NDArray[np.bool
     Among per-step regression targets, nan marks a missing one.
     """
     if are_labels(targets):
-        return (np.maximum(targets, 0), targets >= 0) if (targets < 0).any() else (targets, None)
+        any_missing = targets.size and targets.item(targets.argmin()) < 0  # faster than `min`
+        return (np.maximum(targets, 0), targets >= 0) if any_missing else (targets, None)
     if axes < 4 or not np.isnan(targets).any():
         return targets, None
     there: NDArray[np.bool_] = ~np.isnan(targets[..., 0])

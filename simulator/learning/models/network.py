@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from itertools import islice
 from math import prod
+from threading import get_ident
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -15,7 +17,7 @@ from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, chunks, reuse_f
 from simulator.learning.kernels.attention_fusion import fuse_sublayers
 from simulator.learning.kernels.layer_fusion import MLP_BATCH_SIZES, MLP_MAX_OUTPUTS, fuse_layers
 from simulator.learning.models.activations import ACTIVATIONS
-from simulator.learning.models.dense_blocks import mlp_blocks
+from simulator.learning.models.dense_blocks import DenseBlock, mlp_blocks
 from simulator.learning.models.evaluation import evaluate, limit_batch_size, loss_gradient
 from simulator.learning.models.layer import Context, Layer, Views, Weight, sequence
 from simulator.learning.models.losses import CROSS_ENTROPY, Loss, are_labels, name_of
@@ -265,6 +267,12 @@ def compiled_mlp(
     batch, widest = targets.shape[1], max(block.units for block in blocks)
     if not are_labels(targets) or batch not in MLP_BATCH_SIZES or batch * widest > MLP_MAX_OUTPUTS:
         return None
+    return _mlp_of_thread(get_ident(), blocks, batch)
+
+
+@lru_cache(maxsize=32)
+def _mlp_of_thread(_thread: int, blocks: tuple[DenseBlock, ...], batch: int) -> CompiledMlp:
+    """Return a kernel whose workspace one thread reuses."""
     from simulator.learning.kernels.mlp import CompiledMlp
 
     return CompiledMlp(blocks, batch)
@@ -298,7 +306,11 @@ def _initial_values(weights: Sequence[Weight], rng: np.random.Generator) -> Floa
 
 
 def _views(stack: Floats, places: Sequence[Array]) -> Views:
-    return [stack[:, place].reshape(len(stack), *shape) for place, shape in places]
+    workers = len(stack)
+    return [
+        stack[:, place] if len(shape) == 1 else stack[:, place].reshape(workers, *shape)
+        for place, shape in places
+    ]
 
 
 def _contiguous_rows(parameters: Floats) -> Floats:
