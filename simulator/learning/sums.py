@@ -48,13 +48,6 @@ def sum_in_order(
     return out
 
 
-def add_difference(base: Floats, end: Floats, start: Floats) -> Floats:
-    """Return ``base + (end - start)``, without storing the difference of long vectors."""
-    if base.size >= COMPILED_FROM and _suit_kernel((base, end, start)):
-        return sum_in_order((end, start, base), (1.0, -1.0, 1.0))
-    return base + (end - start)
-
-
 def mean_in_float64(vectors: Sequence[Floats]) -> Floats:
     """Return the mean of *vectors* in their own type, accumulated in float64.
 

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from simulator.learning import arrays
-from simulator.learning.sums import COMPILED_FROM, add_difference, mean_in_float64, sum_in_order
+from simulator.learning.sums import COMPILED_FROM, mean_in_float64, sum_in_order
 
 
 @pytest.mark.parametrize('length', [5, COMPILED_FROM + 3])
@@ -30,11 +30,3 @@ def test_a_mean_sums_each_chunk_by_itself(length, monkeypatch):
     monkeypatch.setattr(arrays, 'CACHE', 2 * 4 * length)
     vectors = [np.full(2 * length, value, np.float32)[::2] for value in (1, 2, 1e30, -1e30, 7)]
     assert mean_in_float64(vectors).tolist() == [2.0] * length
-
-
-@pytest.mark.parametrize('dtype', [np.float32, np.float64])
-@pytest.mark.parametrize('length', [5, COMPILED_FROM + 3])
-def test_a_difference_is_rounded_before_it_is_added(length, dtype):
-    base, end, start = np.random.default_rng(0).standard_normal((3, length), np.float32)
-    base = base.astype(dtype)
-    assert add_difference(base, end, start).tobytes() == (base + (end - start)).tobytes()
