@@ -1,5 +1,7 @@
 """The MLP kernel and its fused SGD steps, against the NumPy layers and PyTorch."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import numpy as np
 import pytest
 
@@ -12,6 +14,7 @@ from simulator.learning.models.dense import dense
 from simulator.learning.models.dense_blocks import mlp_blocks
 from simulator.learning.models.layer import flatten
 from simulator.learning.models.mlp import mlp
+from simulator.learning.models.network import compiled_mlp
 from simulator.learning.models.normalization import batch_norm, dropout
 from simulator.learning.optimizers.adaptive import adam, adamw
 from simulator.learning.optimizers.descent import sgd
@@ -91,6 +94,15 @@ def test_nan_and_infinity_spread_as_in_numpy_and_stay_with_their_worker(style, p
         np.testing.assert_array_equal(np.isnan(found), np.isnan(wanted))
         np.testing.assert_array_equal(np.isinf(found), np.isinf(wanted))
         np.testing.assert_array_equal(found[1], unaffected[1])
+
+
+def test_each_thread_reuses_a_workspace_of_its_own():
+    model, parameters, _, targets, _ = problem('relu')
+    arguments = model, parameters.dtype, targets
+    kernel = compiled_mlp(*arguments)
+    assert compiled_mlp(*arguments) is kernel
+    with ThreadPoolExecutor(1) as thread:
+        assert thread.submit(compiled_mlp, *arguments).result() is not kernel
 
 
 def local_steps(style, optimizer, *, rules=None, state=None, workers=(0, 1), dtype=np.float32):
