@@ -19,11 +19,13 @@ from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, Values, chunks,
 from simulator.learning.batches import Indices
 from simulator.learning.data import Samples
 from simulator.learning.models import Model
-from simulator.learning.models.network import Network, compiled_mlp
+from simulator.learning.models.in_place import InPlaceMlp, is_plain_relu
+from simulator.learning.models.losses import are_labels
+from simulator.learning.models.network import Network, classifier_blocks, compiled_mlp
 from simulator.learning.optimizers import Optimizer, State
 from simulator.learning.optimizers.adaptive import MomentsState, next_corrections
-from simulator.learning.optimizers.descent import MomentumState
-from simulator.learning.optimizers.optimizer import UpdateRule, needs_module, rule_of
+from simulator.learning.optimizers.descent import MomentumState, SgdUpdate
+from simulator.learning.optimizers.optimizer import UpdateRule, learning_rate, needs_module, rule_of
 
 if TYPE_CHECKING:
     from simulator.learning.kernels.mlp import CompiledMlp
@@ -220,6 +222,8 @@ def _compute_chunk(
         return [_kernel_gradient(mlp, samples, request) for request in requests]
     if mlp and (rule := rule_of(optimizer.update)) and rule.formula in ('sgd', 'adam'):
         return [_fused_steps(mlp, samples, request) for request in requests]
+    if not mlp and (results := _steps_in_place(model, samples, requests)):
+        return results
     parameters = _stack_vectors([request.parameters for request in requests])
     state = _stacked_states([request.state for request in requests])
     losses, added = [], np.zeros((len(requests), model.statistics.size), parameters.dtype)
@@ -291,6 +295,33 @@ def _fused_steps(mlp: CompiledMlp, samples: Samples, request: GradientRequest) -
     # Stored runs of each optimizer have the bits of its order of summation.
     loss = (np.add.accumulate(losses)[-1] if is_adam else np.add.reduce(losses)) / steps
     return freeze_array(out), float(loss), state, freeze_array(added), MEMORY**steps
+
+
+def _steps_in_place(
+    model: Model, samples: Samples, requests: Sequence[GradientRequest]
+) -> list[ResultTuple]:
+    """Run the workers' steps with `InPlaceMlp`, or return no results if it does not apply."""
+    first, inputs = requests[0], samples.inputs
+    update, (steps, batch) = first.optimizer.update, first.batches.shape
+    if type(update) is not SgdUpdate or update.weight_decay or steps == 1 or batch == 1:
+        return []
+    blocks = classifier_blocks(model) if isinstance(model, Network) and first.noise is None else ()
+    if not (is_plain_relu(blocks) and isinstance(inputs, np.ndarray)):
+        return []
+    labels = samples.targets[np.stack([request.batches for request in requests], axis=1)]
+    parameters = _stack([request.parameters for request in requests])
+    if inputs.dtype != parameters.dtype or not are_labels(labels) or labels.min() < 0:
+        return []
+    mlp = InPlaceMlp(blocks, parameters)
+    totals = [
+        mlp.step(inputs.take(indices, 0), targets, learning_rate(update.lr, factor, parameters))
+        for (indices, _, factor), targets in zip(_step_by_step(requests), labels, strict=True)
+    ]
+    losses = (np.add.accumulate(np.divide(totals, batch))[-1] / steps).tolist()
+    return [
+        (trained, loss, first.state, _NO_STATISTICS, MEMORY**steps)
+        for trained, loss in zip(_frozen_rows(parameters), losses, strict=True)
+    ]
 
 
 def _step_by_step(

@@ -36,8 +36,11 @@ def mlp_blocks(chain: Sequence[Layer]) -> tuple[DenseBlock, ...]:
     DenseBlock(inputs=784, units=64, batch_norm=False, activation='relu', dropout=0.5)
     """
     parameters = sum(prod(weight.shape) for layer in chain for weight in layer.weights)
-    if parameters < MIN_PARAMETERS:
-        return ()
+    return dense_blocks(chain) if parameters >= MIN_PARAMETERS else ()
+
+
+def dense_blocks(chain: Sequence[Layer]) -> tuple[DenseBlock, ...]:
+    """Return the blocks of *chain* if it is an MLP of any size, or else ``()``."""
     remaining = list(reversed(chain))
 
     def take(constructor: str) -> Mapping[str, Any]:

@@ -93,12 +93,13 @@ def hits(outputs: Floats, targets: Targets) -> Floats:
 
 
 def _exponentials(outputs: Floats, targets: Targets) -> tuple[Floats, Floats, Floats]:
+    """Return the softmax's numerators and denominators, and the losses. Labels are `places`."""
     from simulator.learning.kernels import vector_operations
 
     # relative to the largest output, so that nothing overflows
     shifted: Floats = vector_operations.subtract_row_max(np.ascontiguousarray(outputs))
     if are_labels(targets):
-        target_logits = shifted.take(places(outputs, targets))
+        target_logits = shifted.take(targets)
     else:
         target_logits = _over_units(shifted * targets.astype(shifted.dtype))
     np.exp(shifted, out=shifted)
@@ -108,14 +109,16 @@ def _exponentials(outputs: Floats, targets: Targets) -> tuple[Floats, Floats, Fl
 
 
 def _cross_entropy_values(outputs: Floats, targets: Targets) -> Floats:
-    return _exponentials(outputs, targets)[2]
+    return _exponentials(outputs, places(outputs, targets) if are_labels(targets) else targets)[2]
 
 
 def _cross_entropy_slopes(outputs: Floats, targets: Targets) -> tuple[Floats, Floats]:
+    if has_labels := are_labels(targets):
+        targets = places(outputs, targets)
     slopes, totals, values = _exponentials(outputs, targets)
     slopes /= totals[..., None]
-    if are_labels(targets):
-        slopes.reshape(-1)[places(outputs, targets)] -= 1
+    if has_labels:
+        slopes.put(targets, slopes.take(targets) - 1)
     else:
         slopes -= targets.astype(slopes.dtype)
     return values, slopes

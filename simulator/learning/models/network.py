@@ -17,7 +17,7 @@ from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, chunks, reuse_f
 from simulator.learning.kernels.attention_fusion import fuse_sublayers
 from simulator.learning.kernels.layer_fusion import MLP_BATCH_SIZES, MLP_MAX_OUTPUTS, fuse_layers
 from simulator.learning.models.activations import ACTIVATIONS
-from simulator.learning.models.dense_blocks import DenseBlock, mlp_blocks
+from simulator.learning.models.dense_blocks import MIN_PARAMETERS, DenseBlock, dense_blocks
 from simulator.learning.models.evaluation import evaluate, limit_batch_size, loss_gradient
 from simulator.learning.models.layer import Context, Layer, Views, Weight, sequence
 from simulator.learning.models.losses import CROSS_ENTROPY, Loss, are_labels, name_of
@@ -83,7 +83,7 @@ class Network:
         self.chain = tuple(chain)
         self._body = sequence(fuse_layers(fuse_sublayers(chain)))
         # The MLP kernel would bypass the methods that a subclass overrides.
-        self._mlp = mlp_blocks(chain) if type(self) is Network else ()
+        self._mlp = dense_blocks(chain) if type(self) is Network else ()
         self._weights = list(_places(self._body.weights))
         self._statistics = list(_places(self._body.statistics))
         self.dimension = _size(self._body.weights)
@@ -257,12 +257,18 @@ class Network:
         return evaluate(self.loss, outputs, shared)
 
 
+def classifier_blocks(network: Network) -> tuple[DenseBlock, ...]:
+    """Return the blocks of an MLP that trains on the cross-entropy, or else ``()``."""
+    blocks = network._mlp  # noqa: SLF001 - a method would become part of the public class
+    return blocks if network.training_loss is CROSS_ENTROPY else ()
+
+
 def compiled_mlp(
     network: Network, dtype: np.dtype[Any], targets: NDArray[Any]
 ) -> CompiledMlp | None:
     """Return the MLP kernel for batches with *targets* (W, B), or None if it does not apply."""
-    blocks = network._mlp  # noqa: SLF001 - a method would become part of the public class
-    if not blocks or dtype != np.float32 or network.training_loss is not CROSS_ENTROPY:
+    blocks = classifier_blocks(network)
+    if not blocks or network.dimension < MIN_PARAMETERS or dtype != np.float32:
         return None
     batch, widest = targets.shape[1], max(block.units for block in blocks)
     if not are_labels(targets) or batch not in MLP_BATCH_SIZES or batch * widest > MLP_MAX_OUTPUTS:
