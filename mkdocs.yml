@@ -59,6 +59,7 @@ nav:
       - model/tcp.md
       - model/compute.md
       - model/large-models.md
+      - model/parallel-plans.md
       - model/*
   - Reference:
       - reference/scenario.md
