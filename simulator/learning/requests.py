@@ -216,13 +216,7 @@ def _compute_on_device(
 def _compute_chunk(
     model: Model, samples: Samples, requests: Sequence[GradientRequest]
 ) -> list[ResultTuple]:
-    optimizer = requests[0].optimizer
-    mlp = _kernel_for(model, samples, requests[0])
-    if mlp and optimizer is GRADIENT and len(requests[0].batches) == 1:
-        return [_kernel_gradient(mlp, samples, request) for request in requests]
-    if mlp and (rule := rule_of(optimizer.update)) and rule.formula in ('sgd', 'adam'):
-        return [_fused_steps(mlp, samples, request) for request in requests]
-    if not mlp and (results := _steps_in_place(model, samples, requests)):
+    if isinstance(model, Network) and (results := _compute_mlp(model, samples, requests)):
         return results
     parameters = _stack_vectors([request.parameters for request in requests])
     state = _stacked_states([request.state for request in requests])
@@ -242,13 +236,23 @@ def _compute_chunk(
     return [*zip(_frozen_rows(parameters), means, states, _frozen_rows(added), repeat(remains))]
 
 
-def _kernel_for(model: Model, samples: Samples, request: GradientRequest) -> CompiledMlp | None:
-    """Return the compiled kernel for a request's model and batches, or None if there is none."""
-    if not isinstance(model, Network):
+def _compute_mlp(
+    model: Network, samples: Samples, requests: Sequence[GradientRequest]
+) -> list[ResultTuple] | None:
+    """Compute an MLP's requests without calling its layers, or return None if they are needed."""
+    first = requests[0]
+    if 'losses_and_gradients' in vars(model):  # a plug-in has replaced the method
         return None
-    if model.noise != (0 if request.noise is None else request.noise.shape[-1]):
+    if model.noise != (0 if first.noise is None else first.noise.shape[-1]):
         return None  # the model reports the error
-    return compiled_mlp(model, request.parameters.dtype, samples.targets[request.batches[:1]])
+    mlp = compiled_mlp(model, first.parameters.dtype, samples.targets[first.batches[:1]])
+    if mlp is None:
+        return _steps_in_place(model, samples, requests)
+    if first.optimizer is GRADIENT and len(first.batches) == 1:
+        return [_kernel_gradient(mlp, samples, request) for request in requests]
+    if (rule := rule_of(first.optimizer.update)) and rule.formula in ('sgd', 'adam'):
+        return [_fused_steps(mlp, samples, request) for request in requests]
+    return None
 
 
 def _kernel_gradient(mlp: CompiledMlp, samples: Samples, request: GradientRequest) -> ResultTuple:
@@ -292,26 +296,27 @@ def _fused_steps(mlp: CompiledMlp, samples: Samples, request: GradientRequest) -
     if moments:
         parts = map(freeze_array, [*(options[name] for name in moments), *corrections])
         state = MomentsState(*parts) if is_adam else MomentumState(*parts)
-    # Stored runs of each optimizer have the bits of its order of summation.
+    # Sum Adam's losses sequentially and SGD's pairwise, to match stored runs.
     loss = (np.add.accumulate(losses)[-1] if is_adam else np.add.reduce(losses)) / steps
     return freeze_array(out), float(loss), state, freeze_array(added), MEMORY**steps
 
 
 def _steps_in_place(
-    model: Model, samples: Samples, requests: Sequence[GradientRequest]
-) -> list[ResultTuple]:
-    """Run the workers' steps with `InPlaceMlp`, or return no results if it does not apply."""
-    first, inputs = requests[0], samples.inputs
+    model: Network, samples: Samples, requests: Sequence[GradientRequest]
+) -> list[ResultTuple] | None:
+    """Run the workers' steps with `InPlaceMlp`, or return None if it does not apply."""
+    first, inputs, blocks = requests[0], samples.inputs, classifier_blocks(model)
     update, (steps, batch) = first.optimizer.update, first.batches.shape
-    if type(update) is not SgdUpdate or update.weight_decay or steps == 1 or batch == 1:
-        return []
-    blocks = classifier_blocks(model) if isinstance(model, Network) and first.noise is None else ()
+    if steps == 1 or batch == 1:  # the layers need no setup, and have a faster outer product
+        return None
+    if type(update) is not SgdUpdate or update.weight_decay:
+        return None
     if not (is_plain_relu(blocks) and isinstance(inputs, np.ndarray)):
-        return []
+        return None
     labels = samples.targets[np.stack([request.batches for request in requests], axis=1)]
     parameters = _stack([request.parameters for request in requests])
     if inputs.dtype != parameters.dtype or not are_labels(labels) or labels.min() < 0:
-        return []
+        return None
     mlp = InPlaceMlp(blocks, parameters)
     totals = [
         mlp.step(inputs.take(indices, 0), targets, learning_rate(update.lr, factor, parameters))

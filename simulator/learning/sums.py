@@ -21,7 +21,7 @@ def sum_in_order(
 
     The vectors have the same shape. Each product is rounded before it is added, so the
     compiled sum of long vectors has the same bits as NumPy's. The result is a new array, or *out*,
-    which must be contiguous and must not overlap the vectors.
+    which must be contiguous, have their shape and type, and not overlap them.
 
     Examples
     --------
@@ -29,6 +29,8 @@ def sum_in_order(
     array([ 0., -1.])
     """
     first = vectors[0]
+    if weights is not None and len(weights) != len(vectors):
+        raise ValueError(f'Expected {len(vectors)} weights, one per vector, found {len(weights)}.')
     if first.size >= COMPILED_FROM and _suit_kernel(vectors):
         from simulator.learning.kernels.updates import sum_weighted
 

@@ -82,7 +82,7 @@ def _sum_weighted(vectors: tuple[Floats, ...], weights: Floats, out: Floats) -> 
 
 def average_widened(vectors: Sequence[Floats], group_size: int, out: Floats) -> None:
     """Write the mean of float32 vectors to *out*. Each group is first summed alone, in float64."""
-    terms = [np.ascontiguousarray(vector) for vector in vectors]
+    terms = [np.ascontiguousarray(vector) for vector in vectors]  # keeps any copies alive
     addresses = np.array([term.ctypes.data for term in terms], np.uintp)
     _average_widened(addresses, group_size, np.zeros(_BLOCK), np.zeros(_STRIP), out)
 

@@ -1,4 +1,4 @@
-"""Recognize the chains of layers that the compiled MLP kernel can train."""
+"""Recognize the chains of layers that the compiled MLP kernel or `InPlaceMlp` can train."""
 
 from __future__ import annotations
 

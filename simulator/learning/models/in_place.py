@@ -1,6 +1,6 @@
-"""Local steps of plain SGD for the MLPs that are too small or too large for the compiled kernel.
+"""Local steps of plain SGD for MLPs with too few parameters or too large a batch for the kernel.
 
-That kernel rounds differently from BLAS, so a wider range would change the weights of stored runs.
+The kernel rounds differently from BLAS, so a wider range would change the weights of stored runs.
 These steps do the arithmetic of the NumPy layers, bit for bit. They save time by slicing the
 parameters only once, and by updating arrays in place.
 """

@@ -93,7 +93,10 @@ def hits(outputs: Floats, targets: Targets) -> Floats:
 
 
 def _exponentials(outputs: Floats, targets: Targets) -> tuple[Floats, Floats, Floats]:
-    """Return the softmax's numerators and denominators, and the losses. Labels are `places`."""
+    """Return the softmax's numerators and denominators, and the losses.
+
+    Class labels must be flat indices from `places`.
+    """
     from simulator.learning.kernels import vector_operations
 
     # relative to the largest output, so that nothing overflows

@@ -30,3 +30,9 @@ def test_a_mean_sums_each_chunk_by_itself(length, monkeypatch):
     monkeypatch.setattr(arrays, 'CACHE', 2 * 4 * length)
     vectors = [np.full(2 * length, value, np.float32)[::2] for value in (1, 2, 1e30, -1e30, 7)]
     assert mean_in_float64(vectors).tolist() == [2.0] * length
+
+
+@pytest.mark.parametrize('count', [1, 3])
+def test_a_compiled_sum_needs_one_weight_per_vector(count):
+    with pytest.raises(ValueError, match=f'Expected 2 weights, one per vector, found {count}'):
+        sum_in_order([np.ones(COMPILED_FROM, np.float32)] * 2, [0.5] * count)

@@ -44,7 +44,7 @@ OPTIMIZERS = {
 def problem(style, workers=2, batch=7):
     """Return a model, and parameters, inputs, targets and noise for it."""
     model, rng = mlp(TASK, **{'hidden': HIDDEN, **STYLES[style]}), np.random.default_rng(0)
-    assert mlp_blocks(model.chain)
+    assert compiled_mlp(model, np.float32, np.zeros((workers, batch), int))
     parameters = np.stack([model.init(rng) for _ in range(workers)])
     parameters += 0.02 * rng.standard_normal(parameters.shape, np.float32)  # nonzero biases
     inputs = rng.standard_normal((workers, batch, *TASK.inputs), np.float32)

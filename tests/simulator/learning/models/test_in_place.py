@@ -9,7 +9,7 @@ from simulator.learning.models.in_place import InPlaceMlp
 from simulator.learning.models.mlp import mlp
 from simulator.learning.models.network import Network
 from simulator.learning.optimizers.descent import sgd
-from simulator.learning.requests import GradientRequest, compute_batch
+from simulator.learning.requests import GRADIENT, GradientRequest, compute_batch
 
 STEPS = 9
 
@@ -82,3 +82,20 @@ def test_steps_in_place_have_the_bits_of_the_layers(options, monkeypatch):
 )
 def test_other_steps_use_the_layers(options, monkeypatch):
     assert_same_results(options, lambda: monkeypatch.delattr(InPlaceMlp, 'step'))
+
+
+@pytest.mark.parametrize('features', [13, 500], ids=['in place', 'compiled'])
+def test_no_faster_path_bypasses_a_gradient_method_that_a_plugin_has_replaced(features):
+    model, samples, [steps, *_] = problem(features)
+
+    def zero_gradients(*arguments):
+        result = Network.losses_and_gradients(model, *arguments)
+        result.gradients[...] = 0
+        return result
+
+    model.losses_and_gradients = zero_gradients
+    [(trained, *_)] = compute_batch(model, samples, [steps])
+    np.testing.assert_array_equal(trained, steps.parameters)
+    single = GradientRequest(steps.parameters, steps.batches[:1], None, GRADIENT, (), None)
+    [(gradient, *_)] = compute_batch(model, samples, [single])
+    assert not gradient.any()
