@@ -21,7 +21,7 @@ from analysis.metrics import costs
 from analysis.restored.comparison import FORMER_NAMES, HIGHER_IS_BETTER, Probability, figures
 from analysis.restored.targets import Target, choose_target
 from analysis.revisions import mixed_versions_warning
-from analysis.scored_data import different_data
+from analysis.scored_data import different_test_scores
 from analysis.significance import bounded_test
 from analysis.statistics import (
     Contrast,
@@ -115,7 +115,7 @@ class Comparing:
             scenario has no target, measures such as `seconds_to_chosen_target` refer to `target`.
             The accuracy of a diverged run is left out, and `diverged` counts such seeds.
         """
-        front = {} if different_data('test_set', self._variants) else costs(self.groups)
+        front = {} if different_test_scores(self._variants) else costs(self.groups)
         names = self._table_measures()
         if self.by is not None:
             names = {self.by: names.get(self.by, self.by)}

@@ -415,9 +415,16 @@ class Criterion:
             _different_tasks(scored, groups)
             or (_different_targets(groups) if self.by in COSTS_TO_TARGET else '')
             or ('' if self._on_client_splits else _different_scopes(self.by, groups))
-            or (different_data(self.measure.data, groups) if check_data else '')
+            or (self._different_data(groups) if check_data else '')
             or (_different_rounds(self.by, groups) if self.by in _IN_ROUNDS else '')
         )
+
+    def _different_data(self, groups: Sequence[Group]) -> str:
+        scored = [group for group in groups if not isnan(self._measured(group.first))]
+        if not scored:
+            return ''
+        data = scope_of(self.by, scored[0].first).data or self.measure.data
+        return different_data('client_splits' if self._on_client_splits else data, scored)
 
     def contrast(self, first: Group, second: Group) -> Contrast:
         """Return the paired difference (or ratio) between *first* and *second*.

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import combinations
+from typing import Any
 
 from analysis.groups import Group
 from analysis.load import Run
+from analysis.run_values import scope_of
 
 _TRAINING_DATA = {
     'training_set': 'training data',
@@ -15,23 +17,64 @@ _TRAINING_DATA = {
 }
 """The values of `Measure.data` that are taken from the training split, and their names."""
 
+_SPLITS = {
+    'client_splits': "clients' test splits",
+    'label_mix': "clients' label distributions",
+    'validation_set': 'validation sets',
+}
+"""The values of `Measure.data` that depend on how a run divides its dataset, and their names."""
+
+
+def different_test_scores(groups: Sequence[Group]) -> bool:
+    """Return whether the stored `test_accuracy` describes different samples in two variants."""
+    scopes = {scope_of('test_accuracy', group.first).data for group in groups} - {''}
+    return len(scopes) > 1 or bool(different_data(next(iter(scopes), 'test_set'), groups))
+
 
 def different_data(data: str, groups: Sequence[Group]) -> str:
     """Return how the samples behind a metric differ between variants, or ''.
 
-    *data* is the metric's `Measure.data`. Groups with the same index are one variant, which may
+    *data* is the metric's `Scope.data`. Groups with the same index are one variant, which may
     sweep the data.
     """
     if not data:
         return ''
     for first, second in combinations(groups, 2):
-        if first.index != second.index and not all(
-            _have_same_data(data, *runs) for runs in _paired_runs(first, second)
-        ):
+        if first.index == second.index:
+            continue
+        if not all(_have_same_data(data, *runs) for runs in _paired_runs(first, second)):
             names = sorted({name for group in (first, second) for name in _sources(group.first)})
             listed = f' ({", ".join(names)})' if len(names) > 1 else ''
             return f'the {_TRAINING_DATA.get(data, "test data")} differ{listed}'
+        if data in _SPLITS:
+            ours, theirs = (_split_settings(data, group.first) for group in (first, second))
+            if changed := [name for name in ours if ours[name] != theirs.get(name, ours[name])]:
+                return f'the {_SPLITS[data]} differ ({", ".join(changed)})'
     return ''
+
+
+def _split_settings(data: str, run: Run) -> dict[str, Any]:
+    """Return the settings that select one of the `_SPLITS`, by their names in a report."""
+    learning = run.scenario.get('learning') or {}
+    validation = {'`validation.fraction`': (learning.get('validation') or {}).get('fraction')}
+    if data == 'validation_set':
+        return validation
+    partition = {'`partition`': learning.get('partition')}
+    if clients := _shard_count(run):
+        partition['number of clients'] = clients
+    if data == 'label_mix':
+        return partition
+    held_out = {f'`{key}`': learning.get(key) for key in ('client_test_fraction', 'server_samples')}
+    return partition | held_out | validation
+
+
+def _shard_count(run: Run) -> int | None:
+    """Return the number of clients that the data is partitioned among, if the run stored it."""
+    clients: int | None = run.summary.get('clients')
+    attackers = (run.scenario.get('adversary') or {}).get('workers') or {}
+    if clients and attackers.get('holds_data') is False:  # they borrow samples after the partition
+        clients -= len((run.summary.get('byzantine') or {}).get('workers', ()))
+    return clients
 
 
 def _paired_runs(first: Group, second: Group) -> list[tuple[Run, Run]]:

@@ -21,6 +21,7 @@ from analysis.metrics import AXES, curve
 from analysis.metrics.curves import has_diverged
 from analysis.report.figures.panels import HALF, Figure, Mark, Panel, sample
 from analysis.report.study import Study
+from analysis.run_values import scope_of
 from analysis.text import join_items
 
 LINES: Final = 14
@@ -63,6 +64,10 @@ def curve_caption(
         caption += ' A cross marks the last evaluation before a run diverged.'
     if leaves_axis(groups, axes[0], metric):
         caption += ' At the top edge, its value is above the axis.'
+    on_splits = [g.label for g in groups if scope_of(metric, g.first).data == 'client_splits']
+    if 0 < len(on_splits) < len(groups):
+        names = join_items([*dict.fromkeys(on_splits)])
+        caption += f" Not comparable: the clients' test splits for {names}, otherwise the test set."
     return caption.strip()
 
 

@@ -65,7 +65,7 @@ from analysis.report.figures.scales import (
 )
 from analysis.report.sections.clients import client_figures
 from analysis.report.study import Study
-from analysis.scored_data import different_data
+from analysis.scored_data import different_test_scores
 
 FIRST: Final = ('Time', 'Traffic')
 """Sections that show only the first seed."""
@@ -267,7 +267,7 @@ def details(study: Study) -> dict[str, list[Figure]]:
         if figure := _detail_figure(study, detail):
             sections.setdefault(detail.section, []).append(figure)
     finished = [g for g in study.examples if not any(map(has_diverged, g.runs))]
-    points = {} if different_data('test_set', finished) else costs(finished)
+    points = {} if different_test_scores(finished) else costs(finished)
     if len(points) > 2 and any(cost.seconds > 0 for cost in points.values()):
         panels = [
             Panel(f'front-{x}', partial(front, costs=points, x=x), HALF, f'by {AXES[x]}', x)

@@ -9,6 +9,7 @@ import bosphorus
 from analysis.compare import compare
 from analysis.load import load
 from analysis.report.figures.details import details
+from analysis.report.figures.main_figure import answer
 from analysis.report.render.page import brief
 from analysis.report.study import Study
 from analysis.report.summary.notes import notes
@@ -122,3 +123,77 @@ def test_stored_runs_are_compared_by_their_datasets(simulate, other, is_ranked):
         del manifest['test_data']
         path.write_text(json.dumps(manifest))
     assert (not Study.of(load('runs')).unlike) == is_ranked
+
+
+def federated(training, **learning):
+    """Return the sections of a scenario with four clients."""
+    return {
+        'cluster': {'topology': {'star': {'clients': 4, 'servers': 1}}},
+        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd', **learning},
+        'training': training,
+    }
+
+
+SKEWED = {'learning': {'partition': {'dirichlet': {'alpha': 0.5}}}}
+ADDED_ATTACKER = {'adversary': {'workers': {'count': 1, 'added': True, 'attack': 'sign_flip'}}}
+
+
+@pytest.mark.parametrize(
+    ('training', 'by', 'other', 'cause'),
+    [
+        ('ditto', 'final_accuracy', SKEWED, 'partition'),
+        ('ditto', 'time_to_target', SKEWED, 'partition'),
+        ('fedavg', 'final_loss', SKEWED | {'training': 'ditto'}, 'partition'),
+        ('fedavg', 'worst_tenth_accuracy', SKEWED, 'partition'),
+        ('ditto', 'final_loss', {'learning': {'client_test_fraction': 0.5}}, 'client_test'),
+        ('ditto', 'final_loss', {'cluster': {'topology': {'star': {'clients': 3}}}}, 'number of'),
+        ('fedavg', 'final_accuracy', SKEWED, None),
+        ('ditto', 'global_model_accuracy', SKEWED, None),
+        ('ditto', 'final_accuracy', ADDED_ATTACKER, None),
+    ],
+)
+def test_scores_on_different_client_splits_are_not_ranked(
+    simulate, tmp_path, training, by, other, cause
+):
+    study = simulate(
+        **federated(training, client_test_fraction=0.2),
+        variants={'first': {}, 'second': other},
+        evaluate={'target': 0.2},
+        compare={'by': by},
+    )
+    assert ('not ranked' in repr(compare(tmp_path / 'runs', by=by))) == bool(cause)
+    if cause:
+        assert f"the clients' test splits differ ({cause}" in headline_of(study)
+    else:
+        assert not study.unlike
+
+
+def test_accuracies_weighted_by_different_labels_are_not_ranked(simulate):
+    by = {'by': 'worst_tenth_accuracy'}
+    study = simulate({}, SKEWED['learning'], **federated('fedavg'), compare=by)
+    assert 'label distributions differ' in study.unlike
+
+
+def test_variants_are_ranked_within_each_partition(simulate):
+    vary = {'learning.partition': ['iid', SKEWED['learning']['partition']]}
+    sections = federated('ditto', client_test_fraction=0.2)
+    study = simulate({}, {'batch_size': 4}, **sections, vary=vary)
+    assert not study.unlike
+    assert 'not comparable between conditions' in ' '.join(notes(study))
+
+
+@pytest.mark.parametrize(
+    ('other', 'is_ranked'),
+    [({'fraction': 0.5}, False), ({'fraction': 0.2, 'keep': 'last'}, True), (None, True)],
+)
+def test_scores_on_different_validation_sets_are_not_ranked(simulate, other, is_ranked):
+    learnings = [{'validation': validation} for validation in ({'fraction': 0.2}, other)]
+    assert (not simulate(*learnings, compare={'by': 'val_loss'}).unlike) == is_ranked
+
+
+def test_figures_do_not_equate_the_test_set_with_client_splits(simulate, tmp_path):
+    variants = {name: {'training': name} for name in ('fedavg', 'scaffold', 'ditto')}
+    study = simulate(**federated('fedavg', client_test_fraction=0.2), variants=variants)
+    assert "the clients' test splits for ditto," in answer(study).caption
+    assert 'front' not in [figure.key for figure in details(study)['Learning']]
+    assert not compare(tmp_path / 'runs').table()['front'].any()
