@@ -139,6 +139,19 @@ def unequal_budgets(study: Study, comparisons: Sequence[Comparison]) -> Iterator
             yield say('{} of {}.', clause, _name(study, behind, ahead))
 
 
+def cost_without_lead(study: Study, comparisons: Sequence[Comparison]) -> Markup:
+    """Describe a much larger budget if no final value is ahead, since the cost then decides."""
+    criterion = study.criterion
+    if not is_final_value(criterion) or _leads(study, comparisons):
+        return Markup('')
+    pairs = [pair[:2] for pair in comparisons if not any(map(criterion.failed_seeds, pair[:2]))]
+    pairs += [(second, first) for first, second in pairs]
+    if not (unequal := [pair for pair in pairs if budget_ratios(*pair)]):
+        return Markup('')
+    more, less = max(unequal, key=lambda pair: max(budget_ratios(*pair).values()))
+    return say('{} of {}.', _larger_budget(study, more, less), _name(study, less, more))
+
+
 def _leads(study: Study, comparisons: Sequence[Comparison]) -> list[tuple[Group, Group]]:
     """Return the pairs in which a report names one group as ahead in a final value."""
     if not is_final_value(study.criterion):

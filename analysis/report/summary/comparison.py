@@ -81,7 +81,9 @@ def baseline_variant(study: Study) -> Answer | None:
     name, value = variant_name(study, reference), criterion.format_result(reference)
     metric = criterion.subject + after_budget(study, [reference, *(p.group for p in shown)])
     parts = series([_difference(study, pair) for pair in shown])
-    if not shown:
+    if not shown and not criterion.arrived(reference):
+        result = say('no variant {} in every seed.', criterion.arrives)
+    elif not shown:
         result = say('{} was {} with the baseline, {}.', metric, value, name)
     elif has_no_mean(criterion, reference):
         failure = with_verb(criterion, reference)
@@ -90,7 +92,12 @@ def baseline_variant(study: Study) -> Answer | None:
         result = say('compared with {} ({}), {} was {}.', name, value, metric, parts)
     if not study.compared:
         result = say('{}, {}', design.where(place), result)
-    other = _overtaking(study, pairs) or _elsewhere(study, finite, shown) or _certainty(shown)
+    other = (
+        _overtaking(study, pairs)
+        or _largest_gain(study, finite, place)
+        or _elsewhere(study, finite, shown)
+        or _certainty(shown)
+    )
     return Answer(result, other, _comparisons(study, [*shown, *pairs]))
 
 
@@ -151,6 +158,17 @@ def _overtaking(study: Study, pairs: Sequence[_Pair]) -> Markup:
     return Markup('')
 
 
+def _largest_gain(study: Study, pairs: Sequence[_Pair], described: int) -> Markup:
+    """Describe the largest significant gain over the baseline, if it is under another condition."""
+    gains = [p for p in pairs if p.test.significant and not study.criterion.is_worse(p.test)]
+    pair = max(gains, key=lambda pair: _size(study, pair), default=None)
+    return Markup('') if pair is None or pair.place == described else _also(study, pair)
+
+
+def _also(study: Study, pair: _Pair) -> Markup:
+    return say('{}, it was {}.', where_again(study.design, pair.place), _difference(study, pair))
+
+
 def _elsewhere(study: Study, pairs: Sequence[_Pair], shown: Sequence[_Pair]) -> Markup:
     """Describe the condition under which the result of the largest effect is most unlike it."""
     if not shown:
@@ -160,7 +178,7 @@ def _elsewhere(study: Study, pairs: Sequence[_Pair], shown: Sequence[_Pair]) -> 
     if not (others := [pair for pair in line if pair.place != main.place]):
         return Markup('')
     pair = max(others, key=lambda pair: abs(pair.test.contrast.value - main.test.contrast.value))
-    return say('{}, it was {}.', where_again(study.design, pair.place), _difference(study, pair))
+    return _also(study, pair)
 
 
 def baseline_condition(study: Study) -> Answer | None:

@@ -78,6 +78,7 @@ def _second_sentences(study: Study, answer: Answer, extra: Sequence[Markup]) -> 
     yield caveats.unequal_rounds(study, comparisons[:1])
     yield from extra
     yield scaling_sentence(study)
+    yield caveats.cost_without_lead(study, comparisons)
     if len(comparisons) < 2:
         yield _worst_node(study)
     yield answer.other

@@ -8,6 +8,7 @@ from typing import Final
 
 from markupsafe import Markup
 
+from analysis.budget import is_final_value
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.report.phrases import bold, format_test, say, series, shortlist
@@ -17,6 +18,7 @@ from analysis.report.summary.outcomes import (
     Answer,
     Comparison,
     after_budget,
+    compare_groups,
     effect_size,
     has_no_mean,
     untested,
@@ -258,7 +260,9 @@ def trend(study: Study) -> Answer:
         return Answer(result, _optimum_certainty(study, verdict, places), _comparisons(verdict))
     test = criterion.test(last, first)
     remark = ''
-    if is_ranked and test.too_few_seeds:
+    if is_ranked and test.limit:
+        remark = '; the change is undecided'
+    elif is_ranked and test.too_few_seeds:
         remark = f'; {untested(test.contrast.seeds)}'
     elif is_ranked and test.contrast.drawn and not test.contrast.equal:
         remark = ('' if test.significant else '; the change is not significant') + format_test(test)
@@ -267,7 +271,9 @@ def trend(study: Study) -> Answer:
     other = say('In between, it was {}.', value(worst)) if is_inside else Markup('')
     leads = reversed(_comparisons(verdict))  # the largest first
     reversed_leads = [pair for pair in leads if any(reversals(study, [pair]))]
-    return Answer(result, other, [*stopped, *reversed_leads])
+    has_caveat = is_ranked and (test.limit or is_final_value(criterion))
+    change = [compare_groups(criterion, last, first, test)] if has_caveat else []
+    return Answer(result, other, [*stopped, *reversed_leads, *change])
 
 
 def _undecided(criterion: Criterion, best: Group, groups: Sequence[Group]) -> list[Comparison]:

@@ -134,3 +134,45 @@ def test_the_table_of_a_comparison_has_the_order_of_the_report(make_study, tmp_p
     make_study({'never': [None] * 5, 'mostly': [1.0, None, 2.0, None, 3.0], 'always': [9.0] * 5})
     table = compare(tmp_path / 'runs', by='time_to_target').table()
     assert table['variant'].tolist() == ['always', 'mostly', 'never']
+
+
+def headline_with(tmp_path, **sections):
+    """Return the headline of an all-reduce without latency, whose time is that of its messages."""
+    scenario = {
+        'stop': {'rounds': 3},
+        'cluster': {
+            'topology': {'star': {'workers': 2}},
+            'link': {'bandwidth': '1 Mb/s', 'latency': '0 s'},
+        },
+        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.5}}},
+        'training': 'all_reduce',
+    } | sections
+    scenario['vary'] = sections.get('vary', {}) | {'seed': [1, 2, 3, 4, 5]}
+    results = bosphorus.run(scenario, out=tmp_path, progress=False)
+    return text_of(Study.of(load(list(results.folders))))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('options', [{}, {'baseline': 'fast'}, {'baseline': 'slow'}])
+def test_without_a_better_final_value_the_headline_gives_the_cost(tmp_path, options):
+    variants = {'fast': {'cluster': {'link': {'bandwidth': '4 Mb/s'}}}, 'slow': {}}
+    text = headline_with(tmp_path, variants=variants, compare=options)
+    assert 'Slow used 4.0 times the time of fast' in text
+
+
+@pytest.mark.slow
+def test_a_trend_in_a_final_value_names_its_budget(tmp_path):
+    text = headline_with(tmp_path, vary={'training.all_reduce.local_steps': [1, 8]})
+    assert 'at 8 local steps used 8.0 times the samples' in text
+
+
+@pytest.mark.slow
+def test_a_trend_within_the_bounds_is_undecided(tmp_path):
+    text = headline_with(
+        tmp_path,
+        stop={'rounds': 20},
+        evaluate={'target': 0.5, 'every': '20 rounds', 'check_target': False},
+        vary={'cluster.link.bandwidth': ['1 Mb/s', '2 Mb/s']},
+    )
+    assert 'undecided' in text
+    assert 'between two evaluations' in text

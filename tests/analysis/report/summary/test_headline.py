@@ -260,3 +260,18 @@ def test_a_metric_that_was_not_recorded_is_not_ranked(make_study, tmp_path):
 )
 def test_a_swept_value_is_named_with_its_noun_or_key(make_study, key, phrase):
     assert phrase in text_of(make_study({('', 1): FIVE, ('', 2): times(3.0)}, vary=key))
+
+
+def test_the_largest_gain_over_the_baseline_is_not_hidden_by_a_larger_loss(make_study):
+    figures = sweep([2, 4], base=[10, 10], good=[9, 6], bad=[50, 40])
+    text = text_of(
+        make_study(figures, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 'base'})
+    )
+    assert '5.0 times as high with bad' in text
+    assert '4 workers, it was 40 % lower with good' in text
+
+
+def test_a_baseline_that_never_arrives_is_not_given_as_the_result(make_study):
+    figures = {'base': NEVER, 'mostly': [1.0, 1.1, 1.2, 1.3, None]}
+    text = text_of(make_study(figures, compare={'by': 'time_to_target', 'baseline': 'base'}))
+    assert text.startswith('No variant reached a test accuracy of 0.9 in every seed.')
