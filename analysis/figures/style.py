@@ -49,6 +49,7 @@ USE_COLOURS: Final = ('#ccd1d9', '#9ecae1', '#5aa5d0', '#2171b5', '#08519c', '#0
 """Color scale for link utilization, from idle to busiest."""
 
 _CROSS_SPACING: Final = 10.0  # points
+_CROSSES: Final = '_crosses'  # identifies the text that names the row of crosses
 _MAX_LINES: Final = 3  # of an axis label or a title
 _MIN_CHARACTERS: Final = 4  # per line
 _MAX_PASSES: Final = 4  # wrapping one label leaves less room for the others
@@ -333,7 +334,15 @@ def label_crosses(ax: Axes, label: str) -> None:
     """Name the row of `crosses_above`."""
     style: Any = {'textcoords': 'offset points', 'ha': 'right', 'va': 'bottom', 'fontsize': 9}
     text = label.replace(' ', '\n')
-    ax.annotate(text, (0, 1), (-6, 6), xycoords='axes fraction', color=MUTED, **style)
+    ax.annotate(
+        text, (0, 1), (-6, 6), xycoords='axes fraction', color=MUTED, label=_CROSSES, **style
+    )
+
+
+def crosses_height(ax: Axes) -> float:
+    """Return the height of the labeled row of `crosses_above` in points, or 0 without one."""
+    tops = [text.get_window_extent().y1 for text in ax.texts if text.get_label() == _CROSSES]
+    return (max(tops, default=ax.bbox.y1) - ax.bbox.y1) * 72 / ax.figure.dpi
 
 
 def spans_decades(values: Any, decades: float = 1.5) -> bool:

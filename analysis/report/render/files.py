@@ -13,9 +13,9 @@ from matplotlib.artist import Artist
 from matplotlib.figure import Figure as Canvas
 from matplotlib.lines import Line2D
 from matplotlib.patches import Patch
-from matplotlib.transforms import blended_transform_factory
+from matplotlib.transforms import ScaledTranslation, blended_transform_factory
 
-from analysis.figures.style import fit, look, panel, use_report_style
+from analysis.figures.style import crosses_height, fit, look, panel, use_report_style
 from analysis.figures.svg import alone, inline
 from analysis.files import replacing, to_csv
 from analysis.groups import Group
@@ -48,6 +48,7 @@ def standalone(figure: Figure, subplot: Panel) -> Canvas:
     canvas, ax = panel(width, height + LINE_HEIGHT * lines)
     subplot.draw(ax)
     if names:
+        top = ax.transAxes + ScaledTranslation(0, crosses_height(ax) / 72, canvas.dpi_scale_trans)
         ax.legend(
             [_symbol(mark) for mark in figure.legend],
             names,
@@ -55,7 +56,7 @@ def standalone(figure: Figure, subplot: Panel) -> Canvas:
             title_fontproperties={'weight': 'bold'},
             loc='lower center',
             bbox_to_anchor=(0.5, 1),
-            bbox_transform=blended_transform_factory(canvas.transFigure, ax.transAxes),
+            bbox_transform=blended_transform_factory(canvas.transFigure, top),
             ncols=columns,
             columnspacing=1.2,
             handlelength=2.4,

@@ -12,7 +12,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from analysis.figures.style import look, use_report_style
+from analysis.figures.style import crosses_above, label_crosses, look, use_report_style
 from analysis.load import load
 from analysis.metrics import curve
 from analysis.report import write
@@ -121,6 +121,20 @@ def test_a_separate_figure_contains_its_title_and_legend():
     assert drawn.legend_handles[0].get_color() == look(1).colour
     assert canvas.bbox.contains(*box.min)
     assert canvas.bbox.contains(*box.max)
+
+
+def test_the_legend_of_a_separate_figure_is_above_the_crosses():
+    def draw(ax):
+        crosses_above(ax, 0.5, {1: 'ring'})
+        label_crosses(ax, 'target missed')
+
+    subplot = Panel('key', draw)
+    with use_report_style():
+        figure = Figure('key', 'Title', '', [subplot], [Mark(sample(1), 'ring', 1)])
+        [ax] = standalone(figure, subplot).axes
+        box = ax.get_legend().get_window_extent()
+        assert all(artist.get_window_extent().y1 < box.y0 for artist in (*ax.lines, *ax.texts))
+    assert ax.figure.bbox.contains(*box.max)
 
 
 def test_a_long_latex_table_continues_in_further_floats():
