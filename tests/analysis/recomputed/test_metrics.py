@@ -1,5 +1,9 @@
-"""Every metric equals an independent recomputation from the stored traces and model."""
+"""Every metric equals an independent recomputation from the stored traces and model.
 
+Set `BOSPHORUS_TEST_SEED` to recompute the metrics of other runs.
+"""
+
+import os
 import time
 from functools import wraps
 
@@ -26,6 +30,7 @@ from tests.analysis.recomputed.stored import (
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 
+SEED = int(os.environ.get('BOSPHORUS_TEST_SEED', BASE['seed']))
 COVERED = set()
 MODEL_BYTES = 4 * PARAMETERS
 ATTACKER = {'adversary': {'workers': {'nodes': [2], 'attack': 'sign_flip'}}}
@@ -53,7 +58,7 @@ def simulate(tmp_path):
     def run(training, *changes, base=BASE):
         overrides = {key: value for change in changes for key, value in change.items()}
         scenario = base | {'training': training} if training else base
-        return Stored(tmp_path, scenario, overrides, run.checked)
+        return Stored(tmp_path, scenario | {'seed': SEED}, overrides, run.checked)
 
     run.checked = set()
     return run
