@@ -342,7 +342,7 @@ def label_crosses(ax: Axes, label: str) -> None:
 def crosses_height(ax: Axes) -> float:
     """Return the height of the labeled row of `crosses_above` in points, or 0 without one."""
     tops = [text.get_window_extent().y1 for text in ax.texts if text.get_label() == _CROSSES]
-    return (max(tops, default=ax.bbox.y1) - ax.bbox.y1) * 72 / ax.figure.dpi
+    return float((max(tops, default=ax.bbox.y1) - ax.bbox.y1) * 72 / ax.figure.dpi)
 
 
 def spans_decades(values: Any, decades: float = 1.5) -> bool:
