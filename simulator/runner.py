@@ -173,7 +173,7 @@ def _attempt(
         note(folder, **notes)
     if overflows:
         summary['overflows'] = dict(overflows)
-    summary |= summarize_warnings(warnings)
+    summary = summarize_warnings(warnings) | summary  # a plug-in's own `warnings` metric wins
     return {**summary, **predict(scenario, experiment, rounds)}
 
 

@@ -70,7 +70,7 @@ def warnings_page():
     """Return the page that lists every kind of warning."""
     blocks = [
         'Each warning has a kind. Programs should test the kind, because the wording may change. '
-        "It is the `kind` of a `BosphorusWarning`, and is listed in `doubt_kinds` of a run's "
+        "It is the `kind` of a `BosphorusWarning`, and is listed in `warning_kinds` of a run's "
         '[summary](run-folder.md#warnings). Plug-ins can pass their own kinds to `warn`.',
         'A study prints each warning once, with the numbers of the first run that has it. It '
         'does not recommend error feedback for a compressor that another variant runs with it. '

@@ -44,7 +44,7 @@ def warn(message: str, kind: str | None = None) -> None:
     message : str
     kind : str, optional
         A short, stable identifier of the cause, such as ``'no_effect'``, for code that reacts to
-        the warning. A run's summary lists it in `doubt_kinds`. The default is ``'other'``.
+        the warning. A run's summary lists it in `warning_kinds`. The default is ``'other'``.
     """
     if kind is not None and not (isinstance(kind, str) and kind.isidentifier()):
         raise ValueError(f"`kind` must be an identifier such as 'no_effect', found {kind!r:.60}.")
@@ -83,20 +83,21 @@ def collect_warnings(*, propagate: bool = True) -> Iterator[list[str]]:
 def summarize_warnings(messages: Sequence[str]) -> dict[str, list[Any]]:
     """Return the keys of a run's summary that hold its warnings, or none without warnings.
 
+    Each key also appears under its released name, which the runs of every version have.
+
     Examples
     --------
-    >>> summarize_warnings([Diagnostic('`f` has no effect.', 'no_effect'), 'Mind the step.'])
-    {'doubts': ['`f` has no effect.', 'Mind the step.'], 'doubt_kinds': ['no_effect', 'other']}
+    >>> summary = summarize_warnings([Diagnostic('`f` is unused.', 'no_effect'), 'Mind the step.'])
+    >>> summary['warnings'], summary['warning_kinds']
+    (['`f` is unused.', 'Mind the step.'], ['no_effect', 'other'])
     """
-    if not messages:
-        return {}
-    summary: dict[str, list[Any]] = {
-        'doubts': [*map(str, messages)],
-        'doubt_kinds': [*map(kind_of, messages)],
-    }
+    summary: dict[str, list[Any]] = {}
+    if messages:
+        summary['warnings'] = summary['doubts'] = [*map(str, messages)]
+        summary['warning_kinds'] = summary['doubt_kinds'] = [*map(kind_of, messages)]
     alternatives = [list(alternative_of(message)) for message in messages]
     if any(alternatives):
-        summary['doubt_alternatives'] = alternatives
+        summary['warning_alternatives'] = summary['doubt_alternatives'] = alternatives
     return summary
 
 

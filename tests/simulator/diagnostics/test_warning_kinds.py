@@ -69,6 +69,7 @@ def test_plugin_can_return_doubts(tmp_path):
 
     summary = run_and_read_summary(tmp_path, {'training': wrapper})
     assert (summary['doubts'], summary['doubt_kinds']) == (['Mind the step.'], ['other'])
+    assert (summary['warnings'], summary['warning_kinds']) == (['Mind the step.'], ['other'])
 
 
 def test_kind_survives_pickling_and_a_replay_from_a_cache():

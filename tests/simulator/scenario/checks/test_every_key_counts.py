@@ -183,7 +183,8 @@ def stored_summary(spec, folder):
 def run(text, sets, folder):
     (spec,) = load_text(text, sets=sets)
     summary = stored_summary(spec, folder)
-    summary.pop('doubt_kinds', None)
+    for key in ('warnings', 'warning_kinds', 'doubt_kinds'):
+        summary.pop(key, None)
     return {*spec.warnings, *summary.pop('doubts', ())}, summary
 
 
