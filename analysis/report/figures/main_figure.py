@@ -96,7 +96,7 @@ def _curve_figure(study: Study, groups: Sequence[Group]) -> Figure | None:
     if level is not None:
         sentences.append('Horizontal line: target.')
     if level is not None and cost_axis and arrivals:
-        sentences.append(f'Open markers: {AXES[cost_axis]} to reach it, as in the table.')
+        sentences.append(f'Open markers: {AXES[cost_axis]} to reach it.')
     if len(recorded) > len(drawn):
         sentences.append(f'{len(drawn)} of {len(recorded)} variants are shown.')
     title = metric.replace('_', ' ').capitalize()

@@ -77,7 +77,16 @@ that another version computed names that version, and may predate a
 
 Where a caption names a proxy model, loss and accuracy come from that small model. Compute time,
 traffic and memory are those of the [simulated model](model/large-models.md). Use time to target to
-compare algorithms, not as a forecast for the simulated model."""
+compare algorithms, not as a forecast for the simulated model.
+
+## Timing-only runs
+
+These simulate compute time, traffic and memory, with Adam as the optimizer. They train nothing, so
+a higher throughput does not imply a shorter time to a target loss."""
+TIMING_NOTICE = re.compile(
+    r'The runs are timing-only: .+? simulated for (.+?)\. The optimizer is assumed to be Adam\. '
+    r'Convergence .+? target loss\.'
+)
 PROXY_NOTICE = re.compile(
     r'(?:Loss|(For [^.]+, )loss) and accuracy come from a proxy model (.+?); .+? simulated for '
     r'(.+?)\. Use time to target .+? simulated model\.'
@@ -245,16 +254,17 @@ def _result(name, study):
     blocks = [
         f'> {_markdown(Markup(" ").join(headline))}',
         f'![{_markdown(_description(study, figure))}]({file.name})',
-        f'*{shorten_proxy_notice(_markdown(caption))}*',
+        f'*{shorten_notice(_markdown(caption))}*',
     ]
     versions = sorted({run.manifest['versions']['bosphorus'] for run in study.runs})
     return Result('\n\n'.join(blocks), ' and '.join(versions))
 
 
-def shorten_proxy_notice(caption):
-    """Replace a report's notice about the proxy with the two model sizes and a link."""
+def shorten_notice(caption):
+    """Replace a report's notice about a proxy or timing-only run with the model sizes and a link."""
     sizes = r'\1[Proxy model](../gallery.md#proxy-models) \2, for \3.'
-    return PROXY_NOTICE.sub(sizes, caption)
+    timing = r'[Timing only](../gallery.md#timing-only-runs), for \1.'
+    return TIMING_NOTICE.sub(timing, PROXY_NOTICE.sub(sizes, caption))
 
 
 def _description(study, figure):
