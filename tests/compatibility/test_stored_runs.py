@@ -20,6 +20,7 @@ from simulator.cli import main
 from simulator.compatibility import format3_options
 from simulator.compatibility.effects import effective_settings
 from simulator.diagnostics.errors import RunFolderError, ScenarioError
+from simulator.host.processor import describe_processor
 from simulator.plugin import algorithm
 from simulator.registry.plugins import use_plugins
 from simulator.results.shards import missing_runs
@@ -66,6 +67,11 @@ CORRECTED_RESULTS: dict[str, set[str]] = {
     'worst_case_search': {'train_loss'},
 }
 """By stored run of 0.2.0 or later, the keys of its summary that were wrong."""
+ROUNDING_ERRORS = {'plugin_properties': {'aggregate_distance', 'aggregate_angle'}}
+"""By stored run, the keys that are 0 in exact arithmetic, because its rule gives the honest mean.
+
+The stored values are rounding errors, which only the same kind of processor repeats.
+"""
 NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}
 """The summary keys that measure the simulator itself."""
 
@@ -253,11 +259,17 @@ def test_every_resolved_scenario_reruns_with_the_same_summary_keys(format1_relea
         assert_rerun_matches(run, tmp_path)
 
 
+def processor_of(run):
+    return describe_processor(run.manifest['platform'])
+
+
 def assert_same_results(run, again):
     results = flatten(again.summary)
     for key, value in flatten(run.summary).items():
         is_result = isinstance(value, int | float) and key not in NOT_RESULTS
-        if is_result and key not in CORRECTED_RESULTS.get(run.name, ()):
+        if key in ROUNDING_ERRORS.get(run.name, ()) and processor_of(run) != processor_of(again):
+            assert 0 <= results[key] < np.finfo(np.float32).eps, key
+        elif is_result and key not in CORRECTED_RESULTS.get(run.name, ()):
             assert results[key] == pytest.approx(value, rel=1e-4, nan_ok=True), (
                 f'{run.name}: {key} changed. If it was wrong, list it in CORRECTED_RESULTS '
                 'and in docs/upgrading.md'
