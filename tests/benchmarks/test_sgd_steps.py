@@ -87,11 +87,11 @@ ROWS = {
 }
 
 MEASURED_BELOW_TARGET = {
-    'round_all_reduce': 0.75,
+    'round_all_reduce': 0.81,
     'round_parameter_server': 1.0,  # it misses in some runs
-    'round_gossip': 0.51,
-    'mlp_small': 0.66,
-    'mlp_batch_512': 0.94,
+    'round_gossip': 0.57,
+    'mlp_small': 0.91,
+    'mlp_batch_512': 1.0,  # it misses in some runs
 }
 """The speedups of the rows that miss their targets; docs/performance.md has the causes.
 
