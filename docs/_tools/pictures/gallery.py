@@ -249,7 +249,7 @@ def _result(name, study):
     headline, notice, _ = brief(study)
     figure = heat_maps(study.worst_case) if study.worst_case else answer(study)
     file = _picture(name)
-    _draw(figure).quantize(COLORS, Image.Quantize.FASTOCTREE).save(file, lossless=True, method=6)
+    _draw(figure).quantize(COLORS, Image.Quantize.MEDIANCUT).save(file, lossless=True, method=6)
     caption = Markup(' ').join(filter(None, [f'{figure.title}.', figure.caption, notice]))
     blocks = [
         f'> {_markdown(Markup(" ").join(headline))}',
@@ -261,7 +261,7 @@ def _result(name, study):
 
 
 def shorten_notice(caption):
-    """Replace a report's notice about a proxy or timing-only run with the model sizes and a link."""
+    """Replace a report's notice on a proxy or timing-only run with the model sizes and a link."""
     sizes = r'\1[Proxy model](../gallery.md#proxy-models) \2, for \3.'
     timing = r'[Timing only](../gallery.md#timing-only-runs), for \1.'
     return TIMING_NOTICE.sub(timing, PROXY_NOTICE.sub(sizes, caption))
