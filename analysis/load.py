@@ -433,7 +433,10 @@ def read_run(folder: Path) -> Run:
             raise
         summary = {}
     run = Run(folder, manifest, summary)
-    return _migrate_run(run) if manifest['format'] == 1 else run
+    run = _migrate_run(run) if manifest['format'] == 1 else run
+    renamed = {'doubts': 'warnings', 'doubt_kinds': 'warning_kinds'}
+    added = {new: run.summary[old] for old, new in renamed.items() if old in run.summary}
+    return replace(run, summary={**added, **run.summary}) if added else run
 
 
 def _migrate_run(run: Run) -> Run:

@@ -83,7 +83,7 @@ def collect_warnings(*, propagate: bool = True) -> Iterator[list[str]]:
 def summarize_warnings(messages: Sequence[str]) -> dict[str, list[Any]]:
     """Return the keys of a run's summary that hold its warnings, or none without warnings.
 
-    Each key also appears under its released name, which the runs of every version have.
+    The texts and kinds also appear under their released names.
 
     Examples
     --------
@@ -97,14 +97,14 @@ def summarize_warnings(messages: Sequence[str]) -> dict[str, list[Any]]:
         summary['warning_kinds'] = summary['doubt_kinds'] = [*map(kind_of, messages)]
     alternatives = [list(alternative_of(message)) for message in messages]
     if any(alternatives):
-        summary['warning_alternatives'] = summary['doubt_alternatives'] = alternatives
+        summary['warning_alternatives'] = alternatives
     return summary
 
 
 def stored_warnings(summary: Mapping[str, Any]) -> list[Diagnostic]:
     """Return the warnings in a run's summary. Runs stored without kinds get ``'other'``."""
     kinds = chain(summary.get('doubt_kinds') or (), repeat(OTHER))
-    alternatives = chain(summary.get('doubt_alternatives') or (), repeat(()))
+    alternatives = chain(summary.get('warning_alternatives') or (), repeat(()))
     return list(map(Diagnostic, summary.get('doubts') or (), kinds, alternatives))
 
 

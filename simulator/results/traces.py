@@ -327,7 +327,6 @@ OPTIONAL_SUMMARY: Final[dict[str, str]] = {
     'warning_alternatives': 'the compressors that each warning recommends, if any does',
     'doubts': 'the released name of `warnings`',
     'doubt_kinds': 'the released name of `warning_kinds`',
-    'doubt_alternatives': 'the released name of `warning_alternatives`',
     'server_distance': 'maximum L2 distance between two honest servers after any step',
     'byzantine_in_quorums': 'mean fraction of Byzantine senders in the quorums of honest nodes',
     'lie_spread': "fraction of the honest ranks' chunks that the first attack corrupts",

@@ -290,6 +290,14 @@ def test_the_run_of_a_pytorch_module_reruns_with_the_same_results(releases, tmp_
     assert_same_results(run, assert_rerun_matches(run, tmp_path))
 
 
+def test_stored_warnings_load_under_both_names(releases):
+    [run] = load(releases / LAST_RELEASE / 'runs' / 'plugin_properties').runs
+    summary = run.summary
+    assert 'The server step is shortened.' in summary['warnings']
+    assert summary['warnings'] == summary['doubts']
+    assert summary['warning_kinds'] == summary['doubt_kinds']
+
+
 def test_a_run_that_was_written_as_ddp_reruns_as_all_reduce(releases, tmp_path):
     run = first_run(releases / LAST_RELEASE, 'ddp')
     plain = first_run(releases / LAST_RELEASE, 'all_reduce')
