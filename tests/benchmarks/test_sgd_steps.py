@@ -93,7 +93,7 @@ MEASURED_BELOW_TARGET = {
     'mlp_small': 0.91,
     'mlp_batch_512': 1.0,  # it misses in some runs
 }
-"""The speedups of the rows that miss their targets; docs/performance.md has the causes.
+"""The speedups of the rows that miss their targets on an EPYC (Zen 3); see docs/performance.md.
 
 Such a row is an expected failure, unless it falls below `NOISE_MARGIN` times this figure.
 """
