@@ -33,6 +33,15 @@ RULE = 'training.parameter_server.aggregation'
 needs_signals = pytest.mark.skipif(not hasattr(signal, 'SIGUSR1'), reason='needs POSIX signals')
 
 
+@pytest.fixture(autouse=True, scope='module')
+def _no_frozen_objects():
+    """Undo conftest's `gc.freeze`, because the count falls whenever a frozen object is freed."""
+    gc.unfreeze()
+    yield
+    gc.collect()
+    gc.freeze()
+
+
 def run(out, overrides=None, plugins=()):
     return bosphorus.run(
         SCENARIO, overrides=overrides, plugins=plugins, out=out, jobs=1, progress=False
