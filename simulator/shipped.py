@@ -12,10 +12,6 @@ RENAMED = {
     'byzantine/one_liar': 'byzantine/one_byzantine_worker',
     'byzantine/number_of_liars': 'byzantine/number_of_byzantine_workers',
     'byzantine/liar_in_all_reduce': 'byzantine/byzantine_rank',
-    'collectives/gpu_boxes': 'collectives/gpu_nodes',
-    'placement/pipeline_boxes': 'placement/pipeline_nodes',
-    'placement/tensor_boxes': 'placement/tensor_nodes',
-    'open_training/strangers': 'open_training/untrusted_peers',
 }
 """The current names of scenarios that an earlier release shipped under another name."""
 
