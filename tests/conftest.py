@@ -13,8 +13,6 @@ from pathlib import Path
 import pytest
 from hypothesis import Phase, settings
 
-from tests.tiers import in_part, mark_unsampled_cases_slow, parse_part
-
 # No deadlines, because machines differ and the first call of a kernel compiles it. The examples
 # are the same in every run, unless `--hypothesis-profile=random` is passed.
 settings.register_profile('house', deadline=None, derandomize=True)
@@ -55,25 +53,6 @@ def import_renamed_packages(session):
         for module in sorted({name.partition(':')[0] for name in MOVED}):
             if root.joinpath(*module.split('.'), '__init__.py').is_file():
                 import_module(module)
-
-
-def pytest_addoption(parser):
-    parser.addoption(
-        '--part',
-        type=parse_part,
-        metavar='K/N',
-        help='Split the selected cases into N parts, and run part K (1 to N).',
-    )
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(config, items):
-    """Assign the tiers before `-m` selects cases, and apply `--part` afterwards."""
-    mark_unsampled_cases_slow(items)
-    yield
-    if part := config.getoption('part'):
-        config.hook.pytest_deselected(items=[item for item in items if not in_part(item, *part)])
-        items[:] = [item for item in items if in_part(item, *part)]
 
 
 @pytest.fixture(scope='session')

@@ -87,7 +87,7 @@ def write_curves(make, folder, **variants):
 COSTS = ['seconds_to_chosen_target', 'seconds_to_target', 'rounds_to_target', 'bytes_to_target']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('by', COSTS)
 def test_misses_of_a_chosen_target_count_against_a_variant(make, tmp_path, by):
     lucky = [[(2, 0.9)], *[[(50, 0.2)]] * 4]
@@ -97,7 +97,7 @@ def test_misses_of_a_chosen_target_count_against_a_variant(make, tmp_path, by):
     assert comparison.improvement(by, 'steady', 'lucky') == 0.8
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('by', COSTS)
 @pytest.mark.parametrize(('last_miss', 'is_decided'), [(1, False), (30, True)])
 def test_bounds_decide_the_cost_to_a_chosen_target(make, tmp_path, by, last_miss, is_decided):

@@ -26,7 +26,7 @@ def lab():
         yield lab
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', EXACT)
 def test_exact_checks_hold_without_features(lab, name):
     assert PLAIN[name](lab) == ('right', '')
@@ -43,7 +43,7 @@ def test_pair_that_was_wrong_is_right(lab, name):
     assert PAIRS[name](lab).outcome == 'right'
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('name', 'phrase'),
     [

@@ -54,7 +54,7 @@ class DatasetLab(Lab):
         return Outcome(model={'parameters': self.parameters})
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.filterwarnings('ignore:The personal models were evaluated')
 @pytest.mark.parametrize('name', SUBJECTS)
 def test_transformed_client_datasets_reach_the_promised_optimum(name, tmp_path):

@@ -90,7 +90,7 @@ def test_a_module_reaches_the_promised_optimum(name, features):
     assert verdict.outcome == 'right', verdict.detail
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('form', [use_step, use_optimizer])
 @pytest.mark.parametrize('name', SUBJECTS)
 def test_a_step_and_a_pytorch_optimizer_reach_the_optimum_or_are_rejected(name, form):

@@ -136,7 +136,7 @@ def test_private_fedavg_clips_each_change_and_weights_clients_equally():
     assert_ends_at(simulate('fedavg', privacy={'clip': 0.5, 'noise_multiplier': 0.0}), model)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('features', 'warns'),
     [(['weight_decay'], True), (['adam'], True), ([], False), (['adam', 'local_steps'], False)],

@@ -33,7 +33,7 @@ def stored_without(run, line, folder):
     return load(folder).runs[0]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('old_value', 'variants'), [(0.0, 1), (0.25, 2)])
 def test_an_added_option_is_filled_in(later_release, tmp_path, monkeypatch, old_value, variants):
     """A neutral default leaves one variant, and a default that differs from the old value two."""

@@ -19,7 +19,7 @@ def command_named(path):
     return command
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_commands_keep_their_flags_and_arguments(release):
     for path, old in json.loads((release / 'api.json').read_text('utf-8'))['cli'].items():
         parameters = command_named(path).params
@@ -50,7 +50,7 @@ def missing_keys(old, new, path):
         yield path
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_json_output_keeps_its_keys(release, tmp_path, monkeypatch):
     monkeypatch.chdir(shutil.copytree(release / 'inputs', tmp_path / 'inputs'))
     recorded = json.loads((release / 'outputs' / 'json.json').read_text('utf-8'))

@@ -32,7 +32,7 @@ def is_whole_scenario(block):
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_imports_work(release):
     imports = {
         ast.unparse(statement)
@@ -45,7 +45,7 @@ def test_imports_work(release):
         exec(statement, {})  # noqa: S102 - an import from a frozen page
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_whole_scenarios_load(release):
     blocks = [block for block in code_blocks(release, 'yaml') if is_whole_scenario(block)]
     blocks = [block for block in blocks if not re.search(GUIDE_PLUGINS, block)]
@@ -54,7 +54,7 @@ def test_whole_scenarios_load(release):
         assert load_text(block)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_commands_accept_their_arguments_and_settings(release):
     blocks = [*code_blocks(release, ''), *code_blocks(release, 'sh')]
     lines = {line for block in blocks for line in block.replace('\\\n', ' ').splitlines()}

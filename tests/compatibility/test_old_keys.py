@@ -68,7 +68,7 @@ def test_overriding_an_old_key_with_its_stored_value_changes_nothing(format1_rel
     assert 'learning.optimizer.momentum.rate' in tried
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('stored', 'override', 'expected'),
     [
@@ -143,7 +143,7 @@ def assert_answers(current, stored, path=''):
         assert current == stored, path
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_every_stored_key_answers(release):
     for run in load([release / 'runs', release / 'outputs' / 'runs']).runs:
         assert_answers(run.scenario, stored_scenario(run))

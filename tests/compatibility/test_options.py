@@ -174,13 +174,13 @@ def assert_migrates(name, stored, manifest):
     assert not difference, f'{name}: add the old behavior of {list(difference)} to {TABLE}'
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_a_migrated_scenario_is_what_this_version_resolves(release):
     for name, stored, manifest in stored_scenarios(release):
         assert_migrates(name, stored, manifest)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('commit', ['871748b', *LATER_RELEASES])
 def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases, commit):
     release = releases / commit

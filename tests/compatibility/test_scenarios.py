@@ -75,7 +75,7 @@ def test_shipped_scenarios_of_a_release_pass_all_checks(release):
     assert load_shipped(release) > 50
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_shipped_scenarios_keep_their_names_and_paths(release):
     for file in (release / 'scenarios').rglob('*.yaml'):
         relative = file.relative_to(release / 'scenarios')
@@ -119,7 +119,7 @@ def test_copy_of_a_released_scenario_keeps_its_variant_names(releases):
     assert (specs[0].variant, specs[0].scenario.stop.rounds, len(specs)) == ('no cure', 7, 6)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_inputs_of_the_stored_runs_pass_all_checks(release):
     with use_plugins(input_plugins(release)):
         for file in sorted((release / 'inputs').glob('*.yaml')):
@@ -179,7 +179,7 @@ def test_a_size_overrides_the_profile_next_to_it():
     assert profile.flops == named.scenario.learning.simulate_as().flops
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.filterwarnings('ignore:.*underestimated')
 @pytest.mark.parametrize(
     'training',

@@ -137,7 +137,7 @@ def flat_keys(mapping, prefix=''):
     return keys
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_verify_finds_no_damage(release):
     result = cli('verify', release / 'runs')
     count = count_runs(release) - (release / 'runs' / 'interrupted').exists()
@@ -165,7 +165,7 @@ def test_a_newer_format_is_reported_but_not_called_damaged(release, tmp_path):
     assert '0 damaged' in result.output
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_every_table_keeps_its_columns(release):
     results = simulator.load(release / 'runs')
     assert len(results.totals()) == count_runs(release)
@@ -212,7 +212,7 @@ def test_a_scenario_run_by_both_releases_counts_once(releases):
         assert len(older) == len(kept)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_a_scenario_file_resolves_to_the_variants_that_it_stored(release):
     for folder in stored_studies(release):
         if folder.name == TORCH_RUN:
@@ -244,7 +244,7 @@ def assert_rerun_matches(run, out):
     return again
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_a_resolved_scenario_reruns_with_the_same_result(release, tmp_path):
     for name in ('all_reduce', 'gossip', 'parameter_server', 'stands_for'):
         run = first_run(release, name)
@@ -365,7 +365,7 @@ def test_a_rerun_keeps_the_old_behavior_of_a_changed_default(release, tmp_path, 
     assert len(group([run, *fresh.runs])) == 2 * len(fresh.runs)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_varied_keys_keep_their_spelling_and_match_new_runs(release, tmp_path):
     stored = release / 'outputs' / 'runs' / 'batches'
     totals = simulator.load(stored).totals()
@@ -379,7 +379,7 @@ def test_varied_keys_keep_their_spelling_and_match_new_runs(release, tmp_path):
     assert all('learning.batch_size' in run.vary for g in groups for run in g.runs)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_the_csv_files_of_a_sweep_keep_their_columns(release, tmp_path):
     pattern = 'privacy.yaml' if release.name == LAST_RELEASE else '*search.yaml'
     [file] = (release / 'inputs').glob(pattern)
@@ -391,7 +391,7 @@ def test_the_csv_files_of_a_sweep_keep_their_columns(release, tmp_path):
         assert set(pd.read_csv(table).columns) <= set(columns), table.name
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_a_stored_model_starts_and_teaches_a_new_run(release, tmp_path):
     run = first_run(release, 'all_reduce')
     scenario = run.folder / 'scenario.yaml'
@@ -453,7 +453,7 @@ def mixing(node):
         node.model = yield node.mix(messages, 'model', own=trained)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('program', 'default', 'other'), [(reducing, 'mean', 'median'), (mixing, 'weighted', 'mean')]
 )

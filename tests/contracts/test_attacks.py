@@ -33,7 +33,7 @@ def view_of(seed, h=8, b=2, d=12):
     return robust.view_of(np.random.default_rng(seed), h, b, d)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('label', [*CHOICES, *ON_DATA])
 @given(seed=st.integers(0, 2**32))
 @few
@@ -43,7 +43,7 @@ def test_it_keeps_its_promises(label, seed):
         check(choice, np.random.default_rng(seed))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 @given(seed=st.integers(0, 2**32), h=st.integers(1, 9), b=st.integers(0, 4), d=st.integers(1, 20))
 @few

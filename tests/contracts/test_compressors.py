@@ -110,7 +110,7 @@ def receiver(compressor, d):
     return receive
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', VECTORS)
 def test_the_size_is_that_of_the_encoding_and_decoding_gives_the_vector(compressor, kind):
     vectors = [drawn(kind, seed) for seed in range(3)]
@@ -126,7 +126,7 @@ def test_the_size_is_that_of_the_encoding_and_decoding_gives_the_vector(compress
             assert not np.delete(decode(data, compressor.form, D), packet.indices).any()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', [name for name in LISTS if 'powersgd' not in name])
 def test_any_length_will_do(name):
     compressor = made(LISTS[name])
@@ -138,13 +138,13 @@ def test_any_length_will_do(name):
             assert receive(data).tobytes() == packet.vector.tobytes()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_it_keeps_its_promises(compressor):
     for check in select_checks(compressor):
         check(compressor, np.random.default_rng(0))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_where_it_does_not_say_so_it_is_not_unbiased(compressor):
     if compressor.promises.unbiased or compressor.promises.memory:
         return
@@ -153,7 +153,7 @@ def test_where_it_does_not_say_so_it_is_not_unbiased(compressor):
     assert (np.abs(packets.mean(axis=0) - vector) > deviation(packets)).any()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_many_at_once_get_bitwise_what_each_gets_alone(compressor):
     alone = [list(walk(compressor, [drawn(k, 1), drawn(k, 2)], seed=9)) for k in VECTORS]
     states = [compressor.init(D) for _ in VECTORS]
@@ -167,7 +167,7 @@ def test_many_at_once_get_bitwise_what_each_gets_alone(compressor):
             np.testing.assert_equal(mine[step][1], state)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', ['nan', 'inf'])
 @pytest.mark.parametrize('name', [name for name in LISTS if 'random_k' not in name])
 def test_what_is_not_finite_is_seen_and_then_forgotten(name, kind):

@@ -197,7 +197,7 @@ def copied(kind, name):
     return install_plugins([plugin], CATALOGUES)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', CATALOGUES)
 def test_a_copy_has_the_properties_of_the_original(kind):
     catalogue = CATALOGUES[kind]
@@ -206,7 +206,7 @@ def test_a_copy_has_the_properties_of_the_original(kind):
             assert catalogue.entry(PREFIX + name).properties == catalogue.entry(name).properties
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('kind', 'name'),
     [

@@ -52,7 +52,7 @@ def data(make):
     return make(np.random.default_rng(7))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_its_arrays_are_of_its_task(data):
     for inputs, targets in (data.train, data.test):
         task, count = data.task, (len(inputs),)
@@ -73,7 +73,7 @@ def test_its_arrays_are_of_its_task(data):
         assert not targets.flags.writeable
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_the_same_stream_gives_the_same_data(make):
     for check in CONTRACT.checks(make):
         check(make, np.random.default_rng(7))

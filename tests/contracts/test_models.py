@@ -126,7 +126,7 @@ each_with_a_task = pytest.mark.parametrize(
 )
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @all_pairs
 def test_a_model_says_how_large_it_is(make, task):
     model = make(task)
@@ -137,7 +137,7 @@ def test_a_model_says_how_large_it_is(make, task):
     assert (drawn == model.init(np.random.default_rng(0))).all()
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @all_pairs
 def test_its_layers_share_out_its_parameters_and_its_flops(make, task):
     model = make(task)
@@ -153,7 +153,7 @@ def test_its_layers_share_out_its_parameters_and_its_flops(make, task):
     assert model.forward_flops == sum(layer.flops for layer in model.layers) > 0
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pairs([case for case in CASES if case[0] not in COUNTS])
 def test_its_gradient_agrees_with_finite_differences(make, task):
     rng = np.random.default_rng(1)
@@ -214,7 +214,7 @@ def check_bits(cases, workers, batch, seed, odd):
                 assert (alone[0] == together[i]).all()
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @all_pairs
 def test_how_the_arrays_lie_in_memory_does_not_matter(make, task):
     rng = np.random.default_rng(2)
@@ -227,7 +227,7 @@ def test_how_the_arrays_lie_in_memory_does_not_matter(make, task):
     assert all((a == b).all() for a, b in zip(plain, twisted, strict=True))
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @all_pairs
 def test_one_vector_may_serve_all_workers(make, task):
     rng = np.random.default_rng(3)
@@ -241,7 +241,7 @@ def test_one_vector_may_serve_all_workers(make, task):
     assert all((a == b).all() for a, b in zip(one, many, strict=True))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @all_pairs
 def test_evaluation_is_the_mean_over_samples_of_one_model_or_of_many(make, task):
     rng = np.random.default_rng(4)
@@ -266,7 +266,7 @@ def test_evaluation_is_the_mean_over_samples_of_one_model_or_of_many(make, task)
         assert np.isnan(many.accuracy).all()
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @all_pairs
 def test_perplexity_is_the_exponential_of_the_cross_entropy_of_tokens(make, task):
     rng = np.random.default_rng(8)
@@ -278,7 +278,7 @@ def test_perplexity_is_the_exponential_of_the_cross_entropy_of_tokens(make, task
         assert np.isnan(found.perplexity)
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @all_pairs
 def test_running_statistics_go_with_each_model(make, task):
     rng = np.random.default_rng(6)
@@ -292,7 +292,7 @@ def test_running_statistics_go_with_each_model(make, task):
         assert many.loss[1] != model.evaluate(parameters[1], inputs, targets).loss
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @each_with_a_task
 def test_a_diverged_model_is_a_result_not_an_error(make, task):
     model = make(task)

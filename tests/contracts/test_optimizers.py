@@ -32,7 +32,7 @@ def test_it_keeps_its_promises(optimizer):
         check(optimizer, np.random.default_rng(0))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', OPTIMIZERS)
 def test_it_finds_the_bottom_of_a_bowl(name):
     optimizer = OPTIMIZERS[name](rate=0.1)

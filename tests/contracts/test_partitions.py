@@ -30,7 +30,7 @@ def deal(name, seed, labels, workers):
     return PARTITIONS[name](np.random.default_rng(seed), known, workers, **options)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', sorted(PARTITIONS.keys() - WHOLE))
 @settings(max_examples=30, deadline=None)
 @given(

@@ -30,7 +30,7 @@ print(*(name for name in ('krum', 'brute', 'filters') if f'{package}.{name}' in 
 """
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('catalogue', 'name'), ENTRIES)
 def test_an_entry_is_there_documented_and_a_schema(catalogue, name):
     entry = catalogue.entry(name)

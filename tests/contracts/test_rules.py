@@ -84,7 +84,7 @@ def cases(draw, label, most=3):
     return Case.drawn(choice, rng)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 @given(data=st.data())
 @few
@@ -94,7 +94,7 @@ def test_it_keeps_its_promises(label, data):
         check(case.choice, case.rng)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 @given(data=st.data())
 @few
@@ -126,7 +126,7 @@ JUNK = [
 ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 @given(data=st.data())
 @few
@@ -149,7 +149,7 @@ def test_whatever_tolerated_byzantine_nodes_send_the_result_is_finite_and_near_t
     assert np.linalg.norm(result - honest.mean(axis=0)) <= 3 * diameter + reach
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 def test_inputs_are_not_written_to_and_dtypes_are_kept(label):
     choice = RULES.read(CHOICES[label](1 if tolerance(RULES.read(CHOICES[label](1)), 11) else 0))
@@ -165,7 +165,7 @@ def test_inputs_are_not_written_to_and_dtypes_are_kept(label):
         assert (result == aggregate(choice, vectors[:, ::1], context(vectors))).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 def test_columns_or_rows_first_make_no_difference(label):
     choice = RULES.read(CHOICES[label](0))
@@ -175,7 +175,7 @@ def test_columns_or_rows_first_make_no_difference(label):
     assert across == pytest.approx(straight, abs=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 def test_more_byzantine_nodes_than_tolerated_are_refused_with_the_numbers(label):
     with_f = CHOICES[label](1) != CHOICES[label](2)
@@ -196,7 +196,7 @@ def test_more_byzantine_nodes_than_tolerated_are_refused_with_the_numbers(label)
             aggregate(refused, vectors, context(vectors))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 def test_no_n_by_n_by_d_array_and_at_most_two_copies(label):
     choice = RULES.read(CHOICES[label](2))
@@ -216,7 +216,7 @@ def test_no_n_by_n_by_d_array_and_at_most_two_copies(label):
     assert peak <= 2 * vectors.nbytes + 4 * 1024**2 + 4 * vectors[0].nbytes
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @every_choice
 def test_a_rule_that_selects_returns_members_and_others_say_so(label):
     choice = RULES.read(CHOICES[label](0))

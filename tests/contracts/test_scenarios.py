@@ -53,7 +53,7 @@ def test_names_are_unique():
     assert len({*names}) == len(names) == len(FILES)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_it_is_short_asks_a_question_and_its_first_run_begins_well(file, tmp_path):
     """All in one, as it takes a while to look at all runs of a large one."""
     lines = file.read_text().splitlines()

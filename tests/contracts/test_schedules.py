@@ -25,14 +25,14 @@ def promise(name):
     return COLLECTIVES.entry(name).properties.postcondition
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_it_keeps_its_promise_at_the_stated_cost(name):
     choice = COLLECTIVES.read(name)
     for check in COLLECTIVE.checks(choice):
         check(choice, np.random.default_rng(0))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_applied_it_gives_what_it_promises(name):
     for m in [*range(1, 34), 64]:
         schedule = COLLECTIVES[name](Ranks(m))
@@ -72,7 +72,7 @@ def test_every_entry_has_a_prediction_and_a_text(name):
     assert COLLECTIVES[name].__doc__
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['fair', 'fifo'])
 def test_in_the_fabric_it_takes_the_predicted_time(name, sharing):
     if name == 'auto':

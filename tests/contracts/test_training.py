@@ -86,7 +86,7 @@ def figures(algorithm, *features):
     return try_scenario(scenario_of(algorithm, *features))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('feature', [None, 'compression', 'attacks on values'])
 @pytest.mark.parametrize('algorithm', ALGORITHMS)
 def test_times_that_are_said_to_be_certain_are_those_of_any_seed(tmp_path, algorithm, feature):
@@ -114,7 +114,7 @@ def plain():
     return of
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('feature', FEATURES)
 @pytest.mark.parametrize('algorithm', ALGORITHMS)
 def test_every_feature_takes_effect_or_is_refused_with_the_reason(plain, algorithm, feature):
@@ -149,7 +149,7 @@ def test_what_has_no_meaning_is_refused_before_the_run(algorithm, sections, said
         load_text(to_yaml({**scenario, **sections, 'training': {kind: options}}), 'trial')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', [0, 5])
 def test_members_may_crash_while_others_still_begin_anew(tmp_path, seed):
     churn = {'devices': '0..3', 'up': '3 ms', 'down': '0.5 ms'}
@@ -170,7 +170,7 @@ def with_outages(scenario, *outages):
     return {**scenario, 'cluster': {**scenario['cluster'], 'faults': [{'churn': e} for e in spans]}}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('scenario', 'outages'),
     [
@@ -199,7 +199,7 @@ def test_who_rushes_computes_nothing_with_buckets_either(tmp_path):
     assert summary_of(scenario, tmp_path / 'run')['samples'] == 8 * 6 * 8  # rounds, honest, batch
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ['peers', 'ranks'])
 def test_peers_and_ranks_are_other_words_for_workers(name):
     scenario, attackers = scenario_of('dpsgd'), {'count': 2, 'attack': 'gaussian'}

@@ -94,7 +94,7 @@ def test_adpsgd_computes_while_it_averages(simulate, transfer):
 
 
 @covers('protocols', 'push', 'pull', 'push_pull')
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize(('setting', 'merge', 'steps'), [(PLAIN, 'age', 1), (FULL, 'average', 2)])
 @pytest.mark.parametrize('name', ['push', 'pull', 'push_pull'])
 def test_gossip_learning(simulate, name, setting, merge, steps):

@@ -70,7 +70,7 @@ def test_dpsgd_that_steps_first(simulate, protocol, steps):
     ],
     ids=str,
 )
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_communication_overlaps_where_the_paper_says_so(simulate, options, seconds):
     problem = Problem(4, samples=400)
     cluster = timed_cluster(problem, gradient=1, transfer=0.5)
@@ -230,7 +230,7 @@ def test_gradient_tracking_with_local_steps(simulate, setting):
     run.assert_matches(x.mean(axis=0))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'faults',
     [

@@ -141,7 +141,7 @@ def test_the_caption_states_what_strengthens_an_attack(run, tmp_path):
     assert 'sign flip (factor 1.0) with learning rate 0.7.' in caption
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('attack', 'counts', 'expected'),
     [
@@ -174,7 +174,7 @@ def test_the_caption_does_not_count_servers_as_workers(run, tmp_path):
     assert 'n = 9 with f = 2 Byzantine. Byzantine servers: 1.' in caption
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('keep', 'expected'), [('best', 'Checkpoint: best validation loss.'), ('last', '')]
 )

@@ -24,7 +24,7 @@ def error_output(*arguments):
     return result.stderr.replace(f'{BROKEN}{os.sep}', '')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('file', FILES, ids=lambda file: file.stem)
 def test_what_is_said(file, monkeypatch):
     monkeypatch.chdir(BROKEN)
@@ -38,7 +38,7 @@ def test_none_is_left_without_a_word():
     assert {f.stem for f in FILES} == {f.stem for f in BROKEN.glob('*.txt')}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('file', FILES, ids=lambda file: file.stem)
 def test_run_says_the_same_and_writes_nothing(file, monkeypatch, tmp_path):
     monkeypatch.chdir(BROKEN)

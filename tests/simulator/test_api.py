@@ -281,7 +281,7 @@ ALONE = {key: value for key, value in SCENARIO.items() if key not in {'variants'
 WITH_WRONG = {'plugins': [wrong], 'sets': ['training.parameter_server.aggregation=wrong']}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('progress', [True, False])
 def test_an_error_ends_with_its_message_and_shows_the_line_once(tmp_path, capsys, progress):
     with pytest.raises(RunFolderError) as failed:

@@ -51,7 +51,7 @@ def test_reads(text, kind, value):
     assert type(read) is type(value)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', KINDS)
 @given(value=st.floats(0, 1e9, exclude_min=True))
 def test_writes_what_reads_back_exactly(kind, value):

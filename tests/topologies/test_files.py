@@ -92,7 +92,7 @@ def test_places_of_the_file_are_kept(written):
     assert [read.nodes[n]['x'] for n in range(3)] == [0.0, 2.0, 4.0]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('name', 'text', 'said'),
     [

@@ -63,7 +63,7 @@ def test_the_second_eigenvalue_is_found(seed):
     assert found == pytest.approx(max(-values[0], values[-2]))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', range(3))
 def test_that_of_a_large_graph_is_nearly_found(seed):
     graph = nx.random_regular_graph(4, _EXACT + 2, seed=rng(seed))

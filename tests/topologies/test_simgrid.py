@@ -213,7 +213,7 @@ def test_what_is_not_modeled_or_invalid_is_rejected_by_name(read, body, message)
         read(body)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('attribute', 'profile', 'expected'),
     [
@@ -237,7 +237,7 @@ def test_a_link_that_is_off_delays_its_messages(run, tmp_path):
     assert 7 <= run(zone(HOSTS, wire, route('a', 'b', 'wire'))) < 14
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('kind', 'profile', 'expected'),
     [('SPEED', '0 0.25', 6), ('SPEED', '0.5 0\n2.5 1', 5), ('HOST_AVAIL', '0.5 0\n2.5 1', 5.5)],

@@ -42,7 +42,7 @@ def ax():
     return Figure().add_subplot()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('x', ['seconds', 'rounds', 'bytes'])
 @pytest.mark.parametrize('y', ['test_accuracy', 'test_loss'])
 def test_learning_is_a_line_and_a_band_for_each_variant(groups, ax, x, y):

@@ -125,7 +125,7 @@ def test_names_of_rows_are_whole_or_told_by_both_ends(words):
         assert shown == name
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('size', [(400, 245), (340, 130)])
 @pytest.mark.parametrize(
     'label', ['initial gradient norm ratio (first to last layer)', 'many words ' * 40, 'W' * 90]

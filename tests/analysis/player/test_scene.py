@@ -32,7 +32,7 @@ def test_whole_rounds_are_shown_as_many_as_fit(run):
     assert end_of(run, 5) == min(np.sort(times)[5] for times in (sent, begun))  # of a round, a part
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_every_message_is_there_at_its_time(run):
     until = end_of(run, PLENTY)
     shown = scene(run, until, 'a')['messages']
@@ -55,7 +55,7 @@ def test_all_bytes_of_a_run_are_shown_where_all_of_it_is(healthy):
     assert len(shown['bytes']) == run.summary['messages']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_every_activity_is_there_at_its_time(run):
     until = end_of(run, PLENTY)
     shown = scene(run, until, 'a')['spans']

@@ -78,7 +78,7 @@ def test_bounds_between_evaluations_and_after_a_miss(simulate):
         assert bounds_of('time_to_target', diverged) == (np.inf, np.inf)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('check_target', [True, False])
 def test_a_time_limit_is_not_charged_to_the_target(simulate, check_target):
     [one_round] = simulate(MINI_BATCHES).runs
@@ -231,7 +231,7 @@ def test_a_progress_line_names_the_round_of_an_old_accuracy():
     assert _state(replace(progress, accuracy_round=7))[-1] == 'accuracy 10.0%'
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('workers', [1, 2])
 def test_goodput_through_a_pause(tmp_path, workers):
     scenario = {
@@ -252,7 +252,7 @@ def test_goodput_through_a_pause(tmp_path, workers):
     assert totals['goodput'][1] == pytest.approx(healthy / paused, rel=0.01)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('start', [0, 1e-6])
 def test_goodput_of_a_pipeline_whose_link_fails_before_its_first_message(simulate, start):
     def outage(link):

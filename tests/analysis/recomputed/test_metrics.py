@@ -459,7 +459,7 @@ CONDITIONS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('condition', CONDITIONS)
 @pytest.mark.parametrize('algorithm', ALGORITHMS)
 def test_summaries_agree_with_the_traces(simulate, algorithm, condition):

@@ -27,7 +27,7 @@ def test_who_lacks_what_is_varied_stands_beside_all_that_have_it(make_study):
     assert len(study.design.groups) == len(study.groups)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('compare', [None, {'baseline': 'ring'}])
 @pytest.mark.parametrize('key', KEYS)
 def test_options_that_others_lack_belong_to_their_variant(make_study, key, compare):

@@ -21,7 +21,7 @@ def upper_bound(studies):
     return 0.05 + 2.5 * (0.05 * 0.95 / studies) ** 0.5
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('variants', [2, 5, 10])
 def test_equal_variants_are_rarely_ranked(variants):
     assert rate(simulation['ranking'], variants, 200) <= upper_bound(200)
@@ -34,7 +34,7 @@ def test_each_kind_of_sentence_is_false_in_at_most_one_study_of_twenty(trial, va
     assert rate(trial, variants, 1000) <= upper_bound(1000)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('variants', [2, 5, 10])
 def test_five_seeds_find_a_clear_winner(variants):
     assert rate(simulation['finds_winner'](5), variants, 50) >= 0.9

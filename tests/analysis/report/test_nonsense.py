@@ -94,7 +94,7 @@ def random_study(rng, make, folder: Path) -> Path:
     return folder
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'number', [pytest.param(k, marks=[pytest.mark.slow] * (k >= 60)) for k in range(200)]
 )

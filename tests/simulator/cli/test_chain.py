@@ -33,7 +33,7 @@ def run(*words):
     return CliRunner().invoke(main, ['run', *map(str, words), '--no-report'])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('out', ['runs', 'elsewhere'])
 def test_a_student_follows_its_teacher_wherever_results_go(scenarios, out):
     assert run(scenarios, '--out', out).exit_code == 0

@@ -278,7 +278,7 @@ def test_the_default_latency_of_a_topology_is_credited_to_it(study):
     assert '20 ms (topology)' in run(study).stdout
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('text', 'sets', 'quantity', 'sources'),
     [

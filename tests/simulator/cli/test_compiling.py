@@ -13,7 +13,7 @@ training: {collective: {algorithm: ring, bytes: 1 MB}}
 """
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('options', 'told'), [([], 1), (['--json'], 0)])
 def test_people_are_told_why_they_wait(tmp_path, monkeypatch, options, told):
     compiled = []

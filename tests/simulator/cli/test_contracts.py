@@ -14,7 +14,7 @@ from simulator.registry.plugins import use_plugins
 from simulator.shipped import home
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('file', sorted((home() / 'own').glob('*.py')), ids=lambda file: file.stem)
 def test_templates_keep_the_promises_of_their_kinds(file):
     with use_plugins([file]) as plugins:

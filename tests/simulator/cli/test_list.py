@@ -31,7 +31,7 @@ def test_entries_of_a_kind_are_aligned():
     assert all(row[column - 1] == ' ' and row[column] != ' ' for row in rows)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', CATALOGUES)
 def test_every_entry_has_a_summary_and_documents_its_options(kind):
     entries = json.loads(run(kind, '--json').stdout)
@@ -84,7 +84,7 @@ def test_one_entry_in_full():
     assert 'arXiv:1909.06335' in shown
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('arguments', 'message'),
     [
@@ -111,7 +111,7 @@ def test_entries_of_one_s_own(tmp_path):
     assert 'My own rule.' not in run('aggregation').stdout
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('former', 'standard'),
     [('laws', 'distributions'), ('mixes', 'gossip_aggregation'), ('clocks', 'sync')],
@@ -124,7 +124,7 @@ def test_former_category_names_still_work(former, standard):
     assert f'\n{former} ' not in run().stdout
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('word', 'name'),
     [

@@ -21,7 +21,7 @@ def new(*arguments):
     return CliRunner().invoke(main, ['new', *arguments])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', TEMPLATES)
 def test_what_is_written_adds_an_entry_of_the_name_and_a_scenario_uses_it(kind):
     found = new(kind, 'nearest_half')

@@ -23,7 +23,7 @@ SCENARIO = {
     'training': 'all_reduce',
 }
 
-pytestmark = pytest.mark.sampled
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope='module')

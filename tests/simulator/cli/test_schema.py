@@ -17,7 +17,7 @@ def test_the_shipped_schema_is_fresh():
     assert (SCENARIOS / 'scenario.schema.json').read_text() == printed
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('file', sorted(SCENARIOS.rglob('*.yaml')), ids=lambda file: file.stem)
 def test_every_shipped_scenario_names_the_schema_first_unless_it_needs_a_plugin(file):
     up = '../' * (len(file.relative_to(SCENARIOS).parts) - 1)

@@ -149,7 +149,7 @@ def test_model_is_loaded_only_after_all_its_shards_have_run():
     ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('options', [(), ('--shard=1/1',)])
 def test_failed_run_exits_with_1(options):
     fault = 'cluster.faults=[{churn: {devices: 0..1, at: 1 us}}]'  # both workers leave for good
@@ -158,7 +158,7 @@ def test_failed_run_exits_with_1(options):
     assert 'exit(1)' not in result.stderr
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('status', ['interrupted', 'running', 'failed'])
 def test_unfinished_run_counts_as_missing(status):
     folders = run_folders('sweep.yaml', '--shard=1/2') + run_folders('sweep.yaml', '--shard=2/2')
@@ -200,7 +200,7 @@ def test_invalid_shard_is_rejected(value):
     assert 'I from 1 to N' in command('run', 'sweep.yaml', f'--shard={value}', code=2).stderr
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('text', ['', '[]', '{"sweep": "a", "shards": 2, "runs": [{"id": 1}]}'])
 def test_damaged_plan_is_reported_and_rewritten(text):
     command('run', 'sweep.yaml', '--shard', '1/6')

@@ -57,7 +57,7 @@ def test_a_variant_named_after_a_bandwidth_runs_and_can_be_continued():
     assert 'does not contain a model' not in invoke('check', 'next.yaml')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ['a/b', 'x' * 300], ids=['slash', 'long'])
 def test_check_finds_the_model_of_a_variant_by_its_name(name):
     write_study(['a', name])
@@ -84,7 +84,7 @@ def test_names_stay_text_in_shards_tables_and_reports():
     assert all(name in page for name in names)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ['1 Mb/s', 'lr 0.5', 'f=1', '..'])
 def test_set_selects_a_variant_by_its_name(name):
     write_study(['lr 0', 'f', name])

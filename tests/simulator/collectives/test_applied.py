@@ -91,7 +91,7 @@ def test_fewer_elements_than_chunks():
     assert apply(ring(Ranks(5)), values).tolist() == [[10.0]] * 5
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', COLLECTIVES)
 @pytest.mark.parametrize('reduction', [np.add, np.maximum])
 @pytest.mark.parametrize('d', [3, 101])

@@ -37,7 +37,7 @@ def test_a_small_message_climbs_a_tree(tmp_path):
     assert summary['bytes'] == pytest.approx(2 * 63 * 1024)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('workers', 'vectors_per_node'), [(8, 1), (16, 2 * 15 / 16)])
 def test_a_large_message_takes_the_tree_on_two_nodes_and_the_ring_on_more(
     tmp_path, workers, vectors_per_node
@@ -63,7 +63,7 @@ def test_a_link_that_fails_during_the_call_delays_it(tmp_path):
     assert run(tmp_path, 8, 4 * GIB, faults=faults)['collective']['seconds'] > 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'options', [{}, {'compression': [{'top_k': {'fraction': 0.5}}], 'exchange': 'merge'}]
 )

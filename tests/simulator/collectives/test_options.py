@@ -101,7 +101,7 @@ def _gathers_at_once(schedule):
     return len(np.unique(arrivals)) < len(arrivals)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('shape', SHAPES)
 @given(m=st.integers(1, 200), root=st.integers(0, 199))
 @few

@@ -28,7 +28,7 @@ def piece(monkeypatch):
     return of
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('name', COLLECTIVES)
 @pytest.mark.parametrize('ranks', [1, 2, 5, 8])
 def test_pieces_together_are_the_schedule(piece, name, ranks):
@@ -71,7 +71,7 @@ def played(schedule, graph, folder, sharing, late, reduce=math.inf):
         return sorted(left), cluster.fabric
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @given(
     st.sampled_from(sorted(set(COLLECTIVES) - {'auto'})),  # which is never streamed
     st.integers(1, 9),

@@ -67,7 +67,7 @@ def test_every_all_reduce_stands_in_the_table():
     assert set(FACTS) == set(FIXED_ALL_REDUCES)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', FIXED_ALL_REDUCES)
 def test_predictions_are_the_table_of_facts(name):
     for m in [*range(2, 34), 100]:
@@ -94,7 +94,7 @@ def test_the_most_loaded_rank_of_the_table(name):
     assert predicted.most_sent == pytest.approx(most.get(name, 2 * (m - 1) / m * n))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', sorted(FIXED))
 @pytest.mark.parametrize('m', range(1, 34))
 def test_time_on_an_uncontended_star_is_the_prediction(name, m, star_time):
@@ -125,7 +125,7 @@ def test_predictions_meet_the_reference_points(name, m, seconds):
     assert predicted == pytest.approx(seconds, rel=EXACT)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', sorted(FIXED - AT_ONCE))
 @pytest.mark.parametrize('m', [2, 5, 8])
 def test_reductions_lengthen_the_critical_path(name, m, star_time):

@@ -59,7 +59,7 @@ def test_bounds_know_steps_without_transfers():
     assert schedule.bounds().tolist() == [0, 0, 1, 1, 2]
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('name', sorted(COLLECTIVES))
 @pytest.mark.parametrize('count', [1, 2, 7, 12])
 def test_a_stream_holds_the_rows_of_the_schedule(name, count):

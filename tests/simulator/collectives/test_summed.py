@@ -19,7 +19,7 @@ def assert_same_bits(schedule, length, dtype=np.float32):
     assert not np.shares_memory(total, values)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('ranks', [1, 2, 7, 8])
 @pytest.mark.parametrize('name', ALL_REDUCES)
 def test_every_algorithm_keeps_its_order(name, ranks):

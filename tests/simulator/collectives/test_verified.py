@@ -110,7 +110,7 @@ def test_chunks_that_belong_to_nobody_in_particular_are_refused():
         verify(schedule(3, 2), 'reduce_scatter')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('m', [5, 66])
 def test_blocks_of_chunks_change_nothing(m, monkeypatch):
     monkeypatch.setattr(module, '_BLOCK_WORDS', 14 * m)

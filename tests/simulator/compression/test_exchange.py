@@ -54,7 +54,7 @@ def by_encoding(schedule, packets):
     return sizes, np.array([[entries.get(i, 0) for i in range(d)] for entries in held])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ALL_REDUCES)
 @pytest.mark.parametrize(
     ('m', 'd', 'share'), [(2, 9, 0.3), (5, 40, 0.1), (8, 64, 0.5), (6, 3, 0.5)]

@@ -37,7 +37,7 @@ LONG = 200_000
 RISING = np.arange(LONG, dtype=np.float32)
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('count', [1, 2, 2000, LONG // 2, LONG - 1, LONG])
 @pytest.mark.parametrize(
     'vector',

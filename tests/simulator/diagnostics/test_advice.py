@@ -30,7 +30,7 @@ def test_every_kind_has_a_case():
     assert CASES.keys() == WARNING_KINDS.keys() - NEVER_ISSUED.keys()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('kind', 'case'),
     [
@@ -66,7 +66,7 @@ def issued_by(content, out):
     return [str(item.message) for item in issued if item.category is bosphorus.BosphorusWarning]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'advised', 'unset'),
     [
@@ -89,7 +89,7 @@ def test_study_prints_a_warning_once_although_its_numbers_differ(tmp_path, capsy
     assert len(issued_by(content, tmp_path)) == 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('other', 'count'),
     [([TOP_K, 'error_feedback'], 0), ([], 1), (['sign', 'error_feedback'], 1)],

@@ -77,7 +77,7 @@ def in_random_dialect(rng, header, rows):
     return text.getvalue().removesuffix(rng.choice(['', ending])).encode(encoding), has_header
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'seeds', [range(60), pytest.param(range(60, 3000), marks=pytest.mark.slow)], ids=str
 )

@@ -92,7 +92,7 @@ def test_a_very_wide_table_is_rejected(tmp_path, content, message):
         READERS['table'](str(tmp_path / 'a.csv'))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('reader', ['npz', 'idx', 'trace'])
 def test_extreme_compression_is_rejected_before_expanding(tmp_path, monkeypatch, reader):
     monkeypatch.setattr(compressed, 'ALWAYS_EXPANDED', 10**6)

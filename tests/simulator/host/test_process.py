@@ -115,7 +115,7 @@ def check_load_and_report(out):
     bosphorus.load(out).report(out / 'report.html')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'use',
     [
@@ -141,7 +141,7 @@ def subfolder(parent, name):
     return parent / name
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('setting', [rare_collections, one_thread])
 def test_overlapping_blocks_restore_the_original_settings(setting):
     entered, may_leave = threading.Event(), threading.Event()
@@ -171,7 +171,7 @@ def number(request):
     signal.signal(number, before)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @needs_signals
 def test_callers_handler_runs_and_the_run_finishes(number, tmp_path):
     received = []

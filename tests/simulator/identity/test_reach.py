@@ -98,7 +98,7 @@ def check_edit(cell):
     assert first.digest == again.digest != edited.digest
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', CELLS)
 def test_an_edit_changes_the_hash(name):
     check_edit(CELLS[name])
@@ -132,7 +132,7 @@ def test_hashes_are_the_same_in_every_process():
         }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('cell', 'effect'),
     [

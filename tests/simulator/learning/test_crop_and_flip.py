@@ -44,7 +44,7 @@ def run(out, augmentation, data='digits', training='parameter_server', **learnin
     return bosphorus.run(scenario, out=out, progress=False).totals().iloc[0]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'training',
     ['parameter_server', *(pytest.param(k, marks=pytest.mark.slow) for k in ('fedavg', PIPELINE))],

@@ -18,7 +18,7 @@ def partitioned(partition, workers, seed=0, **options):
     return deal(digits(), PARTITIONS.read(partition), workers=workers, seeds=Seeds(seed), **options)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('workers', [2, 10, 500])
 def test_random_parts_are_alike(workers):
     assert not any(is_heterogeneous(*partitioned('iid', workers, seed)) for seed in range(5))

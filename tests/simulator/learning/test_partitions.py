@@ -139,7 +139,7 @@ def class_counts(labels, parts):
 MANY = np.arange(50_000) % 10
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('min_size', [None, 10, 50])
 def test_dirichlet_fills_undersized_workers_from_the_largest(min_size):
     with collect_warnings() as warnings:

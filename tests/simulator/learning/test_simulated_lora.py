@@ -48,7 +48,7 @@ def test_a_client_uploads_the_adapters(tmp_path):
     assert run(tmp_path, LLAMA)['bytes_up'] == pytest.approx(2 * QUERY_AND_VALUE * 2)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('buckets', [1, 'layers'])
 def test_frozen_weights_need_no_gradients(tmp_path, buckets):
     products = 2 * (WEIGHTS - 128_256 * 4096 - 65 * 4096)  # without the embedding and the norms
@@ -77,7 +77,7 @@ EXPERTS = {'num_layers': 2, 'hidden_size': 8, 'num_heads': 2, 'vocab_size': 9, '
 EXPERTS |= {'experts': 4, 'top_k': 1}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('simulate_as', 'options', 'message'),
     [

@@ -35,7 +35,7 @@ def random_execution(seed, **world):
     return problem, executor, executor.run(placement)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('scheduler', sorted(SCHEDULERS))
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds)
@@ -46,7 +46,7 @@ def test_without_contention_it_is_list_scheduling(scheduler, seed):
     np.testing.assert_allclose(execution.end, wanted, rtol=1e-9)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['none', 'fifo', 'fair'])
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds, scheduler=st.sampled_from(sorted(SCHEDULERS)))

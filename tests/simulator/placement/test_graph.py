@@ -97,7 +97,7 @@ def test_operations_that_no_device_can_hold_are_refused(given, place, message):
         Problem(graph(**given), platform(**place))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', GENERATED)
 def test_generators_keep_their_promises(name):
     first, same, other = (OPERATION_GRAPHS[name](np.random.default_rng(seed)) for seed in (1, 1, 2))

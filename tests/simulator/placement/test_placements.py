@@ -26,7 +26,7 @@ def place(name, problem, seed=0):
     return PLACEMENTS[name](problem, np.random.default_rng(seed), **options)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @each
 @settings(max_examples=8, deadline=None)
 @given(seed=seeds)
@@ -41,7 +41,7 @@ def test_it_keeps_to_kinds_groups_and_memory(name, seed):
     assert problem.seconds(placement) >= bounds(problem)['least'] * (1 - 1e-9)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @each
 @settings(max_examples=8, deadline=None)
 @given(seed=seeds)

@@ -57,13 +57,13 @@ def speedups(shape, devices, seeds, scheduler):
     return {m: np.mean(seconds['hash'][:, 0] / own[:, scheduler]) for m, own in seconds.items()}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('shape', 'devices', 'seeds'), SIZES)
 def test_critical_path_is_2_to_4_times_as_fast_as_hash_with_fifo(shape, devices, seeds):
     assert 2 <= speedups(shape, devices, seeds, 1)['critical_path'] <= 4
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('shape', 'devices', 'seeds'), SIZES)
 def test_the_ordering_of_the_methods(shape, devices, seeds):
     faster = speedups(shape, devices, seeds, 0)

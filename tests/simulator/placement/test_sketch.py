@@ -7,7 +7,7 @@ from simulator.diagnostics.errors import PlacementError
 from simulator.registry import OPERATION_GRAPHS
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('name', 'options'),
     [

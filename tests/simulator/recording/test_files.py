@@ -99,7 +99,7 @@ sys.exit(1)
 """
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.skipif(os.name != 'posix', reason='rights of POSIX')
 @pytest.mark.parametrize('name', ['.', 'new'])
 def test_a_folder_without_permission_is_refused(tmp_path, name):

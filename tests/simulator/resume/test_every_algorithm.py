@@ -50,7 +50,7 @@ def cases():
             yield pytest.param(name, seed, marks=() if is_fast else pytest.mark.slow)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('name', 'seed'), [*cases()])
 def test_interrupted_and_extended_runs_equal_uninterrupted_ones(name, seed, tmp_path):
     rng = np.random.default_rng([crc32(name.encode()), seed])

@@ -57,7 +57,7 @@ SLOW = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', [*FAST, *(pytest.param(name, marks=slow) for name in SLOW)])
 def test_a_resumed_run_equals_an_uninterrupted_one(name, tmp_path):
     assert_resumes((FAST | SLOW)[name], tmp_path)

@@ -69,7 +69,7 @@ DAMAGES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('damage', DAMAGES)
 def test_a_damaged_store_is_rejected(damage, prepared, out):
     [file] = out.rglob(STORE)
@@ -172,7 +172,7 @@ def test_cheap_training_is_not_recorded_by_default(prepared, tmp_path, monkeypat
     assert_restarts(prepared[0], tmp_path, 'Set `resume: true`', resume=None)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('spills', [False, pytest.param(True, marks=slow)])
 def test_the_last_snapshot_below_the_limit_is_kept(spills, tmp_path, monkeypatch):
     scenario = digits({'fedavg': {'aggregation': 'centered_clipping'}}, rounds=12)

@@ -40,7 +40,7 @@ def test_it_is_no_part_of_the_runs_and_stands_in_their_manifests(tmp_path):
     assert [j.folder for j in plan(plain, tmp_path)] == [j.folder for j in plan(told, tmp_path)]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('compare', 'words'),
     [
@@ -79,7 +79,7 @@ def test_measures_that_no_run_would_have_are_refused(by, more, words):
     assert words in str(error.value)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('training', 'more', 'may_differ', 'differ'),
     [
@@ -117,7 +117,7 @@ def test_runs_that_are_there_learn_of_another_measure(tmp_path):
     assert manifest['drawn'] is False
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('more', 'drawn'),
     [
@@ -152,7 +152,7 @@ def test_times_may_be_certain_where_what_is_learned_is_not(tmp_path, more, drawn
     assert manifest['times_drawn'] is drawn
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('key', 'values', 'baseline'),
     [

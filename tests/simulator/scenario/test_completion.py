@@ -48,7 +48,7 @@ def plugin(tmp_path):
         yield
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('written', 'resolved'),
     [

@@ -68,7 +68,7 @@ def test_aliases_are_copied():
     assert parse('a: &x {b: 1}\nc: *x').plain() == {'a': {'b': 1}, 'c': {'b': 1}}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('text', 'message'),
     [

@@ -26,7 +26,7 @@ def predicted(algorithm, workers=8, repeat=1):
     return scenario, info, figures
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ALL_REDUCES)
 def test_traffic_of_all_reduces(algorithm):
     scenario, info, figures = predicted(algorithm)
@@ -48,7 +48,7 @@ def test_a_formula_for_powers_of_two_is_given_for_no_other_number():
     assert 'bytes' not in formulas(scenario.training, info, figures)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ALL_REDUCES)
 @pytest.mark.parametrize(('workers', 'repeat'), [(2, 1), (8, 4)])
 def test_no_formula_that_is_right_by_chance(algorithm, workers, repeat):

@@ -100,7 +100,7 @@ def seconds_on_two_sites(workload, key, value):
     return summary_of(spec)['simulated_seconds']
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('key', SLOW)
 @pytest.mark.parametrize('workload', WORKLOADS)
 def test_time_is_inversely_proportional_to_the_limiting_rate(workload, key):
@@ -111,7 +111,7 @@ def test_time_is_inversely_proportional_to_the_limiting_rate(workload, key):
     assert slow == pytest.approx(2 * twice, rel=1e-3)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('key', LATENCIES)
 @pytest.mark.parametrize('workload', WORKLOADS)
 def test_time_is_proportional_to_the_limiting_latency(workload, key):
@@ -123,7 +123,7 @@ def test_time_is_proportional_to_the_limiting_latency(workload, key):
 NVLINK = {'H100': 450e9, 'A100': 300e9, 'V100': 150e9, 'B200': 900e9, 'RTX 4090': 32e9}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('workload', WORKLOADS)
 def test_a_preset_sets_nvlink_under_every_workload(workload):
     for device, bandwidth in NVLINK.items():
@@ -146,7 +146,7 @@ def test_nvlink_comes_from_the_scenario_then_from_the_profile_or_preset(tmp_path
 
 # nccl-tests on H100s with 400 Gb/s per GPU, from xxrjun/nccl-tests-cluster: GPUs, GPUs per node
 # and bus bandwidth at 8 GiB. Two nodes are commonly reported at about 470 GB/s.
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('gpus', 'per_node', 'measured'), [(4, 4, 366.6), (8, 8, 481.4), (10, 1, 48.79), (16, 8, 470)]
 )

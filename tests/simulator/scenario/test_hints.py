@@ -23,7 +23,7 @@ def errors(*sets, more=''):
     return {problem.path: problem.message for problem in caught.value.problems}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('key', 'value', 'destination'),
     [
@@ -83,7 +83,7 @@ def advice(*sets):
 ATTACKED = 'adversary.workers={count: 1, attack: zero}'
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'sets',
     [
@@ -151,7 +151,7 @@ def test_no_hint_leads_to_a_different_experiment(sets):
     assert not re.search('Move it|Did you mean|belongs in|Set `', advice(*sets))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('assignment', 'expected'),
     [

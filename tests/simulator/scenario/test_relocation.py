@@ -93,7 +93,7 @@ def test_a_moved_project_reruns_with_its_dataset_topology_and_plugin(project):
     assert plugin_file(source, folder, manifest) == source
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'learning', [{'start': 'runs/first'}, {'distillation': {'teacher': 'runs/first'}}]
 )

@@ -96,7 +96,7 @@ def test_what_is_set_on_the_command_line_is_not_tuned(runs):
     assert spec.search is None
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('text', 'told'),
     [

@@ -17,7 +17,7 @@ def runs(*sets, more=''):
     return load_text(BASE + more, sets=sets, checks=lambda _: ())
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('key', 'standard', 'other'),
     [

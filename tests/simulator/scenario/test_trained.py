@@ -108,7 +108,7 @@ def test_a_teacher_is_a_run(tmp_path):
     assert np.isfinite(read_model(second / 'model.npz')['parameters']).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'message'),
     [({'length': 10}, 'was trained for Task'), ({'lower': False}, 'was trained on a different')],

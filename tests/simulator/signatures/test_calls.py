@@ -33,7 +33,7 @@ USES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('kind', 'handed', 'body', 'words'),
     [

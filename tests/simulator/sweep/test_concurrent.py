@@ -52,7 +52,7 @@ class Events(Watcher):
         self.events.append((outcome.job.identity.seed, outcome.status))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('status', 'rounds', 'processes'),
     [('finished', 77, 1), ('interrupted', 2, None), ('failed', 2, 1), ('finished', 77, 2)],

@@ -296,7 +296,7 @@ def check_edit(folder, case, run_edited):
 pytestmark = pytest.mark.filterwarnings('ignore::simulator.diagnostics.notices.BosphorusWarning')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'case', [pytest.param(case, marks=() if case in FAST else pytest.mark.slow) for case in CASES]
 )

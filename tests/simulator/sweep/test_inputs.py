@@ -70,7 +70,7 @@ def test_a_dataset_that_is_edited_between_two_runs_is_read_again(tmp_path):
     assert run(tmp_path).summary['test_accuracy'] == pytest.approx(0.5, abs=0.15)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('moment', ['before the run', 'during the run', 'and restored'])
 def test_a_file_that_changes_after_planning_is_not_stored_under_the_old_id(moment, tmp_path):
     jobs = plan(load('s.yaml'), tmp_path / 'runs')
@@ -110,7 +110,7 @@ def test_a_stale_run_is_flagged_everywhere_and_not_reused(tmp_path):
     assert verify().exit_code == 0
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'data',
     [

@@ -58,7 +58,7 @@ def loss_with(factor):
     return run(scenario(scaled_by(factor)), 'reference')[1]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('rule', 'edited'),
     [(from_file, 'a'), (from_listing, 'b'), (from_optional_file, 'b'), (from_thread, 'a')],
@@ -95,7 +95,7 @@ def test_seeds_that_read_different_versions_of_a_file_are_reported():
     assert len(bosphorus.load('runs').folders) == 2
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('is_filled_before', [False, True])
 def test_a_file_behind_a_cache_counts_for_every_run(is_filled_before):
     def losses(factor):
@@ -159,7 +159,7 @@ def from_python(vectors):
     return random.random() * vectors.mean(axis=0)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('rule', 'module'), [(through_a_library, 'numpy.random'), (from_python, 'random')]
 )

@@ -63,7 +63,7 @@ def test_callback_gets_each_evaluation_while_the_run_is_running(tmp_path):
     assert last.metrics['train_loss'] == stored.summary['train_loss']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'overrides',
     [
@@ -90,7 +90,7 @@ def test_callback_does_not_need_the_metrics_table_unless_the_run_is_reused(tmp_p
     assert events == []
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('error', [ValueError('no disk'), SystemExit(3)])
 def test_failing_callback_warns_once_and_changes_nothing(tmp_path, error):
     def vandal(event):

@@ -48,7 +48,7 @@ def machine(monkeypatch, tmp_path, jobs):
     return run
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('runs', 'seconds', 'options', 'expected'),
     [

@@ -68,7 +68,7 @@ def test_a_component_that_reads_the_environment_runs_again(tmp_path, monkeypatch
         assert 'repeated every time, because it reads the environment (`os.environ`)' in message
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'name', ['algorithm', pytest.param('model', marks=pytest.mark.slow), 'optimizer']
 )

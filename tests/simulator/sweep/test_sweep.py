@@ -47,7 +47,7 @@ def test_what_runs_leave_does_not_depend_on_the_processes(tmp_path, stand_in, jo
     assert [o.status for o in one + two] == ['finished'] * 10
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('processes', [1, 2])
 def test_a_run_that_fails_says_why_and_the_others_go_on(tmp_path, stand_in, jobs, processes):
     todo = jobs(
@@ -116,7 +116,7 @@ def test_finished_runs_are_skipped_and_others_redone(tmp_path, stand_in, jobs, l
     assert all(o.skipped for o in sweep(todo, stand_in.execute, processes=2))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('processes', [1, 2])
 def test_progress_travels_to_the_parent(tmp_path, stand_in, jobs, processes):
     log = Log()

@@ -57,7 +57,7 @@ def reached(algorithm, ranks, byzantine):
     return np.stack([piece.max(axis=1) for piece in np.array_split(marks, ranks, axis=1)], axis=1)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', SIMPLE)
 def test_an_attack_reaches_what_the_schedule_lets_it_reach(reduce_, algorithm):
     run = reduce_(ATTACK, algorithm=algorithm, workers=8)
@@ -146,7 +146,7 @@ def test_honest_ranks_are_measured(reduce_):
     assert rated == set(range(8)) - {BYZANTINE}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'name', [n for n in ATTACKS if ATTACKS.entry(n).properties.acts_on != 'time']
 )

@@ -42,7 +42,7 @@ def trace(tmp_path):
     return fault
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('learning', [{}, pytest.param(MODEL, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(('spares', 'waiting'), [(0, 100), (1, 0)])
 def test_a_failure_costs_the_unsaved_steps_the_wait_and_the_restart(

@@ -35,7 +35,7 @@ def spans(experiment, activity):
     return noted
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('clock', CLOCKS)
 @pytest.mark.parametrize(
     'options', [{'local_steps': 3}, {'compression': ['top_k', 'error_feedback']}]
@@ -142,7 +142,7 @@ def test_what_a_server_held_is_lost_with_it(make_experiment, train):
         train(experiment, 'parameter_server')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('clock', ['bsp', 'asp'])
 def test_a_replica_takes_over_where_it_was_left(make_experiment, train, clock):
     options = {'clock': clock, 'replicas': 1, 'failover': '100 ms'}
@@ -161,7 +161,7 @@ def test_a_replica_takes_over_where_it_was_left(make_experiment, train, clock):
     assert after.summary['test_loss'] == pytest.approx(before.summary['test_loss'], rel=0.1)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('stop', [{'rounds': 15}, {'time': 0.06}])
 def test_a_server_that_is_back_early_gets_its_own_part_from_a_replica(make_experiment, train, stop):
     models = []
@@ -200,7 +200,7 @@ def test_as_many_replicas_as_servers_are_refused(make_experiment, train):
     ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('timeout', [None, '15 ms'])
 @pytest.mark.parametrize(
     'options',
@@ -255,7 +255,7 @@ def test_the_first_rank_calls_the_others_again_when_it_is_back(make_experiment, 
     assert trained.summary['rounds'] == 20
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('at', ['60 ms', '200 ms'])
 def test_peers_that_have_banned_one_go_on_without_another(make_experiment, train, at):
     experiment = churn(make_experiment(workers=5, stop={'rounds': 20}), devices=0, at=at)
@@ -280,7 +280,7 @@ def test_a_collective_that_was_broken_begins_anew(make_experiment, train):
     assert experiment.clock.now == pytest.approx(1 + whole.clock.now)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
 def test_no_end_of_churn_keeps_a_run_alive_that_cannot_go_on(make_experiment, train, kind):
     experiment = make_experiment(stop={'rounds': 1000})

@@ -38,7 +38,7 @@ def sent(experiment, kind):
     return sizes
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', LISTS)
 def test_what_workers_push_is_as_long_as_its_encoding(make_experiment, train, name, monkeypatch):
     experiment, packets = make_experiment(workers=3), []
@@ -72,7 +72,7 @@ def test_with_identity_the_model_is_bitwise_that_without_compression(make_experi
     assert plain.summary['simulated_seconds'] == same.summary['simulated_seconds']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ['ring', 'all_to_all'])
 @pytest.mark.parametrize('name', LISTS)
 def test_gathering_is_what_a_server_does(make_experiment, train, name, algorithm):
@@ -86,7 +86,7 @@ def test_gathering_is_what_a_server_does(make_experiment, train, name, algorithm
     assert ranks.summary['compression_ratio'] == pytest.approx(ratio, rel=1e-6)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', MERGED)
 @pytest.mark.parametrize('algorithm', ['ring', 'tree'])
 def test_merging_leads_to_the_model_that_gathering_does(make_experiment, train, name, algorithm):
@@ -111,7 +111,7 @@ def test_sums_grow_as_they_are_merged(make_experiment, train):
     assert sizes[2] + sizes[3] == [sizes[2][0]] * 3  # the sum of all goes back
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
 def test_error_feedback_makes_up_for_what_is_left_out(make_experiment, train, kind):
     losses = []
@@ -122,7 +122,7 @@ def test_error_feedback_makes_up_for_what_is_left_out(make_experiment, train, ki
     assert losses[1] < 0.8 * losses[0]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('clock', ['bsp', 'asp', {'ssp': {'staleness': 1}}])
 @pytest.mark.parametrize('servers', [1, 2])
 def test_servers_send_updates_and_hold_what_workers_decode(make_experiment, train, clock, servers):
@@ -150,7 +150,7 @@ def test_servers_send_updates_and_hold_what_workers_decode(make_experiment, trai
         assert max(changes) == 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('clock', 'saves'), [('bsp', True), ('asp', False)])
 def test_the_ratio_of_models_is_that_of_the_bytes_sent(make_experiment, train, clock, saves):
     experiment = make_experiment(workers=8, stop={'rounds': 20})

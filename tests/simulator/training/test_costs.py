@@ -49,7 +49,7 @@ def scenario(training, *, cluster=None, **sections):
     }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', KINDS)
 def test_all_that_is_charged_grows_with_the_model_that_a_small_one_stands_for(name, tmp_path):
     """Without latencies, 8 times the bytes and operations take 8 times as long.
@@ -76,7 +76,7 @@ def test_all_that_is_charged_grows_with_the_model_that_a_small_one_stands_for(na
         assert small[figure] > 0
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce', 'gossip'])
 def test_each_local_step_is_stretched_by_a_draw_of_its_own(kind, tmp_path):
     """So as many steps take a device as long, however many of them make a round."""

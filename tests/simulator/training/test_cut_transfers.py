@@ -9,7 +9,7 @@ MODEL_BYTES = 2600  # 650 parameters
 BYTES_PER_SECOND = 125_000
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['fair', 'fifo', 'none'])
 @pytest.mark.parametrize(
     'fault', [{'churn': {'devices': 1}}, {'link_down': {'links': '0-1'}}], ids=['crash', 'outage']

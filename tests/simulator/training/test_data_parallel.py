@@ -29,7 +29,7 @@ def test_parameter_server_and_all_reduce_give_one_model(make_experiment, train, 
     assert one.summary['train_loss'] == pytest.approx(other.summary['train_loss'], rel=1e-6)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ALL_REDUCES)
 def test_every_all_reduce_trains_the_same_model(make_experiment, train, algorithm):
     ring = train(make_experiment(workers=6), 'all_reduce')
@@ -46,7 +46,7 @@ def test_shards_change_the_traffic_and_not_the_model(make_experiment, train, sha
     assert cut.summary['messages'] == shards * whole.summary['messages']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['fair', 'fifo', 'none'])
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
 def test_traffic_is_what_the_closed_form_says(make_experiment, train, kind, sharing):
@@ -98,7 +98,7 @@ def test_steps_of_a_device_take_the_same_time_under_every_algorithm(make_experim
             assert seconds[worker, step] == pytest.approx(expected, abs=1e-11)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('stop', 'rounds'), [({'rounds': 3}, 3), ({'epochs': 1.0}, None), ({'time': 0.05}, None)]
 )
@@ -160,7 +160,7 @@ def test_the_model_is_evaluated_as_often_as_asked(make_experiment, train):
     assert [progress.share for progress in seen] == pytest.approx([k / 7 for k in range(1, 8)])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'rule',
     ['median', {'trimmed_mean': {'f': 1}}, {'krum': {'f': 1}}, {'bucketing': {'rule': 'median'}}],

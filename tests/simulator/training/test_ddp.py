@@ -56,7 +56,7 @@ def layers(*sizes_and_gflops):
     return lambda: Profile(tuple(LayerProfile('', (operator,), None) for operator in operators))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('training', 'link', 'seconds'),
     [
@@ -79,7 +79,7 @@ def test_a_round_takes_its_closed_form(simulate, training, link, seconds):
         assert summary[name] == pytest.approx(summary['predicted'][name])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'seconds'),
     [
@@ -93,7 +93,7 @@ def test_a_large_first_layer_is_sent_last(simulate, options, seconds):
     assert result.summary['simulated_seconds'] == pytest.approx(seconds, rel=0.01)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('compression', 'buckets'),
     [([], 'auto'), (['float16'], 'auto'), (POWERSGD, 'auto'), (POWERSGD, 'layers'), (POWERSGD, 2)],
@@ -117,7 +117,7 @@ def test_buckets_change_only_the_time(simulate, compression, buckets):
     assert parts.summary['simulated_seconds'] < whole.summary['simulated_seconds']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'options',
     [
@@ -164,7 +164,7 @@ def test_a_cap_that_cannot_apply_is_rejected(options, words):
         load_text(yaml.safe_dump(scenario({'ddp': {'bucket_cap_mb': 1, **options}})))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('base', 'changes', 'buckets'),
     [
@@ -206,7 +206,7 @@ def plan_seconds(tmp_path, bandwidth, training='single_worker', device=None, **p
     return run(content, out=tmp_path, progress=False).runs[0].summary['simulated_seconds']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('bandwidth', ['1 Gb/s', '10 Gb/s'])
 def test_fsdp_does_not_beat_ddp_on_slow_links(tmp_path, bandwidth):
     ddp = plan_seconds(tmp_path, bandwidth)
@@ -214,7 +214,7 @@ def test_fsdp_does_not_beat_ddp_on_slow_links(tmp_path, bandwidth):
     assert ddp < plan_seconds(tmp_path, bandwidth, ddp_buckets=False)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'plan', [{'tensor': 2}, {'context': 2}, {'zero': 1}, {'pipeline': 2}], ids=str
 )

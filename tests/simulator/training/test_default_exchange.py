@@ -72,7 +72,7 @@ def test_powersgd_sends_the_bytes_of_its_paper(run):
     assert summary['bytes'] == 5 * 2 * 15 * 4 * factors == 190_800
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('exchange', ['gather', 'merge'])
 def test_powersgd_sends_the_factors_of_the_simulated_model(run, exchange):
     training = {'all_reduce': {'compression': ['powersgd'], 'exchange': exchange}}
@@ -103,7 +103,7 @@ def test_feedback_decay_applies_to_summed_factors(run):
     assert not np.allclose(trained(1.0), trained(0.5), atol=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('exchange', 'is_replaced'), [('auto', True), ('gather', False)])
 def test_custom_feedback_that_summed_factors_replace_is_reported(run, exchange, is_replaced):
     @wraps(error_feedback)
@@ -151,7 +151,7 @@ def over_senders(vectors):
     return vectors.sum(0) / np.maximum((vectors != 0).sum(0), 1).astype(np.float32)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', ['sparse_loco', 'gauntlet'])
 def test_sparse_algorithms_divide_by_the_senders(run, kind):
     def trained(**options):
@@ -173,7 +173,7 @@ def test_demo_divides_each_frequency_by_its_senders(run):
     assert not np.array_equal(default, by_all)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'training',
     [

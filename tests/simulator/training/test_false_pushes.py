@@ -78,7 +78,7 @@ CLOCKS = [
 ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('clock', CLOCKS, ids=str)
 @pytest.mark.parametrize('more', [{}, {'compression': ['int8']}, {'shards': 2}], ids=str)
 def test_attacks_work_under_every_clock_and_repeat(attacked, clock, more):
@@ -93,7 +93,7 @@ ON_VALUES = [name for name in ATTACKS if ATTACKS.entry(name).properties.acts_on 
 FIT = [name for name in ON_VALUES if not ATTACKS.entry(name).properties.needs_receiver]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('rule', ['mean', {'krum': {'f': 1}}], ids=str)
 @pytest.mark.parametrize('attack', FIT)
 def test_every_attack_against_a_rule(attacked, attack, rule):
@@ -145,7 +145,7 @@ def test_under_asp_a_round_of_attacks_is_what_the_byzantine_node_wants(attacked)
     assert np.median(found.model) < -10
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('clock', ['asp', {'ssp': {'staleness': 2}}], ids=str)
 def test_a_rule_over_a_buffer_stands_what_a_mean_does_not(attacked, clock):
     loud = {'gaussian': {'deviation': 200.0}}

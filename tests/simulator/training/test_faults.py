@@ -74,7 +74,7 @@ def test_a_scenario_may_hold_every_fault():
     assert messages(short_run({'parameter_server': {}}, cluster, width=4, hidden=[])) == []
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', OPTIONS)
 @pytest.mark.parametrize('fault', PASSING)
 def test_what_passes_makes_a_run_late_and_nothing_else(make_experiment, train, fault, kind):
@@ -89,7 +89,7 @@ def test_what_passes_makes_a_run_late_and_nothing_else(make_experiment, train, f
         np.testing.assert_array_equal(one.model, other.model)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', OPTIONS)
 @pytest.mark.parametrize('fault', FOR_GOOD)
 def test_what_never_heals_ends_with_a_diagnosis(make_experiment, train, fault, kind):
@@ -156,7 +156,7 @@ def test_contradictions_are_refused(fault, message):
 STAR = {'topology': {'star': {'workers': 8}}}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('training', [{'gossip': {}}, {'noloco': {'steps': 2, 'group': 4}}])
 def test_who_trains_alone_for_want_of_time_is_told(training, tmp_path):
     [(kind, options)] = training.items()

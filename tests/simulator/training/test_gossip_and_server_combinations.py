@@ -46,7 +46,7 @@ def simulate(tmp_path):
     return simulate
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('algorithm', 'options', 'option', 'rounds', 'servers'),
     [
@@ -64,7 +64,7 @@ def test_compressed_models_lose_no_training(simulate, algorithm, options, option
     assert not compressed['doubt_kinds']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('protocol', 'compression', 'kinds'),
     [
@@ -101,7 +101,7 @@ def test_a_peer_with_too_few_models_keeps_its_own():
     assert by_rule(own, attack * 3, [0.25] * 3, rule=RULES.read({'krum': {'f': 1}})) == own
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('rule', [{'trimmed_mean': {'f': 1}}, 'median'])
 def test_one_attacker_does_not_pass_a_robust_rule_in_epidemic_gossip(simulate, rule):
     training = {'gossip': {'protocol': 'epidemic', 'aggregation': rule}}
@@ -134,7 +134,7 @@ def test_a_timeout_does_not_reduce_the_median_to_a_mean():
     assert min_vectors(RULES.choice('median'), 8) == 3
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'is_predicted'),
     [
@@ -172,7 +172,7 @@ def constant_target(tmp_path_factory):
     return {'data': data, 'optimizer': {'sgd': {'lr': 0.05}}}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('buffer', 'kinds'), [(3, []), (4, ['too_few_clients'])])
 def test_a_buffer_drops_the_gradient_of_a_departed_worker(simulate, constant_target, buffer, kinds):
     cluster = {

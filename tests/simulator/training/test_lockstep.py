@@ -45,7 +45,7 @@ def seconds(folder, training, *, rounds=20, seeds=1, servers=1, workers=4, **clu
     return np.array([result.summary['simulated_seconds'] for result in results.runs])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('transport', ['ideal', 'tcp'])
 def test_asynchronous_rounds_take_as_long_as_measured_ones(tmp_path, transport):
     """Over gloo, they took 1.6 to 2.3 s."""
@@ -63,7 +63,7 @@ def test_exact_sharing_keeps_equal_workers_in_lockstep(tmp_path):
     assert total / 20 > 8 * TRANSFER  # the server's link is used in one direction at a time
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('training', WITHOUT_BARRIER, ids=str)
 def test_without_a_barrier_shares_are_unequal(tmp_path, training):
     assert seconds(tmp_path, training) != seconds(tmp_path, training, sharing_spread=0)
@@ -118,7 +118,7 @@ def test_a_custom_algorithm_that_applies_stale_updates_itself_drifts_apart(tmp_p
     assert 1.6 < seconds(tmp_path, immediate, rounds=60)[0] / 60 < 2.3  # as measured for ASP
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('declared', 'spread'),
     [(True, 0.2), (False, 0), (lambda workers, *, limit: workers > limit, 0.2)],

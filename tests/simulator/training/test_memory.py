@@ -26,7 +26,7 @@ def peak(make_experiment, train, kind, workers, **options):
     return most, experiment.learning.initial.nbytes
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('kind', 'options'),
     [

@@ -8,7 +8,7 @@ from simulator.seeds import Seeds
 from simulator.training.adversary import Adversary, Attackers
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('keep', [0.0, 0.9])
 @pytest.mark.parametrize('options', [{}, {'local_steps': 3}, {'aggregation': 'median'}])
 def test_ranks_have_the_same_as_workers_of_a_server(make_experiment, train, keep, options):
@@ -25,7 +25,7 @@ def test_ranks_have_the_same_as_workers_of_a_server(make_experiment, train, keep
     assert served.summary['train_loss'] == pytest.approx(reduced.summary['train_loss'], rel=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'options',
     [
@@ -60,7 +60,7 @@ def test_a_round_that_is_begun_anew_counts_once_in_it(make_experiment, train):
     assert not np.array_equal(found.model, expected.model)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', {'little_is_enough': {'z': 1.5}}])
 def test_byzantine_nodes_have_the_same_to_hide_in(make_experiment, train, attack):
     models = []

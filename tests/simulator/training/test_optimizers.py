@@ -58,7 +58,7 @@ def test_workers_keep_the_state_of_their_own_optimizer(make_experiment, train, k
     np.testing.assert_allclose(*models, rtol=1e-4, atol=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce', 'gossip'])
 @pytest.mark.parametrize(('first', 'growth', 'steps'), [(2, 2.0, 2 + 4 + 8), (8, 0.5, 8 + 4 + 2)])
 def test_h_grows_and_decays_in_every_kind(make_experiment, train, kind, first, growth, steps):

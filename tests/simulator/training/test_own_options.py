@@ -87,7 +87,7 @@ def test_steps_may_be_what_their_author_likes(own, tmp_path):
         assert run(spec.scenario, tmp_path / 'run')['rounds'] == 2
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'said'),
     [

@@ -60,7 +60,7 @@ def compute_times(folder):
     return (spans['end_ns'] - spans['start_ns']).to_numpy()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'attack',
     ['{gaussian: {deviation: 3}}', 'little_is_enough_optimized', '{backdoor: {features: 1}}'],

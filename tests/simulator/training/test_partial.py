@@ -81,7 +81,7 @@ def work_of(trained, device, activity):
     return [row for row in rows if names[row['tag']] == activity]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('options', [{}, {'local_steps': 2}, {'compression': ['top_k']}])
 def test_who_waits_for_all_does_what_is_done_without_the_option(reduce_, options):
     plain, all_ = reduce_(sigma=0.5, **options), reduce_(sigma=0.5, wait_for=4, **options)
@@ -140,7 +140,7 @@ def test_meanwhile_the_straggler_works_on(reduce_):
     assert len(within) >= 3  # rounds that went on without it
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @quick
 @given(
     workers=st.integers(2, 6), data=st.data(), sigma=st.floats(0.1, 1.5), seed=st.integers(0, 99)
@@ -154,7 +154,7 @@ def test_exactly_k_are_in_time(reduce_, workers, data, sigma, seed):
         assert len({rank for rank, _ in heard}) == k
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ['ring', 'tree', 'butterfly', 'all_to_all'])
 @pytest.mark.parametrize('slow', [(2, 3), (0, 5)])
 def test_a_round_divides_the_gradients_by_the_number_of_workers(
@@ -265,7 +265,7 @@ def test_it_goes_together_with_everything(reduce_, options, late):
     np.testing.assert_array_equal(run.spans, again.spans)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('timeout', [None, '15 ms'])
 @pytest.mark.parametrize('options', OTHERS)
 def test_ranks_come_and_go(reduce_, timeout, options):

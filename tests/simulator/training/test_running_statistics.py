@@ -70,7 +70,7 @@ def by_hand(plain, rounds, local_steps, workers=range(6)):
     return statistics
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('local_steps', [1, 3])
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
 def test_statistics_equal_those_of_averaged_state_dicts(run, kind, local_steps):
@@ -89,7 +89,7 @@ def test_an_absent_worker_does_not_count(run):
     assert model['statistics'] == pytest.approx(by_hand(plain, 4, 1, range(3)), abs=1e-4)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('kind', 'rule'),
     [
@@ -108,7 +108,7 @@ def test_the_rule_keeps_poisoned_statistics_out(run, kind, rule):
     assert attacked['test_accuracy'] > clean['test_accuracy'] - 0.05
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'compression', [[], ['float16'], ['int8'], ['top_k'], ['powersgd']], ids=str
 )
@@ -135,7 +135,7 @@ TRAININGS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', TRAININGS)
 def test_every_algorithm_ends_with_statistics_that_fit_its_model(run, name):
     kind, options = TRAININGS[name]

@@ -28,7 +28,7 @@ def compressor_for(chain, shapes):
     return compose_stages([COMPRESSORS.read(name) for name in chain], shapes=shapes)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('profile', ['resnet50', 'llama_70b'])
 @pytest.mark.parametrize('chain', CHAINS, ids=str)
 def test_a_packet_is_as_large_as_that_of_the_simulated_model(chain, profile):

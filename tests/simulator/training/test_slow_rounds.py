@@ -45,7 +45,7 @@ SLOW = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('slow', SLOW)
 def test_a_flaky_client_does_not_abort_the_round_of_the_others(slow, tmp_path, monkeypatch):
     monkeypatch.setattr(clock, 'MAX_FUTILE_RESTARTS', 10)

@@ -8,7 +8,7 @@ from simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import run, table
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('training', 'servers', 'rounds'),
     [

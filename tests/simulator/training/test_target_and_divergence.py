@@ -75,7 +75,7 @@ def test_without_checks_the_summary_states_the_coarse_resolution(tmp_path):
     assert summary_of(tmp_path / 'run', evaluate=evaluate)['target_resolution'] == 25
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'lr', 'is_hidden'),
     [

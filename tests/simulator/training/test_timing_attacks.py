@@ -74,7 +74,7 @@ def test_silence_is_survived_by_who_does_not(attacked, clock):
     assert not (gradients(run).source == BYZANTINE).any()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('clock', 'waits'), [('bsp', True), ({'ssp': {'staleness': 1}}, True), ('asp', False)]
 )
@@ -112,7 +112,7 @@ def test_by_default_it_comes_just_in_time(attacked):
     assert beyond.summary['updates'] == 6
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('clock', ['bsp', 'asp', {'ssp': {'staleness': 1}}])
 @pytest.mark.parametrize('shards', [1, 2])
 def test_of_a_flood_one_counts(attacked, clock, shards):

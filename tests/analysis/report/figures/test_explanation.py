@@ -263,7 +263,7 @@ def test_a_collective_that_leaves_its_links_idle_is_explained_by_latency(simulat
     assert [bar.get_width() for bar in drawn(figure).patches] == pytest.approx([0.0012, 0.012])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('training', 'attack', 'is_noted'),
     [
@@ -281,7 +281,7 @@ def test_tolerance_is_noted_only_if_the_rule_alone_faces_corrupt_values(
     assert any('tolerates no Byzantine nodes' in note for note in notes(study)) == is_noted
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('link', 'key'), [({'latency': '1 ms'}, 'call'), ({'bandwidth': '500 Mb/s'}, 'links')]
 )

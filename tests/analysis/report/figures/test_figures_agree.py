@@ -290,7 +290,7 @@ def test_the_load_of_the_busiest_link_explains_a_collective(tmp_path):
     assert peaks == pytest.approx([0.012, 0.024])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('lead', 'key'), [(1, 'path'), (0, 'activity')])
 def test_a_rate_is_explained_by_the_round_time_or_else_by_idle_time(server_and_ring, lead, key):
     runs = [

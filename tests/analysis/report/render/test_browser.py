@@ -81,7 +81,7 @@ def seen(written, drive):
     return drive(written, DRIVER, '--window-size=1200,3000')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('width', [500, 1200])
 def test_it_renders_without_complaints(written, browse, tmp_path, width):
     picture = tmp_path / 'page.png'

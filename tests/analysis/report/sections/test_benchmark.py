@@ -117,7 +117,7 @@ def test_a_rule_gains_nothing_from_a_missing_attack(study_of):
     assert [round(row.cells[1].value.mean, 2) for row in table.rows] == [0.7, 0.5]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('by', 'sentence'),
     [('worst_accuracy', 'was not tuned per attack'), ('final_accuracy', 'was tuned per attack')],

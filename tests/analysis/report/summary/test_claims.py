@@ -55,7 +55,7 @@ def proxy(tmp_path_factory):
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('form', ['html', 'md', 'tex'])
 def test_the_proxy_notice_follows_the_headline(proxy, form, tmp_path):
     text = render(
@@ -80,7 +80,7 @@ def test_a_model_given_by_its_size_has_the_notice_too(tmp_path):
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('size', 'costs'),
     [
@@ -97,7 +97,7 @@ def test_the_proxy_notice_names_only_the_costs_that_are_simulated(tmp_path, size
     assert costs in proxy_notice(study_of(tmp_path, learning=LEARNING | {'simulate_as': size}))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('lr', 'is_untrained'), [(1e-9, True), (0.1, False)])
 def test_models_that_did_not_move_get_a_notice(tmp_path, lr, is_untrained):
     learning = LEARNING | {'optimizer': {'sgd': {'lr': lr}}}
@@ -189,7 +189,7 @@ def test_every_column_of_totals_can_decide(tmp_path):
         assert values == pytest.approx(known.tolist()), name
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('by', 'title'),
     [('test_accuracy', 'highest final test accuracy'), ('messages', 'lowest number of messages')],
@@ -295,7 +295,7 @@ def test_the_worst_case_table_keeps_its_names_in_csv_files(tmp_path):
     assert 'lr 0.1' in frame(table)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('keep', ['best', 'last'])
 def test_a_note_says_if_the_final_value_is_not_the_end_of_the_curve(tmp_path, keep):
     changes = {

@@ -26,7 +26,7 @@ def texts(row):
     return [cell.text + cell.suffix for cell in row.cells]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('by', ['final_accuracy', 'final_loss'])
 def test_tables_show_the_finished_seeds_and_count_the_others(make_study, by):
     study = make_study({'mean': PARTLY, 'sum': [None] * 5, 'median': STEADY}, by=by)

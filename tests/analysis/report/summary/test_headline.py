@@ -59,7 +59,7 @@ def test_the_winner_comes_with_its_lead_and_the_largest_gap(make_study):
     assert re.search(r'first: 1 s, versus 1\.06 s.*1\.73 s', text_of(study))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('results', 'remark'),
     [
@@ -77,7 +77,7 @@ def test_no_winner_is_named_without_evidence(make_study, results, remark):
     assert remark in text_of(study)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('baseline', [{}, {'baseline': 'ring'}, {'baseline': 'tree'}])
 @pytest.mark.parametrize(('seeds', 'drawn'), [(5, True), (2, True), (1, False)])
 @pytest.mark.parametrize('stopped', [0.5, 2.0])

@@ -80,7 +80,7 @@ def test_longer_routes_after_shorter_ones_leave_messages_in_place(sharing):
     assert ends[0] == ends[1]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 def test_as_many_messages_as_there_are(sharing):
     """Slots, buckets, what wakes and what is ready grow in the middle of an instant."""

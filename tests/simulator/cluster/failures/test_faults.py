@@ -27,7 +27,7 @@ def took(tmp_path):
     return summary
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('fault', 'seconds'),
     [
@@ -45,7 +45,7 @@ def test_a_fault_costs_what_it_should(took, fault, seconds):
     assert took(fault)['simulated_seconds'] == pytest.approx(seconds)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'fault',
     [

@@ -25,7 +25,7 @@ def all_pairs(hosts):
     return [(source, target) for source in hosts for target in hosts if source != target]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', range(3))
 def test_dense_traffic_next_to_independent_flows_matches_the_reference(seed):
     """Covers skipping the search for components, and returning to it when they have split."""

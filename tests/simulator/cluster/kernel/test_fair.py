@@ -72,7 +72,7 @@ def test_no_link_is_overloaded_and_no_flow_can_gain_without_a_poorer_one_losing(
         assert any(full[link] and flow['rate'] >= richest[link] * (1 - 1e-9) for link in path)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 @settings(max_examples=20, deadline=None)
 @given(seed=seeds)
@@ -97,7 +97,7 @@ def test_bytes_are_conserved(sharing, seed):
         assert (fabric.links['busy'] <= fabric.now * (1 + 1e-9)).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['fair', 'fifo'])
 @pytest.mark.parametrize(
     ('name', 'ranks', 'seconds'),
@@ -119,7 +119,7 @@ def test_the_reference_points(sharing, name, ranks, seconds):
     assert fabric.now == pytest.approx(seconds, rel=1e-9)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 @settings(max_examples=20, deadline=None)
 @given(seed=seeds)

@@ -29,7 +29,7 @@ def few(examples):
     return settings(max_examples=examples, deadline=None)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 @few(40)
 @given(seed=seeds)
@@ -38,7 +38,7 @@ def test_random_worlds(sharing, seed):
     assert_same(random_world(np.random.default_rng(seed), sharing))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['fifo', 'none'])
 @few(30)
 @given(seed=seeds)
@@ -57,7 +57,7 @@ def test_fair_flows_that_tie(seed):
     assert_same(world)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 @few(15)
 @given(seed=seeds)
@@ -69,7 +69,7 @@ def test_collectives_of_ranks_that_come_when_they_like(sharing, seed):
     assert_same(world)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 @few(20)
 @given(name=st.sampled_from(sorted(COLLECTIVES)), ranks=st.integers(2, 6), seed=seeds)
@@ -104,7 +104,7 @@ def test_a_fat_tree_with_a_thousand_flows(sharing):
     assert_same(world)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 def test_the_same_world_twice_is_the_same_to_the_last_bit(sharing):
     worlds = [random_world(np.random.default_rng(3), sharing, sends=200) for _ in range(2)]
@@ -114,7 +114,7 @@ def test_the_same_world_twice_is_the_same_to_the_last_bit(sharing):
     assert list(one.woken.items()) == list(other.woken.items())
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 @few(10)
 @given(seed=seeds)

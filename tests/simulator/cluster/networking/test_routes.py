@@ -72,7 +72,7 @@ def test_fewer_hops_win_where_latencies_tie_then_lower_nodes():
     assert nodes(table.of(1, 0)) == [4, 0]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', range(12))
 def test_of_all_routes_that_tie_the_lowest_is_taken_though_directions_differ(seed):
     rng = np.random.default_rng(seed)
@@ -89,7 +89,7 @@ def test_of_all_routes_that_tie_the_lowest_is_taken_though_directions_differ(see
             assert network.target[table.links_of(table.of(source, target))].tolist() == lowest[1:]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('topology', ['gpu_nodes', 'leaf_spine', 'star'])
 def test_a_route_takes_as_much_searching_in_a_large_cluster_as_in_a_small_one(topology):
     def links_followed(workers):

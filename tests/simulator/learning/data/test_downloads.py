@@ -109,7 +109,7 @@ def cached(tmp_path):
     return sorted(path.name for path in (tmp_path / 'cache').rglob('*') if path.is_file())
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', PUBLISHED)
 def test_a_dataset_is_downloaded_once(name, server, tmp_path, capsys):
     first, second = DATA[name](), DATA[name]()
@@ -156,7 +156,7 @@ def test_only_temporary_errors_are_retried_and_not_forever(status, attempts, ser
     assert cached(tmp_path) == []
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('header', 'seconds'),
     [
@@ -299,7 +299,7 @@ def test_a_changed_pixel_in_a_cached_archive_is_detected(tmp_path):
         DATA['cifar10']()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ['mnist', 'emnist', 'cifar10', 'shakespeare'])
 def test_a_flipped_bit_in_a_cached_file_is_harmless_or_detected(name, tmp_path):
     folder = tmp_path / 'cache' / name

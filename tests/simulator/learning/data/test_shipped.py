@@ -7,7 +7,7 @@ from simulator.registry import DATA
 SHIPPED = ['digits', 'iris', 'wine', 'breast_cancer', 'diabetes']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', SHIPPED)
 def test_the_samples_are_those_of_the_source(name):
     datasets = pytest.importorskip('sklearn.datasets')

@@ -280,7 +280,7 @@ def test_a_plugin_may_return_datasets(tmp_path):
         run(tmp_path, clients)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('data', 'learning'), [(NOISY, {}), ((NOISY, TEST), {'client_test_fraction': 0.2})]
 )
@@ -290,7 +290,7 @@ def test_transformed_test_samples_get_a_warning(tmp_path, data, learning):
     assert 'random_test_samples' in {item.message.kind for item in caught}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'message'),
     [
@@ -326,7 +326,7 @@ def test_bad_datasets_are_explained(value, message):
         UserDataset(value)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('value', 'message'),
     [

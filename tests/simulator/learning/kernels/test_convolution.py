@@ -108,7 +108,7 @@ def test_a_convolution_with_relu_and_mean_pooling_matches_numpy(geometry, size):
     assert_matches_numpy(chain, operands(chain, geometry[0], batch=5))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('channels', 'batch'), [(1, 2), (16, 1), (37, 3)])
 @pytest.mark.parametrize('steps', FEATURE_MAPS, ids=str)
 def test_batch_norm_relu_and_pooling_match_numpy(steps, channels, batch):
@@ -152,7 +152,7 @@ def spoil(arguments, where, value):
     return arguments
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('where', 'value'), NON_FINITE)
 @pytest.mark.parametrize('geometry', CONVOLUTIONS[2::2], ids=str)
 def test_an_unpooled_convolution_propagates_nan_and_infinity(geometry, where, value):
@@ -160,7 +160,7 @@ def test_an_unpooled_convolution_propagates_nan_and_infinity(geometry, where, va
     assert_matches_numpy(chain, spoil(operands(chain, geometry[0]), where, value))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('where', 'value'), NON_FINITE)
 @pytest.mark.parametrize('steps', [FEATURE_MAPS[n] for n in (0, 2, 3, 8, 9, 10, 11)], ids=str)
 def test_batch_norm_relu_and_pooling_propagate_nan_and_infinity(steps, where, value):

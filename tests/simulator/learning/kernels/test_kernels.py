@@ -68,7 +68,7 @@ def problem(name, workers=3, batch=7):
     return model, parameters, inputs, rng.integers(task.outputs, size=shape)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('batch', [1, 7, 11])
 @pytest.mark.parametrize('name', MODELS)
 def test_float32_kernels_agree_with_float64_numpy_layers(name, batch):
@@ -80,7 +80,7 @@ def test_float32_kernels_agree_with_float64_numpy_layers(name, batch):
     assert error < 1e-5 * np.abs(reference.gradients).max()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', MODELS)
 def test_each_layer_s_gradient_agrees_with_finite_differences(name):
     model, parameters, *data = problem(name, workers=1)
@@ -106,7 +106,7 @@ def test_gradients_agree_with_pytorch(name):
     assert error < 1e-5 * np.abs(expected).max()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', MODELS)
 def test_bits_do_not_depend_on_other_workers_or_on_threads(name):
     model, parameters, inputs, targets = problem(name, workers=4)

@@ -57,7 +57,7 @@ def assert_close(actual, expected, tolerance=2e-5):
         np.testing.assert_allclose(found, wanted, atol=tolerance * np.abs(wanted).max(initial=0))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('batch', [1, 7, 16, 37, 70])
 @pytest.mark.parametrize('style', STYLES)
 def test_losses_gradients_and_statistics_agree_with_float64_numpy_layers(style, batch):
@@ -75,7 +75,7 @@ def test_losses_gradients_and_statistics_agree_with_pytorch(style):
     assert_close(model.losses_and_gradients(*arguments), expected)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('value', [np.nan, np.inf, -np.inf])
 @pytest.mark.parametrize('place', ['input', 'first weight', 'hidden bias', 'last bias'])
 @pytest.mark.parametrize('style', [style for style in STYLES if style != 'wide'])
@@ -136,7 +136,7 @@ def local_steps(style, optimizer, *, rules=None, state=None, workers=(0, 1), dty
     ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('options', OPTIMIZERS.values(), ids=OPTIMIZERS)
 @pytest.mark.parametrize('style', ['relu', 'dropout', 'all'])
 def test_fused_steps_are_bitwise_gradient_then_update(style, options, monkeypatch):
@@ -150,7 +150,7 @@ def test_fused_steps_are_bitwise_gradient_then_update(style, options, monkeypatc
     np.testing.assert_equal(fused, local_steps(style, optimizer))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'optimizer', [adam(), adam(bias_correction=False), adamw(betas=(0, 0.9), weight_decay=0.1)]
 )

@@ -72,7 +72,7 @@ def no_numpy_cells_in_float32(monkeypatch):
     monkeypatch.setattr(layers, '_Run', checked_run)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.usefixtures('no_numpy_cells_in_float32')
 @pytest.mark.parametrize('setup', SETUPS)
 @pytest.mark.parametrize('network', NETWORKS)
@@ -104,7 +104,7 @@ def run_cell(cell, dtype, units, batch, steps):
     return [run.outputs, *run.final, *gradients, below, *d_start]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.usefixtures('no_numpy_cells_in_float32')
 @pytest.mark.parametrize('name', CELLS)
 def test_states_and_gradients_agree_with_numpy_at_any_size(name, monkeypatch):
@@ -126,7 +126,7 @@ def test_gradients_agree_with_pytorch(network, setup):
     assert_close(model.losses_and_gradients(*arguments).gradients, expected)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('setup', ['series', 'padded tokens', 'encoder and decoder'])
 @pytest.mark.parametrize('network', NETWORKS)
 def test_bits_do_not_depend_on_other_workers_or_on_threads(network, setup):
@@ -144,7 +144,7 @@ def test_bits_do_not_depend_on_other_workers_or_on_threads(network, setup):
         np.testing.assert_array_equal([*executor.map(alone, range(4))], together)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('network', NETWORKS)
 def test_a_nan_in_any_weight_reaches_the_loss(network):
     model, parameters, *data = problem(network, 'odd units', workers=1)

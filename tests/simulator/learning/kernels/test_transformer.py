@@ -13,7 +13,7 @@ from simulator.learning.optimizers.descent import sgd
 from simulator.learning.pool import GradientPool
 from simulator.learning.torch_backend.network import by_torch
 
-pytestmark = pytest.mark.sampled  # the kernels take ten seconds to compile
+pytestmark = pytest.mark.slow  # the kernels take ten seconds to compile
 
 
 def next_token(steps):

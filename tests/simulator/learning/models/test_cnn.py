@@ -23,7 +23,7 @@ def slow_convolution(image, weights, bias, stride, padding):
     return result
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('padding', ['same', 'valid'])
 @pytest.mark.parametrize('stride', [1, 2, 3])
 @pytest.mark.parametrize('size', [1, 2, 3, 5])

@@ -32,7 +32,7 @@ def test_the_flat_vector_holds_weights_then_biases():
     assert answer.tolist() == [[[7 * (1 + 3 + 5) + 8 * (2 + 4 + 6) + 9]]]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'targets', [CLASSES, CLASSES[:, None].astype(float)], ids=['labels', 'values']
 )
@@ -44,7 +44,7 @@ def test_a_linear_model_with_squared_error_says_one_half_to_xor(targets):
     assert model.outputs(parameters[None], XOR[None]) == pytest.approx(0.5, abs=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('activation', ['tanh', 'relu', 'logistic'])
 def test_an_mlp_learns_xor(activation):
     model = mlp(Task((2,), 2), hidden=[8], activation=activation)

@@ -19,7 +19,7 @@ def train(model, labels, passes=100, rate=1.0):
     return parameters[0]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('gate', GATES)
 @pytest.mark.parametrize('rule', ['threshold', 'logistic'])
 def test_it_learns_what_a_line_can_part(gate, rule):
@@ -28,7 +28,7 @@ def test_it_learns_what_a_line_can_part(gate, rule):
     assert model.evaluate(parameters, CORNERS, np.array(GATES[gate])).accuracy == 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('rule', ['threshold', 'logistic'])
 def test_it_cannot_learn_xor(rule):
     model = perceptron(Task((2,), 2), rule=rule)

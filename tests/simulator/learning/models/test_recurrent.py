@@ -73,7 +73,7 @@ def test_the_last_state_of_the_equations_answers(make, options, step, remembers)
     assert found[0, 0] == pytest.approx(expected, rel=1e-12)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', MAKERS)
 def test_a_padded_sequence_is_worth_what_it_is_alone(name):
     rng = np.random.default_rng(1)

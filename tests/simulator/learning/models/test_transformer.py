@@ -40,7 +40,7 @@ def reference_attention(queries, keys, values, heads, allowed):
     return np.concatenate(parts, axis=1)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('causal', [False, True])
 def test_attention_is_a_mean_of_values_weighed_by_what_they_have_to_do_with_a_query(causal):
     layer = attention(5, 6, 3, causal, 'glorot_uniform')
@@ -96,7 +96,7 @@ def seen_by_answers(model, tokens, vocabulary):
         yield (model.outputs(parameters, changed) != before).any(axis=-1)[0, 0].tolist()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('norm', ['after', 'before'])
 def test_a_decoder_does_not_see_what_it_is_to_tell(norm):
     tokens = RNG.integers(0, 9, (1, 1, 6))

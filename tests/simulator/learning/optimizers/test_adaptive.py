@@ -41,7 +41,7 @@ def test_rmsprop_divides_by_the_root_of_a_moving_average():
         assert step == pytest.approx(w)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('decay', [0.0, 0.1])
 def test_adam_is_algorithm_1_of_its_paper_and_adamw_adds_decay(decay):
     options = {'rate': 0.05, 'beta1': 0.8, 'beta2': 0.95, 'epsilon': 1e-3}

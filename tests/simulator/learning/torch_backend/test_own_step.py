@@ -170,7 +170,7 @@ def in_groups(module):
     return torch.optim.AdamW(groups, lr=0.1)
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('training', ['all_reduce', 'fedavg', 'parameter_server'])
 @pytest.mark.parametrize(
     ('given', 'make'),

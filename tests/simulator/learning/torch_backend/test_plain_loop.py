@@ -242,7 +242,7 @@ OPTIMIZERS = {
 }
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('training', ['all_reduce', 'fedavg', 'parameter_server'])
 @pytest.mark.parametrize('name', OPTIMIZERS)
 @pytest.mark.parametrize('is_builtin', [True, False])

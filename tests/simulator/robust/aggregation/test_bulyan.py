@@ -48,7 +48,7 @@ def slow_bulyan(vectors, f, inner):
     return picked, np.array(result)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('over', INNER)
 @given(f=st.integers(0, 2), more=st.integers(0, 3), seed=st.integers(0, 2**32))
 @settings(max_examples=12)
@@ -59,7 +59,7 @@ def test_it_does_what_the_definition_says(over, f, more, seed):
     assert bulyan(vectors, f=f, over=over) == pytest.approx(result)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('over', INNER)
 def test_one_large_coordinate_cannot_hide_in_a_long_vector(over, rng):
     """What the attack on one coordinate gains from Krum, Bulyan takes back."""

@@ -61,7 +61,7 @@ def test_rules_without_a_published_constant_have_none():
     assert proved == [krum_constant(9, f=1), None, None]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', WITH_CONSTANT)
 @given(
     n=st.integers(7, 15),

@@ -96,7 +96,7 @@ def test_a_rejected_update_leaves_the_model_unchanged(name):
         apply(name, g0[None])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @seeds
 @pytest.mark.parametrize('scale', [None, 1.0, -0.1])
 def test_flame(seed, scale):
@@ -181,7 +181,7 @@ def sklearn_cluster(points):
     return np.flatnonzero(labels == np.bincount(labels[labels >= 0]).argmax())
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @seeds
 def test_signguard(seed):
     _, vectors = updates(seed)
@@ -211,7 +211,7 @@ def test_robust_lr(seed):
     np.testing.assert_allclose(apply({'robust_lr': {'threshold': 5}}, vectors).vector, expected)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @seeds
 @pytest.mark.parametrize('dtype', [np.float32, np.float64])
 @pytest.mark.parametrize('published', [True, False])
@@ -256,7 +256,7 @@ def test_cge(seed):
     check(apply({'cge': {'f': 3}}, vectors), vectors[kept].mean(axis=0), kept)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @seeds
 @pytest.mark.parametrize('f', [1, 4])
 def test_smea(seed, f):
@@ -276,7 +276,7 @@ def test_smea_states_its_limits(n, f):
     assert 'caf' in next(problems(rule, n + 1))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', TOLERANCES)
 @pytest.mark.parametrize('broken', [None, np.nan, np.inf, -np.inf, 1e30], ids=str)
 @pytest.mark.parametrize('count', [3, 10])

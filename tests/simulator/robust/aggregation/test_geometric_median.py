@@ -48,7 +48,7 @@ def test_in_one_dimension_it_is_the_median():
     assert geometric_median(vectors[:4]).item() == 3.5  # the middle of 2 and 5
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('factor', [0.3, 1.0, 1e5])
 @pytest.mark.parametrize('roundings', [-2, -1, 0, 1, 2])
 def test_the_middle_of_an_even_number_does_not_hang_on_rounding(roundings, factor):

@@ -45,7 +45,7 @@ def test_blocks_make_no_difference_and_the_input_is_left_alone(rng, monkeypatch,
     assert (by_rank(vectors, lambda rows: rows[4]) == np.median(vectors, axis=0)).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('dtype', [np.float32, np.float64, np.longdouble])
 @pytest.mark.parametrize(('n', 'trim'), [(1, 0), (2, 0), (7, 3), (14, 4)])
 def test_the_middle_mean_has_the_same_bits_in_any_memory_layout(rng, dtype, n, trim):

@@ -19,7 +19,7 @@ def test_what_is_right_passes(runs):
     assert len(runs()) == 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('old', 'new', 'message'),
     [

@@ -241,7 +241,7 @@ CASES = [
 ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('base', 'key'), CASES)
 def test_a_changed_key_changes_the_result_or_is_reported(base, key, trained):
     value, shared = CHANGES[key]
@@ -270,7 +270,7 @@ def test_check_and_the_stored_run_both_name_the_setting(base, setting, tmp_path)
     assert stored_summary(spec, tmp_path / 'run')['doubts'] == [warning]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('base', BASES)
 def test_a_resolved_scenario_raises_no_warning(base):
     (spec,) = load_text(BASES[base])
@@ -279,7 +279,7 @@ def test_a_resolved_scenario_raises_no_warning(base):
     assert not again.warnings
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('servers', 'training', 'effect'),
     [(1, 'fedavg', 'applies only to the servers'), (0, 'all_reduce', 'has no effect')],

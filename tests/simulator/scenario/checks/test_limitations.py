@@ -151,7 +151,7 @@ CASES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('limited', 'unaffected', 'kind', 'phrase'), CASES.values(), ids=CASES)
 def test_check_warns_only_where_the_limitation_applies(limited, unaffected, kind, phrase):
     [warning] = checked(limited)
@@ -160,7 +160,7 @@ def test_check_warns_only_where_the_limitation_applies(limited, unaffected, kind
     assert not checked(unaffected)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('case', ['size without flops', 'median of running statistics'])
 def test_run_stores_the_warning_of_check_once(case, tmp_path):
     limited = CASES[case][0]
@@ -271,7 +271,7 @@ RUN_CASES = {  # each of the four workers has about 360 samples
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('limited', 'unaffected', 'kind'), RUN_CASES.values(), ids=RUN_CASES)
 def test_run_warns_only_where_the_limitation_applies(limited, unaffected, kind, tmp_path):
     assert kind in summary_of(limited, tmp_path / 'limited')['doubt_kinds']
@@ -321,7 +321,7 @@ def test_custom_algorithm_with_running_statistics_and_little_memory(tmp_path):
     assert summary_of(content, tmp_path)['doubt_kinds'] == ['approximate_costs', 'rule_bypassed']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('period', 'kinds'), [({'from': '1 rounds'}, ['assumption_violated']), ({}, None)]
 )
@@ -331,7 +331,7 @@ def test_detection_outside_the_attack_period(period, kinds, tmp_path):
     assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('devices', 'listed', 'kinds'),
     [
@@ -362,7 +362,7 @@ def test_clients_far_from_their_edge_server(regions, expected, tmp_path):
     assert [expected in warning for warning in found] == ([True] if expected else [])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('distance', 'rule', 'kinds'),
     [(2, 'weighted', ['skipped_mixing']), (1, 'weighted', None), (2, 'median', None)],
@@ -382,7 +382,7 @@ def test_mixing_with_nodes_that_are_not_neighbors(distance, rule, kinds, tmp_pat
     assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('median', 'kinds'), [(1000, ['limit_reached']), (2, None)])
 def test_sampled_epochs_above_the_limit(median, kinds, tmp_path):
     epochs = {'lognormal': {'median': median, 'sigma': 0.5}}

@@ -29,7 +29,7 @@ def refused(text, memory=None, sets=()):
     return str(caught.value)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('text', 'sets'),
     [

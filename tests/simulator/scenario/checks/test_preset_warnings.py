@@ -23,7 +23,7 @@ def warnings_with(phrase, text, settings):
     return [message for message in spec_of(text, settings).warnings if phrase in message]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('device', 'count'),
     [
@@ -65,7 +65,7 @@ def test_the_measured_error_is_claimed_only_for_plans():
     assert '%' not in note
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'cause'),
     [

@@ -58,7 +58,7 @@ def test_the_default_transport_warns_with_the_factor_before_and_after_a_run(tmp_
     assert summary['doubt_kinds'] == ['ideal_transport']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'cluster',
     [
@@ -100,7 +100,7 @@ def test_the_factor_is_that_of_one_far_client_among_near_ones(tmp_path):
     assert float(re.search(r'about (\S+) times', spec.warnings[0])[1]) == expected
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'sets',
     [
@@ -177,7 +177,7 @@ def test_a_plugin_is_warned_by_its_run_and_by_check_if_it_declares_its_traffic(t
     assert 'about 38 times' in warning
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'step', ['(1, 0, 9, 1)', '(1, [0, 1], [1, 2, 3], 1)', '(1, 0, 1, -1)', '7']
 )
@@ -186,7 +186,7 @@ def test_invalid_traffic_of_a_plugin_is_rejected(tmp_path, step):
         load_with_plugin(tmp_path, f'traffic=lambda *_, **__: [{step}]')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ['ring', 'auto', 'butterfly', FLAT])
 def test_predictions_follow_tcp(tmp_path, algorithm):
     cluster = PAIR.replace('workers: 2', 'workers: 4') + ', transport: {tcp: {streams: 2}}'
@@ -207,7 +207,7 @@ def test_overrides_change_only_the_given_settings_of_a_host(tmp_path, host, over
     assert summary['simulated_seconds'] == pytest.approx(1e11 / window * 0.1, rel=0.01)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'setting',
     [
@@ -286,7 +286,7 @@ def test_a_stored_scenario_draws_no_reminder_of_a_name_that_its_author_did_not_w
     assert kinds(changed) == ['ambiguous_key']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'layout', [['training=all_reduce'], ['parallelism.data=2', 'parallelism.global_batch_size=16']]
 )

@@ -81,7 +81,7 @@ def test_a_plan_waits_for_the_one_link_between_sites_that_loses_packets():
     assert one.seconds > 10 * clean.simulate(0).seconds
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('sets', 'warns'),
     [

@@ -84,7 +84,7 @@ def test_a_rule_that_needs_more_workers_is_refused_with_an_algorithm_of_ones_own
     assert found == [f'krum requires n >= 2f + 3, found n=4 and f=2. {remedy}'] * count
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('exchange', ['gather', 'merge', 'scatter'])
 def test_models_are_compressed_as_what_has_changed_since_the_last_average(
     make_experiment, train, exchange

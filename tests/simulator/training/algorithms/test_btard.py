@@ -49,13 +49,13 @@ def bans(make_experiment, train):
     return run
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', 'label_flip', 'zero', 'nan'])
 def test_all_byzantine_nodes_are_banned_and_nobody_else(bans, attack):
     assert bans(attack).keys() == {1, 4}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', 'infinite'])
 def test_who_aggregates_wrongly_is_told_on_at_once(bans, attack):
     assert bans(attack, about='centre', validators=0) == {1: 1, 4: 1}
@@ -65,7 +65,7 @@ def test_without_validators_nobody_is(bans):
     assert not bans('sign_flip', validators=0)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('validators', [1, 3])
 def test_all_byzantine_nodes_are_banned_in_the_expected_number_of_steps(validators):
     honest, rng, steps = set(range(9)), np.random.default_rng(0), []

@@ -30,7 +30,7 @@ def compute_spans(experiment):
     return spans
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @quick
 @given(
     workers=st.integers(2, 6),

@@ -103,7 +103,7 @@ def test_learners_that_never_wait_follow_the_schedule(make_experiment, train):
     assert 5 <= max(done) < 6
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('fragments', [1, 2, 4])
 def test_a_fragment_that_has_just_come_back_is_not_handed_in_unchanged(
     make_experiment, train, fragments

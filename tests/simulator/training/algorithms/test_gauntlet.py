@@ -45,7 +45,7 @@ def validated(make_experiment, train):
     return run
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', [{'sign_flip': {'factor': 5.0}}, 'nan', 'label_flip'])
 def test_byzantine_nodes_do_not_count(validated, attack):
     assert validated(attack).summary['test_loss'] < 1.1 * validated().summary['test_loss']

@@ -49,7 +49,7 @@ def run(simulate, name, rule, attack, options=None, **more):
 
 
 # Gossip adds the peer's own model, Gauntlet rescales the updates, and DeMo compresses.
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', sorted({*ALGORITHMS} - {'gossip', 'gauntlet', 'demo'}))
 def test_an_attack_foresees_the_inputs_of_the_rule(simulate, install, name):
     foreseen, received = [], []
@@ -93,7 +93,7 @@ def test_an_adaptive_attack_does_at_least_as_well_as_its_fixed_version(simulate,
 FEEDBACK = {'compression': [{'top_k': {'fraction': 0.2}}, 'error_feedback']}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('name', 'options'),
     [
@@ -131,7 +131,7 @@ def test_an_attack_foresees_the_residuals_of_error_feedback(simulate, install, n
     assert 'ineffective_attack' not in getattr(result, 'doubt_kinds', ())
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('stage', 'warns'), [({'top_k': {'fraction': 0.5}}, True), ('float16', False)], ids=str
 )
@@ -158,7 +158,7 @@ def test_an_adaptive_attack_queries_the_weighted_rule(simulate, install):
         np.testing.assert_allclose(initial - with_attack, expected.pop(), atol=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', [1, 3])
 def test_model_replacement_uses_its_sample_weight(simulate, seed):
     """With a tiny honest learning rate, the new model is the attacker's own."""
@@ -203,7 +203,7 @@ def test_detection_counts_every_edge_server(simulate, nodes):
     assert (result.detection_recall, result.detection_precision) == (1.0, 0.25)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ['parameter_server', 'all_reduce', 'diloco', 'fedavg'])
 def test_train_loss_leaves_out_the_attackers(simulate, name):
     """In the first round, the honest losses cannot depend on the attack."""

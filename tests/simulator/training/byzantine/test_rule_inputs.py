@@ -162,7 +162,7 @@ def test_an_attack_that_needs_the_model_is_rejected_in_a_ring():
     assert 'forward partial sums' in str(messages(scenario('all_reduce', 'mpaf', servers=0)))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('rule', ['fltrust', {'nnm': {'f': 1, 'rule': 'fltrust'}}], ids=str)
 def test_batch_norm_statistics_do_not_need_the_inputs(simulate, rule):
     model = {'mlp': {'hidden': [8], 'batch_norm': True}}

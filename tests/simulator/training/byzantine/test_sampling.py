@@ -16,7 +16,7 @@ def fedavg(rule, **options):
     return {'fedavg': {'aggregation': rule, 'clients_per_round': 3, 'local_steps': 2, **options}}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('rule', ['mean', 'median'])
 @pytest.mark.parametrize('sampling', ['uniform', 'poisson'])
 def test_an_attack_sees_the_cohort_of_its_round(simulate, install, rule, sampling):

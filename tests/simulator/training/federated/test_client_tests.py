@@ -24,7 +24,7 @@ def leaf_file(tmp_path):
     return write
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('algorithm', 'test_users', 'mean', 'worst'),
     [

@@ -21,7 +21,7 @@ def misplaced_in(cohorts, weights, intended, steps=STEPS):
     return np.abs(actual / actual.sum() - intended / intended.sum()).sum() / 2
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('count', [1, 2, 4, 11])
 @pytest.mark.parametrize('steps', [STEPS, STEPS[::-1]], ids=['by size', 'reversed'])
 @pytest.mark.parametrize('weights', [SIZES, np.ones_like(SIZES)], ids=['samples', 'uniform'])
@@ -31,7 +31,7 @@ def test_the_estimate_matches_all_uniform_cohorts(weights, steps, count):
     assert estimate == pytest.approx(expected, abs=0.02)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('count', [1, 2, 4])
 def test_the_estimate_matches_cohorts_that_are_sampled_by_size(count):
     rng = np.random.default_rng(0)
@@ -41,7 +41,7 @@ def test_the_estimate_matches_cohorts_that_are_sampled_by_size(count):
     assert misplaced_weight(SIZES, STEPS, count, by_size=True) == pytest.approx(expected, abs=0.03)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'batch_size', 'warns'),
     [

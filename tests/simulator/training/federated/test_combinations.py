@@ -40,7 +40,7 @@ def fit_constant(simulate, tmp_path):
     return fit
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('nesterov', [False, True])
 def test_scaffold_with_momentum_and_unequal_steps_reaches_the_optimum(fit_constant, nesterov):
     optimizer = {'sgd': {'lr': 0.01, 'momentum': 0.9, 'nesterov': nesterov}}
@@ -89,7 +89,7 @@ def test_scaffold_warns_about_a_rule_that_breaks_its_control_variates(simulate):
     assert 'biased_objective' in kinds(simulate({'scaffold': {'aggregation': 'median'}}, rounds=1))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('algorithm', 'options', 'servers'),
     [
@@ -113,7 +113,7 @@ def test_counting_the_size_twice_gives_a_warning():
     assert [warning.kind for warning in warnings] == ['biased_objective']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('cluster', [SLOW, churn('0..3')], ids=['slow', 'offline'])
 def test_an_edge_server_without_updates_is_left_out(simulate, cluster):
     sections = {'rounds': 3, 'cluster': cluster, 'learning': FULL_BATCH}
@@ -125,7 +125,7 @@ def test_an_edge_server_without_updates_is_left_out(simulate, cluster):
     assert 'no client update was applied' not in hierarchy.warnings
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('cluster', 'deadline'),
     [
@@ -142,7 +142,7 @@ def test_the_cloud_does_not_wait_for_an_edge_server_without_clients(simulate, cl
     assert summary['used_updates'] >= 5 * 2 * 4
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('cluster', 'warns'),
     [
@@ -166,7 +166,7 @@ def test_the_cloud_spends_no_rounds_while_all_clients_are_offline(simulate):
     assert result.summary['used_updates'] == 4 * 2 * 4
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('compressor', ['float16', 'bfloat16'])
 @pytest.mark.parametrize('algorithm', ['fedavg', 'fednova', 'ditto'])
 def test_half_precision_halves_the_downloads_of_sampled_clients(simulate, algorithm, compressor):

@@ -77,7 +77,7 @@ def run_custom(simulate):
     return run_custom
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'sections', 'counter'),
     [
@@ -161,7 +161,7 @@ def test_a_variant_matches_a_numpy_loop(run_custom):
     assert not result.warnings
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'message'),
     [
@@ -176,7 +176,7 @@ def test_invalid_options_are_rejected_before_the_run(options, message):
     assert_rejected(varp, options, message)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('algorithm', 'options'),
     [
@@ -195,7 +195,7 @@ def test_an_ignored_option_fails_the_run(run_custom, algorithm, options):
         run_custom(algorithm, options)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('name', 'value', 'server', 'program'),
     [
@@ -211,7 +211,7 @@ def test_an_ignored_default_warns_unless_it_is_declared(run_custom, name, value,
     assert_rejected(declared, {name: value}, 'It is fixed')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'name', ['aggregation', 'server_optimizer', 'local_steps', 'sampling', 'deadline']
 )
@@ -251,7 +251,7 @@ def average_unknown_vector(node, server):
     yield server.average((yield server.collect(model=node.model)), 'delta')
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('call', 'message'),
     [

@@ -17,7 +17,7 @@ def kinds(result):
     return result.summary.get('doubt_kinds', [])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('training', 'cluster', 'partition', 'warns'),
     [
@@ -51,7 +51,7 @@ def test_rarely_sampled_clients_that_are_late_again_are_reported(simulate, clust
     assert not [key for key in result.summary if key.startswith('_')]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('name', 'outage', 'warns'),
     [('scaffold', {}, True), ('scaffold', {'until': '150 ms'}, False), ('fedavg', {}, False)],
@@ -62,7 +62,7 @@ def test_the_control_variate_of_a_departed_client_is_reported(simulate, name, ou
     assert kinds(result) == ['biased_objective'] * warns
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('compression', 'warns'),
     [([TOP_K], True), ([TOP_K, 'error_feedback'], False), (['qsgd'], False), (['float16'], False)],
@@ -72,7 +72,7 @@ def test_an_all_reduce_of_models_that_drops_training_is_reported(simulate, compr
     assert ('lagging_copies' in kinds(result)) == warns
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('algorithm_name', 'compression', 'partition', 'warns'),
     [
@@ -92,7 +92,7 @@ def test_a_biased_compressor_on_non_iid_data_is_reported(
     assert kinds(result) == ['biased_objective'] * warns
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('rule', 'warns'), [('median', True), ('geometric_median', False)])
 @pytest.mark.parametrize('level', ['aggregation', 'cloud_aggregation'])
 def test_weights_that_a_rule_cannot_apply_are_reported(simulate, level, rule, warns):

@@ -37,7 +37,7 @@ def test_epsilon_grows_with_the_rounds_as_the_renyi_bound_does(simulate):
     assert not result.warnings
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'learning', 'reason'),
     [
@@ -75,7 +75,7 @@ def test_the_server_clips_what_an_attacker_sends(simulate):
     assert 0 < math.dist(*models) <= 0.01
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'compression',
     [
@@ -117,7 +117,7 @@ def test_privacy_rejects_unequal_weights(algorithm, options):
         scenario({algorithm: PRIVATE | options})
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('percentage', 'rate'), [('5%', 0.05), ('1%', 0.01)])
 def test_a_percentage_is_the_exact_poisson_rate(simulate, percentage, rate):
     """With 30 clients, these are 1.5 and 0.3 clients per round."""

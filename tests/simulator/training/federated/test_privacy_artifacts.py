@@ -49,7 +49,7 @@ def test_a_private_teacher_counts_once(simulate):
         assert student.summary['epsilon'] == epsilon_after(3)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('use', [start, teacher])
 def test_no_epsilon_after_training_without_privacy_on_the_same_data(simulate, use):
     result = simulate({'fedavg': PRIVATE}, rounds=1, learning=use(simulate('fedavg', rounds=1)))

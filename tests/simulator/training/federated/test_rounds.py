@@ -25,7 +25,7 @@ ALGORITHMS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('sampler', 'count', 'expected'),
     [
@@ -43,7 +43,7 @@ def test_inclusion_probabilities(sampler, count, expected):
     np.testing.assert_allclose(np.bincount(selected) / 2000, expected, atol=0.035)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('written', 'count'), [(3, 3), ('25%', 2), (0.5, 4), ('1%', 1), (1, 1)])
 def test_clients_per_round_is_a_count_or_a_percentage(simulate, written, count):
     result = simulate({'fedavg': {'clients_per_round': written}}, rounds=2)
@@ -73,7 +73,7 @@ def test_a_custom_sampler_sees_the_history(simulate, sampler):
     np.testing.assert_allclose(seen[1][:4], [0.274, 0.274, 0.031, np.nan], atol=0.002)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('selection', 'problem'),
     [
@@ -162,7 +162,7 @@ def test_only_online_clients_are_selected_and_the_server_waits_for_one(simulate,
     assert 1 < result.summary['simulated_seconds'] < 2
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ALGORITHMS)
 def test_algorithms_learn_with_compression_a_robust_rule_an_attack_and_churn(simulate, name):
     options = {

@@ -51,7 +51,7 @@ def test_check_finds_rounds_that_wait_for_withheld_updates(training, warns):
     assert ('can stall' in stall_warnings(training, adversary=adversary)) == warns
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('training', 'servers', 'stalls'),
     [
@@ -103,7 +103,7 @@ def test_check_finds_a_deadline_below_the_transfer_time(deadline, warns):
     assert ('No update can meet' in message) == warns
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('stop', [{'epochs': 1}, {'accuracy': 1.0}])
 @pytest.mark.parametrize(('algorithm', 'servers'), [('fedavg', 1), ('hierarchical_fedavg', 3)])
 def test_a_run_without_updates_fails(simulate, monkeypatch, algorithm, servers, stop):

@@ -86,7 +86,7 @@ def test_beyond_that_peers_run_apart_and_clipping_holds_them_together(attacked):
     assert held.summary['consensus'] < plain.summary['consensus'] / 2
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'mix',
     [
@@ -116,7 +116,7 @@ def test_what_is_measured_is_measured_among_the_honest(attacked):
     assert run.summary['consensus'] < 1e3
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', MIXING)
 def test_without_byzantine_nodes_nothing_changes(attacked, tools, protocol):
     plain = tools.gossip(tools.make('star', workers=7, rounds=6, rate=0.1), protocol)
@@ -125,7 +125,7 @@ def test_without_byzantine_nodes_nothing_changes(attacked, tools, protocol):
     assert plain.summary == watched.summary
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', MIXING)
 def test_every_protocol_that_mixes_takes_byzantine_nodes(attacked, protocol):
     mix = {'self_centred_clipping': {'radius': 0.5}}
@@ -134,7 +134,7 @@ def test_every_protocol_that_mixes_takes_byzantine_nodes(attacked, protocol):
     assert np.isfinite(run.average).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ATTACKS)
 def test_every_attack_can_be_carried_out(attacked, name):
     if name == 'withhold':
@@ -226,7 +226,7 @@ def test_an_attack_is_compressed_as_any_model(attacked):
     np.testing.assert_allclose(packed.average, plain.average, atol=0.1)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', [None, 'sign_flip', 'little_is_enough', 'equivocate'])
 @pytest.mark.parametrize('protocol', ['dpsgd', 'pairwise', {'push': {'period': '5 ms'}}, 'pull'])
 def test_compression_that_loses_nothing_changes_nothing(attacked, protocol, attack):

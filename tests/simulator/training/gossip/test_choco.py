@@ -42,7 +42,7 @@ def test_it_is_the_algorithm_of_the_paper(tools, sigma):
     np.testing.assert_allclose(run.models, models, atol=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'compression',
     [
@@ -100,7 +100,7 @@ def test_what_is_left_out_of_models_is_sent_later_with_or_without_error_feedback
     np.testing.assert_array_equal(runs[0].models, runs[1].models)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', ['dpsgd', 'epidemic', 'push', 'pull', 'push_pull'])
 def test_others_send_compressed_models_too(tools, protocol):
     rates = {}

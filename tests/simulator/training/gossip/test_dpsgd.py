@@ -21,7 +21,7 @@ def mixing(run, weights):
     return MIXINGS[weights](host_graph(cluster.graph, cluster.workers))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('weights', MIXINGS)
 @pytest.mark.parametrize(('topology', 'size'), GRAPHS)
 def test_without_gradients_models_are_mixed_by_the_matrix(tools, topology, size, weights):
@@ -33,7 +33,7 @@ def test_without_gradients_models_are_mixed_by_the_matrix(tools, topology, size,
     assert run.summary['spectral_gap'] == pytest.approx(spectral_gap(matrix), abs=1e-9)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('topology', 'size'), GRAPHS)
 def test_consensus_contracts_at_the_rate_of_the_second_eigenvalue(tools, topology, size):
     rounds = 12
@@ -77,7 +77,7 @@ def test_a_round_is_the_mixed_models_minus_the_gradient(tools, sigma):
     np.testing.assert_allclose(run.models, models, atol=1e-5)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('overlap', [None, False, True])
 @pytest.mark.parametrize('steps', [1, 3])
 def test_local_steps_come_first_or_beside(tools, steps, overlap):

@@ -10,7 +10,7 @@ def sent(run, round_):
     return rows.groupby('source').target.apply(sorted).to_dict()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('receivers', 'most'), [(None, 3), (1, 1), (2, 2), (50, 6)])
 def test_each_peer_sends_to_s_others_and_averages_what_comes(tools, receivers, most):
     experiment = tools.make('star', workers=7, rounds=3)

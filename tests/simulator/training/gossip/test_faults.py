@@ -40,7 +40,7 @@ def test_every_fault_is_under_test():
     assert set(FOR_A_WHILE) == set(FAULTS)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('fault', FOR_A_WHILE)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_what_passes_is_survived(tools, protocol, fault):
@@ -53,7 +53,7 @@ def test_what_passes_is_survived(tools, protocol, fault):
     assert run.summary['consensus'] < 0.1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('fault', FOR_GOOD)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_what_never_heals_is_survived_too(tools, protocol, fault):
@@ -64,7 +64,7 @@ def test_what_never_heals_is_survived_too(tools, protocol, fault):
     assert np.isfinite(run.models).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('fault', ['device_down', 'partition', 'churn'])
 @pytest.mark.parametrize('protocol', SYNCHRONOUS)
 def test_without_a_timeout_it_ends_with_a_diagnosis(tools, protocol, fault):
@@ -74,7 +74,7 @@ def test_without_a_timeout_it_ends_with_a_diagnosis(tools, protocol, fault):
         tools.gossip(experiment, protocol, **options_of(protocol))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', [*PROTOCOLS, {'push_sum': {'staleness': 2}}], ids=str)
 def test_peers_that_come_and_go_by_chance(tools, protocol):
     experiment = tools.make('torus', workers=9, stop={'rounds': 30}, rate=0.1)
@@ -84,7 +84,7 @@ def test_peers_that_come_and_go_by_chance(tools, protocol):
     assert np.isfinite(run.models).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', ['dpsgd', 'pairwise', 'push'])
 def test_a_peer_that_joins_late_takes_over_a_model(tools, tmp_path, protocol):
     trace = tmp_path / 'sessions.csv'

@@ -32,7 +32,7 @@ def small(topology):
     return {key: value for key, value in options.items() if key in known}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('topology', PLACES)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_every_protocol_runs_on_every_topology(tools, protocol, topology):
@@ -45,7 +45,7 @@ def test_every_protocol_runs_on_every_topology(tools, protocol, topology):
         assert run.predicted['messages'] == run.summary['messages']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('workers', [1, 2])
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_one_and_two_peers(tools, protocol, workers):
@@ -55,7 +55,7 @@ def test_one_and_two_peers(tools, protocol, workers):
     assert run.summary['messages'] > 0 or workers == 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_every_protocol_learns(tools, protocol):
     experiment = tools.make('star', workers=5, rounds=60, rate=0.5, sigma=0.5)
@@ -64,7 +64,7 @@ def test_every_protocol_learns(tools, protocol):
     assert run.summary['test_loss'] < 0.93 * before
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_the_same_seed_leaves_the_same_traces(tools, protocol):
     contents = []
@@ -76,7 +76,7 @@ def test_the_same_seed_leaves_the_same_traces(tools, protocol):
     assert contents[0] == contents[1] != {}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('protocol', PROTOCOLS)
 def test_looking_more_often_changes_nothing(tools, protocol):
     models = []
@@ -131,7 +131,7 @@ def test_a_redrawn_ring_has_its_peers_in_another_order(tools):
     assert redrawn.summary['consensus'] < 0.1 * still.summary['consensus']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('overlay', OVERLAYS)
 def test_every_overlay_carries_gossip_over_one_switch(tools, overlay):
     experiment = tools.make('star', workers=8, rounds=3, rate=0.1)

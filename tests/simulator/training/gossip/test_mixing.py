@@ -36,7 +36,7 @@ def test_every_robust_mix_is_under_test():
     assert set(OPTIONS) == set(ROBUST)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @few
 @given(models)
 @pytest.mark.parametrize('name', ROBUST)
@@ -46,7 +46,7 @@ def test_peers_that_agree_stay_where_they_are(name, vectors):
     np.testing.assert_allclose(mixed, own, atol=1e-9)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @few
 @given(models)
 @pytest.mark.parametrize('name', [name for name in ROBUST if name not in BY_DISTANCE])
@@ -125,7 +125,7 @@ def test_nobody_to_mix_with(name):
     np.testing.assert_array_equal(mix(name, own, []), own)
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('missing', range(7))
 @pytest.mark.parametrize('name', ROBUST)
 def test_missing_models_are_no_error(name, missing):
@@ -133,7 +133,7 @@ def test_missing_models_are_no_error(name, missing):
     assert np.isfinite(mix(name, honest[0], list(honest[1 : 7 - missing]))).all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ROBUST)
 def test_robust_gossip_learns(tools, name):
     experiment = tools.make('star', workers=7, rounds=25, rate=0.5, sigma=0.5)
@@ -144,7 +144,7 @@ def test_robust_gossip_learns(tools, name):
     assert {row[3] for row in rows} == {-1, *range(7)}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ROBUST)
 def test_a_mix_costs_its_flops(tools, name):
     weighted, robust = (

@@ -14,7 +14,7 @@ from simulator.training.gossip.protocols import MAX_BACKLOG
 # The links here are slow, so a peer makes one offer per MAX_BACKLOG rounds.
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sigma', [None, 0.7])
 @pytest.mark.parametrize(('topology', 'workers'), [('ring', 2), ('ring', 7), ('star', 6)])
 def test_the_mean_is_kept_and_the_peers_agree(tools, topology, workers, sigma):
@@ -102,7 +102,7 @@ def test_who_comes_back_from_a_crash_takes_over_a_model(tools):
     assert run.summary['consensus'] < 0.05
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('loss', [0.0, 0.3])
 def test_compressed_averaging_keeps_the_sum(tools, loss):
     experiment = tools.make('ring', workers=5, rounds=150 * MAX_BACKLOG, loss=loss, sigma=0.7)

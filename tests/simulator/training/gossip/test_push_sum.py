@@ -14,7 +14,7 @@ DIRECTED = [
 ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('overlay', DIRECTED)
 def test_it_converges_to_the_average_over_links_one_way(tools, overlay):
     experiment = tools.make('star', workers=6, rounds=80)
@@ -31,7 +31,7 @@ def test_one_peer_at_a_time_agrees_exactly_after_log_n_rounds(tools):
     assert run.summary['messages'] == 3 * 8
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('overlay', [*DIRECTED, None])
 @pytest.mark.parametrize('staleness', [pytest.param(0, marks=pytest.mark.slow), 2])
 def test_no_share_is_lost_however_late_it_is(tools, staleness, overlay):
@@ -49,7 +49,7 @@ def test_no_share_is_lost_however_late_it_is(tools, staleness, overlay):
     np.testing.assert_allclose(run.models, np.tile(run.starts.mean(axis=0), (5, 1)), atol=1e-3)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attempts', [1, 16])
 def test_it_finds_the_average_though_messages_are_lost(tools, attempts):
     experiment = tools.make(

@@ -57,7 +57,7 @@ def test_what_arrives_while_a_peer_trains_is_merged_when_it_has_finished(tools):
     assert max(len(node._inbox.arrived.get('model', ())) for node in run.nodes) < 30
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', WALKS)
 def test_who_is_asked_while_it_trains_gives_what_it_has_learned(tools, name):
     """It gave the model that it had just begun with: on fast links, none ever got on."""
@@ -90,7 +90,7 @@ def test_a_lone_peer_trains_once_a_period(tools, name):
     assert run.summary['messages'] == 0
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', WALKS)
 def test_when_nothing_arrives_any_more_the_run_ends_with_a_diagnosis(tools, name, monkeypatch):
     monkeypatch.setattr('simulator.training.experiment.MANY_EVENTS', 5000)

@@ -50,7 +50,7 @@ ATTACKED_BY = [
 ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', ATTACKED_BY, ids=str)
 def test_at_the_largest_f_of_both_roles_training_reaches_the_honest_run(agree, attack):
     honest = agree(**BOTH)
@@ -61,7 +61,7 @@ def test_at_the_largest_f_of_both_roles_training_reaches_the_honest_run(agree, a
     assert attacked.summary['byzantine_in_quorums'] > 0
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', {'gaussian': {'deviation': 50}}], ids=str)
 def test_a_plain_parameter_server_that_attacks_trains_nothing(
     make_experiment, train, agree, attack
@@ -73,7 +73,7 @@ def test_a_plain_parameter_server_that_attacks_trains_nothing(
     assert trained.summary['test_accuracy'] < honest.summary['test_accuracy'] - 0.2
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', range(1))
 @pytest.mark.parametrize('attack', [{'constant': {'value': 9.0}}, 'sign_flip', 'nan'], ids=str)
 def test_honest_servers_stay_together_whatever_a_server_sends_to_whom(agree, attack, seed):
@@ -84,7 +84,7 @@ def test_honest_servers_stay_together_whatever_a_server_sends_to_whom(agree, att
     assert run.summary['server_distance'] < 5 * honest.summary['server_distance'] + 0.05
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('attack', [{'constant': {'value': 9.0}}, 'random'], ids=str)
 def test_meetings_bring_honest_servers_together_beside_a_byzantine_node(agree, attack):
     run = agree(
@@ -170,7 +170,7 @@ def test_who_delays_arrives_last(agree):
     assert took < 1.5  # no quorum waits for the Byzantine node
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', [7, 8])
 def test_by_default_a_delay_waits_until_the_quorum_needs_the_byzantine_node(agree, seed):
     """It sends when all that is missing is as many messages as there are Byzantine nodes."""
@@ -221,7 +221,7 @@ def test_knowledge_of_ones_own_is_less(agree):
     assert not np.allclose(runs[0].model, runs[1].model)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'name', [n for n in ATTACKS if not ATTACKS.entry(n).properties.needs_receiver]
 )

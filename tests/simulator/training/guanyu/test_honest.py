@@ -52,7 +52,7 @@ def replayed(run, learning, rounds, gather_every=1, rate=0.1, meetings=None):
     return models
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('gather_every', [1, 3])
 def test_models_are_what_the_quorums_make_of_them(agree, make_experiment, gather_every):
     run = agree(options={'gather_every': gather_every}, sigma=0.5)
@@ -116,7 +116,7 @@ def test_a_slow_worker_goes_on_with_the_latest_step(agree):
     assert run.summary['rounds'] == 40
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('at', ['2 ms', '5 ms', '31 ms'])
 def test_more_workers_than_f_may_be_away_for_a_while(agree, at):
     """Servers wait for their gradients, and they for models that were sent meanwhile."""
@@ -153,7 +153,7 @@ def test_workers_and_servers_that_come_and_go_train_on(agree):
     assert run.summary['test_loss'] < first
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', range(4))
 def test_meeting_brings_servers_together(agree, make_experiment, seed):
     options = {'gather_every': 2}

@@ -31,7 +31,7 @@ def scenario(*, kind=None, workers=4, cluster=None, **options):
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('placement', ['single', 'hash', 'critical_path', 'min_cut'])
 @pytest.mark.parametrize('detail', ['layer', 'operation'])
 def test_it_learns_as_one_device_does(tmp_path, placement, detail):

@@ -86,7 +86,7 @@ def test_groups_are_few_and_keep_kinds_apart():
     assert len(told) == group.max() + 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('seed', [1, 3])
 def test_no_group_has_much_more_than_its_share_of_the_work(seed):
     # joined by the heaviest edges alone, one group would get nearly all of these graphs

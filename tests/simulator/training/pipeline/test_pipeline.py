@@ -22,7 +22,7 @@ def bubble_share(stages, micro_batches):
     return (stages - 1) / (micro_batches + stages - 1)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('schedule', SCHEDULES)
 @pytest.mark.parametrize(('stages', 'micro_batches'), [(3, 1), (3, 8), (1, 4)])
 def test_the_bubble_of_equal_stages_on_free_links(tmp_path, schedule, stages, micro_batches):
@@ -41,7 +41,7 @@ def test_the_bubble_of_equal_stages_on_free_links(tmp_path, schedule, stages, mi
     assert took.get('bubble', 0) / whole == pytest.approx(share, abs=1e-3)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('schedule', SCHEDULES)
 @pytest.mark.parametrize('neighbours', ['stages', 'replicas'])
 def test_the_bubble_is_as_predicted_where_replicas_share_links(tmp_path, schedule, neighbours):
@@ -54,7 +54,7 @@ def test_the_bubble_is_as_predicted_where_replicas_share_links(tmp_path, schedul
     assert summary['predicted']['bubble_share'] == pytest.approx(share, rel=1e-3)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('schedule', SCHEDULES)
 @pytest.mark.parametrize('data', ['blobs', 'digits'])
 def test_it_learns_as_one_device_does(tmp_path, schedule, data):

@@ -35,7 +35,7 @@ def phase_seconds(size, gbps):
     return (REPLICAS - 1) / REPLICAS * size / (gbps * 1e9 / 8)
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('ddp_buckets', [None, True])
 @pytest.mark.parametrize('pipeline', [1, 2])
 @pytest.mark.parametrize('micro_batches', [1, 3])
@@ -57,7 +57,7 @@ def test_a_step_is_no_faster_than_its_links_and_dependencies_allow(
     assert step.seconds >= passes + 2 * phase_seconds(EMBEDDING_BYTES, gbps)
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('micro_batches', [1, 3])
 @pytest.mark.parametrize('gbps', [1, 5, 10, 20, 40, 100])
 @pytest.mark.parametrize('preset', PRESETS, ids='-'.join)
@@ -71,7 +71,7 @@ def test_sharding_never_exposes_less_traffic_than_ddp(preset, gbps, micro_batche
     assert min(sharded) >= ddp
 
 
-@pytest.mark.sampled(each_value=True)
+@pytest.mark.slow
 @pytest.mark.parametrize('gbps', [1, 10, 40])
 @pytest.mark.parametrize(
     'keys',

@@ -29,7 +29,7 @@ def crashes(*windows):
     return {'cluster.faults': faults}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('training', ['all_reduce', {'diloco': {'inner_steps': 2}}, 'gossip'])
 def test_when_all_workers_are_down_they_load_the_checkpoint(run, training):
     settings = {**FULL_BATCH, **CHECKPOINT, 'training': training}
@@ -84,7 +84,7 @@ def test_endless_crashes_reach_the_time_limit(run, workers):
     assert result['goodput'] < 0.001
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('gpu', [0, 1, 3])
 def test_a_slow_link_of_any_gpu_slows_the_exchange(run, gpu):
     usual = run(WORKERS)['step_seconds']

@@ -86,7 +86,7 @@ FITS_IN_BF16 = LLAMA_7B.replace(
 )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('text', [PUBLISHED, FITS_IN_BF16], ids=['offloading', 'fp8 weights'])
 def test_a_plan_whose_excess_a_recipe_can_avoid_is_marginal(text, tmp_path):
     spec = spec_of(text)
@@ -104,7 +104,7 @@ def test_plan_prefers_plans_within_the_capacity(tmp_path):
     assert max(plan['peak_memory_bytes'] for plan in plans) <= 80 * 2**30
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('top', ['1', '3'])
 def test_plan_offers_the_fastest_plan_that_is_not_marginal(top, tmp_path):
     result = json.loads(command(tmp_path, SWEEP, 'plan', '--json', '--top', top).stdout)
@@ -116,7 +116,7 @@ def test_plan_offers_the_fastest_plan_that_is_not_marginal(top, tmp_path):
     assert safe['memory_verdict'] == 'fits'
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('key', 'value', 'named'),
     [

@@ -83,7 +83,7 @@ def test_resolved_scenario_stays_timing_only():
     assert RunSpec.of(spec.resolved).scenario.timing_only
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('stop', [{'steps': 731}, {'time': '300 s'}])
 def test_steady_state_agrees_with_simulating_every_step(run, stop, monkeypatch):
     text = ONE_WORKER.replace('{steps: 4}', json.dumps(stop))
@@ -233,7 +233,7 @@ def test_slow_link_fault_agrees_with_a_slower_link(run):
     assert by_fault['step_seconds'] == pytest.approx(by_override['step_seconds'])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'fault', [{'device_down': {'devices': 9}}, {'link_down': {'links': '3-18'}}]
 )
@@ -270,7 +270,7 @@ def test_a_timing_only_run_computes_no_gradient(run, monkeypatch):
     assert run(SITES, {'training': {'diloco': {'inner_steps': 2}}})['rounds'] == 2
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('nic', 'links'), [('per_gpu', 8), ('per_node', 1)])
 def test_each_gpu_sends_its_own_shard(run, nic, links):
     topology = {'gpu_nodes': {'workers': 32, 'nic': nic}}

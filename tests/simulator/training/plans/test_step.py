@@ -135,7 +135,7 @@ SYMMETRIC = [
 ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('stragglers', [False, True])
 @pytest.mark.parametrize(('graph', 'plan'), SYMMETRIC)
 def test_symmetry_agrees_with_the_full_simulation(graph, plan, stragglers):

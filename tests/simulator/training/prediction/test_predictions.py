@@ -51,7 +51,7 @@ def cases():
             yield pytest.param(topology, name, marks=[] if quick else [pytest.mark.slow])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('topology', 'variation'), list(cases()))
 def test_a_time_that_is_not_marked_is_exact(tmp_path, topology, variation):
     wrong = {}

@@ -52,7 +52,7 @@ def test_every_public_member_of_node_is_documented_and_listed_in_the_guide():
         assert f'node.{getattr(member, "fget", member).__name__}' in guide, name
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('path', ALGORITHMS, ids=lambda path: path.stem)
 def test_shipped_algorithms_use_only_the_public_api(path):
     for statement in walk(path, ast.ImportFrom):

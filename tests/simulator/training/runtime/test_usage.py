@@ -55,7 +55,7 @@ def assert_same_run(one, other):
     assert table(one.folder, 'spans').equals(table(other.folder, 'spans'))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('options', 'sections'),
     [
@@ -82,7 +82,7 @@ def averages_every_other_round(node):
             return
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('sections', [{}, crash('1 ms', '2 ms'), crash('85 ms', '95 ms')])
 def test_a_late_first_collective_gives_the_result_of_the_declared_algorithm(simulate, sections):
     declared = simulate(algorithm(uses=LOCAL_SGD)(averages_every_other_round), **sections)

@@ -106,7 +106,7 @@ def test_traffic_is_as_predicted(
         assert summary['measured']['step_seconds'] >= before['step_seconds'] * 0.7
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('neighbours', ['blocks', 'replicas'])
 @pytest.mark.parametrize('algorithm', ['ring', 'halving_doubling', 'tree', 'all_to_all'])
 def test_who_shares_a_network_card_waits_for_it_as_predicted(tmp_path, algorithm, neighbours):
@@ -131,7 +131,7 @@ SETUPS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('split', ['columns', 'rows', 'alternating'])
 @pytest.mark.parametrize('setup', SETUPS)
 def test_it_learns_as_one_device_does(tmp_path, setup, split):
@@ -297,7 +297,7 @@ def test_bytes_time_and_memory_are_those_of_the_large_model(stand_ins):
     assert one['simulated_seconds'] == pytest.approx(one['predicted']['step_seconds'], rel=1e-3)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('name', 'element'), [('narrow', 2), ('mlp', 4)])
 def test_the_bytes_of_a_step_of_llama_by_hand(stand_ins, name, element):
     """What Megatron's operators send, over the 8 teams of 8 devices.

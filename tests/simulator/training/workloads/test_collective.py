@@ -78,7 +78,7 @@ UNLIKE = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('topology', UNLIKE)
 @pytest.mark.parametrize(
     ('algorithm', 'rel'),
@@ -137,7 +137,7 @@ def study(topology, algorithm, size, folder, *, bandwidth, latency):
     return {**summary['collective'], 'predicted': summary['predicted'].get('collective_seconds')}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', COLLECTIVES)
 def test_no_bus_bandwidth_exceeds_that_of_the_links(name, tmp_path):
     star = {'star': {'workers': 8}}
@@ -151,7 +151,7 @@ BOXES = {'workers': 32, 'per_box': 8, 'box_bandwidth': '300 GB/s', 'box_latency'
 CARDS = {'bandwidth': '200 Gb/s', 'latency': '2 us'}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ['ring', 'all_gather', 'reduce_scatter'])
 def test_as_many_rings_at_once_as_a_box_has_network_cards(algorithm, tmp_path):
     cards = study({'gpu_nodes': BOXES}, algorithm, '8 GB', tmp_path / 'a', **CARDS)
@@ -165,7 +165,7 @@ def test_as_many_rings_at_once_as_a_box_has_network_cards(algorithm, tmp_path):
         assert shared['bus_bandwidth'] == pytest.approx(25e9, rel=0.01)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ['double_binary_tree', 'hierarchical'])
 def test_trees_of_several_channels_use_all_network_cards(algorithm, tmp_path):
     several, one = (
@@ -175,7 +175,7 @@ def test_trees_of_several_channels_use_all_network_cards(algorithm, tmp_path):
     assert several['bus_bandwidth'] > 4 * one['bus_bandwidth']
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('size', ['1 kB', '1 MB', '1 GB'])
 @pytest.mark.parametrize(
     'algorithm', ['double_binary_tree', 'broadcast', 'tree', 'reduce', 'hierarchical']

@@ -222,7 +222,7 @@ def test_all_have_to_know_who_brings_nothing(play):
 LOSSY = [{'top_k': {'count': 2}}, {'low_rank': {'rank': 1}}]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('exchange', ['gather', 'merge'])
 @pytest.mark.parametrize('lossy', LOSSY, ids=['top_k', 'low_rank'])
 def test_what_compression_leaves_out_comes_later(play, lossy, exchange):

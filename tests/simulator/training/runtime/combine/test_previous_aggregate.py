@@ -8,7 +8,7 @@ from simulator.training.algorithm import algorithm
 RULE = {'centered_clipping': {'radius': 1.0}}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(('as_model', 'is_explicit'), [(True, False), (False, True), (True, True)])
 def test_centered_clipping_moves_at_most_its_radius_per_call(simulate, as_model, is_explicit):
     @algorithm

@@ -258,7 +258,7 @@ def averaging_server(node):
         node.apply((yield node.aggregate((yield node.collect('change', senders=node.workers)))))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('scored', [True, 'personal'])
 def test_personal_models_are_scored_on_their_own_test_splits(simulate, scored):
     ditto = algorithm(worker=personalizing_client, scored=scored)(averaging_server)

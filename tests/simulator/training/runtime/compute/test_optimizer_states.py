@@ -37,7 +37,7 @@ def assert_crashes_change_nothing(tmp_path, training, optimizer='sgd'):
     np.testing.assert_allclose(found, expected, rtol=1e-5, atol=1e-7)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.filterwarnings('error::bosphorus.BosphorusWarning')
 @pytest.mark.parametrize('make', [nesterov, adam])
 def test_outer_optimizer_that_the_program_creates(tmp_path, make):
@@ -53,7 +53,7 @@ def test_outer_optimizer_that_the_program_creates(tmp_path, make):
     assert_crashes_change_nothing(tmp_path, outer_momentum)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.filterwarnings('error::bosphorus.BosphorusWarning')
 @pytest.mark.parametrize('is_own', [False, True])
 def test_inner_optimizer_of_a_surviving_worker(tmp_path, is_own):

@@ -57,7 +57,7 @@ def test_with_one_edge_round_a_hierarchy_is_federated_averaging(simulate):
     assert result.warnings == []
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('edges_count_rounds', [True, False])
 def test_undeclared_edge_servers_are_not_scored(simulate, edges_count_rounds):
     @algorithm(worker=client)

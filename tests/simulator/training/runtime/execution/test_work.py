@@ -294,7 +294,7 @@ def evaluates_by_a_number(node):
         yield node.loss(node.model, 16)  # wrong
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ('program', 'said'),
     [
@@ -507,7 +507,7 @@ def trains_for_ever(node):
         node.model = yield node.train(node.model)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('stop', [{'rounds': 3}, {'time': 30.0}])
 def test_a_program_whose_rounds_never_end_is_told_so(play, stop):
     with pytest.raises(StalledError, match=r'no round was completed.*`for _ in node.rounds'):

@@ -30,7 +30,7 @@ def stored_model(scenario, out):
     return (folder / 'model.npz').read_bytes()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('learning', [{}, {'augmentation': {'flip': True}}], ids=['plain', 'flip'])
 def test_unequal_clients_overlap_and_keep_their_results(tmp_path, monkeypatch, learning):
     monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)

@@ -132,7 +132,7 @@ acts = st.lists(
 )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize('name', ['sgd', 'momentum'])
 @settings(max_examples=25)
 @given(acts=acts)
