@@ -1,4 +1,4 @@
-"""Sets of test cases that cover each pair of parameter values, for tests whose full product is too expensive."""
+"""Test cases that cover each pair of parameter values, where the full product is too expensive."""
 
 import itertools
 from collections import Counter
@@ -7,7 +7,7 @@ import pytest
 
 
 def pairwise(*axes, valid=lambda *case: True):
-    """Return cases from the product of `axes` in which any two values of different axes occur together.
+    """Return cases from the product of `axes` that cover each pair of values of different axes.
 
     Only cases for which `valid(*case)` holds are used. The result depends on the arguments alone.
     """
@@ -30,7 +30,7 @@ def pairwise(*axes, valid=lambda *case: True):
     uncovered, uses, chosen = set(cases_with), Counter(), []
 
     def merit(indices):
-        """Prefer the case that covers the most new pairs, and then the one whose pairs were used least."""
+        """Prefer the case with the most new pairs, then the one whose pairs were used least."""
         return len(pairs[indices] & uncovered), -sum(uses[pair] for pair in pairs[indices])
 
     for pair in sorted(cases_with, key=lambda pair: (len(cases_with[pair]), pair)):
@@ -43,5 +43,5 @@ def pairwise(*axes, valid=lambda *case: True):
 
 
 def parametrize_pairwise(**axes):
-    """Like one `pytest.mark.parametrize` per keyword, but cover each pair of values instead of the full product."""
+    """Parametrize a test by each keyword, covering pairs of values instead of the full product."""
     return pytest.mark.parametrize(tuple(axes), pairwise(*axes.values()))
