@@ -38,7 +38,7 @@ def test_the_source_imports_no_development_dependency():
     assert not used & development
 
 
-def test_the_lock_holds_one_fitting_version_of_all_that_is_asked_for():
+def test_the_lock_has_one_compatible_version_of_every_requirement():
     lines = (ROOT / '.ci' / 'constraints.txt').read_text().splitlines()
     pins = [Requirement(line) for line in lines if not line.startswith('#')]
     locked = {canonicalize_name(pin.name): str(pin.specifier).removeprefix('==') for pin in pins}
@@ -57,7 +57,7 @@ def test_the_lock_holds_one_fitting_version_of_all_that_is_asked_for():
             assert wanted.specifier.contains(locked[canonicalize_name(wanted.name)]), wanted
 
 
-def test_an_old_python_is_told_what_is_needed(monkeypatch, tmp_path):
+def test_an_old_python_gets_an_error_with_the_required_version(monkeypatch, tmp_path):
     monkeypatch.setattr(sys, 'version_info', (3, 9, 18, 'final', 0))
     message = ENVIRONMENT['main'](str(tmp_path / 'made'))
     assert 'requires Python 3.11 or newer' in message
@@ -66,7 +66,7 @@ def test_an_old_python_is_told_what_is_needed(monkeypatch, tmp_path):
 
 
 @pytest.mark.slow
-def test_without_a_registry_nothing_half_made_counts_as_ready(monkeypatch, tmp_path):
+def test_a_failed_installation_is_not_marked_as_ready(monkeypatch, tmp_path):
     for name in [name for name in os.environ if name.startswith('PIP_')]:
         monkeypatch.delenv(name)
     monkeypatch.setenv('PIP_CONFIG_FILE', os.devnull)
@@ -86,7 +86,7 @@ ABSENT = 'ERROR: Could not find a version that satisfies the requirement a==2 (f
 @pytest.mark.parametrize(
     ('error', 'tries'), [(ABSENT, 2), ('ReadTimeoutError: Read timed out.', 1), ('', 1)]
 )
-def test_only_a_locked_version_that_is_gone_makes_way_for_the_newest(error, tries, monkeypatch):
+def test_only_an_unavailable_locked_version_falls_back_to_the_newest(error, tries, monkeypatch):
     """A network error must not trigger the fallback."""
     asked = []
 
@@ -100,6 +100,6 @@ def test_only_a_locked_version_that_is_gone_makes_way_for_the_newest(error, trie
     assert ('try again' in message) == ('timed out' in error)
 
 
-def test_each_mistake_to_plant_has_its_place_in_the_source():
+def test_every_mutant_applies_to_the_current_source():
     mutants = runpy.run_path(str(ROOT / 'tests' / 'mutants.py'))
     assert [*filter(None, map(mutants['outdated'], mutants['listed']([])))] == []

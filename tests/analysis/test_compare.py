@@ -14,7 +14,7 @@ def compared(study):
     return compare(study)
 
 
-def test_runs_stand_side_by_side_with_their_seeds(compared, healthy):
+def test_comparison_groups_runs_with_their_seeds(compared, healthy):
     table = compared.table().set_index(['variant', 'measure'])
     ring = [run.summary['bytes'] for run in load(healthy).runs if 'ring' in run.variant]
     row = table.loc['ring all-reduce', 'bytes_sent']
@@ -27,7 +27,7 @@ def test_runs_stand_side_by_side_with_their_seeds(compared, healthy):
     assert not table.loc['parameter server', 'bytes_sent']['front']
 
 
-def test_what_differs_is_spelled_out(compared):
+def test_comparison_lists_differing_settings(compared):
     assert ', '.join(compared.differs_in) == 'cluster.topology.star.servers, training'
 
 
@@ -45,18 +45,18 @@ def test_differences_are_paired_and_improvement_counts_pairs(compared):
     assert compared.improvement('time_per_round', *names[::-1]) == np.mean(wins)
 
 
-def test_what_is_no_part_of_it_is_named(compared):
+def test_skipped_folders_are_listed_with_reasons(compared):
     reasons = {skipped.folder.name: skipped.reason for skipped in compared.skipped}
     assert reasons['unfinished'] == 'The run did not finish (status: interrupted).'
     assert 'holiday pictures' in reasons
 
 
-def test_unknown_variants_are_told_which_there_are(compared):
+def test_an_unknown_variant_error_lists_the_valid_names(compared):
     with pytest.raises(KeyError, match='Valid variants: parameter server, ring all-reduce'):
         compared['tree']
 
 
-def test_nothing_compares_with_nothing(tmp_path):
+def test_an_empty_folder_gives_an_empty_comparison(tmp_path):
     assert compare(tmp_path).groups == ()
     assert compare(tmp_path).table().empty
 

@@ -33,14 +33,14 @@ def run_both(folder, name, options, sections):
     return copy
 
 
-def test_a_copy_of_collective(tmp_path):
+def test_a_copy_of_the_collective_workload_is_reported_like_the_original(tmp_path):
     copy = run_both(tmp_path, 'collective', {'algorithm': 'ring', 'bytes': '4 kB'}, {})
     assert is_collective(copy)
     assert vector_bytes(copy) == pytest.approx(4000)
 
 
 @pytest.mark.slow
-def test_a_copy_of_resilience(tmp_path):
+def test_a_copy_of_the_resilience_workload_is_reported_like_the_original(tmp_path):
     copy = run_both(tmp_path, 'resilience', RESILIENCE, LEARNING)
     assert is_resilience(copy)
     assert byzantine(copy) == 1

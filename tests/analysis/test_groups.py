@@ -28,7 +28,7 @@ def test_varied_keys_tell_groups_apart(sizes):
     assert len(set(found)) == 8
 
 
-def test_what_is_alike_is_left_out_of_names(make, tmp_path):
+def test_shared_settings_are_omitted_from_names(make, tmp_path):
     for rate in (0.1, 0.2):
         make(
             tmp_path / f'{rate}',
@@ -39,7 +39,7 @@ def test_what_is_alike_is_left_out_of_names(make, tmp_path):
     assert labels(tmp_path) == ['rate 0.1', 'rate 0.2']
 
 
-def test_names_stay_unique_by_what_differs(make, tmp_path):
+def test_names_include_enough_differences_to_be_unique(make, tmp_path):
     for rounds in (10, 20):
         make(tmp_path / f'{rounds}', scenario=f'stop: {{rounds: {rounds}}}\n')
 
@@ -68,7 +68,7 @@ def test_a_later_unfinished_run_replaces_only_other_ids(make, tmp_path, later_id
     assert [run.folder.name for run in kept] == [expected]
 
 
-def test_differences_are_told_as_deep_as_scenarios_are_alike():
+def test_differences_are_reported_at_the_deepest_shared_key():
     a = {'seed': 1, 'training': {'all_reduce': {'algorithm': 'ring', 'buckets': 1}}, 'n': 3}
     b = {'seed': 2, 'training': {'all_reduce': {'algorithm': 'tree', 'buckets': 1}}, 'n': 3}
     c = {'seed': 3, 'training': {'gossip': {}}, 'n': 3}

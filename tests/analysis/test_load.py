@@ -14,7 +14,7 @@ from simulator.results import traces
 from simulator.results.checksums import checksums
 
 
-def test_a_folder_of_runs_is_searched_and_strangers_are_named(study):
+def test_load_searches_a_folder_and_names_other_entries(study):
     found = load(study)
 
     assert len(found.runs) == 6
@@ -31,14 +31,14 @@ def test_given_folders_keep_their_order_and_count_once(healthy):
     assert not found.skipped
 
 
-def test_the_author_s_order_goes_before_names(make, tmp_path):
+def test_variant_order_of_the_scenario_precedes_name_order(make, tmp_path):
     for place, name in enumerate(['zebra', 'ant']):
         make(tmp_path / name / 'id', manifest={'variant': name, 'order': place})
 
     assert [run.variant for run in load(tmp_path).runs] == ['zebra', 'ant']
 
 
-def test_what_the_json_files_say(healthy):
+def test_a_run_exposes_its_manifest_and_summary(healthy):
     run = read_run(healthy[0])
 
     assert (run.name, run.variant, run.seed, run.vary) == ('made-up', 'parameter server', 1, {})
@@ -57,7 +57,7 @@ def test_only_wanted_columns_and_rows_are_read(healthy):
     assert len(frame) == 2 * 4
 
 
-def test_pieces_add_up_to_the_table(make, tmp_path):
+def test_chunks_concatenate_to_the_whole_table(make, tmp_path):
     n = 700_000
     spans = {
         'device': range(n),
@@ -105,7 +105,7 @@ def test_an_unfinished_run_needs_no_summary_but_a_finished_one_does(make, tmp_pa
         ('summary.json', '{', 'cannot be read'),
     ],
 )
-def test_damage_is_named(make, tmp_path, name, content, told):
+def test_damaged_runs_are_reported_by_name(make, tmp_path, name, content, told):
     folder = make(tmp_path / 'run')
     (folder / name).write_text(content)
 
@@ -140,7 +140,7 @@ def test_a_table_that_lacks_its_last_part_is_not_read_as_a_shorter_one(make_trai
     assert found.checked().skipped[0].reason == 'metrics/part-00001.parquet is missing.'
 
 
-def test_a_table_of_another_make_is_damage(make, tmp_path):
+def test_a_table_with_another_schema_is_reported_as_damaged(make, tmp_path):
     folder = make(tmp_path / 'run')
     (folder / 'links').mkdir()
     pd.DataFrame({'link': [1]}).to_parquet(folder / 'links' / 'part-00000.parquet')
@@ -152,14 +152,14 @@ def test_a_table_of_another_make_is_damage(make, tmp_path):
 
 
 @pytest.mark.parametrize('text', ['- a list', 'a: [', '\x00'])
-def test_a_scenario_that_is_none_is_damage(make, tmp_path, text):
+def test_an_invalid_stored_scenario_is_reported_as_damaged(make, tmp_path, text):
     run = read_run(make(tmp_path / 'run', scenario=text))
 
     with pytest.raises(DamagedRunError, match=r'scenario\.yaml'):
         _ = run.scenario
 
 
-def test_a_folder_that_is_not_there_is_passed_over(tmp_path):
+def test_a_missing_folder_is_skipped(tmp_path):
     found = load(tmp_path / 'nowhere')
 
     assert not found.runs
@@ -197,7 +197,7 @@ def test_frames_carry_units_and_categories(healthy):
     assert isinstance(table['kind'].dtype, pd.CategoricalDtype)
 
 
-def test_only_row_groups_that_can_hold_what_is_asked_for_are_read(make, tmp_path):
+def test_row_groups_outside_the_filter_are_not_read(make, tmp_path):
     n = 40
     columns = {
         'message': range(n), 'kind': ['model'] * n, 'source': [0] * n, 'target': [1] * n,

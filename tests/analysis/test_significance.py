@@ -55,7 +55,7 @@ def test_ties_between_censored_runs_count_half():
     assert probability_of_improvement(never, never, highest=False) == 0.5
 
 
-def test_hochberg_by_hand():
+def test_hochberg_correction_matches_a_hand_calculation():
     assert hochberg([0.04, 0.001, 0.03, 0.2]) == pytest.approx([0.08, 0.004, 0.08, 0.2])
     assert hochberg([0.04] * 10) == [0.04] * 10
 

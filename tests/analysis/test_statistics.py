@@ -19,7 +19,7 @@ positive = st.dictionaries(st.integers(0, 9), st.floats(1e-3, 1e3), min_size=2, 
 
 @given(positive, positive)
 @settings(max_examples=30)
-def test_ratios_are_each_other_s_inverse(first, second):
+def test_swapping_variants_inverts_their_ratio(first, second):
     there, back = (contrast(*pair, relative=True) for pair in ((first, second), (second, first)))
 
     assert there.seeds == back.seeds == len(first.keys() & second.keys())
@@ -33,13 +33,13 @@ def test_ratios_have_a_geometric_mean():
     assert found.value == pytest.approx(4.0)
 
 
-def test_the_interval_covers_the_mean_as_often_as_it_says():
+def test_confidence_interval_has_its_nominal_coverage():
     rng = np.random.default_rng(0)
     covered = [low < 0 < high for low, high in (interval(rng.normal(size=5)) for _ in range(4000))]
     assert np.mean(covered) == pytest.approx(0.95, abs=0.012)
 
 
-def test_spreads_of_few_values_by_hand():
+def test_spreads_of_few_values_match_a_hand_calculation():
     """Five values have four degrees of freedom: Student's quantile is 2.776."""
     half = 2.776 * 2.5**0.5 / 5**0.5
     assert interval([1.0, 2.0, 3.0, 4.0, 5.0]) == pytest.approx((3 - half, 3 + half), abs=1e-3)
@@ -61,7 +61,7 @@ def test_quantiles_and_tests_agree_with_scipy():
     )
 
 
-def test_luck_common_to_a_seed_is_taken_out():
+def test_pairing_removes_noise_common_to_a_seed():
     luck = {seed: 100.0 * seed for seed in range(6)}
     slow = {seed: value + 2.0 + 0.1 * (seed % 2) for seed, value in luck.items()}
 
@@ -80,7 +80,7 @@ def test_nothing_is_claimed_from_fewer_than_five_seeds():
     assert contrast(first, second, drawn=False).significant
 
 
-def test_equal_figures_are_equal_however_few():
+def test_equal_values_tie_for_any_number_of_seeds():
     assert contrast({1: 2.0}, {1: 2.0}).equal
     assert contrast({1: 0.0}, {1: 0.0}, relative=True).equal
     late = 0.015999794006347656  # a call of 16 ms, timed after 30 years
@@ -89,7 +89,7 @@ def test_equal_figures_are_equal_however_few():
     assert not contrast({1: 1.0, 2: -1.0}, {1: -1.0, 2: 1.0}).equal
 
 
-def test_seeds_that_never_got_there_count_as_later_than_any():
+def test_seeds_that_miss_the_target_rank_last():
     never = dict.fromkeys(range(5), np.inf)
     there = dict(enumerate([1.0, 2.0, 3.0, 4.0, 5.0]))
 
@@ -100,7 +100,7 @@ def test_seeds_that_never_got_there_count_as_later_than_any():
     assert estimate([1.0, np.inf]).mean == np.inf
 
 
-def test_where_a_seed_never_got_there_ranks_decide():
+def test_a_missed_target_switches_to_a_rank_test():
     """Being ahead in each of five pairs is luck in one case of 16: too often for 95 %."""
     there, late = {1: 1.0, 2: 2.0, 3: 3.0, 4: 4.0, 5: 5.0}, {1: 1.1, 2: 2.1, 3: 3.1, 4: 4.1}
     assert not contrast(there, {**late, 5: np.inf}, relative=True).significant
@@ -112,7 +112,7 @@ def test_where_a_seed_never_got_there_ranks_decide():
     assert np.isnan(interval([1.0, 2.0, 3.0, 4.0, np.inf])).all()
 
 
-def test_the_rank_test_claims_no_more_than_scipy_s():
+def test_the_rank_test_is_no_more_liberal_than_scipy():
     stats = pytest.importorskip('scipy.stats')
     rng = np.random.default_rng(5)
     for count in (5, 6, 8, 13):
@@ -134,13 +134,13 @@ def test_seeds_without_a_value_are_left_out():
 
 
 @given(st.lists(st.floats(-1e3, 1e3), min_size=1, max_size=12))
-def test_the_interquartile_mean_is_that_of_the_middle_half_of_copies(values):
+def test_interquartile_mean_averages_the_middle_half_of_replicated_values(values):
     # four copies of each: the quartiles then fall between values
     middle = np.sort(np.repeat(values, 4))[len(values) : 3 * len(values)]
     assert interquartile_mean(values) == pytest.approx(middle.mean(), abs=1e-9)
 
 
-def test_improvement_is_certain_where_every_run_is_better_and_a_coin_where_none_differs():
+def test_probability_of_improvement_is_one_for_dominance_and_half_for_ties():
     worse, better = {1: 1.0, 2: 2.0, 3: 1.5}, {1: 4.0, 2: 3.0, 3: 5.0}
 
     assert probability_of_improvement(better, worse) == 1.0

@@ -77,7 +77,7 @@ def plain_loop():
     return accuracy
 
 
-def test_a_thousand_asynchronous_workers(benchmark, tmp_path, in_turns):
+def test_speed_of_a_thousand_asynchronous_workers(benchmark, tmp_path, in_turns):
     folders = count()
     ours = lambda: train(tmp_path / str(next(folders)))
     assert benchmark.pedantic(ours, rounds=1) == pytest.approx(plain_loop(), abs=0.05)

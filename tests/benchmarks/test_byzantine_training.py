@@ -111,7 +111,7 @@ def simulated(folder, rounds):
     return time.process_time() - begun
 
 
-def test_rounds_a_second(benchmark, tmp_path):
+def test_byzantine_training_rounds_per_second(benchmark, tmp_path):
     with threadpool_limits(1):
         set_up = min(simulated(tmp_path, 1) for _ in range(4))  # the first one compiles
         pairs = [(plain_loop(ROUNDS // 4), simulated(tmp_path, ROUNDS)) for _ in range(6)]
@@ -186,7 +186,9 @@ def batched_loop(data, strengths):
     ],
     ids=['alie', 'alie_optimized'],
 )
-def test_a_run_of_the_shipped_benchmark(benchmark, tmp_path, in_turns, attack, strengths, guard):
+def test_speed_of_the_shipped_byzantine_benchmark(
+    benchmark, tmp_path, in_turns, attack, strengths, guard
+):
     specs, data, folders = shipped_run(attack), digits(Seeds(0).stream('data')), count()
     ours = lambda: whole_run(specs, tmp_path / str(next(folders)))
     loop = lambda: batched_loop(data, strengths)

@@ -87,7 +87,7 @@ def ring(folder, *arguments):
     ('ranks', 'how', 'rounds'),
     [('1024', 'whole', 3), ('1024', 'streamed', 3), ('4096', 'streamed', 1)],
 )
-def test_ring(benchmark, tmp_path, sharing, ranks, how, rounds):
+def test_speed_of_ring_all_reduce(benchmark, tmp_path, sharing, ranks, how, rounds):
     figures, ratios = [], []
 
     def once():

@@ -55,7 +55,7 @@ def ratio(benchmark, ours, reference, what):
     return best[1] / best[0]
 
 
-def test_the_largest_hundredth_of_a_million(benchmark):
+def test_speed_of_top_k_on_a_million_entries(benchmark):
     vector, rng = np.random.default_rng(0).standard_normal(D, np.float32), None
     compressor = top_k(share=SHARE)
     faster = ratio(
@@ -67,7 +67,7 @@ def test_the_largest_hundredth_of_a_million(benchmark):
     assert faster >= 5
 
 
-def test_random_rounding_of_a_million(benchmark):
+def test_speed_of_random_rounding_on_a_million_entries(benchmark):
     rng = np.random.default_rng(0)
     vector, compressor = rng.standard_normal(D, np.float32), qsgd()
     faster = ratio(
@@ -79,7 +79,7 @@ def test_random_rounding_of_a_million(benchmark):
     assert faster >= 1.5
 
 
-def test_small_models_of_many_workers_at_once(benchmark):
+def test_speed_of_compressing_many_small_models(benchmark):
     workers, d = 200, 650
     rng = np.random.default_rng(0)
     vectors = rng.standard_normal((workers, d), np.float32)
@@ -102,12 +102,12 @@ def test_small_models_of_many_workers_at_once(benchmark):
 
 
 @pytest.mark.parametrize('make', [int8, sign])
-def test_a_million_in_bytes_and_bits(benchmark, make):
+def test_speed_of_quantizers_on_a_million_entries(benchmark, make):
     vector, compressor = np.random.default_rng(0).standard_normal(D, np.float32), make()
     benchmark(lambda: compressor.apply(vector, (), None))
 
 
-def test_merge_sparse_vectors_of_64_ranks(benchmark):
+def test_speed_of_merging_sparse_vectors_of_64_ranks(benchmark):
     rng, compressor = np.random.default_rng(0), top_k(share=SHARE)
     vectors = rng.standard_normal((64, 20_000), np.float32)
     packets = [packet for packet, _ in compressor.apply_all(vectors, [()] * 64, [rng] * 64)]

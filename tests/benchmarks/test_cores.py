@@ -28,7 +28,7 @@ def build_model(name):
 
 
 @pytest.mark.parametrize('name', MODELS)
-def test_two_cores_against_one(benchmark, name, tmp_path, monkeypatch):
+def test_speedup_of_two_cores_over_one(benchmark, name, tmp_path, monkeypatch):
     rng = np.random.default_rng(0)
     images, labels = rng.random((6100, 28, 28), np.float32), np.arange(6100) % 10
     rounds = 8 if name.startswith('built-in') else 2

@@ -63,7 +63,7 @@ def rate(fabric, name, times, sizes=None):
 
 
 @pytest.mark.parametrize('sharing', ['fair', 'fifo'])
-def test_a_ring_over_256_ranks(benchmark, sharing):
+def test_speed_of_a_ring_over_256_ranks(benchmark, sharing):
     """Target: at least 4 messages a bare timeout."""
     fabric = star(256, sharing)
     play(fabric, 'ring')
@@ -74,7 +74,7 @@ def test_a_ring_over_256_ranks(benchmark, sharing):
     assert ratio >= 4
 
 
-def test_65280_flows_at_once(benchmark):
+def test_speed_of_65280_concurrent_flows(benchmark):
     """Compare with the ring over 256 ranks, whose 256 flows stay in the processor's cache."""
     fabric = star(256, 'fair')
     play(fabric, 'all_to_all')
@@ -90,7 +90,7 @@ def test_65280_flows_at_once(benchmark):
     assert ratio >= 0.2
 
 
-def test_flows_of_random_sizes(benchmark):
+def test_speed_of_flows_of_random_sizes(benchmark):
     """992 flows, whose shares change whenever one ends: reported, without a target."""
     rng = np.random.default_rng(1)
     fabric = star(32, 'fair')

@@ -84,7 +84,7 @@ def our_run(folder, seed, rounds):
 
 
 @pytest.mark.usefixtures('one_thread')
-def test_fedavg_on_fashion_mnist(benchmark, data, tmp_path):
+def test_speed_of_fedavg_on_fashion_mnist(benchmark, data, tmp_path):
     """Target: PyTorch's mean accuracy within 0.03, at twice its speed."""
     threads = torch.get_num_threads()
     torch.set_num_threads(1)

@@ -82,7 +82,7 @@ def client(slopes, parameters, images, labels, rng):
     return np.concatenate([w1.ravel(), b1, w2.ravel(), b2])
 
 
-def test_federated_averaging_of_a_hundred_clients(benchmark, tmp_path, slopes_by_hand):
+def test_speed_of_fedavg_with_a_hundred_clients(benchmark, tmp_path, slopes_by_hand):
     """Target: twice the client steps a second of the loop, over 50 rounds."""
     runs = iter(range(100))
     train(tmp_path / 'warm', 2)

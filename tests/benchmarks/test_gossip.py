@@ -96,7 +96,7 @@ def by_hand():
     return messages, accuracy
 
 
-def test_a_hundred_gossip_peers(benchmark, tmp_path, in_turns):
+def test_speed_of_a_hundred_gossip_peers(benchmark, tmp_path, in_turns):
     folders = count()
     ours = lambda: simulated(tmp_path / str(next(folders)))
     messages, accuracy = benchmark.pedantic(ours, rounds=1)

@@ -112,7 +112,7 @@ def lone_cnn(parameters, images, labels):
     [(partial(mlp, hidden=[64]), lone_mlp, 2.5), (cnn, lone_cnn, 1.2)],
     ids=['mlp 64-64-10', 'cnn 8 and 16 maps'],
 )
-def test_gradients_of_128_workers(benchmark, request, make, lone, bar):
+def test_speed_of_gradients_of_128_workers(benchmark, request, make, lone, bar):
     rng = np.random.default_rng(0)
     model = make(Task((8, 8), 10))
     parameters = np.stack([model.init(rng) for _ in range(WORKERS)])

@@ -38,7 +38,7 @@ def products(rng, workers, *, width=32, heads=2, blocks=1, feed_forward=64):
     [(8, {}, 2.5), (1, {'width': 128, 'heads': 4, 'blocks': 5, 'feed_forward': 512}, 1.5)],
     ids=['small', 'large'],
 )
-def test_adamw_steps_on_a_transformer(benchmark, workers, options, target):
+def test_speed_of_adamw_steps_on_a_transformer(benchmark, workers, options, target):
     """Target: at most *target* times the duration of the matrix products.
 
     Of the small one it is 3.5 where layers and optimizer are plain numpy. A large one takes a

@@ -32,7 +32,7 @@ def lone_client(slopes, parameters, images, labels, rng):
     return np.concatenate([w1.ravel(), b1, w2.ravel(), b2])
 
 
-def test_ten_local_steps_of_100_clients(benchmark, slopes_by_hand, in_turns):
+def test_speed_of_ten_local_steps_of_100_clients(benchmark, slopes_by_hand, in_turns):
     learning = Learning.draw(
         digits, iid, lambda task: mlp(task, hidden=[32]), workers=CLIENTS, seeds=Seeds(0)
     )

@@ -80,7 +80,7 @@ def once(function, *args):
 @pytest.mark.parametrize('scheduler', ['fifo', 'longest_remaining'])
 @pytest.mark.parametrize('method', ['hash', 'critical_path'])
 @pytest.mark.parametrize('name', ['encoder_decoder', 'layered'])
-def test_executions(benchmark, name, method, scheduler):
+def test_speed_of_placement_executions(benchmark, name, method, scheduler):
     """Target: at least 20 times as many executions a second."""
     problem, executor = world(name, scheduler)
     placement = PLACEMENTS[method](problem, np.random.default_rng(2))

@@ -34,7 +34,7 @@ def timed(call):
     return process_time() - start, result
 
 
-def test_step_on_1024_gpus(benchmark):
+def test_speed_of_a_step_on_1024_gpus(benchmark):
     """Target: 1 s."""
     network = Network.of(gpu_nodes(workers=1024), hosts=1024, bandwidth=25e9, latency=2e-6)
     plan = ParallelPlan(8, 8, 16, 1536, virtual_stages=3, recompute='full')
@@ -50,7 +50,7 @@ def test_step_on_1024_gpus(benchmark):
 
 
 @pytest.mark.parametrize('settings', [(), DEEPSEEK_V3], ids=['dense', 'experts'])
-def test_search_for_512_gpus(benchmark, settings):
+def test_speed_of_a_plan_search_for_512_gpus(benchmark, settings):
     """Target: 60 s, or 120 s with experts."""
     search = partial(best_plans, load_open_scenario(SCENARIO, settings), 10)
     seconds, (result, _) = benchmark.pedantic(timed, args=(search,), rounds=1)

@@ -49,7 +49,7 @@ def timeouts(count):
 @pytest.mark.parametrize(
     ('topology', 'outer'), [('star', 'ring'), ('gpu_nodes', 'tree'), ('leaf_spine', 'tree')]
 )
-def test_the_cost_of_a_rank(benchmark, tmp_path, rated, topology, outer):
+def test_simulation_cost_per_rank(benchmark, tmp_path, rated, topology, outer):
     figures = {}
 
     def once():

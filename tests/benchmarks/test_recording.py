@@ -42,7 +42,7 @@ def write_parquet(columns, file):
     pq.write_table(pa.table(columns), file, compression='zstd')
 
 
-def test_messages_in_batches(benchmark, tmp_path, batches, in_turns):
+def test_speed_of_recording_messages_in_batches(benchmark, tmp_path, batches, in_turns):
     def record():
         with Recorder(tmp_path / 'run') as recorder:
             for batch in batches:
@@ -70,7 +70,7 @@ def test_messages_in_batches(benchmark, tmp_path, batches, in_turns):
 @pytest.mark.parametrize(
     ('options', 'guard'), [({}, 1.0), ({'options': NOTHING}, 0.3)], ids=['recorded', 'switched off']
 )
-def test_spans_one_at_a_time(benchmark, tmp_path, in_turns, options, guard):
+def test_speed_of_recording_single_spans(benchmark, tmp_path, in_turns, options, guard):
     def record():
         with Recorder(tmp_path / 'run', **options) as recorder:
             for k in range(SPANS):

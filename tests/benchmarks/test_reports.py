@@ -139,7 +139,7 @@ def thousand(tmp_path_factory):
     return home
 
 
-def test_totals_of_a_thousand_runs(benchmark, thousand):
+def test_speed_of_totals_of_a_thousand_runs(benchmark, thousand):
     from analysis.load import load
     from analysis.totals import totals
 
@@ -150,7 +150,7 @@ def test_totals_of_a_thousand_runs(benchmark, thousand):
     assert benchmark.stats.stats.min < 5.0
 
 
-def test_a_report_of_twenty_runs_with_five_million_messages(benchmark, many, tmp_path):
+def test_speed_of_a_report_with_five_million_messages(benchmark, many, tmp_path):
     out = tmp_path / 'report.html'
     command = [sys.executable, '-c', MEASURED, str(many), str(out)]
 
@@ -195,7 +195,7 @@ print(imports, plain, *spent)
 
 
 @pytest.mark.parametrize('runs', [60, 1000])
-def test_a_report_of_many_small_runs(benchmark, runs, tmp_path):
+def test_speed_of_a_report_of_many_small_runs(benchmark, runs, tmp_path):
     """Beside what one plain figure costs; and once more, when nothing has changed."""
     steps = np.arange(0, 100, 5)
     for number in range(runs):
@@ -264,7 +264,7 @@ print(time.process_time() - start)
 """
 
 
-def test_the_report_of_the_smallest_run(benchmark, tmp_path):
+def test_speed_of_the_smallest_report(benchmark, tmp_path):
     """Compare with a script that saves as many plain figures with pandas and matplotlib.
 
     With a second core, `bosphorus run` waits only for the work that follows `warm_up`.

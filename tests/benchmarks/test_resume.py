@@ -47,7 +47,7 @@ def timed(*arguments, **options):
     return attempt(*arguments, **options), process_time() - began
 
 
-def test_fedavg(tmp_path, monkeypatch):
+def test_cost_of_resuming_fedavg(tmp_path, monkeypatch):
     whole, plain_seconds = timed(FEDAVG, tmp_path / 'whole', resume=False)
     _, start_up = timed(FEDAVG, tmp_path / 'start', resume=False, ctrl_c=1)
     start_up -= plain_seconds / ROUNDS

@@ -61,13 +61,13 @@ def report(benchmark, name, ratio, limit):
     assert ratio <= limit
 
 
-def test_multi_krum(benchmark, vectors):
+def test_speed_of_multi_krum(benchmark, vectors):
     benchmark.pedantic(multi_krum, (vectors,), {'f': F}, rounds=5)
     ratio = times(lambda: multi_krum(vectors, f=F), lambda: pairs(vectors))
     report(benchmark, 'multi_krum', ratio, 2)
 
 
-def test_nearest_neighbour_mixing(benchmark, vectors):
+def test_speed_of_nearest_neighbor_mixing(benchmark, vectors):
     benchmark.pedantic(mix_neighbors, (vectors, F), rounds=5)
     ratio = times(lambda: mix_neighbors(vectors, F), lambda: pairs(vectors))
     report(benchmark, 'nearest_neighbour_mixing', ratio, 3)
@@ -85,7 +85,7 @@ def test_bulyan_over_krum_plus_its_coordinate_step(benchmark, vectors):
 
 
 @pytest.mark.parametrize('rule', ['median', 'trimmed_mean', 'near_median'])
-def test_coordinates(benchmark, vectors, rule):
+def test_speed_of_coordinate_wise_rules(benchmark, vectors, rule):
     call = {
         'median': lambda: median(vectors),
         'trimmed_mean': lambda: trimmed_mean(vectors, f=F),
@@ -105,7 +105,7 @@ def test_brute_takes_less_than_ten_seconds(benchmark, vectors, d):
     assert seconds < 10
 
 
-def test_geometric_median(benchmark, vectors):
+def test_speed_of_the_geometric_median(benchmark, vectors):
     benchmark.pedantic(geometric_median, (vectors,), rounds=5)
     ratio = times(lambda: geometric_median(vectors), lambda: pairs(vectors))
     report(benchmark, 'geometric_median', ratio, 3)
@@ -153,7 +153,7 @@ def test_gossip_rule_against_multi_krum(benchmark, updates, mixing):
 
 
 @pytest.mark.parametrize(('n', 'f'), [(25, 5), (19, 9), (40, 4), (64, 3)])
-def test_smea_at_its_limits(benchmark, n, f):
+def test_speed_of_smea_at_its_limits(benchmark, n, f):
     """Vectors without outliers are the worst case: few subsets can be ruled out."""
     noise = np.random.default_rng(0).standard_normal((n, D), dtype=np.float32)
     start = process_time()

@@ -23,7 +23,7 @@ PROCESSES = 2
 SHARE = 0.8
 
 
-def test_two_hundred_short_runs(benchmark, tmp_path):
+def test_speed_of_two_hundred_short_runs(benchmark, tmp_path):
     text = SCENARIO % ', '.join(map(str, range(40)))
     jobs = plan(load_text(text), tmp_path)
     assert len(jobs) == 200

@@ -64,7 +64,7 @@ def ours(folder):
     cluster.clock.run(cluster.clock.process(sender()))
 
 
-def test_a_message_between_processes(benchmark, tmp_path):
+def test_speed_of_a_message_between_processes(benchmark, tmp_path):
     """Target: at least 1.5 times the throughput of plain SimPy."""
     ours(tmp_path)  # load the compiled kernel
     seconds, reference = [], []

@@ -16,7 +16,7 @@ from packaging.requirements import Requirement
         ('mlflow', 'sqlalchemy', '2.0.99', '2.1.0'),  # paths in URIs are not decoded
     ],
 )
-def test_minimum_version(extra, package, unusable, usable):
+def test_requirements_exclude_unusable_versions(extra, package, unusable, usable):
     file = Path(__file__).parents[2] / 'pyproject.toml'
     project = tomllib.loads(file.read_text('utf-8'))['project']
     lines = project['optional-dependencies'][extra] if extra else project['dependencies']

@@ -48,7 +48,7 @@ def test_frames_name_the_run_of_each_row(found):
     assert 'few' in found._repr_html_()
 
 
-def test_frames_tell_varied_values_that_are_no_numbers(tmp_path):
+def test_frames_show_non_numeric_varied_values_as_text(tmp_path):
     models = ['linear', {'mlp': {'hidden': [4, 2]}}]
     varied = {**SCENARIO, 'vary': {'learning.model': models, 'learning.batch': [4, [2, 3]]}}
     found = run(varied, out=tmp_path, sets=['variants=null'], progress=False)
@@ -62,7 +62,7 @@ def test_frames_tell_varied_values_that_are_no_numbers(tmp_path):
 
 
 @pytest.mark.slow
-def test_figures_reports_and_comparisons(found, tmp_path):
+def test_results_provide_figures_reports_and_comparisons(found, tmp_path):
     assert found.plot(x='bytes', y='test_loss').get_xlabel()
     assert found.report(tmp_path / 'report.html').read_text().startswith('<!')
     assert set(found.compare().table()['variant']) == {'few', 'many'}
@@ -89,18 +89,18 @@ def test_figures_reports_and_comparisons(found, tmp_path):
         (lambda found: run(SCENARIO, jobs=0), r'`jobs` must be a positive .*, found 0'),
     ],
 )
-def test_what_there_is_not_is_told_with_what_there_is(found, ask, told):
+def test_unknown_names_raise_errors_that_list_the_valid_ones(found, ask, told):
     with pytest.raises(BosphorusError, match=told):
         ask(found)
 
 
-def test_the_name_in_the_package_stays_the_function(found):
+def test_the_run_function_is_not_shadowed_by_a_module(found):
     import simulator
 
     assert simulator.run is run  # no module of that name comes between
 
 
-def test_a_second_call_does_nothing_again(found, tmp_path):
+def test_a_second_call_reuses_the_runs(found, tmp_path):
     out = found.folders[0].parents[2]
     before = [folder.stat().st_mtime_ns for folder in found.folders]
     assert run(SCENARIO, out=out, progress=False).folders == found.folders
@@ -108,7 +108,7 @@ def test_a_second_call_does_nothing_again(found, tmp_path):
     assert (out / 'from-python' / 'summary.csv').exists()
 
 
-def test_a_file_a_scenario_and_plain_data_are_the_same(found, tmp_path):
+def test_a_file_a_scenario_object_and_a_dict_give_the_same_runs(found, tmp_path):
     [spec, *_] = load_text('name: x\n' + ONE)
     assert isinstance(spec.scenario, Scenario)
     (tmp_path / 'x.yaml').write_text(ONE)
@@ -123,7 +123,7 @@ training: {collective: {algorithm: ring, bytes: 1 kB}}
 """
 
 
-def test_earlier_runs_are_had_by_their_folder(found, tmp_path):
+def test_earlier_runs_load_from_their_folder(found, tmp_path):
     earlier = load(found.folders[0].parents[1])
     assert earlier.totals()['messages'].sum() == found.totals()['messages'].sum()
     with pytest.raises(RunFolderError, match='No runs were found'):
@@ -131,7 +131,7 @@ def test_earlier_runs_are_had_by_their_folder(found, tmp_path):
 
 
 @pytest.mark.slow
-def test_what_was_set_from_one_command_to_the_next_tells_runs_apart(tmp_path):
+def test_overrides_of_separate_calls_distinguish_runs(tmp_path):
     for batch in (4, 8):
         run(SCENARIO, out=tmp_path, sets=[f'learning.batch={batch}'], progress=False)
     found = load(tmp_path)
@@ -143,7 +143,7 @@ def test_what_was_set_from_one_command_to_the_next_tells_runs_apart(tmp_path):
     assert '| few | ' in told and 'batch' in told
 
 
-def test_of_runs_that_were_done_again_the_last_counts(found, tmp_path):
+def test_the_latest_of_repeated_runs_is_loaded(found, tmp_path):
     first = found.folders[0]
     for name, started in (('older', '2000-01-01T00:00:00Z'), ('newer', '2001-01-01T00:00:00Z')):
         shutil.copytree(first, tmp_path / name)
@@ -154,7 +154,7 @@ def test_of_runs_that_were_done_again_the_last_counts(found, tmp_path):
 
 
 @pytest.mark.slow
-def test_functions_are_plug_ins(tmp_path):
+def test_functions_can_be_passed_as_plugins(tmp_path):
     factor = 1
 
     def middle(vectors):
@@ -178,7 +178,7 @@ def test_functions_are_plug_ins(tmp_path):
     assert not set(runs().folders) & set(once.folders)
 
 
-def test_functions_that_can_not_be_placed_are_refused():
+def test_functions_of_unknown_kind_are_rejected():
     def unknown(*, rate: float = 0.1): ...
 
     with pytest.raises(PluginError, match=r"unknown: Cannot infer .*@plugin\('optimizer"):
@@ -187,7 +187,7 @@ def test_functions_that_can_not_be_placed_are_refused():
         run(SCENARIO, plugins=[unknown], on='inproc://unused')
 
 
-def test_what_is_wrong_is_raised(tmp_path):
+def test_invalid_scenarios_raise_errors(tmp_path):
     with pytest.raises(ScenarioError, match=r'training\.collective'):
         run({'name': 'x', 'cluster': {'topology': 'star'}, 'training': {'collective': {}}})
 
@@ -205,7 +205,7 @@ def test_runs_that_fail_are_named(tmp_path):
         run(crash, out=tmp_path, sets=['variants.lives=null'], progress=False)
 
 
-def test_a_measure_as_a_heat_map(tmp_path):
+def test_a_metric_can_be_plotted_as_a_heat_map(tmp_path):
     found = run(
         {
             'name': 'map',
@@ -233,7 +233,7 @@ def test_a_measure_as_a_heat_map(tmp_path):
     assert len(ax.patches) == 4
 
 
-def test_a_heat_map_leaves_out_who_has_no_such_option(tmp_path):
+def test_a_heat_map_omits_variants_without_the_option(tmp_path):
     found = run(
         {
             'name': 'map',
@@ -254,7 +254,7 @@ def test_a_heat_map_leaves_out_who_has_no_such_option(tmp_path):
     assert [label.get_text() for label in ax.get_yticklabels()] == ['tree']
 
 
-def test_a_heat_map_says_who_never_got_there(tmp_path):
+def test_a_heat_map_marks_missed_targets(tmp_path):
     found = run(
         {
             **ALONE,
@@ -293,7 +293,7 @@ def test_an_error_ends_with_its_message_and_shows_the_line_once(tmp_path, capsys
     assert failed.value.__suppress_context__
 
 
-def test_functions_that_other_processes_do_not_know_are_run_here(tmp_path):
+def test_functions_unknown_to_worker_processes_run_in_this_process(tmp_path):
     def local(vectors):
         return vectors[0]
 
@@ -334,12 +334,12 @@ def unsafe():
         ),
     ],
 )
-def test_what_turns_finite_numbers_into_nan_fails_at_once(tmp_path, own, keys, said):
+def test_a_component_that_returns_nan_for_finite_input_fails_immediately(tmp_path, own, keys, said):
     with pytest.raises(RunFolderError, match=re.escape(said)):
         run(ALONE, plugins=[own], sets=keys, out=tmp_path, progress=False)
 
 
-def test_runs_that_diverge_say_so(tmp_path, capsys):
+def test_diverged_runs_are_reported(tmp_path, capsys):
     def unlucky(view):
         return view.mean / 0
 

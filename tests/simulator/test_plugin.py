@@ -5,10 +5,10 @@ import pytest
 from simulator import plugin
 
 
-def test_all_of_it_is_there():
+def test_every_exported_name_resolves():
     assert all(getattr(plugin, name) for name in dir(plugin))
 
 
-def test_what_is_not_there_is_said():
+def test_an_unknown_name_raises_an_error():
     with pytest.raises(ImportError, match='algorithmus'):
         from simulator.plugin import algorithmus  # noqa: F401

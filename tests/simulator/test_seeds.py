@@ -18,7 +18,7 @@ def draws(seed, purpose, **places):
     return Seeds(seed).stream(purpose, **places).integers(0, 2**62, 4).tolist()
 
 
-def test_same_name_same_stream():
+def test_the_same_name_gives_the_same_stream():
     assert draws(7, 'batches', worker=3) == draws(7, 'batches', worker=3)
 
 
@@ -30,16 +30,16 @@ def test_order_of_creation_and_use_does_not_matter():
     assert late.integers(0, 2**62, 4).tolist() == draws(7, 'batches', worker=3)
 
 
-def test_order_of_places_does_not_matter():
+def test_order_of_indices_does_not_matter():
     assert draws(7, 'loss', source=1, target=2) == draws(7, 'loss', target=2, source=1)
 
 
-def test_numpy_integers_name_the_same_place():
+def test_numpy_integers_give_the_same_stream_as_ints():
     assert draws(np.int64(7), 'batches', worker=np.int32(3)) == draws(7, 'batches', worker=3)
 
 
 @given(st.integers(), st.text(max_size=5), st.integers(), st.sampled_from(['a', 'b']))
-def test_every_part_of_the_name_counts(seed, purpose, number, place):
+def test_every_part_of_the_name_changes_the_stream(seed, purpose, number, place):
     here = draws(seed, purpose, **{place: number})
     assert here != draws(seed + 1, purpose, **{place: number})
     assert here != draws(seed, purpose + 'x', **{place: number})
@@ -48,7 +48,7 @@ def test_every_part_of_the_name_counts(seed, purpose, number, place):
     assert here != draws(seed, purpose, **{place + 'x': number})
 
 
-def test_golden_values():
+def test_streams_match_golden_values():
     """These may never change: published runs would no longer be repeatable."""
     assert draws(7, 'stragglers', device=3) == GOLDEN
     assert Seeds(7).integer('loss') == GOLDEN_INTEGER
@@ -60,7 +60,7 @@ def test_streams_are_uncorrelated():
     assert np.abs(correlations).max() < 0.1
 
 
-def test_refuses_what_is_no_whole_number():
+def test_non_integer_seeds_are_rejected():
     with pytest.raises(TypeError):
         Seeds(1.5)
     with pytest.raises(TypeError):
@@ -72,7 +72,7 @@ def test_refuses_what_is_no_whole_number():
     st.text(),
     st.dictionaries(st.text(), st.integers() | st.text()),
 )
-def test_a_name_is_what_json_makes_of_it(seed, purpose, places):
+def test_stream_digest_is_the_hash_of_its_json_name(seed, purpose, places):
     text = json.dumps([seed, purpose, places], sort_keys=True, separators=(',', ':'))
     digest = blake2b(text.encode(), digest_size=16).digest()
     assert Seeds(seed)._digest(purpose, places) == digest

@@ -45,7 +45,7 @@ KINDS = [Seconds, Bytes, BytesPerSecond, FlopCount, FlopsPerSecond]
         (1e6, Count, 1_000_000),
     ],
 )
-def test_reads(text, kind, value):
+def test_quantities_are_parsed(text, kind, value):
     read = parse_quantity(text, kind)
     assert read == value
     assert type(read) is type(value)
@@ -54,7 +54,7 @@ def test_reads(text, kind, value):
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', KINDS)
 @given(value=st.floats(0, 1e9, exclude_min=True))
-def test_writes_what_reads_back_exactly(kind, value):
+def test_formatted_quantities_parse_back_exactly(kind, value):
     assert parse_quantity(format_quantity(value, kind), kind) == value
 
 
@@ -77,11 +77,11 @@ def test_counts_read_back_exactly(value):
         (math.inf, Bytes, 'inf B'),
     ],
 )
-def test_writes(value, kind, text):
+def test_quantities_are_formatted_with_units(value, kind, text):
     assert format_quantity(value, kind) == text
 
 
-def test_rounds_for_people_and_carries_into_the_next_unit():
+def test_display_rounding_carries_into_the_next_unit():
     assert format_quantity(0.9996, Seconds, digits=3) == '1 s'
     assert format_quantity(-0.0123, Seconds, digits=2) == '-12 ms'
 
@@ -118,7 +118,7 @@ def test_rounds_for_people_and_carries_into_the_next_unit():
         ('-1', Count, "Expected a count of at least 0, found '-1'."),
     ],
 )
-def test_refuses_and_says_what_would_be_right(text, kind, message):
+def test_invalid_quantities_are_rejected_with_a_remedy(text, kind, message):
     with pytest.raises(QuantityError) as refused:
         parse_quantity(text, kind)
     assert str(refused.value) == message
@@ -155,7 +155,7 @@ def test_units_that_could_mean_bits_or_bytes_are_rejected(text):
 
 
 @given(st.text(max_size=12))
-def test_never_fails_otherwise(text):
+def test_parsing_arbitrary_text_raises_only_unit_errors(text):
     for kind in (*KINDS, Count):
         try:
             parse_quantity(text, kind)
@@ -163,7 +163,7 @@ def test_never_fails_otherwise(text):
             assert str(error)
 
 
-def test_pydantic_reads_writes_and_bounds():
+def test_pydantic_parses_serializes_and_bounds_quantities():
     times = TypeAdapter(Annotated[Seconds, Gt(0)])
     assert times.validate_python('2 ms') == 0.002
     assert times.dump_python(0.002) == '2 ms'
@@ -171,7 +171,7 @@ def test_pydantic_reads_writes_and_bounds():
         times.validate_python('0 s')
 
 
-def test_json_schema_is_for_editors():
+def test_quantities_have_a_json_schema_for_editors():
     schema = TypeAdapter(Seconds).json_schema()
     assert schema['type'] == 'string'
     assert schema['examples'] == [quantity_of(Seconds).example]

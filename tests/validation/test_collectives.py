@@ -15,7 +15,7 @@ def validation():
     return rows, script['table'](rows)
 
 
-def test_the_manual_carries_the_table(validation):
+def test_manual_has_the_current_collectives_table(validation):
     assert validation[1] in (HERE.parents[1] / 'docs' / 'validation.md').read_text('utf-8')
 
 

@@ -27,7 +27,7 @@ QUICK = {  # the tolerated error, which is today's, rounded up
 
 
 @pytest.mark.parametrize('setting', QUICK)
-def test_the_error_has_not_grown(setting):
+def test_prediction_error_stays_within_its_bound(setting):
     row = ROWS[setting]
     assert training.predict(row, seeds=5) == pytest.approx(row.seconds, rel=QUICK[setting])
 

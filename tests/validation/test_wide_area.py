@@ -24,6 +24,6 @@ def test_every_published_cloud_rate_is_within_10_percent():
 
 
 @pytest.mark.slow
-def test_the_manual_carries_the_table():
+def test_manual_has_the_current_wide_area_table():
     manual = Path(__file__).parents[2] / 'docs' / 'validation.md'
     assert wide_area.table() in manual.read_text('utf-8')

@@ -43,7 +43,7 @@ def duration_events(found, process):
     return [event for event in found if event['ph'] == 'X' and event['pid'] == process]
 
 
-def test_each_message_is_on_each_link_of_its_way(run):
+def test_timeline_shows_each_message_on_each_link_of_its_route(run):
     found = list(events(run))
     messages, routes = run.table('messages'), run.table('routes')
     arrived = messages[messages['delivered_ns'] >= 0]
@@ -60,7 +60,7 @@ def test_each_message_is_on_each_link_of_its_way(run):
     assert losses[-1]['args'] == {'messages': len(messages) - len(arrived)}
 
 
-def test_each_span_is_on_its_device_and_no_track_holds_two_at_once(run):
+def test_timeline_puts_each_span_on_its_device_without_overlap_in_a_track(run):
     found = list(events(run))
     assert len(duration_events(found, DEVICES)) == run.rows('spans')
     tracks = {}
@@ -74,7 +74,7 @@ def test_each_span_is_on_its_device_and_no_track_holds_two_at_once(run):
     assert named == set(tracks)
 
 
-def test_a_window_leaves_out_what_is_outside(run, tmp_path):
+def test_timeline_window_omits_events_outside_it(run, tmp_path):
     whole = write_timeline(run, tmp_path / 'whole.json')
     middle = run.table('spans')['end_ns'].max() / 2
     part = list(events(run, 0, int(middle)))
@@ -82,7 +82,7 @@ def test_a_window_leaves_out_what_is_outside(run, tmp_path):
     assert all(event.get('ts', 0) <= middle / 1000 for event in part if event['ph'] == 'X')
 
 
-def test_the_file_is_json_and_the_same_each_time(run, tmp_path):
+def test_timeline_file_is_reproducible_json(run, tmp_path):
     count = write_timeline(run, tmp_path / 'one.json')
     write_timeline(run, tmp_path / 'two.json')
     assert (tmp_path / 'one.json').read_bytes() == (tmp_path / 'two.json').read_bytes()
@@ -91,7 +91,7 @@ def test_the_file_is_json_and_the_same_each_time(run, tmp_path):
     assert trace['otherData']['scenario'] == 'exported'
 
 
-def test_tables_read_back_as_they_are(run, tmp_path):
+def test_exported_tables_read_back_unchanged(run, tmp_path):
     written = write_tables(run, tmp_path / 'csv')
     assert [path.stem for path in written] == [t for t in traces.TABLES if run.rows(t)]
     for path in written:
@@ -113,7 +113,7 @@ def test_a_run_without_traces_has_an_empty_timeline(run, tmp_path):
     assert write_tables(read_run(bare), tmp_path) == []
 
 
-def test_what_cannot_be_written_is_named_and_nothing_is_left(run, tmp_path):
+def test_a_failed_export_names_the_path_and_leaves_no_file(run, tmp_path):
     (tmp_path / 'file').touch()
     with pytest.raises(RunFolderError, match=r't\.json: Cannot write to this path'):
         write_timeline(run, tmp_path / 'file' / 't.json')
@@ -128,7 +128,7 @@ def test_what_cannot_be_written_is_named_and_nothing_is_left(run, tmp_path):
         (['--timeline', 'x.json', '--since', '3'], '--since: 3 has no unit. Specify a'),
     ],
 )
-def test_the_command_refuses_what_it_cannot_do(place, words, told, monkeypatch, tmp_path):
+def test_export_command_rejects_invalid_requests(place, words, told, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     result = CliRunner().invoke(main, ['export', str(place), *words])
     assert result.exit_code == 2
@@ -136,7 +136,7 @@ def test_the_command_refuses_what_it_cannot_do(place, words, told, monkeypatch, 
     assert not list(tmp_path.iterdir())
 
 
-def test_the_command_writes_both(place, run, tmp_path):
+def test_export_command_writes_the_timeline_and_csv_tables(place, run, tmp_path):
     words = ['--timeline', tmp_path / 't.json', '--csv', tmp_path / 'csv']
     result = CliRunner().invoke(main, ['export', str(run.folder), *map(str, words)])
     assert result.exit_code == 0

@@ -16,7 +16,7 @@ def sorted_ends(pairs):
 
 @given(stretches)
 @settings(max_examples=60)
-def test_no_two_share_a_lane_and_none_is_wasted(pairs):
+def test_overlapping_intervals_get_the_minimum_number_of_separate_lanes(pairs):
     start, end = sorted_ends(pairs)
     lane = lanes(start, end)
     for k in range(len(lane)):
@@ -30,7 +30,7 @@ def test_no_two_share_a_lane_and_none_is_wasted(pairs):
 
 @given(stretches)
 @settings(max_examples=60)
-def test_sums_are_those_of_what_is_present(pairs):
+def test_step_totals_sum_the_active_intervals(pairs):
     start, end = sorted_ends(pairs)
     height = np.arange(1.0, len(start) + 1)
     found = list(steps(start, end, height))

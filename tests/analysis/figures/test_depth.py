@@ -23,7 +23,7 @@ def axes():
     return panel()[1]
 
 
-def test_a_path_is_a_bar_of_its_shares(groups):
+def test_critical_path_bars_show_the_fraction_of_each_activity(groups):
     ax = path_bars(axes(), groups)
 
     widths = np.array([bar.get_width() for bar in ax.patches]).reshape(2, -1)
@@ -32,7 +32,7 @@ def test_a_path_is_a_bar_of_its_shares(groups):
 
 
 @pytest.mark.parametrize('of', ['devices', 'links'])
-def test_use_is_a_line_a_group(groups, of):
+def test_utilization_plot_has_one_line_per_variant(groups, of):
     ax = use_curves(axes(), groups, of=of)
 
     for g, line in zip(groups, ax.lines, strict=True):
@@ -41,7 +41,7 @@ def test_use_is_a_line_a_group(groups, of):
     assert len(ax.get_legend().get_texts()) == 2
 
 
-def test_marks_on_the_front_are_full(groups):
+def test_pareto_optimal_markers_are_filled(groups):
     found = costs(groups)
     ax = front(axes(), found, x='bytes')
 
@@ -60,7 +60,7 @@ def test_the_matrix_has_a_cell_for_each_pair(groups):
     assert ax.get_ylim() == (len(matrix(run)) - 0.5, -0.5)
 
 
-def test_staleness_rises_to_one(make, tmp_path):
+def test_staleness_cdf_rises_to_one(make, tmp_path):
     rows = {
         'time_ns': [1, 2, 3], 'step': [1] * 3, 'epoch': [0.0] * 3, 'device': [0, 1, 0],
         'metric': ['staleness'] * 3, 'value': [0.0, 2.0, 2.0],

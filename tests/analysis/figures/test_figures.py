@@ -45,7 +45,7 @@ def ax():
 @pytest.mark.slow
 @pytest.mark.parametrize('x', ['seconds', 'rounds', 'bytes'])
 @pytest.mark.parametrize('y', ['test_accuracy', 'test_loss'])
-def test_learning_is_a_line_and_a_band_for_each_variant(groups, ax, x, y):
+def test_learning_curves_have_a_line_and_a_band_per_variant(groups, ax, x, y):
     assert learning(ax, groups, x=x, y=y) is ax
 
     means = [line for line in ax.lines if not line.get_label().startswith('_')]
@@ -55,7 +55,7 @@ def test_learning_is_a_line_and_a_band_for_each_variant(groups, ax, x, y):
     assert ax.get_xlabel()
 
 
-def test_the_target_is_a_level(groups, ax):
+def test_the_target_is_a_horizontal_line(groups, ax):
     learning(ax, groups, target=0.9)
 
     assert any(set(line.get_ydata()) == {0.9} for line in ax.lines)
@@ -67,7 +67,7 @@ def test_one_seed_has_no_band(groups, ax):
     assert not ax.collections
 
 
-def test_dots_stand_where_the_seeds_are(groups, ax):
+def test_dots_mark_the_value_of_each_seed(groups, ax):
     dots(ax, groups, Criterion(groups, 'final_accuracy'))
 
     accuracies = [run.summary['test_accuracy'] for g in groups for run in g.runs]
@@ -75,7 +75,7 @@ def test_dots_stand_where_the_seeds_are(groups, ax):
     assert [label.get_text() for label in ax.get_yticklabels()] == [g.label for g in groups]
 
 
-def test_shares_fill_the_width(groups, ax):
+def test_stacked_fractions_fill_the_width(groups, ax):
     activity_bars(ax, groups)
 
     for row in {round(bar.get_y(), 3) for bar in ax.patches}:
@@ -83,7 +83,7 @@ def test_shares_fill_the_width(groups, ax):
         assert sum(widths) == pytest.approx(1.0)
 
 
-def test_the_traffic_of_hosts_goes_from_the_busiest_on(groups, ax):
+def test_host_traffic_is_sorted_from_the_busiest_host(groups, ax):
     host_traffic(ax, groups)
 
     nodes = by_node(groups[0].first)
@@ -110,7 +110,7 @@ def test_many_hosts_are_binned(make, tmp_path, ax):
     assert ax.lines[0].get_xdata()[-1] == count
 
 
-def test_a_network_without_places_is_laid_out(groups, make, tmp_path, ax):
+def test_a_network_without_coordinates_gets_a_layout(groups, make, tmp_path, ax):
     run = groups[0].first
     nodes = dict(run.table('nodes'))
     tables = {'links': dict(run.table('links')), 'nodes': {**nodes, 'x': [np.nan] * 6}}
@@ -121,14 +121,14 @@ def test_a_network_without_places_is_laid_out(groups, make, tmp_path, ax):
     assert len(np.unique(places.round(6), axis=0)) > 1
 
 
-def test_latency_rises_to_one(groups, ax):
+def test_latency_cdf_rises_to_one(groups, ax):
     latencies(ax, groups, part='total')
 
     assert all(line.get_ydata()[-1] == 1.0 for line in ax.lines)
     assert ax.get_xscale() == 'log'
 
 
-def test_collectives_by_size_and_step(sizes, ax):
+def test_collective_plots_show_sizes_and_steps(sizes, ax):
     found = group(load(sizes).runs)
 
     along(ax, arrange(found), Criterion(found))
@@ -175,7 +175,7 @@ def test_a_hundred_thousand_spans_stay_a_small_picture(make, tmp_path):
     assert len(picture) < 300_000
 
 
-def test_svg_is_the_same_each_time_in_the_page_s_colours_and_without_addresses(groups):
+def test_svg_is_reproducible_uses_page_colors_and_has_no_urls(groups):
     def draw():
         with use_report_style():
             canvas, ax = panel()

@@ -20,7 +20,7 @@ def drawn(x, y, *, log=False):
     return figure, ax
 
 
-def test_points_and_scales_are_told():
+def test_figure_data_includes_points_and_scales():
     with use_report_style():
         figure, ax = drawn([1.0, 2.0, 4.0], [0.1, 0.5, 0.9], log=True)
         content = json.loads(serialize_lines(figure))
@@ -44,7 +44,7 @@ def test_long_lines_are_thinned_and_gaps_left_out():
     assert (line['x'][0], line['x'][-1]) == (1, 999)
 
 
-def test_a_figure_without_traces_tells_nothing():
+def test_a_figure_without_traces_has_no_data():
     figure, ax = panel()
     ax.plot([1, 2], [3, 4])
     assert serialize_lines(figure) == ''
@@ -62,7 +62,7 @@ def test_marks_become_attributes_that_markup_cannot_break():
     assert '<script' not in picture
 
 
-def test_a_picture_alone_has_colours_and_no_data():
+def test_a_standalone_svg_has_colors_and_no_data():
     with use_report_style():
         picture = alone(inline(drawn([1, 2], [0.1, 0.2])[0], 'key', 'a line'))
 
@@ -71,7 +71,7 @@ def test_a_picture_alone_has_colours_and_no_data():
     assert picture.startswith('<svg xmlns="http://www.w3.org/2000/svg" role="img"')
 
 
-def test_what_was_never_marked_tells_nothing():
+def test_unmarked_artists_have_no_metadata():
     _, ax = panel()
     [line] = ax.plot([1], [2])
     line.set_gid('mine')

@@ -25,7 +25,7 @@ def colours(ax):
     return [USE_COLOURS.index(to_hex(box.get_facecolor())) for box in filled]
 
 
-def test_the_better_the_darker_and_the_worst_at_the_right(ax):
+def test_heat_map_is_darker_for_better_values_and_has_the_worst_case_on_the_right(ax):
     heat_map(ax, [[0.1, 0.9], [0.5, np.nan]], ['mean', 'krum'], ['zero', 'no_news'], worst=True)
     texts = {(t.get_position(), t.get_text()) for t in ax.texts}
     assert texts == {
@@ -36,7 +36,7 @@ def test_the_better_the_darker_and_the_worst_at_the_right(ax):
     assert [t.get_text() for t in ax.get_xticklabels()] == ['zero', 'no_news', 'worst case']
 
 
-def test_where_less_is_better_the_least_is_darkest_by_factors(ax):
+def test_heat_map_of_costs_is_darkest_at_the_minimum_and_shades_by_ratio(ax):
     table = pd.DataFrame([[0.01, 0.1], [1.0, 100.0]], ['a', 'b'], ['x', 'y'])
     heat_map(ax, table, kind='number', best='lowest')
     assert [t.get_text() for t in ax.get_yticklabels()] == ['a', 'b']
@@ -44,7 +44,7 @@ def test_where_less_is_better_the_least_is_darkest_by_factors(ax):
     assert len(set(colours(ax))) == 4
 
 
-def test_columns_that_are_not_to_be_compared_have_colours_of_their_own(ax):
+def test_heat_map_can_color_each_column_separately(ax):
     heat_map(
         ax, [[1.0, 50.0], [2.0, 70.0]], 'ab', 'xy', kind='seconds', best='lowest', by_column=True
     )
@@ -98,7 +98,7 @@ def test_larger_tables_get_more_room():
     assert heat_map_size(9, 5) > heat_map_size(1, 1)
 
 
-def test_an_aggregate_is_drawn_by_its_angle_and_length_beside_the_gradient(ax, make, tmp_path):
+def test_aggregate_is_plotted_by_its_angle_and_norm_relative_to_the_gradient(ax, make, tmp_path):
     figures = {'angle': 2 * np.pi / 3, 'length': 2.0, 'norm': 4.0}
     run = read_run(make(tmp_path / 'a', summary={'resilience': figures}))
     directions(ax, group([run]))

@@ -26,7 +26,7 @@ def test_twenty_eight_variants_look_different():
     assert len(looks) == 28
 
 
-def test_neighbours_differ_in_more_than_colour():
+def test_adjacent_variants_differ_in_more_than_color():
     for index in range(len(VARIANT_COLOURS) - 1):
         first, second = look(index), look(index + 1)
         assert first.marker != second.marker
@@ -98,13 +98,13 @@ def test_no_label_leaves_the_figure(name, width):
     ('values', 'wide'),
     [([1, 100], True), ([1, 2], False), ([0, 100], False), ([], False), ([np.nan, 1, 1e3], True)],
 )
-def test_logarithms_only_where_the_range_asks_for_them(values, wide):
+def test_an_axis_is_logarithmic_only_for_a_wide_range(values, wide):
     assert spans_decades(values) is wide
 
 
 @given(st.lists(st.text('ab,', min_size=1, max_size=14), min_size=1, max_size=9))
 @settings(max_examples=40)
-def test_names_of_rows_are_whole_or_told_by_both_ends(words):
+def test_long_row_names_keep_both_ends(words):
     _, ax = panel()
     name = ' '.join(words)
 

@@ -32,7 +32,7 @@ def tiny(make, tmp_path):
     return read_run(make(tmp_path / 'run', tables=tables, manifest={'status': 'running'}))
 
 
-def test_a_curve_has_one_row_an_instant(tiny):
+def test_a_curve_has_one_row_per_timestamp(tiny):
     found = curve(tiny)
 
     assert found['seconds'].tolist() == [0.0, 2.0, 5.0]
@@ -42,7 +42,7 @@ def test_a_curve_has_one_row_an_instant(tiny):
     assert found['bytes'].tolist() == [0.0, 100.0, 200.0]
 
 
-def test_figures_of_a_run_without_a_summary_come_from_its_records(tiny):
+def test_metrics_of_a_run_without_a_summary_come_from_its_traces(tiny):
     assert final(tiny, 'test_accuracy') == 0.9
     assert np.isnan(final(tiny, 'test_loss'))
     assert simulated_seconds(tiny) == 5.0
@@ -51,7 +51,7 @@ def test_figures_of_a_run_without_a_summary_come_from_its_records(tiny):
 
 @given(st.lists(st.floats(0.0, 1.0), min_size=2, max_size=6), st.integers(1, 4))
 @settings(max_examples=25)
-def test_a_band_holds_every_seed_at_every_point(values, seeds):
+def test_a_band_contains_every_seed_at_every_point(values, seeds):
     curves = [
         pd.DataFrame({'rounds': range(len(values)), 'y': np.array(values) + seed})
         for seed in range(seeds)
@@ -62,7 +62,7 @@ def test_a_band_holds_every_seed_at_every_point(values, seeds):
     np.testing.assert_allclose(found['high'] - found['low'], seeds - 1)
 
 
-def test_a_band_ends_where_the_first_seed_does_and_stays_small():
+def test_a_band_ends_with_the_shortest_seed_and_has_few_points():
     long = pd.DataFrame({'seconds': np.arange(5000.0), 'y': np.arange(5000.0)})
     short = pd.DataFrame({'seconds': [0.0, 10.5], 'y': [0.0, 10.5]})
 

@@ -88,7 +88,7 @@ def line(make, tmp_path):
     return build
 
 
-def test_a_latency_is_split_by_what_its_route_promises(line):
+def test_latency_splits_into_propagation_transmission_and_queueing(line):
     # 4 kB over both links: 4 ms in flight, 4 ms for its bytes, and 2 ms of company
     run = line(messages=messages((0, 2, 4e3, 0, 0, 10 * MS), (2, 1, 2e3, 0, 0, 4 * MS)))
 
@@ -101,7 +101,7 @@ def test_a_latency_is_split_by_what_its_route_promises(line):
     assert found['queueing'].zeros == 1
 
 
-def test_parts_add_up_on_recorded_runs(healthy):
+def test_latency_parts_sum_to_the_total_on_recorded_runs(healthy):
     found = latency(load(healthy).runs)
 
     parts = sum(found[part].mean for part in ('queueing', 'serialization', 'flight'))
@@ -109,7 +109,7 @@ def test_parts_add_up_on_recorded_runs(healthy):
     assert found['flight'].mean == pytest.approx(1e-4)
 
 
-def test_a_critical_path_goes_back_from_what_ended_last(line):
+def test_a_critical_path_is_traced_back_from_the_last_event(line):
     run = line(
         spans=spans(
             (1, 'compute', 0, 20 * MS),
@@ -132,7 +132,7 @@ def test_a_critical_path_goes_back_from_what_ended_last(line):
     assert path['end'].tolist() == pytest.approx([0.02, 0.03, 0.032, 0.04, 0.05])
 
 
-def test_a_rank_waits_for_what_it_sends_too_and_for_what_is_sent_again(line):
+def test_a_rank_waits_for_its_sends_and_retransmissions(line):
     """0 sends to 1, then to 2, whose message is lost once and sent again after 15 ms."""
     sent = messages(
         (0, 1, 1.0, 0, 0, 10 * MS),
@@ -161,7 +161,7 @@ def test_an_outage_during_a_computation_is_not_computing(line):
     assert path['end'].tolist() == pytest.approx([0.005, 0.025, 0.03])
 
 
-def test_stretches_of_a_path_touch_and_cover_the_round(healthy):
+def test_path_segments_are_contiguous_and_cover_the_round(healthy):
     for run in load(healthy).runs:
         for start, end in round_windows(run)[:3]:
             path = critical_path(run, start, end)
@@ -213,17 +213,17 @@ def test_the_path_of_a_ring_waits_for_the_slowest_rank_every_round(golden):
     assert lasting['reduce'] == pytest.approx(4 * 0.004 / 3)
 
 
-def test_shares_of_critical_paths_add_up_to_one(healthy):
+def test_critical_path_fractions_sum_to_one(healthy):
     for g in group(load(healthy).runs):
         assert critical_shares(g).sum() == pytest.approx(1.0)
 
 
-def test_without_all_messages_there_is_no_path(line):
+def test_a_critical_path_needs_all_messages(line):
     run = line(spans=spans((1, 'compute', 0, MS)))
     assert critical_shares(group([run])[0]).empty
 
 
-def test_devices_compute_for_their_share_of_each_stretch(line):
+def test_device_utilization_is_the_computing_fraction_of_each_interval(line):
     run = line(spans=spans((1, 'compute', 0, 50 * MS), (2, 'compute', 0, 100 * MS)))
 
     use = device_use(run)
@@ -233,7 +233,7 @@ def test_devices_compute_for_their_share_of_each_stretch(line):
     assert use['seconds'].iloc[0] == pytest.approx(0.1 / 120)
 
 
-def test_links_are_used_by_bytes_that_flow_evenly(line):
+def test_link_utilization_spreads_bytes_evenly_over_a_transfer(line):
     # host 2 can send 2 kB/ms: 50 kB in the first half are half of that
     run = line(messages=messages((2, 1, 5e4, 0, 0, 50 * MS), (2, 1, 1.0, 0, 0, -1)))
 
@@ -241,7 +241,7 @@ def test_links_are_used_by_bytes_that_flow_evenly(line):
     assert link_use(line()).empty
 
 
-def test_use_over_time_agrees_with_what_was_used_in_all(healthy):
+def test_utilization_over_time_agrees_with_the_total(healthy):
     for run in load(healthy).runs:
         table = run.table('spans', ['device', 'activity', 'start_ns', 'end_ns'])
         own = table[table['activity'] == 'compute']
@@ -249,7 +249,7 @@ def test_use_over_time_agrees_with_what_was_used_in_all(healthy):
         assert device_use(run)['share'].mean() == pytest.approx(total / simulated_seconds(run))
 
 
-def test_speed_up_is_seed_by_seed_against_the_fewest_workers(make_training, tmp_path):
+def test_speedup_is_paired_by_seed_against_the_fewest_workers(make_training, tmp_path):
     for count in (2, 4):
         for seed in (1, 2):
             name = tmp_path / f'{count}-{seed}'
@@ -265,12 +265,12 @@ def test_speed_up_is_seed_by_seed_against_the_fewest_workers(make_training, tmp_
     assert table['efficiency'].tolist() == pytest.approx([1.0, gain / 2])
 
 
-def test_workers_are_hosts_that_take_part_and_do_not_serve(line):
+def test_worker_count_excludes_servers_and_unused_hosts(line):
     assert workers(line()) == 2
     assert samples_per_second(line()) == pytest.approx(20.0)
 
 
-def test_the_area_is_the_mean_height(line):
+def test_area_under_a_curve_is_its_mean_height(line):
     run = line(
         metrics=metrics(
             (0, 0, -1, 'test_accuracy', 0.0),
@@ -289,7 +289,7 @@ def test_the_area_is_the_mean_height(line):
     assert len(curve(run)) == 3
 
 
-def test_what_each_node_measured(line):
+def test_per_node_metrics_and_staleness_come_from_the_traces(line):
     run = line(
         metrics=metrics(
             (MS, 1, 0, 'test_accuracy', 0.5),
@@ -308,7 +308,7 @@ def test_what_each_node_measured(line):
     assert staleness([line()]).empty
 
 
-def test_a_front_holds_what_nothing_beats():
+def test_pareto_front_contains_the_undominated_points():
     points = np.random.default_rng(3).integers(0, 6, (60, 3)).astype(float)
 
     front = efficient(points)

@@ -33,7 +33,7 @@ def test_a_union_covers_every_instant_once(rows):
 
 @given(st.lists(stretches, max_size=4))
 @settings(max_examples=30)
-def test_piece_by_piece_is_the_same_as_all_at_once(pieces):
+def test_chunked_intervals_give_the_same_result_as_all_at_once(pieces):
     together = union([of(rows) for rows in pieces])
 
     at_once = of([row for rows in pieces for row in rows] or [(0, 0, 0)]).merged()
@@ -43,7 +43,7 @@ def test_piece_by_piece_is_the_same_as_all_at_once(pieces):
 
 @given(stretches, st.lists(st.integers(0, 70), min_size=1, max_size=6))
 @settings(max_examples=60)
-def test_what_came_together_grows_evenly_within_each_stretch(rows, instants):
+def test_cumulative_amount_grows_linearly_within_each_interval(rows, instants):
     _, start, lasting = np.array(rows).T
     amount = np.arange(1.0, len(rows) + 1)
     at = np.sort(np.array(instants, float))

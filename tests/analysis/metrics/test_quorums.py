@@ -52,7 +52,7 @@ def made(tmp_path):
     return read_run(folder)
 
 
-def test_shares_are_of_the_receivers_own_quorums(made):
+def test_membership_is_a_fraction_of_each_receivers_quorums(made):
     found = membership(made)
     assert found.nodes == [0, 1, 2, 3]
     shares = found.shares
@@ -64,20 +64,20 @@ def test_shares_are_of_the_receivers_own_quorums(made):
     assert found.byzantine == [False, False, False, True]
 
 
-def test_means_tell_byzantine_nodes_from_the_honest(made):
+def test_mean_membership_separates_byzantine_from_honest_nodes(made):
     found = membership(made)
     assert found.of_byzantine == pytest.approx((1.0 + 0.5 + 0.5) / 3)
     assert found.of_honest == pytest.approx((1.0 + 0.5 + 0.5 + 0.5) / 4)  # excludes self
 
 
-def test_errors_are_by_rank_and_piece(made):
+def test_attack_errors_are_listed_by_rank_and_chunk(made):
     found = lie_spread(made)
     assert found.devices == [0, 3]
     np.testing.assert_array_equal(found.errors, [[0.0, 0.5], [0.0, 0.0]])
     assert found.byzantine == [False, True]
 
 
-def test_pictures_have_a_cell_for_each_figure(made):
+def test_quorum_plots_have_one_cell_per_value(made):
     for draw, found, cells in (
         (quorum_picture, membership(made), 8),
         (lie_picture, lie_spread(made), 4),
@@ -92,7 +92,7 @@ def test_pictures_have_a_cell_for_each_figure(made):
     assert width > height
 
 
-def test_runs_without_quorums_or_attacks_have_none(tmp_path):
+def test_runs_without_quorums_or_attacks_have_no_quorum_metrics(tmp_path):
     run = read_run(write_run(tmp_path / 'abc', summary={}))
     assert membership(run) is None
     assert lie_spread(run) is None

@@ -34,18 +34,18 @@ def server(rule):
     return {'parameter_server': {'clock': {'bsp': {}}, 'aggregation': rule}}
 
 
-def test_the_rule_and_what_it_is_told(run):
+def test_rule_f_and_voter_count_are_read_from_the_run(run):
     wrapped = {'nearest_neighbour_mixing': {'f': 3, 'rule': {'median': {}}}}
     found = run(server(wrapped), manifest={'promises': {'rule': wrapped, 'n': 9, 'f': 3}})
     assert aggregation(found) == wrapped
     assert (configured_f(found), voters(found)) == (3, 9)
 
 
-def test_what_takes_no_f_is_told_of_nobody(run):
+def test_a_rule_without_f_has_no_configured_f(run):
     assert configured_f(run(server({'median': {}}))) is None
 
 
-def test_without_a_rule_there_is_none(run):
+def test_a_run_without_a_rule_has_no_aggregation(run):
     found = run({'all_reduce': {'algorithm': {'ring': {}}}})
     assert aggregation(found) is None
     assert attacks(found) == ()
@@ -54,7 +54,7 @@ def test_without_a_rule_there_is_none(run):
     assert np.isnan(condition(found).typical)
 
 
-def test_byzantine_nodes_are_counted_by_the_scenario_or_better_by_the_manifest(run):
+def test_byzantine_count_prefers_the_manifest_to_the_scenario(run):
     section = {'workers': {'nodes': '0..3', 'attack': [{'zero': {}}, {'mimic': {}}]}}
     manifest = {'byzantine': {'workers': {'nodes': [0, 1, 2, 3]}, 'servers': {'nodes': [9]}}}
     found = run(server({'median': {}}), section, manifest=manifest)
@@ -62,13 +62,13 @@ def test_byzantine_nodes_are_counted_by_the_scenario_or_better_by_the_manifest(r
     assert [*map(dict, attacks(found))] == [{'zero': {}}, {'mimic': {}}]
 
 
-def test_nobody_is_byzantine_where_the_count_is_0(run):
+def test_a_count_of_zero_means_no_byzantine_nodes(run):
     found = run(server({'median': {}}), {'workers': {'count': 0, 'attack': [{'zero': {}}]}})
     assert byzantine(found) == 0
     assert attacks(found) == ()
 
 
-def test_the_condition_is_that_of_the_published_constant(run):
+def test_resilience_condition_uses_the_published_constant(run):
     ratios = [0.1, 0.2, 0.3, 0.4]
     metrics = {
         'time_ns': [0, 1, 2, 3],
@@ -85,7 +85,7 @@ def test_the_condition_is_that_of_the_published_constant(run):
     assert voters(found) == 7
 
 
-def test_a_study_tells_its_own_byzantine_nodes_and_figures(run):
+def test_a_resilience_study_reports_its_byzantine_nodes_and_metrics(run):
     study = {'aggregation': {'brute': {'f': 0}}, 'attack': {'zero': {}}, 'byzantine': 2}
     figures = {'distance': 1.0, 'norm': 4.0, 'bound': 2.0, 'deviation': 2.0, 'angle': np.pi / 2}
     summary = {'resilience': figures, 'predicted': {'constant': 0.0}}

@@ -93,7 +93,7 @@ def test_seconds_of_each_device_add_up_to_the_simulated_time(tiny):
     assert table['role'].tolist() == ['worker', 'server']
 
 
-def test_shares_add_up_to_one(tiny):
+def test_time_fractions_sum_to_one(tiny):
     shares = activity_shares(group([tiny])[0])
 
     assert shares.loc['worker', 'compute'] == pytest.approx(0.4)
@@ -101,11 +101,11 @@ def test_shares_add_up_to_one(tiny):
     np.testing.assert_allclose(shares.drop(columns='devices').sum(axis=1), 1.0)
 
 
-def test_spans_of_the_beginning(tiny):
+def test_first_spans_cover_the_start_of_the_run(tiny):
     assert spans_until(tiny, 1.0)['device'].tolist() == [0, 1]
 
 
-def test_traffic_by_pair_and_by_node(tiny):
+def test_traffic_is_summed_by_pair_and_by_node(tiny):
     assert whole(tiny)
     assert matrix(tiny).tolist() == [[0.0, 15.0], [20.0, 0.0]]
     nodes = by_node(tiny)
@@ -113,7 +113,7 @@ def test_traffic_by_pair_and_by_node(tiny):
     assert nodes['received'].tolist() == [20.0, 15.0]
 
 
-def test_links_carry_their_share_of_what_they_could(tiny):
+def test_link_utilization_is_a_fraction_of_capacity(tiny):
     links = by_link(tiny)
 
     assert links['name'].tolist()[0] == 'server 1 → switch 2'
@@ -121,7 +121,7 @@ def test_links_carry_their_share_of_what_they_could(tiny):
     assert links['busy'].tolist() == pytest.approx([0.2, 0.2, 0.4, 0.2])
 
 
-def test_thinned_messages_make_way_for_the_hosts_own_links(make, tmp_path, tiny):
+def test_traffic_of_thinned_traces_comes_from_the_host_links(make, tmp_path, tiny):
     tables = {'nodes': dict(tiny.table('nodes')), 'links': dict(tiny.table('links'))}
     run = read_run(make(tmp_path / 'thin', tables=tables, summary=dict(tiny.summary)))
 
@@ -130,7 +130,7 @@ def test_thinned_messages_make_way_for_the_hosts_own_links(make, tmp_path, tiny)
     assert by_node(run)['received'].tolist() == [20.0, 10.0]  # the lost message never came
 
 
-def test_latency_is_split_for_what_arrived(tiny):
+def test_latency_is_split_only_for_delivered_messages(tiny):
     found = latency([tiny])
 
     assert {part: one.size for part, one in found.items()} == dict.fromkeys(found, 2)
@@ -141,7 +141,7 @@ def test_latency_is_split_for_what_arrived(tiny):
     assert found['queueing'].zeros == 2
 
 
-def test_measured_beside_predicted(tiny):
+def test_measured_values_are_paired_with_predictions(tiny):
     row = predictions(group([tiny])[0]).loc['bytes']
 
     assert row.to_dict() == {'predicted': 30.0, 'measured': 35.0, 'ratio': pytest.approx(7 / 6)}
@@ -152,7 +152,7 @@ durations = st.lists(st.integers(0, 10**12), min_size=1, max_size=60)
 
 @given(durations, st.floats(0.01, 1.0))
 @settings(max_examples=60)
-def test_quantiles_are_right_to_a_bin(values, share):
+def test_quantiles_are_accurate_to_one_bin(values, share):
     array = np.array(values, np.int64)
     exact = np.quantile(array, share, method='inverted_cdf') / 1e9
 
@@ -161,7 +161,7 @@ def test_quantiles_are_right_to_a_bin(values, share):
 
 @given(durations, durations)
 @settings(max_examples=30)
-def test_distributions_add_up(first, second):
+def test_distributions_can_be_merged(first, second):
     both = Distribution.of(np.array(first)) + Distribution.of(np.array(second))
 
     whole = Distribution.of(np.array(first + second))
@@ -170,7 +170,7 @@ def test_distributions_add_up(first, second):
     np.testing.assert_array_equal(both.counts, whole.counts)
 
 
-def test_steps_stay_few_and_end_at_one():
+def test_cdf_has_few_steps_and_ends_at_one():
     many = Distribution.of(np.random.default_rng(1).integers(1, 10**12, 20_000))
 
     steps = many.steps(most=300)
@@ -181,7 +181,7 @@ def test_steps_stay_few_and_end_at_one():
     assert np.isnan(Distribution.empty().quantile(0.5))
 
 
-def test_a_collective_knows_its_time_and_bandwidth(sizes):
+def test_collective_calls_have_a_duration_and_bandwidth(sizes):
     runs = {(run.variant, vector_bytes(run)): run for run in load(sizes).runs}
     run = runs['ring', 1e6]
 

@@ -29,7 +29,7 @@ def share_of(colour, frame):
 
 
 @pytest.mark.slow
-def test_it_lasts_five_seconds_a_round_and_begins_again(animation):
+def test_animation_lasts_five_seconds_per_round_and_loops(animation):
     with Image.open(animation) as picture:
         assert picture.info['loop'] == 0
         lasting = sum(frame.info['duration'] for frame in ImageSequence.Iterator(picture))
@@ -37,13 +37,13 @@ def test_it_lasts_five_seconds_a_round_and_begins_again(animation):
     assert animation.stat().st_size < 400_000
 
 
-def test_nodes_have_the_colour_of_what_they_do(animation):
+def test_nodes_are_colored_by_activity(animation):
     with Image.open(animation) as picture:
         waiting = [share_of(ACTIVITY_COLOURS['wait'], f) for f in ImageSequence.Iterator(picture)]
     assert waiting[0] < 0.25 * max(waiting)  # all workers compute at first
 
 
-def test_a_part_can_be_shown(variants, tmp_path):
+def test_animation_can_show_part_of_a_run(variants, tmp_path):
     with pytest.raises(RunFolderError, match='ends at 1 ms'):
         write_animation(variants, tmp_path / 'a.gif', since=2e-3, until=1e-3)
 

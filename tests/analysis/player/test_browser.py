@@ -51,24 +51,24 @@ def seen(study, drive, tmp_path_factory):
     return drive(page, DRIVER, '--window-size=500,900', fragment='#0.02')
 
 
-def test_it_opens_at_the_moment_that_the_address_names(seen):
+def test_player_opens_at_the_time_in_the_url(seen):
     assert seen['half'][1].startswith('round 1')
     assert seen['half'][2] == 0
     assert seen['computing'] == 4
 
 
-def test_it_steps_by_rounds(seen):
+def test_player_steps_by_rounds(seen):
     assert seen['after'][1].startswith('round 2')
     assert seen['start'].startswith('0 s of ')
 
 
-def test_it_plays_pauses_and_changes_speed(seen):
+def test_player_plays_pauses_and_changes_speed(seen):
     assert [seen['playing'], seen['paused'], seen['speed']] == ['Pause', 'Play', '2×']
     now, until = seen['end'].split(' of ')
     assert now == until
 
 
-def test_nodes_tell_what_they_do_and_whom_they_wait_for(seen):
+def test_nodes_show_their_activity_and_the_peers_they_wait_for(seen):
     assert re.match(
         r'server 4 is waiting \(wait\) until .*: the last of 3 messages arrives from worker \d$',
         seen['server'],

@@ -22,7 +22,7 @@ def run(healthy, request):
     return read_run(healthy[request.param])
 
 
-def test_whole_rounds_are_shown_as_many_as_fit(run):
+def test_scene_shows_as_many_whole_rounds_as_fit(run):
     ends = np.rint(round_ends(run).to_numpy() * 1e9).astype(int)
     assert end_of(run, PLENTY) == ends[ROUNDS - 1]
     sent, begun = run.table('messages')['sent_ns'], run.table('spans')['start_ns']
@@ -33,7 +33,7 @@ def test_whole_rounds_are_shown_as_many_as_fit(run):
 
 
 @pytest.mark.slow
-def test_every_message_is_there_at_its_time(run):
+def test_scene_has_every_message_at_its_time(run):
     until = end_of(run, PLENTY)
     shown = scene(run, until, 'a')['messages']
     recorded = run.table('messages')
@@ -48,7 +48,7 @@ def test_every_message_is_there_at_its_time(run):
     assert [shown['names']['kind'][kind] for kind in shown['kind']] == recorded['kind'].tolist()
 
 
-def test_all_bytes_of_a_run_are_shown_where_all_of_it_is(healthy):
+def test_a_complete_scene_has_all_bytes_of_the_run(healthy):
     run = read_run(healthy[0])
     shown = scene(run, 2**62, 'a')['messages']
     assert sum(shown['bytes']) == run.summary['bytes']
@@ -56,7 +56,7 @@ def test_all_bytes_of_a_run_are_shown_where_all_of_it_is(healthy):
 
 
 @pytest.mark.slow
-def test_every_activity_is_there_at_its_time(run):
+def test_scene_has_every_activity_at_its_time(run):
     until = end_of(run, PLENTY)
     shown = scene(run, until, 'a')['spans']
     recorded = run.table('spans')
@@ -83,7 +83,7 @@ def test_on_a_ring_each_chunk_visits_every_rank_but_one_twice(healthy):
     assert scene(read_run(healthy[0]), 10**9, 'a')['chunks'] == {}
 
 
-def test_messages_go_the_way_that_the_routes_tell(healthy):
+def test_messages_follow_their_routes(healthy):
     run = read_run(healthy[0])
     shown = scene(run, end_of(run, PLENTY), 'a')
     switch, server = 5, 4
@@ -92,7 +92,7 @@ def test_messages_go_the_way_that_the_routes_tell(healthy):
     assert set(shown['routes']) == {f'{w}>4' for w in range(4)} | {f'4>{w}' for w in range(4)}
 
 
-def test_lost_messages_are_told_and_travel_as_far_as_they_would(small, tmp_path):
+def test_lost_messages_are_marked_and_travel_part_of_their_route(small, tmp_path):
     shown = scene(small(tmp_path / 'a'), 1000, 'a')
     assert shown['messages']['lost'] == [0, 1]
     assert shown['messages']['travel'] == [110, 110]
@@ -100,7 +100,7 @@ def test_lost_messages_are_told_and_travel_as_far_as_they_would(small, tmp_path)
     assert shown['rounds'] == []
 
 
-def test_nodes_show_how_good_their_models_are_and_how_far_from_the_mean(small, tmp_path):
+def test_nodes_show_model_quality_and_distance_from_the_mean(small, tmp_path):
     metrics = {
         'time_ns': [0, 0, 0, 2000],
         'step': [0, 0, 0, 1],
@@ -114,20 +114,20 @@ def test_nodes_show_how_good_their_models_are_and_how_far_from_the_mean(small, t
         assert [shown[figure][key] for key in ('time', 'device', 'value')] == [[0], [1], [value]]
 
 
-def test_byzantine_nodes_say_what_they_do(small, tmp_path):
+def test_byzantine_nodes_show_their_attack(small, tmp_path):
     byzantine = {'workers': {'nodes': [1], 'attack': [{'sign_flip': {}}, 'delay']}}
     shown = scene(small(tmp_path / 'a', byzantine=byzantine), 1000, 'a')
     assert shown['nodes']['attack'] == ['', 'sign flip, delay', '']
 
 
-def test_what_cannot_be_drawn_is_refused(make, small, tmp_path):
+def test_runs_that_cannot_be_animated_are_rejected(make, small, tmp_path):
     with pytest.raises(RunFolderError, match='The cluster has 65 nodes, but at most 64'):
         scene(small(tmp_path / 'large', hosts=NODES + 1), 1000, 'a')
     with pytest.raises(RunFolderError, match='it recorded no nodes or messages'):
         scene(read_run(make(tmp_path / 'empty', summary={})), 1000, 'a')
 
 
-def test_a_page_stands_alone_and_is_small(study, tmp_path):
+def test_player_page_is_self_contained_and_small(study, tmp_path):
     page = write(group(load(study).runs)[:2], tmp_path / 'watch.html').read_text()
     assert 'http:' not in page.replace('http://www.w3.org/2000/svg', '')
     assert 'https:' not in page

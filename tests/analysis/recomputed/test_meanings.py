@@ -233,7 +233,7 @@ def test_a_progress_line_names_the_round_of_an_old_accuracy():
 
 @pytest.mark.slow
 @pytest.mark.parametrize('workers', [1, 2])
-def test_goodput_through_a_pause(tmp_path, workers):
+def test_goodput_accounts_for_a_pause(tmp_path, workers):
     scenario = {
         'stop': {'rounds': 4},
         'cluster': {

@@ -73,7 +73,7 @@ def test_every_metric_has_a_recomputation():
     'updates messages bytes_sent busiest_link simulated_seconds time_per_round time_per_epoch '
     'throughput updates_per_second wall_seconds messages_per_wall_second peak_memory'
 )
-def test_gradient_descent(simulate):
+def test_gradient_descent_metrics_match_their_recomputation(simulate):
     began = time.perf_counter()
     stored = simulate('parameter_server', {'stop.rounds': 3})
     elapsed = time.perf_counter() - began
@@ -114,7 +114,7 @@ def test_gradient_descent(simulate):
     'target target_loss target_resolution time_to_target rounds_to_target bytes_to_target '
     'samples_to_target'
 )
-def test_costs_to_a_target(simulate):
+def test_costs_to_a_target_match_their_recomputation(simulate):
     dense = simulate('parameter_server', MINI_BATCHES, {'evaluate.every': '1 round'})
     for key, metric, value in (('target', 'test_accuracy', 0.6), ('target_loss', 'test_loss', 1.7)):
         rows, sign = dense.rows(metric), 1 if key == 'target' else -1
@@ -131,7 +131,7 @@ def test_costs_to_a_target(simulate):
 
 
 @recomputes('lowest_accuracy average_model_accuracy consensus spectral_gap')
-def test_peers_on_a_ring(simulate):
+def test_ring_gossip_metrics_match_their_recomputation(simulate):
     stored = simulate({'gossip': {'overlay': 'ring'}})
     models, test = stored.learning.initial - LR * stored.first_gradients, stored.learning.data.test
     scores = [accuracy(model, test) for model in models]
@@ -149,7 +149,7 @@ def test_peers_on_a_ring(simulate):
     'personal_accuracy personal_loss lowest_personal_accuracy global_model_accuracy '
     'client_accuracy client_loss client_accuracy_std worst_tenth_accuracy'
 )
-def test_personal_models(simulate):
+def test_personal_model_metrics_match_their_recomputation(simulate):
     stored = simulate('ditto', {'learning.client_test_fraction': 0.25})
     models = stored.learning.initial - LR * stored.first_gradients
     pairs = list(zip(models, stored.learning.held_out.client_tests, strict=True))
@@ -212,7 +212,7 @@ def check_scores(stored):
     'aggregate_distance aggregate_angle variance_to_norm byzantine_share detection_precision '
     'detection_recall rounds_per_second'
 )
-def test_krum_under_attack(simulate):
+def test_krum_metrics_under_attack_match_their_recomputation(simulate):
     stored = simulate({'parameter_server': {'aggregation': {'krum': {'f': 1}}}}, ATTACKER)
     honest = np.delete(stored.first_gradients, 2, axis=0)
     aggregate, mean = (stored.learning.initial - stored.model) / LR, honest.mean(axis=0)
@@ -230,7 +230,7 @@ def test_krum_under_attack(simulate):
 
 
 @recomputes('attack_success_rate diverged')
-def test_attacks_on_the_model(simulate):
+def test_model_attack_metrics_match_their_recomputation(simulate):
     flip = {'count': 3, 'attack': {'label_flip': {'source': 1, 'target': 7}}}
     stored = simulate('parameter_server', {'adversary.workers': flip, 'stop.rounds': 10})
     inputs, labels = stored.learning.data.test
@@ -242,7 +242,7 @@ def test_attacks_on_the_model(simulate):
 
 
 @recomputes('lie_spread lie_error')
-def test_a_byzantine_rank(simulate):
+def test_byzantine_rank_metrics_match_their_recomputation(simulate):
     training = {'all_reduce': {'aggregation': 'median'}}
     stored = simulate(training, {'adversary.ranks': {'nodes': [2], 'attack': 'sign_flip'}})
     gradients = stored.first_gradients
@@ -254,7 +254,7 @@ def test_a_byzantine_rank(simulate):
 
 
 @recomputes('server_distance byzantine_in_quorums')
-def test_replicated_servers(simulate):
+def test_replicated_server_metrics_match_their_recomputation(simulate):
     cluster = {'cluster.topology.star.servers': 3, 'cluster.stragglers': 'exponential'}
     link = {'cluster.link.jitter': {'exponential': {'mean': '20 ms'}}}
     training = {'guanyu': {'aggregation': 'median', 'quorum': {'workers': 5}}}
@@ -277,7 +277,7 @@ def test_replicated_servers(simulate):
     'clients participation_share used_updates late_updates lost_updates failed_rounds '
     'mean_update_used wasted_samples wasted_share bytes_up bytes_down'
 )
-def test_over_selection(simulate):
+def test_over_selection_metrics_match_their_recomputation(simulate):
     training = {'fedavg': {'clients_per_round': 5, 'over_selection': 1.2, 'local_steps': 2}}
     stored = simulate(training, STRAGGLER, {'learning.batch_size': 200})
     stored.check(  # all six clients train, and the straggler is late
@@ -296,7 +296,7 @@ def test_over_selection(simulate):
 
 
 @recomputes('epsilon')
-def test_privacy_of_the_gaussian_mechanism(simulate):
+def test_gaussian_mechanism_privacy_matches_its_recomputation(simulate):
     privacy = {'clip': 1.0, 'noise_multiplier': 2.0, 'delta': 1e-5}
     training = {'fedavg': {'privacy': privacy, 'clients_per_round': WORKERS}}
     stored = simulate(training, {'stop.rounds': 3})
@@ -307,7 +307,7 @@ def test_privacy_of_the_gaussian_mechanism(simulate):
 
 
 @recomputes('mean_staleness mean_dropped_staleness')
-def test_staleness(simulate):
+def test_staleness_matches_its_recomputation(simulate):
     stored = simulate({'parameter_server': {'sync': 'asp'}}, MINI_BATCHES, STRAGGLER)
     pushes = stored.table('messages').query('kind == "gradient"').sort_values('delivered_ns')
     fetched, ages = {}, []
@@ -343,7 +343,7 @@ def test_compression_reduces_traffic_by_its_ratio(simulate):
 
 
 @recomputes('gradient_error gradient_angle leeway')
-def test_resilience_of_the_median(simulate):
+def test_median_resilience_matches_its_recomputation(simulate):
     study = {'aggregation': 'median', 'attack': 'sign_flip', 'byzantine': 1, 'draws': 2}
     base = {key: value for key, value in BASE.items() if key != 'stop'}
     cluster = {'cluster': {'topology': {'star': {'workers': WORKERS}}}}
@@ -359,7 +359,7 @@ def test_resilience_of_the_median(simulate):
 
 
 @recomputes('first_layer_gradient')
-def test_gradient_norms_of_a_hidden_layer(simulate):
+def test_hidden_layer_gradient_norms_match_their_recomputation(simulate):
     changes = {'learning.model': {'mlp': {'hidden': [8]}}, 'evaluate.also': ['gradient_norms']}
     stored = simulate('parameter_server', changes)
     inputs, labels = stored.learning.data.train
@@ -376,7 +376,7 @@ def test_gradient_norms_of_a_hidden_layer(simulate):
 
 @pytest.mark.slow
 @recomputes('final_perplexity')
-def test_perplexity_of_a_unigram_model(simulate):
+def test_unigram_perplexity_matches_its_recomputation(simulate):
     learning = {
         'data': {'text': {'samples': 120, 'length': 8}},
         'model': {'ngram': {'n': 1, 'smoothing': 'additive', 'amount': 1}},
@@ -390,7 +390,7 @@ def test_perplexity_of_a_unigram_model(simulate):
 
 
 @recomputes('time_per_call bus_bandwidth makespan')
-def test_workloads_without_a_model(simulate):
+def test_metrics_of_workloads_without_a_model_match_their_recomputation(simulate):
     link = {'bandwidth': '1 MB/s', 'latency': '1 ms'}
     base = {'name': 'w', 'cluster': {'topology': {'star': {'workers': 4}}, 'link': link}}
     stored = simulate({'collective': {'algorithm': 'ring', 'bytes': '1 MB'}}, base=base)
@@ -403,7 +403,7 @@ def test_workloads_without_a_model(simulate):
 
 
 @recomputes('step_seconds tokens_per_second mfu goodput peak_memory_bytes')
-def test_a_parallel_plan_through_a_link_outage(simulate):
+def test_plan_metrics_through_a_link_outage_match_their_recomputation(simulate):
     base = {
         'name': 'plan',
         'stop': {'steps': 4},

@@ -17,7 +17,7 @@ def five(mean):
     return [mean * luck for luck in (0.98, 0.99, 1.0, 1.01, 1.02)]
 
 
-def test_who_lacks_what_is_varied_stands_beside_all_that_have_it(make_study):
+def test_a_variant_without_the_varied_key_appears_in_every_condition(make_study):
     """Honest runs have no number of Byzantine workers, and are run once."""
     figures = {'honest': five(0.9)} | {('mean', n): five(0.9 / (1 + n)) for n in (1, 2)}
     key, compare = 'adversary.workers.count', {'baseline': 'honest'}

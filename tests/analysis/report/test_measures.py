@@ -15,9 +15,7 @@ from analysis.report.summary.notes import notes
 from analysis.report.tables.results import answers
 
 
-def test_rounds_are_told_as_such_and_nothing_is_drawn_against_bytes_that_nobody_sent(
-    make, tmp_path
-):
+def test_rounds_are_labeled_and_there_is_no_bytes_axis_without_traffic(make, tmp_path):
     for order, (variant, steps) in enumerate({'sgd': 40, 'adam': 20}.items()):
         accuracy = {
             'time_ns': [0, steps], 'step': [steps - 1, steps], 'epoch': [0.0, 1.0],
@@ -48,14 +46,14 @@ def test_rounds_are_told_as_such_and_nothing_is_drawn_against_bytes_that_nobody_
 
 
 @pytest.mark.slow
-def test_of_a_lone_worker_no_time_and_traffic_is_drawn(make_training, tmp_path):
+def test_a_single_worker_gets_no_time_or_traffic_plots(make_training, tmp_path):
     for workers, sections in {1: {'Learning'}, 2: {'Learning', 'Time', 'Traffic'}}.items():
         run = tmp_path / str(workers)
         make_training(run, 'ring all-reduce', 1, workers=workers)
         assert details.details(Study.of(load(run))).keys() == sections
 
 
-def test_a_model_that_is_placed_has_rounds(make, tmp_path):
+def test_time_per_round_exists_for_model_parallel_but_not_placement_runs(make, tmp_path):
     for kind, seconds in {'model_parallel': 2.0, 'placement': float('nan')}.items():
         folder = make(
             tmp_path / kind,
@@ -67,9 +65,7 @@ def test_a_model_that_is_placed_has_rounds(make, tmp_path):
 
 
 @pytest.mark.parametrize(('stopped', 'found'), [(10.0, 3.0), (13.0, 13 / 3)])
-def test_a_round_that_is_cut_off_does_not_count_unless_the_run_stood_still(
-    make, tmp_path, stopped, found
-):
+def test_an_unfinished_round_counts_only_if_the_run_stalled(make, tmp_path, stopped, found):
     ends = {
         'time_ns': [3 * 10**9, 6 * 10**9, 9 * 10**9], 'step': [1, 2, 3], 'epoch': [0.0] * 3,
         'device': [-1] * 3, 'metric': ['train_loss'] * 3, 'value': [1.0] * 3,
@@ -114,7 +110,7 @@ def test_rounds_that_differ_in_samples_are_compared_by_the_epoch(
 
 
 @pytest.mark.parametrize(('epochs', 'told'), [(1.05, False), (4.0, True)])
-def test_models_that_have_seen_more_samples_are_told_of(make, tmp_path, epochs, told):
+def test_unequal_sample_counts_get_a_note(make, tmp_path, epochs, told):
     for order, share in enumerate((1.0, epochs)):
         make(
             tmp_path / str(order),
@@ -148,7 +144,7 @@ def test_models_that_have_seen_more_samples_are_told_of(make, tmp_path, epochs, 
         ),
     ],
 )
-def test_samples_are_told_of_where_they_differ_among_what_is_compared(
+def test_sample_counts_are_noted_only_if_compared_variants_differ(
     make, tmp_path, compare, local, told
 ):
     for batch in (4, 32):
@@ -201,7 +197,7 @@ def compared(make, tmp_path, by, **notes_):
     return ' '.join(sentence.striptags() for sentence in headline(study)), best
 
 
-def test_losses_that_measure_other_things_are_not_compared(make, tmp_path):
+def test_losses_of_different_kinds_are_not_compared(make, tmp_path):
     names = [{'loss_name': 'squared_error'}, {'loss_name': 'cross_entropy'}]
     told, best = compared(make, tmp_path, 'final_loss', model=names)
     assert 'not comparable because the loss functions differ' in told
@@ -209,7 +205,7 @@ def test_losses_that_measure_other_things_are_not_compared(make, tmp_path):
 
 
 @pytest.mark.parametrize('vocabularies', [('a', 'a'), ('a', 'b')])
-def test_who_chooses_among_fewer_tokens_is_no_better_model(make, tmp_path, vocabularies):
+def test_a_smaller_vocabulary_does_not_rank_as_a_better_model(make, tmp_path, vocabularies):
     told, best = compared(make, tmp_path, 'final_perplexity', vocabulary=vocabularies)
     if len({*vocabularies}) == 1:
         assert told.startswith('One had the lowest final test perplexity: 0.42, versus 2.82')
@@ -219,7 +215,7 @@ def test_who_chooses_among_fewer_tokens_is_no_better_model(make, tmp_path, vocab
         assert not best
 
 
-def test_masked_and_next_tokens_are_different_questions(make, tmp_path):
+def test_masked_and_next_token_tasks_are_not_compared(make, tmp_path):
     for ask in ('next', 'masked'):
         make(
             tmp_path / ask,

@@ -31,28 +31,28 @@ def rendered(runs, form):
     return render(report, form, runs / 'report', picture=lambda *_: '', state='', played=False)
 
 
-def test_html(runs):
+def test_html_renders_code_spans_and_escapes_messages(runs):
     page = rendered(runs, 'html')
     assert 'Set <code>a.b_c: &lt;i&gt;|%</code> or &lt;b&gt;*d*&lt;/b&gt;, not `.' in page
     assert 'Unknown key <code>x|y</code>.' in page
     assert '<td>`name`</td>' in page
 
 
-def test_markdown(runs):
+def test_markdown_renders_code_spans_and_escapes_messages(runs):
     page = MarkdownIt('commonmark').enable('table').render(rendered(runs, 'md'))
     assert 'Set <code>a.b_c: &lt;i&gt;|%</code> or &lt;b&gt;*d*&lt;/b&gt;, not `.' in page
     assert '<td>failed: Unknown key <code>x|y</code>.</td>' in page
     assert '<td>`name`</td>' in page
 
 
-def test_latex():
+def test_latex_renders_code_spans_and_escapes_messages():
     assert latex(message('`a.b_c: }%`')) == r'\texttt{a.\allowbreak{}b\_c: \}\%}'
     assert latex('`a`') == r'\textasciigrave{}a\textasciigrave{}'
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which('pdftotext'), reason='needs pdftotext')
-def test_pdf(runs, tmp_path):
+def test_pdf_renders_messages_as_text(runs, tmp_path):
     file = write([runs], tmp_path / 'report.pdf', form='pdf')
     output = subprocess.run(['pdftotext', '-raw', file, '-'], capture_output=True, check=True)
     assert 'Set a.b_c: <i>|% or <b>*d*</b>, not `.' in output.stdout.decode()

@@ -98,7 +98,7 @@ def random_study(rng, make, folder: Path) -> Path:
 @pytest.mark.parametrize(
     'number', [pytest.param(k, marks=[pytest.mark.slow] * (k >= 60)) for k in range(200)]
 )
-def test_random_studies_make_sense(make, tmp_path, number):
+def test_random_studies_give_consistent_reports(make, tmp_path, number):
     folder = random_study(np.random.default_rng(number), make, tmp_path / 'runs')
     study = Study.of(load(folder))
     text = text_of(study, tmp_path / 'report.md')

@@ -62,13 +62,13 @@ def page(html):
     return Page(html)
 
 
-def test_the_page_is_well_formed_and_its_links_lead_somewhere(page):
+def test_page_is_well_formed_and_its_links_resolve(page):
     assert not page.open
     assert len(page.ids) == len(set(page.ids))
     assert {link[1:] for link in page.links if link.startswith('#')} <= set(page.ids)
 
 
-def test_nothing_comes_from_elsewhere(html, page):
+def test_page_loads_no_external_resources(html, page):
     assert all(link.startswith(('#', 'data:', 'report-data/')) for link in page.links)
     assert 'http:' not in html
     assert 'https:' not in html
@@ -84,7 +84,7 @@ def test_only_the_page_s_own_script_may_run(html):
     assert "default-src 'none'" in html
 
 
-def test_every_picture_says_what_it_shows(page):
+def test_every_picture_has_a_description(page):
     assert len(page.pictures) > 5
     for picture in page.pictures:
         assert picture['role'] == 'img'
@@ -99,31 +99,31 @@ def test_the_first_screen_is_the_answer(page):
     assert 'variant final test accuracy' in first
 
 
-def test_closed_forms_stand_beside_what_was_measured(page):
+def test_closed_forms_appear_beside_simulated_values(page):
     assert page.text.count('exact') == 4
 
 
-def test_runs_left_aside_and_folders_passed_over_are_named(page):
+def test_excluded_runs_and_skipped_folders_are_named(page):
     assert '1 unfinished run is excluded.' in page.text
     assert 'interrupted' in page.text
     assert re.search(r'damaged : Cannot read the metrics table: ', page.text)
     assert 'holiday pictures : manifest.json is missing' in page.text
 
 
-def test_how_to_run_it_again(page):
+def test_page_gives_the_command_to_rerun(page):
     assert 'scenario.yaml' in page.text
     assert 'numpy 2.4.6' in page.text
 
 
 @pytest.mark.slow
-def test_the_same_runs_give_the_same_bytes_wherever_they_are(study, written, tmp_path):
+def test_the_same_runs_give_the_same_page_in_any_folder(study, written, tmp_path):
     copy = shutil.copytree(study, tmp_path / study.parent.name / study.name)
     again = write([copy], tmp_path / written.parent.name / written.name)
 
     assert again.read_bytes() == written.read_bytes()
 
 
-def test_it_leads_to_the_page_on_which_the_first_rounds_are_watched(page, written):
+def test_page_links_to_the_player(page, written):
     assert 'report-data/watch.html' in page.links
     assert 'Byzantine' in (written.parent / 'report-data' / 'watch.html').read_text()
 
@@ -132,7 +132,7 @@ def test_the_page_is_small(html):
     assert len(html) < 400_000
 
 
-def test_what_has_not_changed_is_not_made_again(make_study, tmp_path, monkeypatch):
+def test_an_unchanged_report_is_not_rebuilt(make_study, tmp_path, monkeypatch):
     from analysis.report.figures import panels
 
     drawn = []
@@ -160,7 +160,7 @@ def test_what_has_not_changed_is_not_made_again(make_study, tmp_path, monkeypatc
     assert text.count('data-digest') == first
 
 
-def test_a_study_of_collectives_tells_where_which_one_is_fastest(sizes, tmp_path):
+def test_a_collective_study_reports_the_fastest_algorithm_per_condition(sizes, tmp_path):
     page = Page(write([sizes], tmp_path / 'r.html').read_text())
 
     assert (
@@ -170,7 +170,7 @@ def test_a_study_of_collectives_tells_where_which_one_is_fastest(sizes, tmp_path
     assert 'Collective steps' in page.text
 
 
-def test_runs_with_next_to_nothing_recorded_still_make_a_page(make, tmp_path):
+def test_runs_with_minimal_traces_still_give_a_page(make, tmp_path):
     make(tmp_path / 'bare', manifest={'question': '', 'variant': 'bare'})
     failed = {'status': 'failed', 'error': 'device 3 waits <for> 5', 'variant': 'broken'}
     make(tmp_path / 'broken', manifest=failed)
@@ -181,7 +181,7 @@ def test_runs_with_next_to_nothing_recorded_still_make_a_page(make, tmp_path):
     assert 'failed: device 3 waits <for> 5' in page.text
 
 
-def test_names_cannot_smuggle_markup_in(make_training, tmp_path):
+def test_names_cannot_inject_markup(make_training, tmp_path):
     name = '<script>ring & "co"</script>'
     make_training(tmp_path / 'run', name, 1, workers=2, rounds=8)
 
@@ -197,7 +197,7 @@ def test_without_a_run_there_is_no_page(tmp_path):
     assert not (tmp_path / 'r.html').exists()
 
 
-def test_a_page_that_cannot_be_written_is_an_error_of_ours(make, tmp_path):
+def test_an_unwritable_page_raises_a_bosphorus_error(make, tmp_path):
     (tmp_path / 'file').write_text('')
 
     with pytest.raises(RunFolderError, match='Cannot write the report'):

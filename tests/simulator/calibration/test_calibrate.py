@@ -137,7 +137,7 @@ def test_the_output_never_replaces_an_input():
     assert (result.exit_code, 'is one of the input' in result.stderr) == (2, True)
 
 
-def test_a_table_from_a_european_spreadsheet(tmp_path):
+def test_a_table_from_a_european_spreadsheet_is_read(tmp_path):
     text = MEGATRON.read_text().partition('\n')[2].replace(',', ';').replace('.', ',')
     assert read(tmp_path, text) == read_file(str(MEGATRON), Overrides())
 
@@ -184,7 +184,7 @@ RANKS = '# Using devices\n' + ''.join(
         ),
     ],
 )
-def test_logs_of_old_and_new_versions(tmp_path, header, line, operation):
+def test_nccl_logs_of_old_and_new_versions_are_read(tmp_path, header, line, operation):
     rows = read(tmp_path, f'{header}{RANKS}NCCL INFO noise\n{line}\n', 'test.log')
     assert rows == [CollectiveRow(operation, 4, 2, 1e6, 100 * 1e-6, device='NVIDIA H200')]
 

@@ -35,7 +35,7 @@ def run(*words):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('out', ['runs', 'elsewhere'])
-def test_a_student_follows_its_teacher_wherever_results_go(scenarios, out):
+def test_a_student_finds_its_teacher_in_any_results_folder(scenarios, out):
     assert run(scenarios, '--out', out).exit_code == 0
     [model] = Path(out, 'the teacher').rglob('model.npz')
     [student] = Path(out, 'student').rglob('manifest.json')
@@ -47,7 +47,7 @@ def test_a_student_follows_its_teacher_wherever_results_go(scenarios, out):
     assert list(Path(out, 'student').rglob('manifest.json')) == [student]
 
 
-def test_a_student_alone_is_told_whom_to_run_first(scenarios):
+def test_a_student_without_a_teacher_run_names_the_scenario_to_run_first(scenarios):
     assert run(scenarios).exit_code == 0
     refused = run(scenarios / 'student.yaml', '--out', 'elsewhere')
     assert refused.exit_code == 2
@@ -58,7 +58,7 @@ def test_a_student_alone_is_told_whom_to_run_first(scenarios):
     assert not Path('elsewhere').exists()
 
 
-def test_a_name_from_the_command_line_is_the_folder_one_sees(scenarios):
+def test_a_command_line_path_is_relative_to_the_working_directory(scenarios):
     assert run(scenarios).exit_code == 0
     sets = ('--set', 'learning.start=runs/the teacher', '--set', 'learning.distillation=null')
     assert run(scenarios / 'student.yaml', *sets, '--out', 'elsewhere').exit_code == 0

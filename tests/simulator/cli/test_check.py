@@ -31,7 +31,7 @@ def run(*arguments):
     return CliRunner().invoke(main, ['check', *arguments])
 
 
-def test_runs_stand_beside_what_closed_forms_say(study):
+def test_check_lists_runs_with_closed_form_predictions(study):
     assert run(study).stdout.splitlines()[:2] == [
         'study.yaml: 2 runs of study',
         'variant  seed  training.collective.bytes  predicted bytes  predicted collective time',
@@ -41,7 +41,7 @@ def test_runs_stand_beside_what_closed_forms_say(study):
     )
 
 
-def test_one_object_for_programs(study):
+def test_json_output_is_one_object(study):
     [file] = json.loads(run('--json', study).stdout)['scenarios']
     assert file['file'] == study
     assert file['runs'][1]['predicted']['collective_seconds'] == pytest.approx(0.1414)
@@ -63,7 +63,7 @@ vary: {seed: [1, 2]}
 """
 
 
-def test_a_model_says_what_it_holds_and_costs(study):
+def test_check_shows_model_size_and_cost(study):
     Path('learning.yaml').write_text(SCENARIO)
     table = run('learning.yaml').stdout.partition('models\n')[2].splitlines()
     assert [line.split()[0] for line in table] == ['variant', 'shallow', 'deep']
@@ -72,7 +72,7 @@ def test_a_model_says_what_it_holds_and_costs(study):
     assert table[2].endswith(' and 2 more')
 
 
-def test_programs_are_told_of_all_layers(study):
+def test_json_output_lists_all_layers(study):
     Path('learning.yaml').write_text(SCENARIO)
     [file] = json.loads(run('--json', 'learning.yaml', study).stdout)['scenarios'][:1]
     model = file['runs'][0]['model']
@@ -80,12 +80,12 @@ def test_programs_are_told_of_all_layers(study):
     assert sum(layer['bytes'] for layer in model['layers']) == 204
 
 
-def test_nothing_is_written(study, tmp_path):
+def test_check_writes_no_files(study, tmp_path):
     run(study)
     assert [path.name for path in tmp_path.iterdir()] == [study]
 
 
-def test_all_files_are_told_of(study):
+def test_check_reports_errors_of_all_files(study):
     Path('bad.yaml').write_text('stop: 3')
     result = run(study, 'bad.yaml', 'nothing.yaml')
     assert result.exit_code == 2
@@ -98,7 +98,7 @@ def test_all_files_are_told_of(study):
     ]
 
 
-def test_entries_of_one_s_own(study):
+def test_check_accepts_plugin_components(study):
     Path('mine.py').write_text(
         'from topologies.switched import star\n'
         'def pair(*, servers: int = 0):\n'
@@ -111,7 +111,7 @@ def test_entries_of_one_s_own(study):
     assert "cluster.topology: Unknown topology 'pair'" in refused.stderr
 
 
-def test_it_names_the_measure_that_will_decide_and_why(study):
+def test_check_names_the_primary_metric_and_its_reason(study):
     assert (
         'compared by time_per_call: time per call, lowest is best (the default for collective)'
     ) in (run(study).stdout)
@@ -119,7 +119,7 @@ def test_it_names_the_measure_that_will_decide_and_why(study):
     assert 'compared by bytes_sent: bytes sent, lowest is best (set with --set)' in told
 
 
-def test_a_cluster_says_what_it_is_and_where_from(study):
+def test_check_describes_the_cluster_and_its_sources(study):
     Path('net.csv').write_text('source,target,bandwidth,delay\na,b,8 Mb/s,5 ms\nb,c,,\n')
     slow = 'overrides: {links: {0-1: {latency: 1 s}}}'
     sets = f'cluster={{topology: {{file: {{path: net.csv}}}}, link: null, {slow}}}'
@@ -134,7 +134,7 @@ def test_a_cluster_says_what_it_is_and_where_from(study):
     assert lines[2] == 'note: These link attributes are not used: delay (5 ms).'
 
 
-def test_it_says_what_is_drawn_anew_for_each_seed(study):
+def test_check_lists_what_is_sampled_per_seed(study):
     graph = 'cluster.topology={erdos_renyi: {workers: 9, probability: 0.5}}'
     for seeds, notes in {
         '[3]': [],
@@ -150,7 +150,7 @@ def test_a_lone_worker_has_no_links(study):
     assert re.split('  +', line)[1:] == ['1 worker', '0', '1 Tflop/s (default)']
 
 
-def test_lines_at_home_tell_up_from_down(study):
+def test_asymmetric_links_show_upload_and_download_rates(study):
     link = 'link: {bandwidth: 500 Mb/s, upload: 50 Mb/s}'
     fast = 'overrides: {links: {0-3: {bandwidth: 1 Gb/s}}}'
     sets = f'cluster={{topology: {{star: {{workers: 3}}}}, {link}, {fast}}}'
@@ -160,7 +160,7 @@ def test_lines_at_home_tell_up_from_down(study):
     assert told['upload'] == '50 Mb/s to 1 Gb/s (overrides: --set 1, --set 2)'
 
 
-def test_data_say_what_they_are(study):
+def test_check_describes_the_dataset(study):
     inputs = np.arange(80.0).reshape(20, 2, 2)
     np.savez('some.npz', inputs=inputs, targets=np.array(['cat', 'dog'] * 10))
     Path('learning.yaml').write_text(
@@ -174,7 +174,7 @@ def test_data_say_what_they_are(study):
     )
 
 
-def test_values_far_from_1_are_told_as_inputs_are(study):
+def test_large_targets_are_reported_like_large_inputs(study):
     np.savez('homes.npz', inputs=np.ones((20, 2)), targets=np.linspace(1e5, 1e6, 20))
     Path('learning.yaml').write_text(
         SCENARIO.replace('data: iris', 'data: {npz: {path: homes.npz}}')
@@ -182,7 +182,7 @@ def test_values_far_from_1_are_told_as_inputs_are(study):
     assert 'targets of homes.npz reach a magnitude of 952632.' in run('learning.yaml').stdout
 
 
-def test_data_drawn_anew_by_each_seed_are_told_once(study):
+def test_data_sampled_per_seed_is_described_once(study):
     learning = 'data: {copy: {symbols: 4}}, model: gru, optimizer: sgd'
     base = SCENARIO.partition('learning:')[0]
     Path('learning.yaml').write_text(
@@ -203,7 +203,7 @@ variants:
 """
 
 
-def test_options_kept_by_merging_are_told(study):
+def test_check_lists_options_kept_by_merging(study):
     base = SCENARIO.partition('training:')[0].replace('workers: 2', 'workers: 2, servers: 1')
     Path('learning.yaml').write_text(base + VARIANTS)
     lines = run('learning.yaml').stdout.partition('differences between variants\n')[2].splitlines()
@@ -218,7 +218,7 @@ def test_options_kept_by_merging_are_told(study):
     }
 
 
-def test_what_one_variant_varies_has_no_single_value(study):
+def test_an_option_varied_within_a_variant_is_shown_as_varied(study):
     base = SCENARIO.partition('training:')[0]
     more = 'variants: {ring: {training: all_reduce}, DiLoCo: {training: diloco}}\n'
     vary = 'vary: {training.diloco.steps: [5, 20], learning.batch: [8, 16]}\n'
@@ -230,7 +230,7 @@ def test_what_one_variant_varies_has_no_single_value(study):
     }
 
 
-def test_a_model_that_is_not_there_yet_names_the_run_that_makes_it(study):
+def test_a_missing_model_names_the_run_that_produces_it(study):
     Path('first.yaml').write_text('name: "pre-training"  # the first\n' + SCENARIO)
     learning = 'start: runs/pre-training, distillation: {teacher: runs/other}, data'
     Path('second.yaml').write_text(SCENARIO.replace('data', learning))

@@ -15,7 +15,7 @@ training: {collective: {algorithm: ring, bytes: 1 MB}}
 
 @pytest.mark.slow
 @pytest.mark.parametrize(('options', 'told'), [([], 1), (['--json'], 0)])
-def test_people_are_told_why_they_wait(tmp_path, monkeypatch, options, told):
+def test_compilation_is_announced_once(tmp_path, monkeypatch, options, told):
     compiled = []
     monkeypatch.setattr(compiling, 'is_compiled', lambda: bool(compiled))
     monkeypatch.setattr(compiling, 'compile_kernel', lambda: compiled.append(1))

@@ -16,7 +16,7 @@ from simulator.shipped import home
 
 @pytest.mark.slow
 @pytest.mark.parametrize('file', sorted((home() / 'own').glob('*.py')), ids=lambda file: file.stem)
-def test_templates_keep_the_promises_of_their_kinds(file):
+def test_templates_pass_their_contract_tests(file):
     with use_plugins([file]) as plugins:
         for kind, choice, _ in choices(plugins[-1:], {}):
             if kind in CONTRACTS:
@@ -42,7 +42,7 @@ BOSPHORUS = {'aggregation': {'first': first}}
 '''
 
 
-def test_a_promise_that_does_not_hold_is_told_with_what_was_handed_in(tmp_path):
+def test_a_contract_violation_is_reported_with_its_arguments(tmp_path):
     found = checked(tmp_path / 'mine.py', RULE)
     assert found.exit_code == 2
     assert 'first (aggregation rule), tested as first\n' in found.stdout
@@ -56,7 +56,7 @@ def test_a_promise_that_does_not_hold_is_told_with_what_was_handed_in(tmp_path):
     assert outcomes['The rule is permutation-invariant.'] == 'failed'
 
 
-def test_the_suggested_promises_pass_the_checks(tmp_path):
+def test_suggested_properties_pass_the_contract_tests(tmp_path):
     undeclared = RULE.replace('promises=Promises()', '')
     output = checked(tmp_path / 'undeclared.py', undeclared).stdout
     [suggestion] = re.findall(r'`(promises=.*?)`', output)
@@ -73,7 +73,7 @@ def test_a_rule_with_unseeded_randomness_is_reported(tmp_path):
     assert 'Use `context.rng` as the only source of randomness.' in output
 
 
-def test_options_can_be_given(tmp_path):
+def test_contract_tests_accept_component_options(tmp_path):
     found = checked(tmp_path / 'mine.py', RULE, '--set', 'first.number=99')
     assert 'IndexError' in found.stdout
     wrong = checked(tmp_path / 'mine.py', RULE, '--set', 'frist.number=1')
@@ -97,7 +97,7 @@ BOSPHORUS = {'training': {'thrice': thrice}}
 
 
 @pytest.mark.slow
-def test_it_is_told_how_an_algorithm_goes_past_an_option(tmp_path):
+def test_an_algorithm_that_ignores_an_option_is_reported(tmp_path):
     found = checked(tmp_path / 'mine.py', PROGRAM)
     assert found.exit_code == 0
     assert 'note    local steps: `local_steps` had no effect, because the programs' in found.stdout

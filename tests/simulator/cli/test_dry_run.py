@@ -29,7 +29,7 @@ def bosphorus(*words):
     return CliRunner().invoke(main, [str(word) for word in words])
 
 
-def test_the_runs_are_listed_with_what_they_take(place):
+def test_dry_run_lists_runs_with_their_estimated_cost(place):
     result = bosphorus('run', 'planned.yaml', '--dry-run', '--jobs', 2)
     assert result.exit_code == 0, result.output
     lines = result.stdout.splitlines()
@@ -41,7 +41,7 @@ def test_the_runs_are_listed_with_what_they_take(place):
 
 
 @pytest.mark.slow
-def test_finished_runs_count_for_nothing(place):
+def test_finished_runs_add_no_estimated_cost(place):
     assert bosphorus('run', 'planned.yaml', '--no-report', '--set', 'seed=1').exit_code == 0
     found = json.loads(bosphorus('run', 'planned.yaml', '--dry-run', '--json').stdout)
     assert [run['finished'] for run in found['runs']] == [True, False, True, False]
@@ -50,7 +50,7 @@ def test_finished_runs_count_for_nothing(place):
     assert found['bytes'] == pytest.approx(sum(run['bytes'] for run in todo))
 
 
-def test_what_is_wrong_is_told(place):
+def test_dry_run_reports_errors(place):
     result = bosphorus('run', 'planned.yaml', '--dry-run', '--set', 'cluster.sharing=unfair')
     assert result.exit_code == 2
     assert 'sharing' in result.output

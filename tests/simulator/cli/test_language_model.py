@@ -50,7 +50,7 @@ def test_three_words_are_an_analogy(run):
     assert not {'the', 'a', 'is'} & {line.split()[1] for line in result.stdout.splitlines()}
 
 
-def test_a_text_is_continued(run):
+def test_complete_continues_a_text(run):
     result = bosphorus('complete', run, 'The value of', '--tokens', '4')
     assert result.exit_code == 0
     assert result.stdout.startswith('the ')
@@ -62,12 +62,12 @@ def test_a_text_is_continued(run):
 @pytest.mark.parametrize(
     'asked', [('words', 'the', '--count', '-1'), ('complete', 'the', '--tokens', '0')]
 )
-def test_nothing_can_not_be_asked_for(run, asked):
+def test_empty_queries_are_rejected(run, asked):
     command, *rest = asked
     assert bosphorus(command, run, *rest).exit_code == 2
 
 
-def test_numbers_are_no_text(tmp_path):
+def test_a_model_not_trained_on_text_is_rejected(tmp_path):
     (tmp_path / 'bits.yaml').write_text(
         re.sub('text: .*}}', 'parity: {samples: 60, each_step: true}}', SCENARIO)
     )
@@ -88,7 +88,7 @@ BOSPHORUS = {'models': {'small_gru': small_gru}}
 """
 
 
-def test_a_model_of_ones_own_can_be_asked_too(tmp_path, monkeypatch):
+def test_a_plugin_model_can_be_queried(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / 'own.py').write_text(OWN)
     (tmp_path / 'small.yaml').write_text(
@@ -107,13 +107,13 @@ def test_a_model_of_ones_own_can_be_asked_too(tmp_path, monkeypatch):
     ('arguments', 'message'),
     [(['strangeness'], 'is not in the vocabulary'), (['the', 'a'], 'Expected one word, or three')],
 )
-def test_what_can_not_be_told_is_explained(run, arguments, message):
+def test_unanswerable_queries_are_explained(run, arguments, message):
     result = bosphorus('words', run, *arguments)
     assert result.exit_code == 2
     assert message in result.stderr
 
 
-def test_a_folder_without_runs_is_told_of(tmp_path):
+def test_a_folder_without_runs_is_reported(tmp_path):
     result = bosphorus('words', str(tmp_path), 'the')
     assert result.exit_code == 2
     assert 'no finished run with' in result.stderr

@@ -13,18 +13,18 @@ def run(*arguments):
     return CliRunner().invoke(main, ['list', *arguments])
 
 
-def test_all_kinds():
+def test_list_shows_all_kinds():
     shown = run().stdout
     assert all(kind in shown for kind in CATALOGUES)
     assert json.loads(run('--json').stdout)['partitions'][0] == 'iid'
 
 
 @pytest.mark.parametrize('kind', ['topologies', 'topology', 'stragglers', 'straggler law'])
-def test_kinds_go_by_several_names(kind):
+def test_kinds_have_aliases(kind):
     assert run(kind).exit_code == 0
 
 
-def test_entries_of_a_kind_are_aligned():
+def test_components_of_a_kind_are_aligned():
     title, heads, *rows = run('stragglers').stdout.splitlines()
     assert title == 'stragglers'
     column = heads.index('description')
@@ -33,7 +33,7 @@ def test_entries_of_a_kind_are_aligned():
 
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', CATALOGUES)
-def test_every_entry_has_a_summary_and_documents_its_options(kind):
+def test_every_component_has_a_summary_and_documents_its_options(kind):
     entries = json.loads(run(kind, '--json').stdout)
     former = [CATALOGUES[kind].entry(name).given.alias.was for name in CATALOGUES[kind]]
     assert list(entries) == [*CATALOGUES[kind], *filter(None, former)]
@@ -76,7 +76,7 @@ def test_invalid_departures_are_rejected(tmp_path, departures):
     assert '`departures` must map any of update, order' in result.stderr
 
 
-def test_one_entry_in_full():
+def test_list_shows_one_component_in_full():
     shown = run('partitions', 'dirichlet').stdout
     assert shown.startswith('dirichlet (partition, built in)')
     assert 'alpha' in shown
@@ -96,13 +96,13 @@ def test_one_entry_in_full():
         (['--plugin', 'nothing.py'], 'error: nothing.py: No such file or directory\n'),
     ],
 )
-def test_what_is_not_there(arguments, message):
+def test_unknown_names_are_rejected(arguments, message):
     result = run(*arguments)
     assert (result.exit_code, result.stdout) == (2, '')
     assert result.stderr.startswith(message)
 
 
-def test_entries_of_one_s_own(tmp_path):
+def test_list_includes_plugin_components(tmp_path):
     plugin = tmp_path / 'mine.py'
     plugin.write_text(
         "def mine(vectors):\n    '''My own rule.'''\nBOSPHORUS = {'aggregation': {'mine': mine}}\n"

@@ -26,7 +26,7 @@ def test_help_imports_nothing_heavy():
     assert heavy in ('[]', "['rich']")
 
 
-def test_the_module_is_the_command():
+def test_python_m_runs_the_command():
     done = subprocess.run(
         [sys.executable, '-m', 'simulator', '--version'], capture_output=True, text=True, check=True
     )
@@ -34,7 +34,7 @@ def test_the_module_is_the_command():
 
 
 @pytest.mark.parametrize('error', [KeyboardInterrupt(), ImportError('numpy is broken')])
-def test_ctrl_c_while_modules_are_imported_ends_in_a_word(monkeypatch, capsys, error):
+def test_ctrl_c_during_imports_prints_a_short_message(monkeypatch, capsys, error):
     def interrupted(**options):
         try:
             raise KeyboardInterrupt
@@ -49,13 +49,13 @@ def test_ctrl_c_while_modules_are_imported_ends_in_a_word(monkeypatch, capsys, e
 
 
 @pytest.mark.parametrize('name', COMMANDS)
-def test_every_command_explains_itself(name):
+def test_every_command_has_help(name):
     result = CliRunner().invoke(main, [name, '--help'])
     assert result.exit_code == 0
     assert f'Usage: main {name}' in result.stdout
 
 
-def test_unknown_commands_are_refused():
+def test_unknown_commands_are_rejected():
     result = CliRunner().invoke(main, ['chek'])
     assert result.exit_code == 2
     assert "No such command 'chek'" in result.stderr

@@ -23,7 +23,7 @@ def new(*arguments):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', TEMPLATES)
-def test_what_is_written_adds_an_entry_of_the_name_and_a_scenario_uses_it(kind):
+def test_a_template_adds_a_named_component_that_a_scenario_can_use(kind):
     found = new(kind, 'nearest_half')
     assert found.stdout.split() == ['nearest_half.py', 'nearest_half.yaml']
     text = Path('nearest_half.py').read_text() + Path('nearest_half.yaml').read_text()
@@ -34,7 +34,7 @@ def test_what_is_written_adds_an_entry_of_the_name_and_a_scenario_uses_it(kind):
         assert any('nearest_half' in str(spec.resolved) for spec in load('nearest_half.yaml'))
 
 
-def test_nothing_is_overwritten():
+def test_new_never_overwrites_a_file():
     Path('mine.yaml').write_text('precious')
     found = new('rule', 'mine')
     assert found.exit_code == 2
@@ -58,7 +58,7 @@ def test_nothing_is_overwritten():
         ('rule', 'class', 'such as my_class'),
     ],
 )
-def test_what_can_not_be_is_refused_with_a_remedy(kind, name, words):
+def test_invalid_requests_are_rejected_with_a_remedy(kind, name, words):
     found = new(kind, name)
     assert found.exit_code == 2
     assert words in found.stderr

@@ -57,12 +57,12 @@ def test_a_page_has_whole_docstrings_and_shared_options_once(tmp_path):
     assert page.count('The same everywhere.') == 1
 
 
-def test_one_entry_has_its_options_and_its_source():
+def test_a_component_page_has_its_options_and_source():
     page = listed('aggregation', 'krum').stdout
     assert '## krum' in page and '| `f` | integer >= 0 | `Byzantine workers` |' in page
     assert 'Blanchard' in page and '## median' not in page
 
 
-def test_a_folder_needs_pages(tmp_path):
+def test_an_output_folder_requires_the_pages_flag(tmp_path):
     result = CliRunner().invoke(main, ['list', '--out', str(tmp_path)])
     assert result.exit_code == 2 and '--format md' in result.output

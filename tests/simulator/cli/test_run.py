@@ -69,7 +69,7 @@ def lasting(folder):
 
 
 @pytest.mark.slow
-def test_a_run_leaves_what_the_design_says(place):
+def test_a_run_writes_the_documented_files(place):
     result = bosphorus('run', 'small.yaml')
     assert (result.exit_code, result.stdout.splitlines()) == (0, ['runs/small/report.html'])
     progress, headline, table, *_ = result.stderr.split('\n\n')
@@ -112,7 +112,7 @@ def test_a_report_may_be_markdown(place, words):
 
 
 @pytest.mark.slow
-def test_the_second_time_nothing_is_done_again(place, monkeypatch):
+def test_a_second_run_reuses_the_results(place, monkeypatch):
     bosphorus('run', 'small.yaml', '--no-report')
     monkeypatch.setattr(
         'simulator.scenario.checks.errors.consistency.check', None
@@ -126,7 +126,7 @@ def test_the_second_time_nothing_is_done_again(place, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_corrected_question_redoes_nothing_and_is_asked(place):
+def test_an_edited_question_updates_the_report_without_rerunning(place):
     bosphorus('run', 'small.yaml', '--no-report')
     (place / 'small.yaml').write_text(SCENARIO.replace('Which all-reduce', 'Which of the two'))
     result = bosphorus('run', 'small.yaml')
@@ -163,7 +163,7 @@ def test_a_damaged_run_is_verified_left_out_of_reports_and_redone(place):
 
 
 @pytest.mark.slow
-def test_a_scenario_of_a_run_runs_again_to_the_same_traces(place):
+def test_a_stored_scenario_reruns_to_the_same_traces(place):
     bosphorus('run', 'small.yaml', '--no-report')
     first = min(place.glob('runs/small/ring/*/scenario.yaml'))
     bosphorus('run', first, '--out', 'again', '--no-report')
@@ -184,7 +184,7 @@ def test_json_is_one_object_on_stdout(place):
         assert read_manifest(place / run['folder'])['seed'] == 5
 
 
-def test_a_run_that_fails_says_why_and_the_others_go_on(place):
+def test_a_failed_run_reports_its_cause_and_the_others_continue(place):
     result = bosphorus('run', 'learning.yaml', '--no-report')
     assert result.exit_code == 1
     warning, *ended = result.stderr.splitlines()
@@ -252,14 +252,14 @@ def test_a_folder_is_checked_as_a_whole(course):
     )
 
 
-def test_a_folder_without_scenarios_is_refused(place):
+def test_a_folder_without_scenarios_is_rejected(place):
     (place / 'empty').mkdir()
     result = bosphorus('run', 'empty')
     assert (result.exit_code, 'no scenario files' in result.stderr) == (2, True)
 
 
 @pytest.mark.slow
-def test_a_report_is_rebuilt_to_the_byte(place):
+def test_a_rebuilt_report_is_byte_identical(place):
     result = bosphorus('run', 'small.yaml', '--seed', 1, '--json')
     assert json.loads(result.stdout)['report'] == 'runs/small/report.html'
     first = (place / 'runs' / 'small' / 'report.html').read_bytes()
@@ -305,7 +305,7 @@ BOSPHORUS = {'topologies': {'pair': pair}}
 
 
 @pytest.mark.slow
-def test_the_command_in_a_report_repeats_a_run_that_used_a_plug_in(place, monkeypatch):
+def test_the_command_in_a_report_repeats_a_run_that_used_a_plugin(place, monkeypatch):
     (place / 'pair.py').write_text(PLUGIN)
     words = ['run', 'small.yaml', '--set', 'cluster.topology=pair']
     result = bosphorus(*words)
@@ -320,7 +320,7 @@ def test_the_command_in_a_report_repeats_a_run_that_used_a_plug_in(place, monkey
 
 
 @pytest.mark.slow
-def test_two_processes_leave_what_one_does_plug_ins_included(place):
+def test_two_processes_write_the_same_files_as_one_with_plugins(place):
     (place / 'pair.py').write_text(PLUGIN)
     words = ['run', 'small.yaml', '--set', 'cluster.topology=pair', '--no-report']
     for jobs in (1, 2):
@@ -351,7 +351,7 @@ BOSPHORUS = {'topologies': {'quitting': quitting}, 'aggregation': {'leaving': le
 """
 
 
-def test_a_plug_in_that_calls_exit_is_told_of(place):
+def test_a_plugin_that_calls_exit_is_reported(place):
     (place / 'own.py').write_text(QUITTER)
     words = ['--plugin', 'own.py', '--set']
     result = bosphorus('check', 'small.yaml', *words, 'cluster.topology={quitting: {workers: 3}}')
@@ -365,7 +365,7 @@ def test_a_plug_in_that_calls_exit_is_told_of(place):
     assert 'own.py:12: exit(None) was called' in result.stderr
 
 
-def test_exhausted_memory_fails_a_run_with_what_helps(place, monkeypatch):
+def test_exhausted_memory_fails_a_run_with_a_remedy(place, monkeypatch):
     monkeypatch.setattr('simulator.sweep.single_job.free_memory', lambda: 0.0)
     words = ['--no-report', '--set', 'stop.rounds=1000000', '--set', 'cluster.faults=[]']
     result = bosphorus('run', 'learning.yaml', *words)
@@ -378,7 +378,7 @@ def test_exhausted_memory_fails_a_run_with_what_helps(place, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.skipif(os.name != 'posix', reason='signals of POSIX')
-def test_ctrl_c_ends_with_130_and_what_was_recorded_reads_back(place, terminal):
+def test_ctrl_c_exits_with_130_and_leaves_readable_traces(place, terminal):
     command = [sys.executable, '-m', 'simulator', 'run', 'learning.yaml', '--jobs', '2']
     command += ['--set', 'stop.rounds=1000000', '--set', 'cluster.faults=[]', '--no-report']
     process = terminal(*command, stderr=subprocess.PIPE)
@@ -430,7 +430,7 @@ def test_a_search_comes_before_the_runs_that_are_compared(place):
 
 
 @pytest.mark.slow
-def test_a_search_begins_nothing_that_does_not_fit(place):
+def test_a_search_does_not_start_invalid_trials(place):
     kind = 'pipeline: {stages: 2}'
     over = '{training.pipeline.stages: [1, 3]}'
     text = SEARCH.replace('all_reduce: {algorithm: ring}', kind).replace('workers: 2', 'workers: 4')
@@ -452,7 +452,7 @@ def test_a_search_begins_nothing_that_does_not_fit(place):
 
 
 @pytest.mark.slow
-def test_people_are_told_of_quantities_that_are_not_read(place):
+def test_unused_link_attributes_are_reported(place):
     (place / 'net.csv').write_text('source,target,delay\na,b,5 ms\n')
     found = bosphorus(
         'run', 'small.yaml', '--set', 'cluster.topology={file: {path: net.csv}}', '--no-report'

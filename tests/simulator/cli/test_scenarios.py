@@ -23,7 +23,7 @@ def run(*arguments):
     return CliRunner().invoke(main, ['scenarios', *arguments])
 
 
-def test_all_are_listed_with_their_questions():
+def test_shipped_scenarios_are_listed_with_their_questions():
     questions = json.loads(run('--json').stdout)
     assert len(questions) == len(list(home().rglob('*.yaml')))
     assert next(iter(questions)) == 'quickstart'
@@ -33,13 +33,13 @@ def test_all_are_listed_with_their_questions():
 
 
 @pytest.mark.slow
-def test_a_name_that_is_no_file_is_a_shipped_scenario():
+def test_a_name_without_a_file_selects_a_shipped_scenario():
     assert {spec.scenario.name for spec in load('quickstart')} == {'quickstart'}
     assert locate_scenario(Path('graphs')) == home() / 'gossip' / 'graphs.yaml'
     assert CliRunner().invoke(main, ['check', 'quickstart']).exit_code == 0
 
 
-def test_a_folder_of_them_is_run_by_its_name():
+def test_a_folder_of_shipped_scenarios_runs_by_name():
     found = sections(Path('course'))
     assert found[0].title == 'A course on distributed deep learning'
     names = {str(file) for section in found for file in section.files}
@@ -48,7 +48,7 @@ def test_a_folder_of_them_is_run_by_its_name():
     )
 
 
-def test_a_file_wins():
+def test_a_local_file_overrides_a_shipped_scenario():
     text = list_shipped()['collectives/master'].read_text().replace('name: ', 'name: my-')
     Path('quickstart').write_text(text)
     assert load('quickstart')[0].scenario.name.startswith('my-')
@@ -65,7 +65,7 @@ def test_a_file_wins():
         ('missing.yaml', 'No such file'),
     ],
 )
-def test_names_that_lead_nowhere(name, words):
+def test_unknown_scenario_names_are_rejected(name, words):
     with pytest.raises(ScenarioError, match=words):
         load(name)
 
@@ -79,7 +79,7 @@ def test_the_command_in_the_guide_to_extending_copies_every_template_that_it_loa
     assert templates <= {file.stem for file in Path('scenarios/own').glob('*.py')}
 
 
-def test_a_copy_is_there_to_be_changed():
+def test_a_shipped_scenario_can_be_copied_for_editing():
     assert run('copy', 'own_algorithms').stdout.split() == [
         'scenarios/tutorial/own_algorithms.yaml',
         'scenarios/tutorial/own_algorithms.py',

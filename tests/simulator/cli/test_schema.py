@@ -27,7 +27,7 @@ def test_every_shipped_scenario_names_the_schema_first_unless_it_needs_a_plugin(
 
 
 @pytest.mark.slow
-def test_plugins_are_completed_too(tmp_path):
+def test_schema_includes_plugin_components(tmp_path):
     plugin = tmp_path / 'mine.py'
     plugin.write_text(
         'def mine(vectors, *, radius: float):\n'

@@ -32,7 +32,7 @@ def working_folder(tmp_path, monkeypatch):
         ('new ru', ['plain,rule']),
     ],
 )
-def test_candidates(line, expected):
+def test_shell_completion_offers_the_expected_candidates(line, expected):
     environment = {
         '_BOSPHORUS_COMPLETE': 'bash_complete',
         'COMP_WORDS': f'bosphorus {line}',

@@ -43,7 +43,7 @@ def test_too_many_variants_are_named(place):
 
 
 @pytest.mark.slow
-def test_those_named_are_drawn_side_by_side(place, tmp_path):
+def test_selected_variants_are_shown_side_by_side(place, tmp_path):
     """What `watch` and `export --gif` ask for, where there are too many, both take."""
     folder = place / 'of two words'  # which a shell takes for three
     folder.mkdir()

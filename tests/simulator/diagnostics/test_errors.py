@@ -13,7 +13,7 @@ def test_every_error_belongs_to_the_family():
     assert all(issubclass(error, BosphorusError) for error in raised)
 
 
-def test_problems_are_told_in_the_order_of_the_file_and_once():
+def test_problems_are_listed_once_in_file_order():
     late = Problem('late', 'seed', 'a.yaml', 10, 1)
     early = Problem('early', 'stop', 'a.yaml', 9, 5)
     assert str(ScenarioError([late, early, late])) == (
@@ -21,7 +21,7 @@ def test_problems_are_told_in_the_order_of_the_file_and_once():
     )
 
 
-def test_a_text_is_one_problem():
+def test_a_string_becomes_a_single_problem():
     assert str(ScenarioError('too big')) == 'error: too big'
 
 
@@ -39,7 +39,7 @@ def test_problems_survive_pickling():
         ('mnist', '. Valid names: digits, link, moons, topology.'),
     ],
 )
-def test_hints(word, hint):
+def test_hints_suggest_close_names(word, hint):
     assert did_you_mean(word, ['topology', 'link', 'moons', 'digits']) == hint
 
 

@@ -12,7 +12,7 @@ from simulator.host import memory
 from simulator.learning.data.files import archive
 
 
-def test_the_least_of_all_limits_counts(tmp_path, monkeypatch):
+def test_the_smallest_memory_limit_applies(tmp_path, monkeypatch):
     monkeypatch.setattr(memory, '_GROUPS', tmp_path)
     free = memory.free_memory()
     assert 0 < free <= memory.total_memory()
@@ -25,14 +25,14 @@ def test_the_least_of_all_limits_counts(tmp_path, monkeypatch):
 
 
 @pytest.mark.skipif(not sys.platform.startswith('linux'), reason='limits of Linux')
-def test_the_limit_of_the_process_is_known():
+def test_the_process_memory_limit_is_detected():
     code = 'from simulator.host.memory import free_memory as f, total_memory as t; print(f() < t())'
     command = f'ulimit -v 1000000; exec {sys.executable} -c "{code}; print(t())"'
     done = subprocess.run(['sh', '-c', command], capture_output=True, text=True, check=True)
     assert done.stdout.split() == ['True', str(1_000_000 * 1024)]
 
 
-def test_a_file_larger_than_memory_is_refused_unread(tmp_path):
+def test_a_file_larger_than_memory_is_rejected_unread(tmp_path):
     file = tmp_path / 'large.csv'
     file.touch()
     os.truncate(file, 2**42)  # without a byte on disk
@@ -42,7 +42,7 @@ def test_a_file_larger_than_memory_is_refused_unread(tmp_path):
         read_bytes(str(file), DataError)
 
 
-def test_an_archive_that_unpacks_to_more_than_memory_is_refused(monkeypatch, tmp_path):
+def test_an_archive_that_unpacks_to_more_than_memory_is_rejected(monkeypatch, tmp_path):
     import numpy as np
 
     np.savez_compressed(tmp_path / 'zeros.npz', inputs=np.zeros(2 * 10**7))

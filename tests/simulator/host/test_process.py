@@ -126,7 +126,7 @@ def check_load_and_report(out):
         pytest.param(check_load_and_report, marks=pytest.mark.slow),
     ],
 )
-def test_process_is_unchanged(use, tmp_path):
+def test_a_run_leaves_process_settings_unchanged(use, tmp_path):
     use(subfolder(tmp_path, 'first'))  # importing a library may add warning filters
     with threadpool_limits(2):
         before, threads = snapshot(), library_threads()
@@ -217,7 +217,7 @@ def test_library_loaded_during_a_run_gets_its_usual_threads():
 @pytest.mark.parametrize(
     'overrides', [{'learning.backend': 'torch'}, {'learning.model': 'dropout_net'}]
 )
-def test_pytorch_is_unchanged(overrides, tmp_path):
+def test_a_run_leaves_pytorch_settings_unchanged(overrides, tmp_path):
     torch = pytest.importorskip('torch')
     cudnn, seen = torch.backends.cudnn, set()
 

@@ -67,15 +67,15 @@ def changed(tmp_path):
         ),
     ],
 )
-def test_what_an_edit_changes(changed, old, new, which):
+def test_an_edit_changes_only_the_hashes_of_dependent_components(changed, old, new, which):
     assert changed(old, new) == which
 
 
-def test_who_may_reach_everything_depends_on_everything(changed):
+def test_dynamic_global_access_depends_on_every_global(changed):
     text = TEXT.replace('vectors[OTHER]', "vectors[globals()['OT' + 'HER']]")
     assert changed('OTHER = 4', 'OTHER = 5', text) == 'second'
 
 
-def test_a_dict_that_is_not_written_out_counts_whole(changed):
+def test_a_computed_dict_is_hashed_as_a_whole(changed):
     text = TEXT.replace('BOSPHORUS = {', 'def table(): return {') + '\nBOSPHORUS = table()\n'
     assert changed('OTHER = 4', 'OTHER = 5', text) == 'first second third'

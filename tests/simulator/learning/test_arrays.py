@@ -26,7 +26,7 @@ def test_freed_memory_is_used_again():
 
 
 @given(st.integers(0, 50), st.floats(0, 3 * CACHE))
-def test_chunks_cover_all_in_order_and_fit_the_cache(count, bytes_each):
+def test_chunks_cover_all_items_in_order_and_fit_the_cache(count, bytes_each):
     found = list(chunks(count, bytes_each))
     assert [i for part in found for i in range(part.start, part.stop)] == list(range(count))
     sizes = [part.stop - part.start for part in found]

@@ -20,7 +20,7 @@ def draw_image(shape=(1, 7, 5), seed=0):
 
 
 @given(down=st.integers(-6, 6), across=st.integers(-4, 4))
-def test_whole_pixels_are_moved_as_they_are(down, across):
+def test_integer_shifts_preserve_pixel_values(down, across):
     image = draw_image()
     moved = warp_images(image, 0 * ONE, ONE, np.array([[down, across]]))[0]
     room = np.zeros((19, 13), np.float32)
@@ -29,7 +29,7 @@ def test_whole_pixels_are_moved_as_they_are(down, across):
 
 
 @pytest.mark.parametrize(('quarters', 'shape'), [(1, (1, 6, 6)), (2, (1, 7, 5)), (3, (1, 5, 5, 2))])
-def test_a_right_angle_turns_an_image_like_its_array(quarters, shape):
+def test_a_right_angle_rotation_matches_the_rotated_array(quarters, shape):
     image = draw_image(shape)
     turned = warp_images(image, quarters * np.pi / 2 * ONE, ONE, np.zeros((1, 2)))
     assert turned[0] == pytest.approx(np.rot90(image[0], quarters), abs=1e-5)
@@ -37,7 +37,7 @@ def test_a_right_angle_turns_an_image_like_its_array(quarters, shape):
 
 @given(st.floats(0.8, 2))
 @settings(max_examples=20)
-def test_resizing_keeps_an_even_brightness_and_its_middle(scale):
+def test_resizing_preserves_uniform_brightness_and_the_center(scale):
     image = np.zeros((1, 41, 41), np.float32)
     image[0, 15:26, 15:26] = 1
     mass = warp_images(image, 0 * ONE, scale * ONE, np.zeros((1, 2)))[0]
@@ -46,7 +46,7 @@ def test_resizing_keeps_an_even_brightness_and_its_middle(scale):
     assert (mass.sum(axis=1) * rows).sum() / mass.sum() == pytest.approx(20, abs=1e-3)
 
 
-def test_copies_go_to_who_has_the_originals():
+def test_augmented_copies_go_to_the_worker_with_the_originals():
     how = Augmentation(copies=2, shift=1, rotate=10, resize=0.1)
     data, parts = digits(), [np.arange(0, 1442, 2), np.arange(1, 1442, 2)]
     more, shards = augment_shards(data, parts, how, np.random.default_rng(1))
@@ -59,14 +59,14 @@ def test_copies_go_to_who_has_the_originals():
     assert np.abs(more.train.inputs[1442:] - np.tile(data.train.inputs, (2, 1, 1))).mean() < 0.2
 
 
-def test_what_is_no_image_is_refused():
+def test_non_image_inputs_are_rejected():
     with pytest.raises(DataError, match='augmentation: Expected images'):
         Learning.draw(
             blobs, iid, linear, workers=2, seeds=Seeds(1), augmentation=Augmentation(shift=1)
         )
 
 
-def test_samples_for_validation_are_neither_varied_nor_trained_on():
+def test_validation_samples_are_neither_augmented_nor_trained_on():
     learning = Learning.draw(
         digits,
         iid,

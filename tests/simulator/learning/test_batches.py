@@ -20,13 +20,13 @@ def test_a_pass_uses_each_sample_once(held, size, passes):
         assert (np.sort(drawn[start : start + held]) == shard).all()
 
 
-def test_each_pass_has_an_order_of_its_own():
+def test_each_epoch_has_a_different_order():
     passes = stream(range(20), 20).take(3)
     assert not (passes[0] == passes[1]).all()
     assert not (passes[1] == passes[2]).all()
 
 
-def test_a_small_shard_is_drawn_from_with_replacement():
+def test_a_small_shard_is_sampled_with_replacement():
     batches = stream([4, 8, 15], 32)
     drawn = batches.take(200)
     assert drawn.shape == (200, 32)
@@ -35,20 +35,20 @@ def test_a_small_shard_is_drawn_from_with_replacement():
     assert (np.abs(counts / drawn.size - 1 / 3) < 0.02).all()
 
 
-def test_the_whole_shard_needs_no_draws():
+def test_a_full_batch_uses_no_randomness():
     batches = stream([4, 8, 15], None)
     assert batches.size == 3
     assert batches.take(2).tolist() == [[4, 8, 15]] * 2
 
 
 @pytest.mark.parametrize('size', [3, 10, 16, None])
-def test_one_by_one_or_many_at_once_is_the_same(size):
+def test_single_and_bulk_requests_give_the_same_batches(size):
     one, many = stream(range(10), size), stream(range(10), size)
     assert (np.stack([next(one) for _ in range(7)]) == many.take(7)).all()
     assert (next(one) == next(many)).all()
 
 
-def test_what_is_handed_out_stays_as_it_was():
+def test_returned_batches_are_not_modified_later():
     batches = stream(range(10), 4)
     first = next(batches)
     kept = first.copy()

@@ -26,7 +26,7 @@ def softmax(outputs):
     return shares / shares.sum(axis=-1, keepdims=True)
 
 
-def test_training_targets_are_what_the_teacher_says_and_test_labels_stay():
+def test_training_targets_come_from_the_teacher_and_test_labels_are_kept():
     data, teacher = digits(), mlp(DIGITS)
     parameters = teacher.init(RNG)
     told, _ = prepare_distillation(data, linear(DIGITS), teacher, parameters, temperature=3.0)
@@ -35,7 +35,7 @@ def test_training_targets_are_what_the_teacher_says_and_test_labels_stay():
     assert (told.test.targets == data.test.targets).all()
 
 
-def test_a_student_that_says_what_the_teacher_says_has_nothing_to_learn():
+def test_a_student_that_matches_its_teacher_has_zero_gradient():
     data, model = digits(), linear(DIGITS)
     parameters = model.init(RNG)
     told, student = prepare_distillation(data, model, model, parameters, temperature=2.0)
@@ -47,7 +47,7 @@ def test_a_student_that_says_what_the_teacher_says_has_nothing_to_learn():
 
 
 @pytest.mark.parametrize('temperature', [0.5, 1.0, 4.0])
-def test_the_tempered_loss_has_these_slopes(temperature):
+def test_tempered_loss_has_the_expected_gradient(temperature):
     loss = distillation_loss(temperature)
     outputs, wanted = RNG.standard_normal((1, 2, 5)), softmax(RNG.standard_normal((1, 2, 5)))
     way = RNG.standard_normal(outputs.shape)
@@ -56,7 +56,7 @@ def test_the_tempered_loss_has_these_slopes(temperature):
     assert (ahead - behind) / 2e-6 == pytest.approx((slopes * way).sum(axis=-1), rel=1e-6)
 
 
-def test_at_high_temperature_the_slope_is_that_of_squared_differences():
+def test_high_temperature_gradient_matches_squared_error():
     outputs, wanted = RNG.standard_normal((2, 1, 1, 6))
     wanted -= wanted.mean()
     outputs -= outputs.mean()
@@ -64,7 +64,7 @@ def test_at_high_temperature_the_slope_is_that_of_squared_differences():
     assert slopes == pytest.approx((outputs - wanted) / 6, abs=1e-3)
 
 
-def test_steps_without_a_target_stay_without(tmp_path):
+def test_steps_without_a_target_get_no_teacher_target(tmp_path):
     (tmp_path / 'short.txt').write_text('the last window has less than 50 letters. ' * 20)
     data = DATA['text'](RNG, path=str(tmp_path / 'short.txt'), length=50)
     model = transformer(data.task, width=8)
@@ -79,7 +79,7 @@ def test_steps_without_a_target_stay_without(tmp_path):
     assert np.isfinite(found.gradients).all()
 
 
-def test_counts_have_no_teacher():
+def test_ngram_models_cannot_be_distilled():
     data = DATA['text'](RNG, samples=50, vocabulary=20)
     model = ngram(data.task, n=1)
     with pytest.raises(DataError, match='requires a built-in neural network'):
@@ -94,7 +94,7 @@ def learning_of(model):
     return Learning.draw(digits, iid, model, workers=1, seeds=Seeds(0))
 
 
-def test_layers_that_fit_are_taken_and_the_others_drawn():
+def test_matching_layers_are_loaded_and_the_others_initialized():
     old = mlp(DIGITS, hidden=[20, 7])
     held = kept(old, RNG.standard_normal(old.dimension).astype(np.float32))
     learning = learning_of(lambda task: mlp(task, hidden=[20, 9]))
@@ -107,7 +107,7 @@ def test_layers_that_fit_are_taken_and_the_others_drawn():
     assert (learning.initial[place.stop :] == drawn[place.stop :]).all()
 
 
-def test_a_model_of_the_same_size_is_not_the_same_model():
+def test_equal_parameter_counts_do_not_make_models_compatible():
     old = mlp(Task((9,), 10), hidden=[20])
     same_size = mlp(DIGITS, hidden=[20])
     held = kept(old, np.zeros(same_size.dimension, np.float32))
@@ -115,21 +115,21 @@ def test_a_model_of_the_same_size_is_not_the_same_model():
         learning_of(lambda task: mlp(task, hidden=[20])).start_from(held)
 
 
-def test_a_model_without_a_common_layer_is_refused():
+def test_a_model_without_a_common_layer_is_rejected():
     old = mlp(Task((9,), 3), hidden=[4])
     held = kept(old, old.init(RNG))
     with pytest.raises(DataError, match='no layer in common'):
         learning_of(linear).start_from(held, fitting=True)
 
 
-def test_words_keep_their_numbers():
+def test_a_different_vocabulary_is_rejected():
     check_vocabulary(('a', 'b'), {'vocabulary': np.array(['a', 'b'])})
     check_vocabulary(('a', 'b'), {})
     with pytest.raises(DataError, match='different vocabulary'):
         check_vocabulary(('a', 'b'), {'vocabulary': np.array(['b', 'a'])})
 
 
-def test_a_plain_cross_entropy_takes_labels_and_shares_alike():
+def test_cross_entropy_accepts_hard_and_soft_labels():
     outputs, labels = RNG.standard_normal((1, 4, 3)), np.array([[0, 2, 1, 1]])
     assert CROSS_ENTROPY.values(outputs, np.eye(3)[labels]) == pytest.approx(
         CROSS_ENTROPY.values(outputs, labels)

@@ -18,7 +18,7 @@ def run(out, **learning):
 
 
 @pytest.mark.slow
-def test_it_limits_the_forward_passes_and_keeps_the_loss(tmp_path, monkeypatch):
+def test_evaluation_batch_size_limits_forward_passes_and_keeps_the_loss(tmp_path, monkeypatch):
     expected, sizes, predict = run(tmp_path), set(), Network._predict
 
     def watched(self, parameters, samples, running):

@@ -20,11 +20,11 @@ def partitioned(partition, workers, seed=0, **options):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('workers', [2, 10, 500])
-def test_random_parts_are_alike(workers):
+def test_iid_partitions_show_no_heterogeneity(workers):
     assert not any(is_heterogeneous(*partitioned('iid', workers, seed)) for seed in range(5))
 
 
-def test_augmented_copies_are_no_evidence():
+def test_augmented_copies_do_not_count_as_heterogeneity():
     assert not is_heterogeneous(*partitioned('iid', 10, augmentation=Augmentation(copies=5)))
 
 

@@ -39,7 +39,7 @@ def read(tmp_path):
     return read_config
 
 
-def test_published_parameter_counts(read):
+def test_parameter_counts_match_the_published_ones(read):
     assert read(GPT2).parameters == 124_439_808
     assert read(LLAMA3_8B).parameters == transformers.llama3_8b().parameters == 8_030_261_248
     assert transformers.llama3_70b().parameters == 70_553_706_496
@@ -57,7 +57,7 @@ def test_published_parameter_counts(read):
         ({'model_type': 'gemma3_text', 'sliding_window': 512}, (512, 27)),
     ],
 )
-def test_sliding_windows(read, change, expected):
+def test_sliding_windows_are_read_from_the_config(read, change, expected):
     model = read(LLAMA3_8B | change).architecture
     assert (model.window, model.window_layers) == expected
 

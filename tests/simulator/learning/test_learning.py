@@ -16,7 +16,7 @@ def draw(seed=7, workers=4, model=linear, **options):
     return Learning.draw(digits, iid, model, workers=workers, seeds=Seeds(seed), **options)
 
 
-def test_one_seed_gives_one_course_of_events():
+def test_the_same_seed_gives_the_same_training():
     one, same, other = draw(1), draw(1), draw(2)
     assert (one.initial == same.initial).all()
     assert not (one.initial == other.initial).all()
@@ -36,14 +36,14 @@ def test_a_worker_s_batches_do_not_depend_on_the_others():
 @pytest.mark.parametrize(
     ('model', 'batch'), [(linear, 32), (partial(mlp, hidden=[16], dropout=0.5), None)]
 )
-def test_workers_with_the_same_samples_do_not_draw_alike(model, batch):
+def test_workers_with_the_same_samples_get_different_batches(model, batch):
     """Neither batches nor, where a batch is all there is, the units that dropout leaves out."""
     learning = Learning.draw(digits, shared, model, workers=2, seeds=Seeds(7), batch=batch)
     one, other = (learning.request(worker, learning.initial) for worker in range(2))
     assert (one.value != other.value).any()
 
 
-def test_the_figures_a_simulation_asks_for():
+def test_learning_reports_sizes_and_flops():
     learning = draw(batch=16)
     assert learning.samples_per_epoch == 1442
     assert learning.batch(3) == 16
@@ -68,7 +68,7 @@ def test_local_steps_draw_the_batches_that_gradients_would():
     assert (walking.request_steps(1, walking.initial, 5, descent).value == parameters).all()
 
 
-def test_an_mlp_learns_the_digits_from_workers_of_different_kinds():
+def test_an_mlp_learns_digits_from_heterogeneous_workers():
     learning = Learning.draw(
         digits, partial(dirichlet, alpha=0.5), partial(mlp, hidden=[64]), workers=8, seeds=Seeds(3)
     )
@@ -109,6 +109,6 @@ def test_batch_normalized_models_are_evaluated_with_running_statistics():
     assert learning.statistics() == pytest.approx(mean, rel=1e-6)
 
 
-def test_one_size_of_batches_or_none():
+def test_common_batch_size_is_none_if_workers_differ():
     assert draw(batch=16).common_batch == 16
     assert draw(batch=[16, 8, 16, 16]).common_batch is None

@@ -38,7 +38,7 @@ def test_a_worker_takes_three_kilobytes_and_its_gradient():
 
 
 @pytest.mark.parametrize('model', [mlp, cnn])
-def test_computing_takes_a_cacheful_whatever_the_number_of_workers(model):
+def test_working_memory_is_cache_sized_for_any_number_of_workers(model):
     for workers in (20, 120):
         learning = Learning.draw(digits, few_each, model, workers=workers, seeds=Seeds(0))
         pending = [learning.request(worker, learning.initial) for worker in range(workers)]

@@ -26,13 +26,13 @@ def shares(parts):
     return counts / counts.sum(axis=1, keepdims=True)
 
 
-def test_iid_parts_are_equal_and_alike():
+def test_iid_partitions_have_equal_sizes_and_class_proportions():
     parts = iid(np.random.default_rng(0), LABELS, 7)
     assert {len(part) for part in parts} == {142, 143}
     assert np.abs(shares(parts) - 0.1).max() < 0.1
 
 
-def test_dirichlet_goes_from_one_kind_each_to_iid():
+def test_dirichlet_ranges_from_one_class_per_worker_to_iid():
     lopsided = [
         shares(dirichlet(np.random.default_rng(3), LABELS, 5, alpha=alpha)).max(axis=1).mean()
         for alpha in (0.1, 1.0, 1000.0)
@@ -40,7 +40,7 @@ def test_dirichlet_goes_from_one_kind_each_to_iid():
     assert lopsided[0] > 0.4 > lopsided[1] > 0.2 > lopsided[2]
 
 
-def test_dirichlet_proportions_have_the_law_s_variance():
+def test_dirichlet_proportions_have_the_theoretical_variance():
     # one share of a class is Beta(alpha, (m-1) alpha)
     drawn = [
         np.isin(np.arange(100), dirichlet(np.random.default_rng(s), LABELS, 4, alpha=2.0)[0]).mean()
@@ -55,7 +55,7 @@ def test_dirichlet_redraws_rather_than_leave_a_worker_empty():
         assert all(map(len, dirichlet(np.random.default_rng(seed), LABELS, 8, alpha=0.1)))
 
 
-def test_dirichlet_gives_up_with_advice():
+def test_dirichlet_fails_with_advice_after_too_many_attempts():
     with pytest.raises(DataError, match=r'`alpha: 0.01` .* 90 workers .* increase `alpha`'):
         dirichlet(np.random.default_rng(0), LABELS, 90, alpha=0.01)
 
@@ -68,7 +68,7 @@ def test_a_worker_with_two_shards_sees_at_most_two_classes_of_equal_ones():
 
 @pytest.mark.parametrize('gamma', [0.0, 0.1, 0.5, 0.9, 1.0])
 @pytest.mark.parametrize('workers', [3, 7, 10])
-def test_gamma_of_a_worker_s_samples_are_like_everybody_s(gamma, workers):
+def test_gamma_similarity_makes_that_fraction_of_samples_iid(gamma, workers):
     parts = gamma_similarity(np.random.default_rng(0), LABELS, workers, gamma=gamma)
     assert max(map(len, parts)) - min(map(len, parts)) <= 2
     if gamma == 1:
@@ -81,13 +81,13 @@ def test_gamma_of_a_worker_s_samples_are_like_everybody_s(gamma, workers):
 
 
 @pytest.mark.parametrize('gamma', [0.2, 0.5, 0.8])
-def test_gamma_is_the_share_that_is_dealt_evenly(gamma):
+def test_gamma_is_the_fraction_that_is_partitioned_evenly(gamma):
     parts = gamma_similarity(np.random.default_rng(0), LABELS, 10, gamma=gamma)
     own = shares(parts).diagonal().mean()  # of the class that is the worker's in the sorted rest
     assert own == pytest.approx(0.1 * gamma + 1 - gamma, abs=0.05)
 
 
-def test_groups_share_what_is_sorted():
+def test_gamma_similarity_groups_share_the_sorted_samples():
     parts = gamma_similarity(np.random.default_rng(0), LABELS, 5, gamma=0.0, groups=2)
     seen = shares(parts) > 0.1
     assert (seen[:3] == [True] * 5 + [False] * 5).all()
@@ -97,7 +97,7 @@ def test_groups_share_what_is_sorted():
         gamma_similarity(np.random.default_rng(0), LABELS, 5, gamma=0.0, groups=6)
 
 
-def test_the_next_largest_group_goes_to_who_has_the_fewest_samples():
+def test_the_next_largest_group_goes_to_the_smallest_worker():
     hospitals = np.repeat(list('abcd'), [5, 3, 2, 1])
     parts = column(np.random.default_rng(0), {'hospital': hospitals}, 2, name='hospital')
     assert [''.join(np.unique(hospitals[part])) for part in parts] == ['ad', 'bc']
@@ -109,7 +109,7 @@ def test_few_samples_leave_no_worker_empty():
         assert all(map(len, parts))
 
 
-def test_quantities_differ_but_kinds_do_not():
+def test_quantity_skew_changes_sizes_but_not_class_proportions():
     parts = quantity(np.random.default_rng(1), LABELS, 5, alpha=0.5)
     sizes = np.array([len(part) for part in parts])
     assert sizes.max() > 3 * sizes.min()
@@ -122,7 +122,7 @@ def test_quantities_differ_but_kinds_do_not():
 @pytest.mark.parametrize(
     'cut', [lambda *a: dirichlet(*a, alpha=1.0), shards, lambda *a: gamma_similarity(*a, gamma=0)]
 )
-def test_values_have_no_classes_to_part_by(cut):
+def test_class_partitions_reject_regression_targets(cut):
     with pytest.raises(DataError, match='Use `iid`'):
         cut(np.random.default_rng(0), np.zeros((30, 1)), 3)
 

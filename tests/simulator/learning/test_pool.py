@@ -43,7 +43,7 @@ requests = st.lists(
 @pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(requests, st.integers(0, 2**32), st.data())
-def test_whatever_is_asked_together_each_answer_is_bitwise_a_lone_worker_s(asked, seed, data):
+def test_batched_requests_match_single_worker_results_bitwise(asked, seed, data):
     rng = np.random.default_rng(seed)
     pool = GradientPool(MODEL, DIGITS.train)
     handles, expected = [], []
@@ -59,7 +59,7 @@ def test_whatever_is_asked_together_each_answer_is_bitwise_a_lone_worker_s(asked
         assert (handle.value == gradient).all()
 
 
-def test_nothing_is_computed_before_somebody_asks(pool):
+def test_gradients_are_computed_lazily(pool):
     handles = [pool.request(worker, POINTS[0], np.arange(4)) for worker in range(5)]
     assert len(pool) == 5
     assert all(handle.result is None for handle in handles)
@@ -68,7 +68,7 @@ def test_nothing_is_computed_before_somebody_asks(pool):
     assert all(handle.result is not None for handle in handles)
 
 
-def test_what_is_dropped_is_not_computed(pool):
+def test_dropped_requests_are_not_computed(pool):
     kept = pool.request(0, POINTS[0], np.arange(4))
     dropped = pool.request(1, POINTS[0], np.array([10**9]))  # would fail
     del dropped
@@ -76,14 +76,14 @@ def test_what_is_dropped_is_not_computed(pool):
     assert kept.loss > 0
 
 
-def test_parameters_are_those_of_the_time_of_asking(pool):
+def test_a_request_uses_the_parameters_at_request_time(pool):
     parameters = POINTS[0].copy()
     handle = pool.request(0, parameters, np.arange(8))
     parameters += 1
     assert (handle.value == alone(POINTS[0], np.arange(8))[1]).all()
 
 
-def test_a_frozen_vector_is_shared_and_let_go(pool):
+def test_a_frozen_vector_is_shared_and_released(pool):
     handles = [pool.request(worker, POINTS[1], np.arange(4)) for worker in range(3)]
     assert all(handle.request.parameters is POINTS[1] for handle in handles)
     values = [handle.value for handle in handles]
@@ -138,7 +138,7 @@ def test_gradients_and_steps_may_be_in_flight_together(pool):
     assert (step.value == POINTS[0] - np.float32(0.1) * gradient.value).all()
 
 
-def test_another_model_has_a_pool_of_its_own():
+def test_each_model_has_a_separate_pool():
     pool = GradientPool(linear(DIGITS.task), DIGITS.train)
     assert pool.request(0, np.zeros(650, np.float32), np.arange(5)).loss == pytest.approx(
         np.log(10)
@@ -153,7 +153,7 @@ def ask_normalized(pool, worker, seed):
     return pool.request(worker, NORMALIZED.init(np.random.default_rng(0)), batch)
 
 
-def test_running_statistics_follow_the_batches_that_were_looked_at():
+def test_running_statistics_follow_the_evaluated_batches():
     pool = GradientPool(NORMALIZED, DIGITS.train)
     assert (pool.running(0) == NORMALIZED.statistics).all()
     first, unseen, second = (ask_normalized(pool, 0, seed) for seed in range(3))

@@ -34,7 +34,7 @@ def test_units_that_never_fire_are_dead():
     assert found == {'dead_units/3-relu': 0.25, 'dead_units': 0.25}
 
 
-def test_a_map_that_says_the_same_everywhere_is_dead():
+def test_a_constant_feature_map_is_dead():
     learning = draw(partial(cnn, maps=[4, 2]))
     parameters = learning.initial.copy()
     bias = learning.model.layers[1].arrays['bias'].place
@@ -45,7 +45,7 @@ def test_a_map_that_says_the_same_everywhere_is_dead():
 
 
 @pytest.mark.parametrize('model', [linear, partial(mlp, hidden=[8, 8], batch_norm=True), cnn])
-def test_the_norms_of_layers_make_that_of_the_gradient(model):
+def test_layer_norms_combine_to_the_gradient_norm(model):
     learning = draw(model)
     found = look(learning, learning.initial, 'gradient_norms')
     whole = found.pop('gradient_norm')
@@ -58,7 +58,7 @@ def test_the_norms_of_layers_make_that_of_the_gradient(model):
     assert whole == pytest.approx(np.linalg.norm(gradients), rel=1e-5)
 
 
-def test_a_look_draws_nothing_from_the_workers_and_is_the_same_again():
+def test_probing_is_repeatable_and_leaves_worker_streams_unchanged():
     learning = draw(partial(mlp, hidden=[8], dropout=0.5))
     probe = Probe(learning, ['gradient_norms'], np.random.default_rng(0))
     assert dict(probe(learning.initial)) == dict(probe(learning.initial))
@@ -76,7 +76,7 @@ def test_without_hidden_units_none_can_be_dead():
         Probe(draw(linear), ['dead_units'], np.random.default_rng(0))
 
 
-def test_grams_counted_and_never_seen():
+def test_probe_reports_counted_and_unseen_ngrams():
     data = partial(DATA['text'], samples=60, vocabulary=20)
     learning = Learning.draw(data, iid, partial(ngram, n=2), workers=1, seeds=Seeds(0))
     empty = look(learning, learning.initial, 'grams')
@@ -93,6 +93,6 @@ def test_grams_counted_and_never_seen():
     assert 0 < found['unseen_grams/1-gram'] + found['unseen_grams'] < 0.5
 
 
-def test_what_counts_no_grams_has_none():
+def test_other_models_have_no_ngram_metrics():
     with pytest.raises(DataError, match='does not count n-grams'):
         Probe(draw(linear), ['grams'], np.random.default_rng(0))

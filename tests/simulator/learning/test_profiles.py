@@ -63,30 +63,30 @@ LLAMA = {
 
 
 @pytest.mark.parametrize(('name', 'parameters'), PARAMETERS.items())
-def test_parameters_are_those_published(name, parameters):
+def test_parameter_counts_match_the_published_ones(name, parameters):
     assert PROFILES[name]().parameters == parameters
 
 
 @pytest.mark.parametrize(('name', 'billions'), ROUNDED.items())
-def test_parameters_are_those_published_but_for_rounding(name, billions):
+def test_parameter_counts_match_rounded_published_ones(name, billions):
     assert PROFILES[name]().parameters / 1e9 == pytest.approx(billions, rel=0.02)
 
 
-def test_all_large_models_are_looked_at():
+def test_every_profile_has_a_parameter_count_test():
     assert set(PROFILES) == {*PARAMETERS, *ROUNDED, 'size', 'mlp', 'transformer', 'huggingface'}
 
 
-def test_a_shape_is_the_model_it_describes():
+def test_a_shape_profile_matches_the_model_it_describes():
     assert PROFILES['transformer'](**LLAMA) == PROFILES['llama_7b']()
 
 
 @pytest.mark.parametrize(('name', 'pairs'), PAIRS.items())
-def test_operations_are_two_a_pair(name, pairs):
+def test_flops_are_twice_the_multiply_adds(name, pairs):
     assert PROFILES[name]().flops == pytest.approx(2e9 * pairs, rel=2e-3)
 
 
 @pytest.mark.parametrize('name', [name for name in PARAMETERS if name[:3] in ('gpt', 'lla')])
-def test_operations_of_a_token_are_those_of_its_parameters_and_of_attention(name):
+def test_flops_per_token_cover_parameters_and_attention(name):
     """Chowdhery et al. 2022, appendix B: 2 N + 4 L S h forward, embeddings looked up aside."""
     profile = PROFILES[name]()
     tokens, blocks = profile.inputs, len(profile.layers) - 2
@@ -97,7 +97,7 @@ def test_operations_of_a_token_are_those_of_its_parameters_and_of_attention(name
     assert profile.flops / tokens == pytest.approx(wanted, rel=0.01)
 
 
-def test_resnet_keeps_as_much_as_in_practice():
+def test_resnet_activation_memory_matches_practice():
     """About 22 GB for 256 images in single precision, before anything is freed."""
     assert 4 * 256 * PROFILES['resnet50']().kept == pytest.approx(22e9, rel=0.1)
 
@@ -109,7 +109,7 @@ SMALL = [(name, IMAGES) for name in ('linear', 'mlp', 'cnn', 'rnn', 'lstm', 'gru
 @pytest.mark.parametrize(
     ('name', 'task'), [*SMALL, *((name, TEXT) for name in ('transformer', 'window_mlp', 'ngram'))]
 )
-def test_the_profile_of_a_small_model_adds_up_to_it(name, task):
+def test_the_profile_of_a_small_model_matches_its_totals(name, task):
     model = MODELS[name](task)
     profile = profile_of(model, task.inputs)
     assert profile.parameters == model.dimension

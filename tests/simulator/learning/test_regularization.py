@@ -39,17 +39,17 @@ def test_clipping_by_norm_keeps_the_direction():
     assert found == pytest.approx([0.00899964, 0.99995950], abs=1e-8)
 
 
-def test_clipping_by_value_does_not():
+def test_clipping_by_value_changes_the_direction():
     assert regularized([0.9, 100.0], clip_value=1.0).tolist() == [[0.9, 1]]
 
 
-def test_each_worker_is_clipped_by_itself():
+def test_each_worker_is_clipped_separately():
     ours = regularized([3.0, 4.0], [0.3, 0.4], [0.0, 0.0], clip_norm=1.0)
     assert ours == pytest.approx(np.array([[0.6, 0.8], [0.3, 0.4], [0, 0]]))
 
 
 @pytest.mark.parametrize('rules', [{'l1': 0.1}, {'l2': 0.3}, {'l1': 0.2, 'l2': 0.1}])
-def test_penalties_have_the_gradient_they_should(rules):
+def test_penalties_have_the_expected_gradient(rules):
     model = regularization(**rules).model(MODEL)
     gradients = model.losses_and_gradients(POINTS, INPUTS, LABELS).gradients
     way = np.random.default_rng(1).standard_normal(POINTS.shape)
@@ -60,7 +60,7 @@ def test_penalties_have_the_gradient_they_should(rules):
     assert (ahead - behind) / 2e-6 == pytest.approx((gradients * way).sum(axis=1), rel=1e-6)
 
 
-def test_penalties_are_for_weights_alone():
+def test_penalties_apply_only_to_weights():
     found = regularization(l1=0.1, l2=0.1).model(MODEL).losses_and_gradients(POINTS, INPUTS, LABELS)
     extra = found.gradients - PLAIN.gradients
     assert all((extra[:, place] == 0).all() for place in BIASES)
@@ -72,13 +72,13 @@ def model_loss(found):
     return found.losses.mean()
 
 
-def test_evaluation_bears_no_penalty():
+def test_evaluation_excludes_penalties():
     model = regularization(l2=1.0).model(MODEL)
     plain, same = (m.evaluate(POINTS, INPUTS[0], LABELS[0]) for m in (MODEL, model))
     assert (plain.loss == same.loss).all()
 
 
-def test_a_stack_is_regularized_bitwise_as_each_alone():
+def test_stacked_regularization_matches_single_workers_bitwise():
     model = regularization(l1=0.01, l2=0.1, clip_value=0.2, clip_norm=0.5).model(MODEL)
     points = POINTS.astype(np.float32)
     stack = model.losses_and_gradients(points, INPUTS, LABELS)
@@ -89,7 +89,7 @@ def test_a_stack_is_regularized_bitwise_as_each_alone():
         assert alone.gradients.dtype == np.float32
 
 
-def test_nothing_asked_nothing_done():
+def test_default_regularization_changes_nothing():
     rules = regularization()
     optimizer = OPTIMIZERS['sgd']()
     assert rules.model(MODEL) is MODEL

@@ -15,6 +15,6 @@ from simulator.registry import SCHEDULES
         ('inverse_sqrt', {'rounds': 4}, {0: 0.25, 3: 1, 15: 0.5, 63: 0.25}),
     ],
 )
-def test_factors_after_so_many_rounds(name, options, factors):
+def test_schedules_give_the_expected_factor_per_round(name, options, factors):
     schedule = SCHEDULES[name](**options)
     assert {done: schedule(done) for done in factors} == pytest.approx(factors)

@@ -94,6 +94,6 @@ EXPERTS |= {'experts': 4, 'top_k': 1}
         ({'profile': LLAMA, 'flops': '1 Gflop'}, {}, 'cannot hold frozen weights'),
     ],
 )
-def test_what_is_not_modeled_is_rejected(tmp_path, simulate_as, options, message):
+def test_unmodeled_lora_settings_are_rejected(tmp_path, simulate_as, options, message):
     with pytest.raises(ScenarioError, match=message):
         run(tmp_path, simulate_as, **options)

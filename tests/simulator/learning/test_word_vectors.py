@@ -20,28 +20,28 @@ VECTORS = np.array(
 NEXT = Task((6,), 7, tokens=7, steps=6, causal=True)
 
 
-def test_nearest_is_by_angle_whatever_the_length():
+def test_nearest_words_use_cosine_similarity():
     words = WordVectors(NAMES, VECTORS)
     assert words.nearest('king', 1) == [('man', pytest.approx(1.0))]
     longer = WordVectors(NAMES, VECTORS * np.arange(1, 8)[:, None])
     assert [w for w, _ in longer.nearest('king')] == [w for w, _ in words.nearest('king')]
 
 
-def test_marks_and_the_words_asked_for_are_no_answers():
+def test_special_tokens_and_query_words_are_excluded():
     words = WordVectors(NAMES, VECTORS)
     assert {w for w, _ in words.nearest('bread')} == set(NAMES) - {'<unknown>', '<mask>', 'bread'}
 
 
-def test_a_queen_is_to_a_king_as_a_woman_to_a_man():
+def test_analogy_finds_queen_from_king_man_and_woman():
     assert WordVectors(NAMES, VECTORS).analogy('king', 'queen', 'man', 1)[0][0] == 'woman'
 
 
-def test_a_word_outside_the_vocabulary_is_told_of():
+def test_a_word_outside_the_vocabulary_is_reported():
     with pytest.raises(DataError, match=r"'kinng' is not in the vocabulary of 7 tokens.*king"):
         WordVectors(NAMES, VECTORS).nearest('kinng')
 
 
-def test_a_model_brings_its_vectors():
+def test_word_vectors_come_from_the_model_embedding():
     model = lstm(NEXT, embedding=3)
     parameters = model.init(np.random.default_rng(0))
     parameters[model.layers[0].place] = VECTORS.ravel()
@@ -51,7 +51,7 @@ def test_a_model_brings_its_vectors():
 
 
 @pytest.mark.parametrize('make', [lstm, gru, transformer])
-def test_each_token_is_the_likeliest_after_those_before_it(make):
+def test_greedy_decoding_picks_the_likeliest_next_token(make):
     rng = np.random.default_rng(1)
     model = make(NEXT)
     parameters = model.init(rng)
@@ -64,7 +64,7 @@ def test_each_token_is_the_likeliest_after_those_before_it(make):
 
 
 @pytest.mark.parametrize('options', [{}, {'arrangement': 'encoder_decoder'}])
-def test_an_answer_is_told_its_own_words(options):
+def test_decoding_feeds_back_its_own_outputs(options):
     rng = np.random.default_rng(2)
     task = Task((7,), 6, tokens=6, steps=3, causal=True, source=4)
     model = lstm(task, **options)
@@ -78,7 +78,7 @@ def test_an_answer_is_told_its_own_words(options):
     assert (answers(model, parameters, task, other) == found).all()
 
 
-def test_what_can_not_be_decoded_is_refused():
+def test_models_that_cannot_decode_are_rejected():
     model = ngram(NEXT)
     with pytest.raises(DataError, match='The prompt is empty'):
         continue_prompt(model, model.init(None), NEXT, np.array([], int), 3)

@@ -19,7 +19,7 @@ def test_time_is_rounded_to_the_nearest_nanosecond(seconds):
 
 
 @given(st.integers(0, 2**50))  # 13 days
-def test_whole_nanoseconds_survive_the_way_through_seconds(count):
+def test_whole_nanoseconds_round_trip_through_seconds(count):
     assert nanoseconds(count / 1e9) == count
 
 
@@ -28,13 +28,13 @@ def test_rounding_keeps_the_order_of_events(times):
     assert (np.diff(nanoseconds(sorted(times))) >= 0).all()
 
 
-def test_a_time_beyond_the_traces_is_refused():
+def test_a_time_beyond_the_traces_is_rejected():
     with pytest.raises(HorizonError, match=r'1e\+10 s, but traces are limited to 292 years'):
         nanoseconds([0.0, 1e10])
 
 
 @given(st.lists(st.sampled_from('abcd')), st.permutations('abcd'))
-def test_texts_read_back_however_they_are_handed_over(texts, names):
+def test_strings_round_trip_in_every_input_form(texts, names):
     numbering = Names()
     coded = Coded(np.array([names.index(text) for text in texts], np.int8), names)
     for form in (texts, np.array(texts, str), coded):
@@ -49,7 +49,7 @@ def test_texts_read_back_however_they_are_handed_over(texts, names):
         ({'x': np.zeros(3)}, 'nodes: All columns must have the same length'),
     ],
 )
-def test_columns_that_do_not_fit_the_table_are_refused(change, message):
+def test_columns_that_do_not_fit_the_table_are_rejected(change, message):
     given = {'node': [0, 1], 'kind': 'host', 'role': 'worker', 'x': 0.0, 'y': 0.0} | change
     given = {name: value for name, value in given.items() if value is not None}
     with pytest.raises(ValueError, match=message):

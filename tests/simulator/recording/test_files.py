@@ -28,7 +28,7 @@ def test_a_full_disk_asks_for_space_and_not_for_another_folder(tmp_path):
         raise OSError(errno.ENOSPC, 'No space left on device')
 
 
-def test_a_failure_in_between_leaves_the_old_file(tmp_path):
+def test_a_failed_write_keeps_the_old_file(tmp_path):
     path = tmp_path / 'file'
     path.write_text('old')
     with pytest.raises(ZeroDivisionError), replacing(path) as temporary:
@@ -47,7 +47,7 @@ def test_json_reads_back(content, tmp_path_factory):
     assert json.loads(path.read_text(encoding='utf-8')) == expected
 
 
-def test_json_takes_what_numpy_and_the_path_library_make(tmp_path):
+def test_json_accepts_numpy_values_and_paths(tmp_path):
     write_json(
         tmp_path / 'file.json',
         {
@@ -67,7 +67,7 @@ def test_json_takes_what_numpy_and_the_path_library_make(tmp_path):
     }
 
 
-def test_arrays_have_the_same_bytes_at_any_time_of_day(tmp_path):
+def test_array_files_do_not_depend_on_the_time_of_writing(tmp_path):
     arrays = {'parameters': np.arange(5, dtype=np.float32), 'state': np.eye(2)}
     write_arrays(tmp_path / 'a.npz', arrays)
     with zipfile.ZipFile(tmp_path / 'a.npz') as archive:
@@ -78,7 +78,7 @@ def test_arrays_have_the_same_bytes_at_any_time_of_day(tmp_path):
             np.testing.assert_array_equal(loaded[name], array)
 
 
-def test_a_folder_below_a_file_is_refused(tmp_path):
+def test_a_folder_below_a_file_is_rejected(tmp_path):
     (tmp_path / 'file').touch()
     with pytest.raises(RunFolderError, match=r'file/x: Cannot write to this path .*`--out`'):
         make_folder(tmp_path / 'file' / 'x')
@@ -102,7 +102,7 @@ sys.exit(1)
 @pytest.mark.slow
 @pytest.mark.skipif(os.name != 'posix', reason='rights of POSIX')
 @pytest.mark.parametrize('name', ['.', 'new'])
-def test_a_folder_without_permission_is_refused(tmp_path, name):
+def test_a_folder_without_permission_is_rejected(tmp_path, name):
     tmp_path.chmod(0o555)
     try:
         command = [sys.executable, '-c', AS_NOBODY, str(tmp_path / name)]

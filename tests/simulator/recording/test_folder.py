@@ -20,7 +20,7 @@ def folder(tmp_path):
     return RunFolder(tmp_path / 'demo' / 'plain' / WHICH.id)
 
 
-def test_a_finished_run(folder):
+def test_a_finished_run_has_a_complete_folder(folder):
     with folder.writing(WHICH) as run:
         assert folder.status == 'running'
         note(run.path, data={'digits': 'ab' * 32})
@@ -48,7 +48,7 @@ def test_a_finished_run(folder):
 @pytest.mark.parametrize(
     ('error', 'status'), [(KeyboardInterrupt(), 'interrupted'), (ValueError('odd'), 'failed')]
 )
-def test_a_run_that_ends_early_says_so_and_is_redone(folder, error, status):
+def test_an_interrupted_run_is_marked_and_repeated(folder, error, status):
     with (
         pytest.raises(type(error)),
         folder.writing(WHICH) as run,
@@ -80,7 +80,7 @@ def test_a_run_that_ends_early_says_so_and_is_redone(folder, error, status):
 @pytest.mark.parametrize(
     ('error', 'is_bug'), [(StalledError('worker 3 waits'), False), (ValueError('odd'), True)]
 )
-def test_only_a_bug_leaves_the_traceback_of_the_project(folder, monkeypatch, error, is_bug):
+def test_only_internal_errors_store_a_traceback(folder, monkeypatch, error, is_bug):
     monkeypatch.setattr(
         'simulator.diagnostics.tracebacks.is_user_file', lambda file: False
     )  # no plug-in's frames
@@ -91,7 +91,7 @@ def test_only_a_bug_leaves_the_traceback_of_the_project(folder, monkeypatch, err
 
 @pytest.mark.parametrize('file', ['manifest.json', 'summary.json'])
 @pytest.mark.parametrize('content', [b'', b'{"format": 0}', b'\xff\xfe', b'[]'])
-def test_a_damaged_folder_is_no_result(folder, file, content):
+def test_a_damaged_folder_is_not_reused(folder, file, content):
     with folder.writing(WHICH) as run:
         run.finish({})
     damaged = folder.path / file
@@ -111,7 +111,7 @@ DAMAGES = {
 
 
 @pytest.mark.parametrize('damage', DAMAGES.values(), ids=DAMAGES)
-def test_a_run_of_which_a_part_is_not_whole_is_no_result(folder, damage):
+def test_a_run_with_a_truncated_part_is_not_reused(folder, damage):
     with folder.writing(WHICH) as run:
         with Recorder(run.path, part_rows=2) as recorder:
             for step in range(4):
@@ -122,7 +122,7 @@ def test_a_run_of_which_a_part_is_not_whole_is_no_result(folder, damage):
     assert folder.result(WHICH.id) is None
 
 
-def test_a_finished_run_says_what_its_scenario_says_now(folder):
+def test_renewing_a_finished_run_updates_its_scenario_text(folder):
     with folder.writing(WHICH) as run:
         run.finish({})
     before = (folder.path / 'manifest.json').read_bytes()
@@ -136,7 +136,7 @@ def test_a_finished_run_says_what_its_scenario_says_now(folder):
     assert folder.result(WHICH.id) is not None
 
 
-def test_a_run_whose_process_died_is_given_up(folder):
+def test_a_run_whose_process_died_is_abandoned(folder):
     folder.give_up(WHICH, 4, 'process died')  # before it could write anything
     assert read_manifest(folder.path)['error'] == 'process died'
     with folder.writing(WHICH) as run:

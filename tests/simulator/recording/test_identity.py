@@ -12,13 +12,13 @@ PIECES = st.tuples(
 
 
 @given(PIECES, PIECES)
-def test_an_id_stands_for_its_inputs(one, other):
+def test_run_ids_are_equal_only_for_equal_inputs(one, other):
     assert (run_id(*one) == run_id(*other)) == (one == other)
     assert len(run_id(*one)) == 12
     assert int(run_id(*one), 16) >= 0
 
 
-def test_the_source_is_the_python_files_of_the_packages(tmp_path, monkeypatch):
+def test_the_source_hash_covers_the_python_files_of_the_packages(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(identity, 'PACKAGES', ('pretended_package',))
     package = tmp_path / 'pretended_package'

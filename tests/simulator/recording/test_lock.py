@@ -42,12 +42,12 @@ def assert_exclusive_and_clean(folder):
         assert not list(folder.iterdir())
 
 
-def test_with_flock(tmp_path):
+def test_lock_is_exclusive_with_flock(tmp_path):
     assert_exclusive_and_clean(tmp_path)
 
 
 @pytest.mark.parametrize('code', [errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP])
-def test_without_flock(tmp_path, monkeypatch, code):
+def test_lock_is_exclusive_without_flock(tmp_path, monkeypatch, code):
     disable_flock(monkeypatch, code)
     assert_exclusive_and_clean(tmp_path)
 
@@ -60,7 +60,7 @@ def test_without_flock_the_lock_of_a_dead_process_is_taken_over(tmp_path, monkey
 
 
 @pytest.mark.skipif(not Path('/proc/self/fd').exists(), reason='the mock lists open files')
-def test_where_open_files_cannot_be_removed(tmp_path, monkeypatch):
+def test_lock_is_exclusive_where_open_files_cannot_be_removed(tmp_path, monkeypatch):
     unlink = Path.unlink
 
     def as_on_windows(path, missing_ok=False):

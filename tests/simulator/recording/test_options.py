@@ -29,19 +29,19 @@ def test_every_table_has_a_switch():
         {'spans': 'no'},  # in YAML 1.2 a text
     ],
 )
-def test_what_makes_no_sense_is_refused(wrong):
+def test_invalid_recording_options_are_rejected(wrong):
     with pytest.raises(ValidationError):
         RecordOptions.model_validate(wrong)
 
 
 @given(st.floats(0.01, 1.0), st.integers(0, 2**40))
-def test_a_share_keeps_about_that_share_of_any_stretch(share, first):
+def test_thinning_keeps_about_its_fraction_of_any_range(share, first):
     kept = Thinning(share=share).keeps(np.arange(first, first + 4096))
     assert abs(kept.mean() - share) < 6 * np.sqrt(share * (1 - share) / 4096) + 1e-12
 
 
 @given(st.floats(0.01, 1.0), st.floats(0.01, 1.0))
-def test_a_larger_share_keeps_what_a_smaller_one_does(one, other):
+def test_a_larger_fraction_keeps_a_superset_of_messages(one, other):
     small, large = sorted((one, other))
     numbers = np.arange(1000)
     assert (Thinning(share=small).keeps(numbers) <= Thinning(share=large).keeps(numbers)).all()

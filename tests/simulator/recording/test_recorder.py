@@ -19,7 +19,7 @@ from simulator.results.traces import PART_ROWS, part_paths
 PART = 8  # rows of a part, so that a few batches cross it
 
 
-def test_a_short_whole_trace(tmp_path, read):
+def test_a_short_trace_is_recorded_completely(tmp_path, read):
     with Recorder(tmp_path) as recorder:
         recorder.metric(0.25, 1, 0.125, -1, 'train_loss', 2.5)
         recorder.span(3, 'compute', 'gradient', 1, 0.0, 1e-9)
@@ -76,7 +76,7 @@ def test_a_short_whole_trace(tmp_path, read):
     batches=st.lists(st.integers(0, 3 * PART), max_size=6),
     flushes=st.sets(st.integers(0, 5)),
 )
-def test_parts_depend_on_the_rows_alone(
+def test_part_files_depend_only_on_the_rows(
     batches, flushes, tmp_path_factory, read, digests, messages
 ):
     whole, pieces = (tmp_path_factory.mktemp(name) for name in ('whole', 'pieces'))
@@ -129,7 +129,7 @@ def test_a_part_of_a_finished_run_holds_250_000_rows(tmp_path, messages):
     assert 'RLE_DICTIONARY' in kind.encodings
 
 
-def test_a_time_given_in_nanoseconds_is_taken_as_it_is(tmp_path, read):
+def test_nanosecond_times_are_stored_unchanged(tmp_path, read):
     with Recorder(tmp_path) as recorder:
         recorder.extend(
             'spans',
@@ -141,7 +141,7 @@ def test_a_time_given_in_nanoseconds_is_taken_as_it_is(tmp_path, read):
 
 
 @pytest.mark.parametrize('thinning', [Thinning(every=10), Thinning(share=0.3)])
-def test_thinning_goes_by_the_number_of_the_message(tmp_path, read, messages, thinning):
+def test_thinning_depends_on_the_message_id(tmp_path, read, messages, thinning):
     with Recorder(tmp_path, RecordOptions(messages=thinning)) as recorder:
         recorder.extend('messages', messages(0, 60))
         for k in range(60, 100):
@@ -152,7 +152,7 @@ def test_thinning_goes_by_the_number_of_the_message(tmp_path, read, messages, th
     assert len(read(tmp_path, 'metrics')['value']) == 1
 
 
-def test_what_is_switched_off_leaves_nothing(tmp_path, messages):
+def test_disabled_tables_write_no_files(tmp_path, messages):
     with Recorder(tmp_path / 'none', NOTHING) as recorder:
         recorder.extend('messages', messages(0, 10))
         recorder.metric(0.0, 0, 0.0, -1, 'test_loss', 1.0)
@@ -163,7 +163,7 @@ def test_what_is_switched_off_leaves_nothing(tmp_path, messages):
     assert not (tmp_path / 'none').exists()
 
 
-def test_the_tail_reaches_the_disk_as_the_wall_clock_goes(tmp_path, read):
+def test_buffered_rows_are_flushed_periodically(tmp_path, read):
     recorder = Recorder(tmp_path, flush_every=0.0)
     recorder.span(0, 'wait', '', 0, 0.0, 1.0)
     recorder.metric(0.0, 0, 0.0, -1, 'test_loss', 1.0)

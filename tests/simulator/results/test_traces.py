@@ -15,7 +15,7 @@ def manifest():
     return dict.fromkeys(traces.MANIFEST) | {'format': traces.FORMAT}
 
 
-def test_naming_a_column_costs_no_pyarrow():
+def test_column_names_do_not_import_pyarrow():
     code = (
         'import sys; from simulator import traces; traces.TABLES["nodes"].names; '
         'sys.exit("pyarrow" in sys.modules or "numpy" in sys.modules)'
@@ -23,7 +23,7 @@ def test_naming_a_column_costs_no_pyarrow():
     assert subprocess.run([sys.executable, '-c', code], check=False).returncode == 0
 
 
-def test_the_columns_of_the_design():
+def test_tables_have_the_documented_columns():
     assert {name: ' '.join(table.names) for name, table in traces.TABLES.items()} == {
         'metrics': 'time_ns step epoch device metric value',
         'messages': 'message kind source target bytes step collective attempt sent_ns '
@@ -38,7 +38,7 @@ def test_the_columns_of_the_design():
 
 
 @pytest.mark.parametrize('table', traces.TABLES.values(), ids=lambda table: table.name)
-def test_every_column_says_what_it_means_in_which_unit(table):
+def test_every_column_has_a_description_and_unit(table):
     schema = table.schema
     assert schema.names == list(table.names)
     assert schema.metadata[b'bosphorus.format'] == str(traces.FORMAT).encode()
@@ -49,7 +49,7 @@ def test_every_column_says_what_it_means_in_which_unit(table):
         assert schema.field(column.name).metadata[b'unit'] == column.unit.encode()
 
 
-def test_a_column_that_is_not_there_is_named():
+def test_an_unknown_column_is_named_in_the_error():
     with pytest.raises(
         KeyError, match=r"The table 'nodes' has no column 'z'\. Valid columns: node, kind"
     ):
@@ -83,7 +83,7 @@ def test_a_manifest_reads_back(tmp_path, manifest):
         ('{"format": 1}', 'keys are missing: id, status'),
     ],
 )
-def test_a_foreign_or_damaged_folder_is_refused_by_name(tmp_path, content, message):
+def test_a_foreign_or_damaged_folder_is_rejected_by_name(tmp_path, content, message):
     folder = tmp_path / 'some-run'
     folder.mkdir()
     if content is not None:

@@ -32,18 +32,18 @@ def devices(seed=7, **section):
     return found['workers'].devices if found else ()
 
 
-def test_of_more_byzantine_nodes_the_first_stay_the_same():
+def test_raising_the_byzantine_count_keeps_the_earlier_nodes():
     drawn = [set(devices(count=count)) for count in range(10)]
     assert [len(nodes) for nodes in drawn] == list(range(10))
     assert all(fewer < more for fewer, more in pairwise(drawn))
 
 
-def test_who_is_byzantine_depends_on_the_seed_and_may_be_said():
+def test_byzantine_nodes_depend_on_the_seed_unless_listed():
     assert len({devices(seed, count=3) for seed in range(9)}) > 1
     assert devices(nodes=['1..2', 5]) == (1, 2, 5)
 
 
-def test_what_was_read_is_written_as_it_stood():
+def test_adversary_section_round_trips():
     attack = [{'gaussian': {'std': 2.0}}, 'zero']
     section = {'count': 2, 'from': '3 rounds', 'until': '5 s', 'attack': attack}
     plain = scenario(**section).resolved()['adversary']['workers']
@@ -52,21 +52,21 @@ def test_what_was_read_is_written_as_it_stood():
 
 
 @pytest.mark.parametrize('text', ['0 rounds', '1 round', '20 rounds', '5 ms', '2 s'])
-def test_points_in_a_run_are_read_and_written(text):
+def test_attack_start_and_end_points_round_trip(text):
     assert format_attack_time(parse_attack_time(text)) == text
 
 
 @pytest.mark.parametrize('wrong', [3, '3', '2 epochs', '1.5 rounds', '-1 s', ''])
-def test_what_is_no_point_in_a_run_is_refused(wrong):
+def test_invalid_attack_start_and_end_points_are_rejected(wrong):
     with pytest.raises(QuantityError):
         parse_attack_time(wrong)
 
 
-def test_rounds_are_whole():
+def test_attack_rounds_must_be_integers():
     assert parse_attack_time('2 rounds') == AttackTime(2, 'rounds')
 
 
-def test_sybils_share_devices_where_they_send_to_a_server_alone():
+def test_sybils_share_devices_only_if_they_send_just_to_a_server():
     made = scenario(count=4, devices=2)
     graph = TOPOLOGIES['star'](workers=9, servers=1)
     adversary = adversary_of(made, graph, Seeds(7))
@@ -90,7 +90,7 @@ def test_sybils_share_devices_where_they_send_to_a_server_alone():
 
 
 @pytest.mark.parametrize('training', ['parameter_server', 'all_reduce', 'gossip'])
-def test_where_workers_hold_the_models_one_is_honest(training):
+def test_decentralized_training_requires_an_honest_worker(training):
     plain = scenario(count=9).resolved() | {'training': {training: {}}}
     told = [
         problem.message

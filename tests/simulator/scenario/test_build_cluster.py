@@ -22,7 +22,7 @@ def world(runs):
     return build
 
 
-def test_plain_values_are_everywhere(world):
+def test_constant_values_apply_to_all_links_and_devices(world):
     graph, network, devices = world(
         'link: {bandwidth: 8 Mb/s, loss: 0.1}, device: {speed: 5 flop/s}'
     )
@@ -33,7 +33,7 @@ def test_plain_values_are_everywhere(world):
     assert graph.number_of_nodes() == 6
 
 
-def test_laws_are_drawn_once_a_link_the_same_in_both_directions(world):
+def test_distributions_are_sampled_once_per_link_for_both_directions(world):
     text = 'link: {bandwidth: {uniform: {low: 1 Mb/s, high: 9 Mb/s}}}'
     _, network, _ = world(text)
     assert (network.bandwidth[::2] == network.bandwidth[1::2]).all()
@@ -42,7 +42,7 @@ def test_laws_are_drawn_once_a_link_the_same_in_both_directions(world):
     assert (network.bandwidth != world(text, seed=8)[1].bandwidth).all()
 
 
-def test_uploads_are_those_of_hosts_alone_and_go_before_the_topology(world):
+def test_upload_applies_only_to_hosts_and_overrides_the_topology(world):
     _, network, _ = world(
         'topology: {wide_area: {workers: 4, servers: 1, cities: [Paris, Tokyo]}},'
         ' link: {upload: 8 Mb/s}, overrides: {links: {4-5: {bandwidth: 8 b/s}}}'
@@ -54,7 +54,7 @@ def test_uploads_are_those_of_hosts_alone_and_go_before_the_topology(world):
     assert rates[4, 5] == rates[5, 4] == 1.0
 
 
-def test_overrides_of_links_and_devices(world):
+def test_overrides_change_the_selected_links_and_devices(world):
     _, network, devices = world(
         'overrides: {links: {0-5: {bandwidth: 8 b/s}, 1>5: {latency: 1 s}, 2..3-5: {loss: 0.5}},'
         ' devices: {1..2: {speed: 7 flop/s}, 2: {speed: 9 flop/s, reduce: 8 b/s}}}'
@@ -68,7 +68,7 @@ def test_overrides_of_links_and_devices(world):
     assert devices.reduce[2] == 1.0
 
 
-def test_kinds_by_value_law_and_override(world):
+def test_device_kinds_come_from_values_distributions_and_overrides(world):
     assert world()[2].kinds == ()
     assert world('device: {kind: gpu}')[2].kinds == ('gpu',) * 5
     text = 'device: {kind: {choice: {values: [cpu, gpu], weights: [0.6, 0.4]}}}'
@@ -96,7 +96,7 @@ def test_invalid_node_selectors_are_rejected(name, message):
         nodes_named(name, 5)
 
 
-def test_hosts_of_a_file_bring_their_speeds_and_overrides_go_before_them(world, tmp_path):
+def test_overrides_take_precedence_over_host_speeds_from_a_file(world, tmp_path):
     text = '{"nodes": [{"id": "pi", "speed": "1 Gflop/s"}, {"id": "b"}, {"id": "c", "speed": 5}],'
     (tmp_path / 'n.json').write_text(
         f'{text} "links": [{{"source": "pi", "target": "b"}}, {{"source": "b", "target": "c"}}]}}'

@@ -18,7 +18,7 @@ from simulator.training.workloads.placement import _operations
 
 
 @pytest.mark.parametrize(('options', 'shared'), [({}, True), ({'shuffled': True}, False)])
-def test_seeds_share_data_in_which_chance_has_no_part(options, shared):
+def test_seeds_share_deterministic_datasets(options, shared):
     choice = DATA.choice('digits', **options)
     first = load_dataset(choice, 1)
     assert (load_dataset(choice, 2) is first) == shared

@@ -32,7 +32,7 @@ SPLIT = {'pipeline', 'tensor_parallel', 'model_parallel'}
 BYZANTINE = 'adversary={workers: {count: 1, attack: sign_flip}}'
 
 
-def test_it_is_no_part_of_the_runs_and_stands_in_their_manifests(tmp_path):
+def test_compare_section_is_stored_in_manifests_but_not_in_run_ids(tmp_path):
     plain = load_text(TEXT)
     told = load_text(TEXT, sets=['compare={by: bytes_sent, baseline: tree}'])
 
@@ -53,7 +53,7 @@ def test_it_is_no_part_of_the_runs_and_stands_in_their_manifests(tmp_path):
         ('{with: ring}', 'compare.with: '),
     ],
 )
-def test_what_makes_no_sense_is_refused(compare, words):
+def test_invalid_compare_sections_are_rejected(compare, words):
     with pytest.raises(ScenarioError, match='compare') as error:
         load_text(TEXT, sets=[f'compare={compare}'])
     assert words in str(error.value)
@@ -73,7 +73,7 @@ def test_what_makes_no_sense_is_refused(compare, words):
         ('lowest_accuracy', [BYZANTINE], 'different models, but parameter_server has a single'),
     ],
 )
-def test_measures_that_no_run_would_have_are_refused(by, more, words):
+def test_metrics_that_no_run_records_are_rejected(by, more, words):
     with pytest.raises(ScenarioError, match='compare') as error:
         load_text(LEARNED, sets=[*more, f'compare.by={by}'])
     assert words in str(error.value)
@@ -105,7 +105,7 @@ def test_the_worst_node_is_measured_where_models_differ(
         load_text(LEARNED, sets=[*sets, 'compare.by=lowest_accuracy'])
 
 
-def test_runs_that_are_there_learn_of_another_measure(tmp_path):
+def test_existing_runs_pick_up_a_changed_primary_metric(tmp_path):
     scenario = tmp_path / 'compared.yaml'
     scenario.write_text(TEXT)
     first = run(scenario, out=tmp_path, progress=False)
@@ -137,7 +137,7 @@ def test_runs_that_are_there_learn_of_another_measure(tmp_path):
         ({'adversary.workers': {'count': 1, 'attack': 'rush'}}, True),
     ],
 )
-def test_times_may_be_certain_where_what_is_learned_is_not(tmp_path, more, drawn):
+def test_manifest_separates_random_timing_from_random_learning(tmp_path, more, drawn):
     scenario = {
         'name': 'certain',
         'stop': {'rounds': 2},

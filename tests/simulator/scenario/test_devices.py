@@ -45,7 +45,7 @@ def devices(spec):
         ('H100 PCIe', None),
     ],
 )
-def test_names_as_people_and_drivers_write_them(written, name):
+def test_common_device_name_spellings_are_accepted(written, name):
     assert preset_name(written) == name
 
 
@@ -136,7 +136,7 @@ def test_a_profile_file_round_trips_and_supplies_the_device(tmp_path):
         ('- 1', 'Expected a device profile'),
     ],
 )
-def test_bad_profile_files(tmp_path, text, message):
+def test_bad_profile_files_are_rejected(tmp_path, text, message):
     (tmp_path / 'profile.yaml').write_text(text)
     with pytest.raises(ScenarioError, match=message):
         read_profile(str(tmp_path / 'profile.yaml'))

@@ -43,13 +43,13 @@ from simulator.scenario.spec import to_yaml
         ('|\n  two\n  lines\n', 'two\nlines\n'),
     ],
 )
-def test_scalars_are_those_of_yaml_1_2(text, value):
+def test_scalars_follow_yaml_1_2(text, value):
     read = parse(f'a: {text}').plain()['a']
     assert read == value
     assert type(read) is type(value)
 
 
-def test_keys_are_texts_and_everything_knows_where_it_stands():
+def test_keys_are_strings_and_nodes_have_source_positions():
     tree = parse('# comment\na:\n  0-16: {b: [1, x]}\n', 'f.yaml')
     assert tree.plain() == {'a': {'0-16': {'b': [1, 'x']}}}
     *_, last = tree.trail(('a', '0-16', 'b', 1))
@@ -57,7 +57,7 @@ def test_keys_are_texts_and_everything_knows_where_it_stands():
     assert tree.trail(('a',))[-1].key == Mark('f.yaml', 2, 1)
 
 
-def test_a_trail_ends_where_the_tree_does():
+def test_a_trail_stops_at_the_deepest_existing_node():
     tree = parse('a: [1]')
     assert len(tree.trail(('a', 0, 'x'))) == 3
     assert len(tree.trail(('a', 5))) == 2
@@ -100,25 +100,25 @@ def test_aliases_are_copied():
         ('- ' * 300 + 'a', 'f:1:83: error: The file is nested more than 40 levels deep'),
     ],
 )
-def test_refuses(text, message):
+def test_invalid_documents_are_rejected(text, message):
     with pytest.raises(ScenarioError) as refused:
         parse(text, 'f')
     assert str(refused.value).startswith(message)
 
 
-def test_all_repeated_keys_are_told_at_once():
+def test_all_duplicate_keys_are_reported_together():
     with pytest.raises(ScenarioError) as refused:
         parse('a: 1\na: 2\nb: {c: 1, c: 2}', 'f')
     assert len(refused.value.problems) == 2
 
 
-def test_aliases_that_multiply_are_stopped():
+def test_exponential_alias_expansion_is_rejected():
     levels = [f'l{k}: &l{k} [{", ".join([f"*l{k - 1}"] * 9)}]' for k in range(1, 12)]
     with pytest.raises(ScenarioError, match='to more than 50000 values'):
         parse('\n'.join(['l0: &l0 [x]', *levels]))
 
 
-def test_files_that_are_no_text(tmp_path):
+def test_binary_files_are_rejected(tmp_path):
     file = tmp_path / 'x.yaml'
     for content, message in [
         (b'\xff\xfe\x00a', 'is not valid UTF-8'),
@@ -135,14 +135,14 @@ def test_files_that_are_no_text(tmp_path):
         read_text(tmp_path)
 
 
-def test_a_byte_order_mark_does_not_hurt(tmp_path):
+def test_a_byte_order_mark_is_accepted(tmp_path):
     file = tmp_path / 'x.yaml'
     file.write_bytes(b'\xef\xbb\xbfa: 1')
     assert parse(read_text(file)).plain() == {'a': 1}
 
 
 @given(st.text(max_size=30))
-def test_never_fails_otherwise(text):
+def test_arbitrary_text_raises_only_scenario_errors(text):
     try:
         parse(text)
     except ScenarioError as error:
@@ -164,6 +164,6 @@ plain = st.recursive(
 
 
 @given(st.dictionaries(st.from_regex('[a-z]{1,4}', fullmatch=True), plain, max_size=3))
-def test_what_is_written_is_read_again(data):
+def test_written_documents_parse_back(data):
     read = parse(to_yaml(data)).plain()
     assert (read or {}) == data

@@ -24,7 +24,7 @@ def rejected(files, validator):
 
 
 @pytest.mark.slow
-def test_shipped_scenarios_fit():
+def test_shipped_scenarios_match_the_schema():
     files = [file for file in list_shipped().values() if not file.with_suffix('.py').exists()]
     assert len(files) > 50
     assert not rejected(files, shipped_validator())
@@ -56,7 +56,7 @@ def test_the_schema_is_valid_json_schema():
 
 @pytest.mark.slow
 @pytest.mark.parametrize('category', CATALOGUES)
-def test_the_examples_of_the_component_reference_fit(category):
+def test_component_reference_examples_match_the_schema(category):
     examples = {name: lookup.component(category, name)['example'] for name in CATALOGUES[category]}
     assert not [
         name for name, example in examples.items() if not fits({'variants': {'a': example}})
@@ -95,7 +95,7 @@ vary: {seed: [1, 2], include: [{seed: 3}], exclude: [{variant: a}]}
 
 
 @pytest.mark.parametrize('more', ['', VARIED])
-def test_what_loads_fits(small, more):
+def test_loadable_scenarios_match_the_schema(small, more):
     assert fits(parse(small + more).plain())
 
 
@@ -117,7 +117,7 @@ def test_empty_values_and_rare_spellings_load_and_fit(small, old, new):
     assert fits(parse(text).plain())
 
 
-def test_what_is_resolved_fits(runs):
+def test_resolved_scenarios_match_the_schema(runs):
     assert fits(runs()[0].resolved)
 
 
@@ -140,7 +140,7 @@ def test_what_is_resolved_fits(runs):
         ('{aggregation: mean}', '{aggregation: {mean: {f: 1}}}'),
     ],
 )
-def test_what_is_wrong_does_not_fit(small, old, new):
+def test_invalid_scenarios_fail_the_schema(small, old, new):
     assert old in small
     assert not fits(parse(small.replace(old, new)).plain())
 

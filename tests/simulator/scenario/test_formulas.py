@@ -28,7 +28,7 @@ def predicted(algorithm, workers=8, repeat=1):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ALL_REDUCES)
-def test_traffic_of_all_reduces(algorithm):
+def test_all_reduce_traffic_formulas_match_the_predictions(algorithm):
     scenario, info, figures = predicted(algorithm)
 
     found = formulas(scenario.training, info, figures)
@@ -51,7 +51,7 @@ def test_a_formula_for_powers_of_two_is_given_for_no_other_number():
 @pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ALL_REDUCES)
 @pytest.mark.parametrize(('workers', 'repeat'), [(2, 1), (8, 4)])
-def test_no_formula_that_is_right_by_chance(algorithm, workers, repeat):
+def test_formulas_that_match_only_by_coincidence_are_omitted(algorithm, workers, repeat):
     """Four calls among eight ranks send 2 R (m - 1) N bytes, which is m (m - 1) N too."""
     scenario, info, figures = predicted(algorithm, workers, repeat)
 

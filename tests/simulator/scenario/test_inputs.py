@@ -29,7 +29,7 @@ def home(tmp_path):
     return home
 
 
-def test_names_are_found_beside_the_scenario_wherever_one_is(home, tmp_path, monkeypatch):
+def test_paths_are_relative_to_the_scenario_file(home, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     [spec] = load(home / 'small.yaml')
     assert input_files(spec.resolved) == [home / 'nets' / 'net.csv', home / 'own.csv']
@@ -38,7 +38,7 @@ def test_names_are_found_beside_the_scenario_wherever_one_is(home, tmp_path, mon
     assert load('small.yaml')[0].resolved == spec.resolved
 
 
-def test_a_name_from_the_command_line_belongs_to_where_one_is(home, tmp_path, monkeypatch):
+def test_command_line_paths_are_relative_to_the_working_directory(home, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / 'other.csv').write_text((home / 'own.csv').read_text())
     np.savez(tmp_path / 'model.npz', parameters=np.zeros(4, np.float32))
@@ -49,7 +49,7 @@ def test_a_name_from_the_command_line_belongs_to_where_one_is(home, tmp_path, mo
     assert spec.scenario.learning.start == str(tmp_path / 'model.npz')
 
 
-def test_what_is_no_file_is_left_alone(home):
+def test_values_that_are_not_paths_are_unchanged(home):
     [spec] = load(home / 'small.yaml')
     bare = without_folders(spec.resolved)
     assert bare['learning']['data']['csv']['path'] == 'own.csv'

@@ -19,7 +19,7 @@ from simulator.training import Every
         ('250 ms', 0.25, 'seconds'),
     ],
 )
-def test_reads(text, count, unit):
+def test_intervals_are_parsed(text, count, unit):
     assert parse_interval(text) == Every(count, unit)
 
 
@@ -27,13 +27,13 @@ def test_reads(text, count, unit):
     st.builds(Every, st.floats(1e-6, 1e6), st.sampled_from(['epochs', 'seconds']))
     | st.builds(Every, st.integers(1, 10**9).map(float), st.just('rounds'))
 )
-def test_writes_what_it_reads(every):
+def test_intervals_round_trip(every):
     assert parse_interval(format_interval(every)) == every
     adapter = TypeAdapter(Interval)
     assert adapter.validate_python(adapter.dump_python(every)) == every
 
 
 @pytest.mark.parametrize('text', ['epoch', '5', 5, None, '0 rounds', '1.5 rounds', '-1 s', '1 GB'])
-def test_refuses(text):
+def test_invalid_intervals_are_rejected(text):
     with pytest.raises(QuantityError):
         parse_interval(text)

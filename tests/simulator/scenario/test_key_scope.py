@@ -13,7 +13,7 @@ def varied(specs):
     return [(spec.variant, spec.vary) for spec in specs]
 
 
-def test_a_default_is_a_choice_where_others_choose_something_else(runs):
+def test_a_default_counts_as_a_choice_if_other_variants_choose_differently(runs):
     assert varied(runs(f'{STALE}vary: {{{KEY}: [2]}}')) == [('bsp', {}), ('ssp', {KEY: 2})]
     clocks = [s.scenario.training.options['clock'].name for s in runs(STALE, sets=[f'{KEY}=2'])]
     assert clocks == ['bsp', 'ssp']
@@ -21,7 +21,7 @@ def test_a_default_is_a_choice_where_others_choose_something_else(runs):
     assert [list(spec.search.over) for spec in tuned] == [[], [KEY]]
 
 
-def test_a_default_gives_way_where_nobody_has_chosen(runs):
+def test_a_varied_option_replaces_a_default_that_no_variant_chose(runs):
     [spec] = runs(f'vary: {{{KEY}: [2]}}')
     assert spec.scenario.training.options['clock'].name == 'ssp'
 
@@ -39,7 +39,7 @@ def test_honest_runs_have_no_number_of_byzantine_workers(runs, variants):
     assert found == [('honest', {}), ('attacked', {key: 1}), ('attacked', {key: 2})]
 
 
-def test_included_and_excluded_options_concern_who_has_them(runs):
+def test_include_and_exclude_apply_only_to_variants_with_the_option(runs):
     key = 'training.all_reduce.buckets'
     more = f"""
 variants: {{ps: {{}}, ring: {{training: all_reduce}}}}
@@ -56,7 +56,7 @@ vary:
     ]
 
 
-def test_an_option_for_a_variant_that_has_no_such_thing_is_refused(small, wrong):
+def test_an_option_of_a_component_that_the_variant_lacks_is_rejected(small, wrong):
     more = """
 variants: {ps: {}, ring: {training: all_reduce}}
 vary: {include: [{variant: ps, training.all_reduce.buckets: 2}]}
@@ -71,7 +71,7 @@ def test_an_option_of_one_of_several_attacks_does_not_silence_the_others(small, 
     assert "uses 'rush', so" in message
 
 
-def test_below_a_varied_choice_only_who_has_room_for_it_varies(runs):
+def test_an_option_below_a_varied_choice_varies_only_where_it_applies(runs):
     clock = 'training.parameter_server.clock'
     more = f"""
 variants: {{ps: {{}}, ring: {{training: all_reduce}}}}
@@ -81,13 +81,13 @@ vary: {{{clock}: [{{ssp: {{staleness: 1}}}}], {clock}.ssp.staleness: [2, 3]}}
 
 
 @pytest.mark.parametrize('order', [1, -1])
-def test_what_is_set_together_may_come_in_any_order(runs, order):
+def test_keys_that_are_set_together_may_come_in_any_order(runs, order):
     sets = ['training=all_reduce', 'training.all_reduce.buckets=2'][::order]
     specs = runs('variants: {ps: {}, ring: {training: all_reduce}}', sets=sets)
     assert [spec.scenario.training.options['buckets'] for spec in specs] == [2, 2]
 
 
-def test_what_does_not_fit_names_no_key_that_its_runs_do_not_vary(small, wrong):
+def test_an_error_names_only_keys_that_its_runs_vary(small, wrong):
     more = """
 variants:
   ps: {training: {parameter_server: {aggregation: {krum: {f: 9}}}}}

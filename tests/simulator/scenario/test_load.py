@@ -22,7 +22,7 @@ def test_a_file_without_variants_is_one_run(runs):
     assert spec.scenario.question == 'Is it right?'
 
 
-def test_variants_times_grid_in_order(runs):
+def test_runs_are_the_ordered_product_of_variants_and_grid(runs):
     specs = runs('variants: {a: {}, b: {stop: {rounds: 9}}}\nvary: {seed: [1, 2]}')
     assert [(s.variant, s.vary, s.seed, s.scenario.stop.rounds) for s in specs] == [
         ('a', {'seed': 1}, 1, 3),
@@ -37,12 +37,12 @@ def test_a_variant_that_names_a_second_algorithm_replaces_the_first(runs):
     assert [spec.scenario.training.name for spec in specs] == ['parameter_server', 'all_reduce']
 
 
-def test_varied_keys_go_before_variants(runs):
+def test_varied_keys_override_variants(runs):
     specs = runs('variants: {a: {seed: 5}}\nvary: {seed: [1], stop.rounds: [8]}')
     assert [(s.seed, s.scenario.stop.rounds) for s in specs] == [(1, 8)]
 
 
-def test_the_command_line_goes_before_everything(runs):
+def test_the_command_line_overrides_everything(runs):
     more = 'variants: {a: {stop: {rounds: 5}}}\nvary: {seed: [1, 2], learning.batch: [1, 2]}'
     specs = runs(more, sets=['stop.rounds=6', 'learning.batch=3', 'cluster.sharing=fifo'], seed=4)
     assert [(s.seed, s.vary) for s in specs] == [(4, {})]
@@ -76,11 +76,11 @@ def test_null_removes_on_the_command_line(runs):
         ),
     ],
 )
-def test_the_command_line_is_told_of_its_own_mistakes(small, wrong, sets, message):
+def test_command_line_errors_are_attributed_to_the_command_line(small, wrong, sets, message):
     assert wrong(small, sets=sets)[0].startswith(message)
 
 
-def test_a_wrong_seed_is_the_option_s(small, wrong):
+def test_an_invalid_seed_is_attributed_to_its_flag(small, wrong):
     assert wrong(small, seed=-1) == [
         '--seed: error: seed: Expected a value of at least 0, found -1.'
     ]
@@ -105,7 +105,7 @@ def test_errors_of_variants_and_varied_values_point_to_their_lines(small, wrong)
     ]
 
 
-def test_problems_that_many_runs_share_are_told_once(small, wrong):
+def test_problems_shared_by_many_runs_are_reported_once(small, wrong):
     text = small.replace('digits', 'digts') + 'vary: {seed: [1, 2, 3]}'
     [line] = wrong(text)
     assert line.startswith("x.yaml:8:9: error: learning.data: Unknown dataset 'digts'. Did you")
@@ -150,7 +150,7 @@ def test_an_option_on_the_command_line_replaces_no_other_choice(runs):
         ),
     ],
 )
-def test_a_varied_option_of_what_is_not_chosen(small, wrong, more, where):
+def test_varying_an_option_of_an_unselected_component_is_rejected(small, wrong, more, where):
     [line] = wrong(small + more)
     assert line.startswith(f'{where}: error: vary.training.all_reduce.buckets: ')
     assert line.endswith(
@@ -158,14 +158,14 @@ def test_a_varied_option_of_what_is_not_chosen(small, wrong, more, where):
     )
 
 
-def test_a_plug_in_is_no_scenario(tmp_path):
+def test_a_plugin_file_is_rejected_as_a_scenario(tmp_path):
     file = tmp_path / 'mine.py'
     file.write_text('BOSPHORUS = {}')
     with pytest.raises(ScenarioError, match=r'mine\.py: error: .* found a Python file.* --plugin'):
         load(file)
 
 
-def test_too_many_runs_are_refused_before_they_are_made(small, wrong):
+def test_too_many_runs_are_rejected_before_expansion(small, wrong):
     axes = ', '.join(f'k{n}: {list(range(10))}' for n in range(9))
     [message] = wrong(small + f'vary: {{{axes}}}')
     assert message.endswith(
@@ -174,7 +174,7 @@ def test_too_many_runs_are_refused_before_they_are_made(small, wrong):
     )
 
 
-def test_a_grid_that_excludes_everything(small, wrong):
+def test_a_grid_that_excludes_everything_is_rejected(small, wrong):
     text = small + 'vary: {seed: [1], exclude: [{seed: 1}]}'
     assert wrong(text) == [
         (
@@ -197,7 +197,7 @@ def test_a_grid_that_excludes_everything(small, wrong):
         ('name: 3', 'x.yaml:1:7: error: name: Expected a string, found 3.'),
     ],
 )
-def test_files_that_are_no_scenario(wrong, text, message):
+def test_files_that_are_not_scenarios_are_rejected(wrong, text, message):
     assert any(line.startswith(message) for line in wrong(text))
 
 
@@ -210,7 +210,7 @@ def test_the_question_is_the_leading_comment(runs, small):
     assert spec.scenario.question == 'Because.'
 
 
-def test_the_file_gives_the_name(tmp_path, small):
+def test_the_scenario_name_defaults_to_the_file_name(tmp_path, small):
     file = tmp_path / 'my study.yaml'
     file.write_text(small.replace('name: small\n', ''))
     assert load(file)[0].scenario.name == 'my study'
@@ -219,12 +219,12 @@ def test_the_file_gives_the_name(tmp_path, small):
     assert load(file)[0].scenario.name == 'scenario'
 
 
-def test_runs_cross_process_boundaries(runs):
+def test_run_specs_can_be_pickled(runs):
     [spec] = runs('vary: {seed: [3]}')
     assert pickle.loads(pickle.dumps(spec)) == spec  # noqa: S301
 
 
-def test_names_are_there_without_importing_everything():
+def test_public_names_are_imported_lazily():
     import simulator
 
     assert simulator.Scenario is Scenario
@@ -285,7 +285,7 @@ SCENARIOS = sections(
 
 @settings(max_examples=40)
 @given(SCENARIOS)
-def test_a_resolved_run_runs_again_as_it_is(data):
+def test_a_resolved_scenario_loads_unchanged(data):
     spec = RunSpec.of({'name': 'a', **data})
     [again] = load_text(spec.yaml, 'a.yaml', checks=unchecked)
     assert (again.scenario, again.seed) == (spec.scenario, spec.seed)

@@ -83,7 +83,7 @@ def merged(over):
         ('record: {messages: false}', 'record', {'messages': False}),
     ],
 )
-def test_rules(over, path, result):
+def test_layers_merge_by_the_documented_rules(over, path, result):
     found = merged(over)
     for key in path.split('.'):
         found = found.get(key) if found else None
@@ -95,16 +95,16 @@ def test_null_removes_inside_lists_too():
     assert found['cluster']['faults'] == [{'link_down': {'links': ['0-5']}}]
 
 
-def test_the_rest_stays():
+def test_merging_keeps_unrelated_keys():
     assert {**merged('stop: {rounds: 6}'), 'stop': 0} == {**merged('{}'), 'stop': 0}
 
 
-def test_a_misspelt_key_is_not_removed_in_silence():
+def test_removing_a_misspelled_key_is_reported():
     assert merged('stopp: null')['stopp'] is None
     assert merged('stop: {round: null}')['stop'] == {'rounds': 5, 'round': None}
 
 
-def test_each_part_still_knows_where_it_stands():
+def test_merged_nodes_keep_their_source_positions():
     tree = merge(parse(BASE, 'base'), parse('stop: {time: 1 s}', 'over'), SHAPE)
     assert tree.trail(('stop', 'time'))[-1].mark.file == 'over'
     assert tree.trail(('stop', 'rounds'))[-1].mark.file == 'base'

@@ -16,7 +16,7 @@ def searching(over, more=''):
 
 @given(st.integers(2, 500), st.integers(2, 5), st.integers(1, 6))
 @settings(max_examples=50)
-def test_rungs_shrink_as_their_share_grows(trials, keep, rungs):
+def test_rungs_have_fewer_trials_as_their_budget_grows(trials, keep, rungs):
     shares = Search(
         over={'learning.batch': [*range(500)]}, trials=trials, keep=keep, rungs=rungs
     ).shares()
@@ -26,7 +26,7 @@ def test_rungs_shrink_as_their_share_grows(trials, keep, rungs):
     assert [share for _, share in shares] == [keep**-k for k in reversed(range(len(counts)))]
 
 
-def test_laws_stay_between_their_ends():
+def test_sampled_values_stay_within_their_bounds():
     rng = np.random.default_rng(0)
     law = SEARCH_LAWS.read({'log_uniform': {'low': 1e-3, 'high': 10.0}})
     values = [sample_axis(law, rng) for _ in range(2000)]
@@ -38,7 +38,7 @@ def test_laws_stay_between_their_ends():
     assert {sample_axis(['a', 'b'], rng) for _ in range(50)} == {'a', 'b'}
 
 
-def test_each_run_is_tuned_over_the_keys_that_concern_it(runs):
+def test_each_run_is_tuned_over_the_keys_that_apply_to_it(runs):
     more = searching(
         f'learning.optimizer.sgd.rate: {RATE}, learning.optimizer.adam.rate: {RATE}, '
         'learning.batch: [8, 32]'
@@ -53,7 +53,7 @@ def test_each_run_is_tuned_over_the_keys_that_concern_it(runs):
     assert mine[3]['learning.batch'] == theirs[3]['learning.batch']
 
 
-def test_no_setting_is_tried_twice_and_all_where_there_are_few(runs):
+def test_settings_are_distinct_and_small_spaces_are_exhausted(runs):
     [spec] = runs(searching('learning.batch: [8, 32, 64, 128]', ', trials: 6'))
     assert sorted(setting['learning.batch'] for setting in spec.search.settings().values()) == [
         8, 32, 64, 128
@@ -76,7 +76,7 @@ def test_no_setting_is_tried_twice_and_all_where_there_are_few(runs):
         ('}\ncompare: {by: bytes_sent', 'bytes_sent', 'final_loss'),
     ],
 )
-def test_runs_are_compared_by_what_they_are_tuned_for(runs, more, by, tuned):
+def test_runs_are_compared_by_their_tuning_metric(runs, more, by, tuned):
     [spec] = runs(searching(f'learning.optimizer.sgd.rate: {RATE}', more))
     assert (spec.compare.get('by'), spec.search.by) == (by, tuned)
 
@@ -88,7 +88,7 @@ def test_the_command_line_may_change_a_search(runs):
     assert list(spec.search.over) == ['learning.optimizer.sgd.rate', 'learning.batch']
 
 
-def test_what_is_set_on_the_command_line_is_not_tuned(runs):
+def test_keys_set_on_the_command_line_are_not_tuned(runs):
     more = searching(f'learning.optimizer.sgd.rate: {RATE}, learning.batch: [4, 8]')
     [spec] = runs(more, sets=['learning.optimizer.sgd.rate=0.05'])
     assert list(spec.search.over) == ['learning.batch']
@@ -139,7 +139,7 @@ def test_what_is_set_on_the_command_line_is_not_tuned(runs):
         ('vary: {search.trials: [2, 3]}\n', 'cannot be varied'),
     ],
 )
-def test_what_is_wrong_is_told_with_its_line(small, wrong, text, told):
+def test_search_errors_are_reported_with_their_line(small, wrong, text, told):
     found = wrong(small + text)
     assert len(found) == 1, found
     assert told in found[0]

@@ -30,7 +30,7 @@ BOSPHORUS = {'training': {'mine': mine}}
 '''
 
 
-def test_nobody_can_tell_the_samples_of_steps_that_are_no_number(tmp_path, runs):
+def test_non_numeric_local_steps_leave_the_round_count_unknown(tmp_path, runs):
     (tmp_path / 'mine.py').write_text(OWN)
     sets = ['training=mine', 'stop={rounds: null, epochs: 2}']
     with use_plugins([tmp_path / 'mine.py']):

@@ -40,7 +40,7 @@ def done(folder: Path, spec) -> Path:
     return folder
 
 
-def test_a_folder_of_runs_stands_for_the_one_with_the_same_seed(tmp_path):
+def test_a_folder_of_runs_resolves_to_the_run_with_the_same_seed(tmp_path):
     for seed in (1, 2):
         done(tmp_path / 'runs' / f'seed {seed}', spec_of(seed))
     one, two = (tmp_path / 'runs' / f'seed {seed}' / 'model.npz' for seed in (1, 2))
@@ -55,13 +55,13 @@ def test_a_folder_of_runs_stands_for_the_one_with_the_same_seed(tmp_path):
         find_model_file(tmp_path / 'runs', 1)
 
 
-def test_a_folder_without_runs_is_told_of(tmp_path):
+def test_a_folder_without_runs_is_reported(tmp_path):
     with pytest.raises(DataError, match='no finished run with'):
         find_model_file(tmp_path, 0)
 
 
 @pytest.mark.slow
-def test_a_run_begins_with_the_layers_that_fit(tmp_path):
+def test_a_run_starts_from_the_matching_layers(tmp_path):
     first = done(tmp_path / 'first', spec_of(data={'text': {**TEXT['text'], 'ask': 'masked'}}))
     topics = {'text': {**TEXT['text'], 'ask': 'topic', 'topics': 3}}
     spec = spec_of(data=topics, start=str(first), start_layers='fitting')
@@ -70,7 +70,7 @@ def test_a_run_begins_with_the_layers_that_fit(tmp_path):
     assert input_files(spec.resolved) == [first / 'model.npz']
 
 
-def test_a_run_of_another_model_is_refused(tmp_path):
+def test_a_run_of_another_model_is_rejected(tmp_path):
     first = done(tmp_path / 'first', spec_of())
     with pytest.raises(
         DataError, match=r'learning\.start: The checkpoint has 4030 parameters, but the model'
@@ -78,7 +78,7 @@ def test_a_run_of_another_model_is_refused(tmp_path):
         execute(spec_of(model='lstm', start=str(first)), done(tmp_path / 'other', spec_of()))
 
 
-def test_a_model_that_has_seen_the_tests_is_refused(tmp_path):
+def test_a_model_trained_on_the_test_data_is_rejected(tmp_path):
     letters = np.random.default_rng(0).choice([*'abcdefgh'], 2400)
     (tmp_path / 'own.txt').write_text(''.join(letters))
     own = {'path': str(tmp_path / 'own.txt'), 'length': 12}
@@ -92,12 +92,12 @@ def test_a_model_that_has_seen_the_tests_is_refused(tmp_path):
     assert not [*check(spec_of(data={'text': own}, start=str(first)).scenario)]
 
 
-def test_weights_are_named_as_what_they_are(tmp_path):
+def test_weights_files_must_end_in_safetensors(tmp_path):
     with pytest.raises(DataError, match=r'must end in .safetensors\. Use .*w\.safetensors'):
         write_weights({}, tmp_path / 'w.npz')
 
 
-def test_a_teacher_is_a_run(tmp_path):
+def test_a_teacher_is_loaded_from_a_run(tmp_path):
     first = done(tmp_path / 'first', spec_of())
     teacher = Trained.of(first, 0)
     assert teacher.parameters.shape == (teacher.model.dimension,)
@@ -113,7 +113,7 @@ def test_a_teacher_is_a_run(tmp_path):
     ('options', 'message'),
     [({'length': 10}, 'was trained for Task'), ({'lower': False}, 'was trained on a different')],
 )
-def test_a_teacher_of_other_data_is_refused(tmp_path, options, message):
+def test_a_teacher_of_other_data_is_rejected(tmp_path, options, message):
     first = done(tmp_path / 'first', spec_of())
     data = {'text': {**TEXT['text'], **options}}
     spec = spec_of(data=data, distillation={'teacher': str(first)})
@@ -121,7 +121,7 @@ def test_a_teacher_of_other_data_is_refused(tmp_path, options, message):
         execute(spec, done(tmp_path / 'second', spec_of()))
 
 
-def test_who_gives_no_probabilities_is_no_teacher_and_no_student(tmp_path):
+def test_distillation_requires_models_that_output_probabilities(tmp_path):
     # a lone logistic unit: a softmax over it says the same of every sample
     logistic, two = {'mlp': {'loss': 'binary_cross_entropy'}}, 'breast_cancer'
     first = done(tmp_path / 'first', spec_of(data=two, model=logistic))
@@ -134,17 +134,17 @@ def test_who_gives_no_probabilities_is_no_teacher_and_no_student(tmp_path):
 
 
 @pytest.mark.parametrize(('rate', 'whole'), [(2, True), (0.1, False)])
-def test_small_counts_are_told_of(tmp_path, rate, whole):
+def test_scaled_down_ngram_counts_get_a_warning(tmp_path, rate, whole):
     spec = spec_of(model={'ngram': {'n': 1}}, optimizer={'sgd': {'rate': rate}})
     assert ('doubts' in execute(spec, done(tmp_path / 'run', spec))) is not whole
 
 
-def test_a_teacher_that_was_never_run_is_asked_for(tmp_path):
+def test_a_missing_teacher_run_is_reported(tmp_path):
     with pytest.raises(DataError, match=r'teacher does not exist\. Run the scenario'):
         Trained.of(tmp_path / 'teacher', 1)
 
 
-def test_a_teacher_without_its_scenario_is_refused(tmp_path):
+def test_a_teacher_without_its_scenario_is_rejected(tmp_path):
     first = done(tmp_path / 'first', spec_of())
     (first / 'scenario.yaml').unlink()
     with pytest.raises(DataError, match=r'scenario\.yaml is missing or is not a valid'):

@@ -36,7 +36,7 @@ def test_the_first_key_varies_slowest():
 
 @pytest.mark.slow
 @given(st.lists(st.integers(1, 4), min_size=1, max_size=4))
-def test_sizes_multiply(sizes):
+def test_grid_size_is_the_product_of_its_axes(sizes):
     axes = ', '.join(f'k{n}: {list(range(size))}' for n, size in enumerate(sizes))
     found = cells(f'{{{axes}}}')
     product = 1
@@ -46,12 +46,12 @@ def test_sizes_multiply(sizes):
     assert len({tuple(cell.items()) for cell in found}) == product
 
 
-def test_exclude_takes_all_that_agree():
+def test_exclude_removes_all_matching_cells():
     text = '{a: [1, 2], b: [x, y], exclude: [{a: 1, b: x}, {a: 2}]}'
     assert cells(text) == [{'a': 1, 'b': 'y'}]
 
 
-def test_include_extends_what_agrees_and_adds_what_does_not():
+def test_include_extends_matching_cells_and_adds_others():
     text = '{a: [1, 2], include: [{a: 1, c: 5}, {d: 6}, {a: 3, c: 7}]}'
     assert cells(text) == [{'a': 1, 'c': 5, 'd': 6}, {'a': 2, 'd': 6}, {'a': 3, 'c': 7}]
 
@@ -60,13 +60,13 @@ def test_include_alone_lists_the_cells():
     assert cells('{include: [{a: 1}, {a: 2, b: 3}]}') == [{'a': 1}, {'a': 2, 'b': 3}]
 
 
-def test_entries_may_speak_of_one_variant():
+def test_include_and_exclude_may_name_a_variant():
     text = '{a: [1, 2], include: [{a: 3, variant: x}], exclude: [{variant: y, a: 1}]}'
     assert cells(text, 'x') == [{'a': 1}, {'a': 2}, {'a': 3}]
     assert cells(text, 'y') == [{'a': 2}]
 
 
-def test_values_may_be_anything():
+def test_varied_values_may_have_any_type():
     assert cells('{a: [{krum: {f: 1}}, mean, [1]]}') == [
         {'a': {'krum': {'f': 1}}},
         {'a': 'mean'},
@@ -74,7 +74,7 @@ def test_values_may_be_anything():
     ]
 
 
-def test_what_the_command_line_decides_is_not_varied():
+def test_keys_set_on_the_command_line_are_not_varied():
     grid = read_grid(
         parse('{a.b: [1], c: [2, 3], include: [{c: 9}], exclude: [{c: 2}]}'), ['x', 'y'], []
     )
@@ -115,7 +115,7 @@ def test_what_the_command_line_decides_is_not_varied():
         ),
     ],
 )
-def test_refuses_grids(text, message):
+def test_invalid_grids_are_rejected(text, message):
     assert told(text)[0].startswith(message)
 
 
@@ -147,10 +147,10 @@ def test_one_and_true_differ():
         ),
     ],
 )
-def test_refuses_variants(text, message):
+def test_invalid_variants_are_rejected(text, message):
     assert told(text, read_variants)[0].startswith(message)
 
 
-def test_an_empty_variant_is_the_file_as_it_is():
+def test_an_empty_variant_equals_the_base_scenario():
     assert read_variants(parse('{a: , b: {}}'), [])['a'].value == {}
     assert list(read_variants(None, [])) == ['base']

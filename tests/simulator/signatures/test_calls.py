@@ -145,7 +145,7 @@ USES = {
         ),
     ],
 )
-def test_it_is_told_in_words(tmp_path, kind, handed, body, words):
+def test_plugin_failures_are_explained(tmp_path, kind, handed, body, words):
     file = tmp_path / 'mine.py'
     table = f"BOSPHORUS = {{'{kind}': {{'mine': mine}}}}"
     file.write_text(f'import numpy as np\n\n\ndef mine({handed}):\n    {body}\n\n\n{table}\n')
@@ -154,7 +154,7 @@ def test_it_is_told_in_words(tmp_path, kind, handed, body, words):
     assert words in str(caught.value)
 
 
-def test_an_attack_may_send_what_is_not_finite_but_that_is_noted(tmp_path):
+def test_non_finite_attack_output_is_allowed_and_noted(tmp_path):
     file = tmp_path / 'mine.py'
     file.write_text("""def mine(view):
     return view.mean / 0
@@ -205,6 +205,6 @@ def test_layers_that_do_not_fit_are_named():
         model.outputs(model.init(np.random.default_rng(0))[None], np.ones((1, 5, 4), np.float32))
 
 
-def test_what_describes_itself_is_not_listed_by_its_fields():
+def test_a_value_with_its_own_description_is_not_listed_by_fields():
     assert described_value(RULES.read('mean')) == "Choice('aggregation rule', 'mean', {})"
     assert described_value(View(VECTORS, VECTORS[:2])).startswith('a View with deviation, f, ')

@@ -76,7 +76,7 @@ def test_a_name_alone_is_a_choice():
 
 
 @pytest.mark.parametrize('data', [{'mean': {}}, {'mean': None}])
-def test_the_long_form_of_a_name_alone(data):
+def test_a_bare_name_has_an_equivalent_long_form(data):
     assert RULES.read(data) == RULES.read('mean')
 
 
@@ -107,14 +107,14 @@ def test_a_class_takes_all_kinds_of_options():
     assert SERVERS.read(data).plain() == data
 
 
-def test_written_with_all_options_but_without_nothing():
+def test_serialized_choices_include_all_options_except_none():
     assert SERVERS.read('server').plain() == {
         'server': {'rules': [], 'timeout': '1 s', 'order': 'up', 'copy': False, 'json': ''}
     }
 
 
 @given(f=st.integers(0, 50), keep=st.none() | st.integers(), x=st.floats(-9, 9))
-def test_what_is_written_is_read_again(f, keep, x):
+def test_serialized_choices_parse_back(f, keep, x):
     inner = {'krum': {'f': f, 'keep': keep}} if keep is not None else {'krum': {'f': f}}
     choice = RULES.read({'bulyan': {'over': inner, 'lambda': x}})
     assert RULES.read(choice.plain()) == choice
@@ -128,14 +128,14 @@ def test_choices_from_python_equal_those_from_data():
         RULES.choice('nothing')
 
 
-def test_a_catalogue_is_a_mapping_equal_to_itself_alone():
+def test_a_registry_is_a_mapping_compared_by_identity():
     assert list(RULES) == ['mean', 'krum', 'bulyan']
     assert RULES['mean'] is mean
     assert len(SERVERS) == 1
     assert Catalogue('rule', {'mean': mean}) != RULES
 
 
-def test_copies_and_defaults_keep_their_catalogue():
+def test_copies_and_defaults_keep_their_registry():
     class Section(BaseModel):
         rule: Annotated[Choice, RULES] = RULES.choice('mean')
 
@@ -144,7 +144,7 @@ def test_copies_and_defaults_keep_their_catalogue():
     assert {RULES.choice('mean'): 1}[RULES.read('mean')] == 1
 
 
-def test_what_an_entry_says_of_itself():
+def test_a_component_exposes_its_declared_properties():
     @RuleProperties(tolerance=lambda n: (n - 1) // 2)
     def median(vectors): ...
 
@@ -153,7 +153,7 @@ def test_what_an_entry_says_of_itself():
     assert rules.choice('mean').properties == RuleProperties()
 
 
-def test_properties_of_another_kind_are_refused():
+def test_properties_of_another_kind_are_rejected():
     @CompressorProperties()
     def median(vectors): ...
 
@@ -163,7 +163,7 @@ def test_properties_of_another_kind_are_refused():
         RULES.add({'median': median}, 'mine.py')
 
 
-def test_contradictory_options_are_refused_when_read():
+def test_contradictory_options_are_rejected_when_read():
     def valid(*, f, keep):
         if keep is not None and keep > f:
             raise ValueError(f'keep(={keep}) must be at most f(={f})')
@@ -177,7 +177,7 @@ def test_contradictory_options_are_refused_when_read():
     assert refused.value.errors()[0]['loc'] == ('krum',)
 
 
-def test_what_an_entry_wraps_may_stand_in_its_place():
+def test_a_wrapped_component_may_replace_its_wrapper():
     def weighted(own): ...
 
     def by_rule(own, *, rule: Annotated[Choice, RULES]): ...
@@ -193,7 +193,7 @@ def test_what_an_entry_wraps_may_stand_in_its_place():
     assert 'f' in Shape(Annotated[Choice, mixes]).at('krum').names
 
 
-def test_only_what_looks_misspelt_is_not_taken_for_a_plug_in():
+def test_only_likely_misspellings_omit_the_plugin_hint():
     names, hint = 'Valid names: krum, mean.', 'To use a custom component, pass --plugin FILE.py.'
     entries = {'krum': krum, 'mean': mean}
     rules = Catalogue('rule', entries, hints={'mena': 'Use mean.'})
@@ -203,7 +203,7 @@ def test_only_what_looks_misspelt_is_not_taken_for_a_plug_in():
     assert Catalogue('rule', entries, closed=True).unknown('x') == f"Unknown rule 'x'. {names}"
 
 
-def test_references_are_followed_when_asked_for():
+def test_references_are_resolved_on_request():
     things = Catalogue('thing', {'root': 'math:sqrt', 'lost': 'no.such.module:thing'})
     assert list(things) == ['root', 'lost']
     assert 'lost' in things
@@ -231,13 +231,13 @@ def test_references_are_followed_when_asked_for():
         (None, "Expected the name of one rule, such as 'mean'."),
     ],
 )
-def test_refuses(data, message):
+def test_invalid_choices_are_rejected(data, message):
     with pytest.raises((ValidationError, ValueError)) as refused:
         RULES.read(data)
     assert message in str(refused.value)
 
 
-def test_all_errors_at_once_each_in_its_place():
+def test_all_errors_are_reported_together_with_their_locations():
     data = {'bulyan': {'over': {'krum': {'f': 'x', 'keep': 1.5}}, 'lamda': 1.0}}
     with pytest.raises(ValidationError) as refused:
         TypeAdapter(Annotated[Choice, RULES]).validate_python(data)
@@ -261,12 +261,12 @@ def never_none(x, *, option: int | None = 3):
 
 
 @pytest.mark.parametrize('function', [untyped, catch_all, never_none])
-def test_a_signature_that_is_no_schema_is_a_bug(function):
+def test_an_invalid_signature_is_a_programming_error(function):
     with pytest.raises(TypeError):
         Catalogue('thing', {'thing': function}).read('thing')
 
 
-def test_added_entries_come_from_somewhere_and_go_again():
+def test_added_components_have_an_origin_and_can_be_removed():
     rules = Catalogue('rule', {'mean': mean})
     rules.add({'krum': krum}, 'mine.py')
     assert rules.entry('krum').source == 'mine.py'
@@ -274,7 +274,7 @@ def test_added_entries_come_from_somewhere_and_go_again():
     assert list(rules) == ['mean']
 
 
-def test_added_entries_shadow_nothing():
+def test_added_components_cannot_shadow_existing_ones():
     rules = Catalogue('rule', {'mean': mean})
     with pytest.raises(PluginError, match=r"mine\.py: The rule 'mean' is already"):
         rules.add({'krum': krum, 'mean': mean}, 'mine.py')

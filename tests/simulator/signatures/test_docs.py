@@ -38,7 +38,7 @@ def clip(vectors, *, radius: Annotated[float, Ge(0)], tau: float = 1.0, inner_ru
     """
 
 
-def test_reads_summary_parameters_and_references():
+def test_docstring_summary_parameters_and_references_are_parsed():
     doc = read_doc(clip)
     assert doc.summary == 'Clip each vector to a radius.'
     assert doc.parameters['radius'] == doc.parameters['tau'] == 'Longest norm; see tau.'
@@ -62,7 +62,7 @@ def test_a_class_may_document_attributes():
 
 
 @pytest.mark.parametrize('thing', [lambda: 0, object()])
-def test_nothing_written_nothing_read(thing):
+def test_a_missing_docstring_gives_empty_documentation(thing):
     assert not read_doc(thing).parameters
 
 
@@ -81,11 +81,11 @@ def test_nothing_written_nothing_read(thing):
         (dict[str, int], 'mapping of names to integer'),
     ],
 )
-def test_types_in_words(annotation, words):
+def test_types_are_described_in_words(annotation, words):
     assert describe_type(annotation) == words
 
 
-def test_everything_about_an_entry():
+def test_component_description_is_complete():
     entry = describe_component(Catalogue('rule', {'clip': clip}), 'clip')
     assert entry['options'][0] == {
         'name': 'radius',

@@ -31,7 +31,7 @@ def plugin(tmp_path):
     return write
 
 
-def test_an_entry_can_be_chosen_while_it_is_installed(plugin, rules):
+def test_a_component_can_be_selected_while_its_plugin_is_installed(plugin, rules):
     loaded = load_plugin(plugin(GOOD))
     assert list(rules) == ['mean']
     with install_plugins([loaded], {'aggregation': rules}):
@@ -57,7 +57,7 @@ BOSPHORUS = {'aggregation': {'value': value, 'later': later}}
 """
 
 
-def test_modules_beside_the_file_are_imported_as_they_are_now(plugin, tmp_path):
+def test_modules_beside_a_plugin_are_imported_in_their_current_version(plugin, tmp_path):
     (tmp_path / 'helping_more').mkdir()
     plugin('from . import base\nDEEP = base.BASE', 'helping_more/deep.py')
     plugin('BASE = 5', 'helping_more/base.py')
@@ -73,7 +73,7 @@ def test_modules_beside_the_file_are_imported_as_they_are_now(plugin, tmp_path):
     }
 
 
-def test_two_modules_of_one_name_are_refused(plugin, tmp_path, rules):
+def test_two_modules_of_one_name_are_rejected(plugin, tmp_path, rules):
     (tmp_path / 'other').mkdir()
     text = 'import helping\nBOSPHORUS = {}'
     plugins = []
@@ -105,19 +105,19 @@ def test_two_modules_of_one_name_are_refused(plugin, tmp_path, rules):
         ('BOSPHORUS = {"aggregation": {1: print}}', 'has keys that are not strings'),
     ],
 )
-def test_a_broken_file_is_told_of_in_words(plugin, text, message):
+def test_a_broken_plugin_file_is_explained(plugin, text, message):
     with pytest.raises(PluginError, match=message):
         load_plugin(plugin(text))
 
 
-def test_files_that_are_none(tmp_path, plugin):
+def test_files_that_are_not_plugins_are_rejected(tmp_path, plugin):
     with pytest.raises(PluginError, match='No such file'):
         load_plugin(tmp_path / 'nothing.py')
     with pytest.raises(PluginError, match=r'ends in \.py\.'):
         load_plugin(plugin('name: a scenario', 'scenario.yaml'))
 
 
-def test_nothing_stays_installed_when_one_clashes(plugin, rules):
+def test_a_name_clash_uninstalls_the_whole_plugin(plugin, rules):
     good = load_plugin(plugin(GOOD))
     shadow = Plugin('shadow.py', {'aggregation': {'mean': lambda vectors: 1}})
     with (
@@ -128,7 +128,7 @@ def test_nothing_stays_installed_when_one_clashes(plugin, rules):
     assert list(rules) == ['mean']
 
 
-def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
+def test_unknown_kinds_and_signatures_without_types_are_rejected(rules):
     kinds = {'aggregation': rules}
     with (
         pytest.raises(PluginError, match=r"category 'agregation'\. Did you mean 'aggregation'"),
@@ -173,7 +173,7 @@ def test_unknown_kinds_and_signatures_without_types_are_refused(rules):
         ("f: Seconds = '50 ms'", "Expected 0.05, found '50 ms'."),
     ],
 )
-def test_a_default_that_is_no_value_of_its_option_is_refused(plugin, rules, option, due):
+def test_an_invalid_default_is_rejected(plugin, rules, option, due):
     text = f"""
 from typing import Annotated
 from annotated_types import Ge
@@ -191,7 +191,7 @@ BOSPHORUS = {{'aggregation': {{'my_rule': rule}}}}
     assert str(refused.value).endswith(place + due)
 
 
-def test_installed_packages_bring_their_own(tmp_path, monkeypatch, rules):
+def test_installed_packages_can_provide_components(tmp_path, monkeypatch, rules):
     home = tmp_path / 'site'
     (home / 'nice_rules-1.2.dist-info').mkdir(parents=True)
     (home / 'nice_rules.py').write_text(GOOD)
@@ -234,7 +234,7 @@ def test_a_broken_package_is_named(tmp_path, monkeypatch):
         ),
     ],
 )
-def test_what_clashes_is_told_with_its_line(plugin, rules, table, message):
+def test_a_name_clash_is_reported_with_its_line(plugin, rules, table, message):
     loaded = load_plugin(plugin(f'def rule(vectors):\n    """Mine."""\n\n\nBOSPHORUS = {table}\n'))
     with pytest.raises(PluginError) as refused, install_plugins([loaded], {'aggregation': rules}):
         pass

@@ -103,7 +103,7 @@ def told(data):
         ({'rule': 'mean', 'keep': {'every': 'x'}}, 'keep.every: Expected an integer, found "x".'),
     ],
 )
-def test_words(data, message):
+def test_validation_errors_have_readable_messages(data, message):
     # the list of valid names that follows a suggestion is tested with the hints
     assert message in [re.sub(r'(?<=\?) Valid .*', '', line) for line in told(data)]
 
@@ -113,7 +113,7 @@ def test_long_values_are_cut():
     assert len(message) < 120
 
 
-def test_a_wrong_key_is_at_fault_itself_and_a_wrong_name_alone_is_a_value():
+def test_violations_distinguish_a_wrong_key_from_a_wrong_value():
     with pytest.raises(ValidationError) as refused:
         Section.model_validate({'rule': 'krm', 'tim': 1})
     assert {f.place: f.at_key for f in violations(refused.value, Shape(Section))} == {
@@ -122,7 +122,7 @@ def test_a_wrong_key_is_at_fault_itself_and_a_wrong_name_alone_is_a_value():
     }
 
 
-def test_shapes_tell_what_may_stand_where():
+def test_shapes_list_the_valid_keys_at_each_position():
     shape = Shape(Section)
     assert 'rule' in shape.names
     assert shape.at('rule').catalogue is RULES

@@ -55,12 +55,12 @@ def references(schema):
             yield from references(item)
 
 
-def test_it_is_plain_json_and_every_reference_leads_somewhere():
+def test_schema_is_plain_json_and_every_reference_resolves():
     assert json.loads(json.dumps(SCHEMA)) == SCHEMA
     assert set(references(SCHEMA)) == set(SCHEMA['$defs'])
 
 
-def test_a_name_alone_is_offered_where_it_is_enough():
+def test_a_bare_name_is_offered_if_no_option_is_required():
     respelled, *short, long = SCHEMA['$defs']['aggregation_rule']['anyOf']
     assert [option['const'] for option in short] == ['mean', 'wrapped']
     assert re.search(respelled['pattern'], 'Mean')
@@ -82,7 +82,7 @@ def test_a_default_that_is_a_choice_is_its_name():
     assert SCHEMA['properties']['rule']['description'] == 'Which.'
 
 
-def test_a_part_requires_nothing_and_lets_null_remove():
+def test_a_partial_schema_requires_no_key_and_allows_null():
     part = partial(SCHEMA)
     assert 'required' not in json.dumps(part)
     assert set(references(part)) == set(part['$defs'])

@@ -300,11 +300,11 @@ pytestmark = pytest.mark.filterwarnings('ignore::simulator.diagnostics.notices.B
 @pytest.mark.parametrize(
     'case', [pytest.param(case, marks=() if case in FAST else pytest.mark.slow) for case in CASES]
 )
-def test_an_edit_in_one_process(tmp_path, case):
+def test_an_edited_input_is_detected_in_one_process(tmp_path, case):
     check_edit(tmp_path, case, in_this_process)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('case', CASES)
-def test_an_edit_between_two_processes(tmp_path, case):
+def test_an_edited_input_is_detected_between_two_processes(tmp_path, case):
     check_edit(tmp_path, case, in_a_new_process)

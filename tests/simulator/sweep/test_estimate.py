@@ -22,7 +22,7 @@ def job(number, variant='a', **vary):
     return Job(number, Path(str(number)), Identity(f'{number:012x}', 'demo', variant, vary, 0, ''))
 
 
-def test_a_pace_is_taken_from_where_the_run_begins(monkeypatch):
+def test_estimated_pace_excludes_startup_time(monkeypatch):
     clock = iter([30.0, 30.5, 32.0])  # half a minute of compiling first
     monkeypatch.setattr('simulator.sweep.estimate.monotonic', lambda: next(clock))
     gauge = Gauge(1.5, started=0.0)
@@ -33,7 +33,7 @@ def test_a_pace_is_taken_from_where_the_run_begins(monkeypatch):
     assert gauge.whole() == pytest.approx(30.0 + 2.0 / 0.04 * 0.99)
 
 
-def test_a_run_that_says_nothing_of_its_end_is_not_known():
+def test_a_run_without_progress_has_no_estimate():
     gauge = Gauge(0.0)
     gauge(Progress())
     with pytest.raises(TrialTimeout):
@@ -47,7 +47,7 @@ def long_run(spec, folder, *, progress=None):
         progress(Progress(rounds=step, share=step / 1000))
 
 
-def test_a_trial_stops_and_leaves_nothing(tmp_path, monkeypatch):
+def test_a_trial_stops_early_and_leaves_no_files(tmp_path, monkeypatch):
     monkeypatch.setattr('tempfile.tempdir', str(tmp_path))
     found = trial(job(0), long_run, patience=0.05)
     assert found.seconds > 0.05
@@ -61,7 +61,7 @@ def test_a_short_run_is_measured_whole(tmp_path):
     assert found.bytes > 0
 
 
-def test_a_run_that_fails_says_so(tmp_path):
+def test_a_failed_trial_reports_its_error(tmp_path):
     def stall(spec, folder, *, progress):
         raise StalledError('no node can proceed')
 
@@ -69,7 +69,7 @@ def test_a_run_that_fails_says_so(tmp_path):
         trial(job(0), stall)
 
 
-def test_of_runs_that_differ_in_the_seed_alone_one_is_tried():
+def test_only_one_seed_per_setting_is_timed():
     tried = []
 
     def execute(spec, folder, *, progress):
@@ -86,7 +86,7 @@ def test_of_runs_that_differ_in_the_seed_alone_one_is_tried():
     assert len(tried) == MAX_TRIALS + 1
 
 
-def test_time_adds_up_over_processes():
+def test_total_time_accounts_for_parallel_processes():
     each = [Estimate(2.0, 1.0)] * 6
     assert total_seconds(each, 1) == 12.0
     assert total_seconds(each, 3) == 4.0

@@ -39,7 +39,7 @@ def test_each_run_has_its_folder_below_scenario_and_variant():
     assert load_text(first.resolved)[0].resolved == jobs[0].spec.resolved
 
 
-def test_without_variants_none_is_named():
+def test_runs_without_variants_have_no_variant_name():
     [job] = plan(load_text(SCENARIO), Path('out'))
     assert (job.identity.variant, job.folder.parent.name) == ('', 'base')
 
@@ -50,7 +50,7 @@ def number(text=SCENARIO, plugins=(), **options):
     return job.identity.id
 
 
-def test_the_id_depends_on_all_that_can_change_the_outcome(monkeypatch):
+def test_the_id_depends_on_every_input_that_affects_the_result(monkeypatch):
     same = {number(), number(), number(seed=0)}
     others = {number(seed=1), number(sets=['cluster.sharing=none'])}
     installed = dict(identity.versions())
@@ -61,7 +61,7 @@ def test_the_id_depends_on_all_that_can_change_the_outcome(monkeypatch):
     assert len(others - same) == 5
 
 
-def test_the_version_of_torch_counts_where_it_computes(monkeypatch):
+def test_the_torch_version_affects_the_id_only_if_torch_is_used(monkeypatch):
     text = SCENARIO.replace('collective: {algorithm: ring, bytes: 1 MB}', 'all_reduce')
     text += 'learning: {data: digits, model: linear, optimizer: sgd, backend: numpy}\n'
     found = []
@@ -74,7 +74,7 @@ def test_the_version_of_torch_counts_where_it_computes(monkeypatch):
     assert len(set(found)) == 3
 
 
-def test_the_id_depends_on_nothing_else(monkeypatch):
+def test_the_id_ignores_inputs_that_do_not_affect_the_result(monkeypatch):
     corrected = SCENARIO.replace('How long', 'For how long')
     commented = corrected.replace('name: demo', 'name: demo  # of a ring')
     installed = dict(identity.versions())
@@ -99,7 +99,7 @@ BOSPHORUS = {'topologies': {'pair': pair, 'trio': trio}}
 
 
 @pytest.mark.slow
-def test_of_a_plug_in_the_entries_count_that_a_run_uses(tmp_path):
+def test_the_id_covers_only_plugin_components_that_the_run_uses(tmp_path):
     own, sizes = tmp_path / 'own.py', tmp_path / 'pair_sizes.py'
 
     def ids(text, size='SIZE = 2'):
@@ -118,7 +118,7 @@ def test_of_a_plug_in_the_entries_count_that_a_run_uses(tmp_path):
     assert len({pair, *(each for _, each in edited)}) == 3
 
 
-def test_runs_that_are_the_same_are_one():
+def test_identical_runs_are_deduplicated():
     text = SCENARIO + 'vary: {seed: [1], include: [{seed: 1, cluster.sharing: fair}]}\n'
     specs = load_text(text)
     assert len(plan([*specs, *specs], Path('out'))) == len({spec.yaml for spec in specs})
@@ -130,7 +130,7 @@ training: {collective: {algorithm: ring, bytes: 1 kB}}
 """
 
 
-def test_a_run_is_known_by_what_its_files_hold_not_by_where_they_lie(tmp_path):
+def test_the_id_depends_on_file_contents_and_not_paths(tmp_path):
     ids = []
     for folder, latency in (('a', '1 ms'), ('b', '1 ms'), ('c', '2 ms')):
         home = tmp_path / folder
@@ -146,7 +146,7 @@ def test_a_run_is_known_by_what_its_files_hold_not_by_where_they_lie(tmp_path):
     assert ids[0] == ids[1] != ids[2]
 
 
-def test_plug_ins_hold_as_long_as_the_context(tmp_path):
+def test_plugins_are_installed_only_within_their_context(tmp_path):
     file = tmp_path / 'own.py'
     file.write_text(
         "def never(*, after: int = 3):\n    '''Do nothing.'''\n\n\n"

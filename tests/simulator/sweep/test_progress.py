@@ -40,7 +40,7 @@ def test_off_a_terminal_each_run_is_a_line_on_stderr(capsys):
     ]
 
 
-def test_a_terminal_shows_how_far_each_run_is(terminal):
+def test_a_terminal_shows_the_progress_of_each_run(terminal):
     with watching(terminal, 3) as watcher:
         watcher.started(job(0, '[bold]'), 1)
         watcher.started(job(1), 1)
@@ -61,7 +61,7 @@ def test_a_terminal_shows_how_far_each_run_is(terminal):
     assert '3/3' in text
 
 
-def test_the_table_leaves_out_what_no_run_has(terminal):
+def test_the_table_omits_empty_columns(terminal):
     outcomes = [
         Outcome(job(0, seed=1), 'finished', {'simulated_seconds': 0.25, 'bytes': 2.5e9}),
         Outcome.failure(job(1, '[red]x'), 'why'),
@@ -74,18 +74,18 @@ def test_the_table_leaves_out_what_no_run_has(terminal):
     assert 'failed' in text
 
 
-def test_a_run_is_called_by_what_tells_it_from_the_others():
+def test_a_run_is_labeled_by_its_distinguishing_settings():
     assert label(job(0, 'a', **{'cluster.link.bandwidth': '1 Gb/s'})) == 'a · bandwidth=1 Gb/s'
     assert label(job(0, '')) == 'demo'
 
 
-def test_the_rate_is_of_messages_handed_over_since_the_last_report():
+def test_the_rate_counts_messages_since_the_last_report():
     rate = Rate()
     assert rate.of(0) == 0.0
     assert rate.of(10**6) > 1000
 
 
-def test_the_tally_tells_what_is_running_and_what_has_failed_and_how_long_it_takes(monkeypatch):
+def test_the_tally_shows_running_and_failed_runs_and_time_left(monkeypatch):
     clock = iter([0.0, 10.0, 20.0])
     monkeypatch.setattr('simulator.sweep.progress.monotonic', lambda: next(clock))
     tally = Tally(6)

@@ -83,7 +83,7 @@ class Log(Watcher):
 
 
 @pytest.mark.slow
-def test_a_killed_worker_loses_nothing_and_runs_leave_what_they_leave_here(place, cluster, lasting):
+def test_remote_runs_match_local_ones_despite_a_killed_worker(place, cluster, lasting):
     killed = []
 
     def kill(job):
@@ -111,7 +111,7 @@ def test_a_killed_worker_loses_nothing_and_runs_leave_what_they_leave_here(place
 
 
 @pytest.mark.parametrize('address', ['tcp://127.0.0.1:{}', 'scheduler', 'http://127.0.0.1:{}'])
-def test_no_scheduler_is_said_so(address):
+def test_an_unreachable_scheduler_is_reported(address):
     began = time.monotonic()
     with socket.socket() as unused:
         unused.bind(('127.0.0.1', 0))  # reserved, but not listening
@@ -123,7 +123,7 @@ def test_no_scheduler_is_said_so(address):
     assert time.monotonic() - began < 15  # where the cluster's library alone waits for 20
 
 
-def test_processes_here_or_elsewhere_but_not_both(place):
+def test_jobs_and_on_cannot_be_combined(place):
     words = ['run', str(place / 'far.yaml'), '--jobs', '2', '--on', 'inproc://unused']
     result = CliRunner().invoke(main, words)
     assert result.exit_code == 2

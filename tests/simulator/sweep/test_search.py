@@ -72,7 +72,7 @@ def test_the_best_setting_is_found_and_all_seeds_get_it(specs):
 
 
 @pytest.mark.slow
-def test_the_best_third_goes_on_for_three_times_as_long(specs):
+def test_the_best_third_continues_for_three_times_as_long(specs):
     bowl = Bowl()
     _, log = run_searches(specs, bowl)
     assert [len(batch) for batch in bowl.batches] == [54, 18, 6]  # both variants side by side
@@ -89,33 +89,33 @@ def test_the_best_third_goes_on_for_three_times_as_long(specs):
         assert [trial.figure for trial in own] == sorted(trial.figure for trial in own)
 
 
-def test_variants_are_tried_with_the_same_draws(specs):
+def test_variants_are_tried_with_the_same_sampled_settings(specs):
     _, log = run_searches(specs, Bowl())
     again = run_searches(specs, Bowl())[1]
     assert [trial.values for trial in log] == [trial.values for trial in again]
 
 
 @pytest.mark.slow
-def test_trials_without_a_figure_come_last_and_failures_do_not_end_the_search(specs):
+def test_trials_without_a_metric_rank_last_and_failures_do_not_end_the_search(specs):
     found, log = run_searches(specs, Bowl(blind=20, failing={'adam'}))
     assert found[0].tuned and found[2].tuned  # something is taken, and the runs will tell
     assert {trial.figure for trial in log if not trial.rung} == {None}
 
 
-def test_runs_without_a_search_stay(specs):
+def test_runs_without_a_search_are_unchanged(specs):
     plain = load_text(SCENARIO.partition('search:')[0])
     found, log = run_searches(plain, Bowl())
     assert found == plain and not log
 
 
-def test_stops_are_shortened(specs):
+def test_trials_have_shortened_stop_conditions(specs):
     stop = shorten_run(specs[0], 1 / 9).scenario.stop
     assert (stop.rounds, stop.time) == (10, pytest.approx(1.0))
     assert shorten_run(specs[0], 1.0) is specs[0]
 
 
 @pytest.mark.slow
-def test_what_was_tried_is_a_table(specs, tmp_path):
+def test_trials_are_listed_in_a_table(specs, tmp_path):
     _, log = run_searches(specs, Bowl())
     write_trials(tmp_path / 'search.csv', log)
     rows = list(csv.DictReader((tmp_path / 'search.csv').open()))

@@ -35,7 +35,7 @@ class Log(Watcher):
 
 
 @pytest.mark.slow
-def test_what_runs_leave_does_not_depend_on_the_processes(tmp_path, stand_in, jobs, lasting):
+def test_run_outputs_do_not_depend_on_the_number_of_processes(tmp_path, stand_in, jobs, lasting):
     specs = [{'seed': seed} for seed in range(5)]
     one = sweep(jobs(tmp_path / 'one', *specs), stand_in.execute)
     two = sweep(jobs(tmp_path / 'two', *specs), stand_in.execute, processes=2)
@@ -49,7 +49,9 @@ def test_what_runs_leave_does_not_depend_on_the_processes(tmp_path, stand_in, jo
 
 @pytest.mark.slow
 @pytest.mark.parametrize('processes', [1, 2])
-def test_a_run_that_fails_says_why_and_the_others_go_on(tmp_path, stand_in, jobs, processes):
+def test_a_failed_run_reports_its_cause_and_the_others_continue(
+    tmp_path, stand_in, jobs, processes
+):
     todo = jobs(
         tmp_path,
         {'seed': 0, 'trouble': ('error', 3, 0)},
@@ -182,9 +184,7 @@ def wait_until(condition):
     [(1, signal.SIGTERM), (2, signal.SIGINT), (2, signal.SIGKILL)],
 )
 @pytest.mark.slow
-def test_an_interrupted_sweep_goes_on_where_it_stopped(
-    tmp_path, stand_in, jobs, terminal, processes, how
-):
+def test_an_interrupted_sweep_resumes(tmp_path, stand_in, jobs, terminal, processes, how):
     script = tmp_path / 'script.py'
     modules = str(Path(stand_in.__file__).parent)
     out = tmp_path / 'out'

@@ -17,7 +17,7 @@ def outcome(number, variant, vary, **figures):
     return Outcome(job, 'finished', {**dict.fromkeys(SUMMARY), **figures})
 
 
-def test_a_row_a_run(tmp_path):
+def test_table_has_one_row_per_run(tmp_path):
     write_summaries(
         tmp_path / 'summary.csv',
         [

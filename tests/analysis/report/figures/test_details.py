@@ -21,7 +21,7 @@ def drawn(panel):
     return ax
 
 
-def test_a_heat_map_tells_who_sometimes_gets_there(make_study):
+def test_a_heat_map_counts_the_seeds_that_reach_the_target(make_study):
     some, all_ = [1.0, None, 1.0, 1.0, None], [2.0] * 5
     figures = {('ring', 'iid'): all_, ('ring', 'shards'): some}
     figures |= {('tree', 'iid'): all_, ('tree', 'shards'): [None] * 5}
@@ -56,7 +56,7 @@ def test_a_legend_names_the_variants_that_are_drawn(make, tmp_path):
     assert named(found['dead-units']) == ['mean']
 
 
-def test_where_nobody_is_byzantine_none_is_selected(make, tmp_path):
+def test_selection_plot_is_omitted_without_byzantine_nodes(make, tmp_path):
     metrics = {
         'time_ns': [0, 1], 'step': [0, 1], 'epoch': [0.0] * 2, 'device': [-1] * 2,
         'metric': ['byzantine_share'] * 2, 'value': [0.0] * 2,
@@ -65,7 +65,7 @@ def test_where_nobody_is_byzantine_none_is_selected(make, tmp_path):
     assert 'Learning' not in details(Study.of(load(tmp_path)))
 
 
-def test_names_along_an_axis_have_room(make_study):
+def test_axis_labels_have_enough_room(make_study):
     sizes = ('250 MB', '400 MB', '600 MB', '800 MB', '4 GB')
     study = make_study({('ring', size): [1.0] for size in sizes}, vary='cluster.device.memory')
     [panel] = answer(study).panels
@@ -100,7 +100,7 @@ def test_the_first_rounds_name_the_activities_in_them(healthy):
     ]  # fmt: skip
 
 
-def test_what_shows_the_first_seed_alone_says_so(healthy, tmp_path):
+def test_figures_of_only_the_first_seed_say_so(healthy, tmp_path):
     several = Study.of(load(healthy))
     alone = Study.of(load([g.first.folder for g in several.groups]))
     for study, said in ((several, True), (alone, False)):

@@ -83,7 +83,7 @@ def seen(written, drive):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('width', [500, 1200])
-def test_it_renders_without_complaints(written, browse, tmp_path, width):
+def test_page_renders_without_console_errors(written, browse, tmp_path, width):
     picture = tmp_path / 'page.png'
 
     browse(written.as_uri(), f'--window-size={width},3000', f'--screenshot={picture}')
@@ -112,7 +112,7 @@ def test_a_variant_can_be_hidden_and_shown_again(seen):
     assert seen['lines_again'] == ['0', '1']
 
 
-def test_values_are_told_where_the_pointer_is(seen):
+def test_values_are_shown_under_the_pointer(seen):
     assert seen['one_value'].startswith('ring all-reduce 0.')
     assert 'parameter server' not in seen['one_value']
     assert [value.split(' 0.')[0] for value in seen['values']] == [
@@ -124,7 +124,7 @@ def test_values_are_told_where_the_pointer_is(seen):
     assert re.fullmatch(r'parameter server .*: .* %.*', seen['of_a_bar'])
 
 
-def test_values_are_told_to_the_keyboard_too(seen):
+def test_values_are_accessible_by_keyboard(seen):
     assert [value.endswith(' at 0 s') for value in seen['by_key']] == [True, True]
 
 

@@ -28,7 +28,7 @@ def data(written):
     return {path.stem: pd.read_csv(path) for path in written.parent.glob('report-data/*.csv')}
 
 
-def test_runs_variants_and_curves_are_there_as_csv(data, healthy):
+def test_runs_variants_and_curves_are_exported_as_csv(data, healthy):
     whole = data['runs'][data['runs']['status'] == 'finished']
     assert len(data['runs']) == 5  # the interrupted one too
     assert whole['seed'].tolist() == [1, 2, 1, 2]
@@ -45,7 +45,7 @@ def test_runs_variants_and_curves_are_there_as_csv(data, healthy):
     np.testing.assert_allclose(own['test_accuracy'], curve(ring[0])['test_accuracy'])
 
 
-def test_what_lies_beside_a_report_is_no_run(make, tmp_path):
+def test_files_beside_a_report_are_not_loaded_as_runs(make, tmp_path):
     make(tmp_path / 'runs' / 'a')
     write([tmp_path / 'runs'], tmp_path / 'runs' / 'report.html')
 
@@ -85,7 +85,7 @@ def test_latex_has_booktabs_and_vector_graphics(make_study, tmp_path):
     assert {text.count(sign) for sign in '{}'} == {text.count('{')}
 
 
-def test_a_pdf_is_the_same_each_time(make_study, tmp_path):
+def test_pdf_is_reproducible(make_study, tmp_path):
     study = make_study({'ring': [1.0, 1.1, 1.2, 1.0, 1.1], 'tree': [3.0, 3.1, 3.2, 3.0, 3.1]})
     folder = study.runs[0].folder.parent
     first, second = (write([folder], tmp_path / f'{k}.pdf', form='pdf') for k in (1, 2))

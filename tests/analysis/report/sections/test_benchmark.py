@@ -128,7 +128,7 @@ def test_the_report_says_whether_the_defender_knew_the_attack(study_of, by, sent
     assert sum(f'The defender {sentence}' in note for note in report.notes) == 1
 
 
-def test_backdoor_and_detection_tables(study_of):
+def test_report_has_backdoor_and_detection_tables(study_of):
     summary = {'attack_success_rate': 0.25, 'detection_precision': 0.5, 'detection_recall': 0.75}
     report = content(study_of({('a', 1, 'backdoor'): [0.9]}, summary=summary))
     [section] = [section for section in report.sections if section.title == 'Attacks']

@@ -53,7 +53,7 @@ def test_per_client_values_agree_with_the_summary(groups):
     assert ((label_counts(plain) > 0).sum(axis=1) == 1).all()
 
 
-def test_the_figures_show_those_values(groups):
+def test_client_figures_show_the_per_client_values(groups):
     [line] = updates_by_client(panel()[1], groups[:1]).lines
     assert line.get_ydata()[[0, -1]].tolist() == [0, updates_per_client(groups[0].first).max()]
     assert len(labels_by_client(panel()[1], groups[0]).patches) == 12
@@ -63,7 +63,7 @@ def test_the_figures_show_those_values(groups):
 
 
 @pytest.mark.slow
-def test_the_report_has_the_section(results, tmp_path):
+def test_report_has_a_clients_section(results, tmp_path):
     page = results.report(tmp_path / 'report.html').read_text()
     titles = ['Accuracy per client', 'Labels per client', 'Accuracy versus epsilon']
     for text in [*titles, 'Participation', 'worst tenth', 'wasted work', 'uploaded', 'downloaded']:

@@ -82,7 +82,7 @@ def test_unfinished_run_is_shown_but_not_ranked(tmp_path, folders):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('form', ['md', 'tex', 'pdf'])
-def test_other_formats(tmp_path, folders, form):
+def test_other_formats_show_partial_curves_too(tmp_path, folders, form):
     for folder in folders:
         leave_running(folder, [0.1, 0.5])
     answer, _, out = report(tmp_path / 'long', form)

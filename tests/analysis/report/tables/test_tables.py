@@ -30,7 +30,7 @@ def column(table, title):
     return {row.name: row.cells[place].text for row in table.rows}
 
 
-def test_the_deciding_measure_comes_first_and_a_winner_is_marked(make_study):
+def test_the_primary_metric_comes_first_and_the_winner_is_marked(make_study):
     study = make_study({'server': [2 * x for x in FIVE], 'ring': FIVE, 'asp': [None] * 5})
     table = answers(study)
 
@@ -43,13 +43,13 @@ def test_the_deciding_measure_comes_first_and_a_winner_is_marked(make_study):
     assert 'over 5 seeds' in table.note
 
 
-def test_an_option_of_one_algorithm_is_no_none_of_others(make_study):
+def test_an_option_of_one_algorithm_is_not_shown_as_none_for_others(make_study):
     figures = {'diloco': FIVE, ('slowmo', 0.2): FIVE, ('slowmo', 0.5): FIVE}
     table = answers(make_study(figures, vary='training.slowmo.beta'))
     assert [row.name for row in table.rows] == ['diloco', 'slowmo, beta 0.2', 'slowmo, beta 0.5']
 
 
-def test_what_nodes_hold_is_told_not_their_average(make_study):
+def test_table_shows_node_accuracies_and_not_that_of_the_average_model(make_study):
     figures = {'ring': [0.8 * x for x in FIVE], 'star': [0.5 * x for x in FIVE]}
     beside = {'lowest_accuracy': 0.4, 'average_model_accuracy': 0.9}
     table = answers(make_study(figures, by='final_accuracy', beside=beside))
@@ -58,7 +58,7 @@ def test_what_nodes_hold_is_told_not_their_average(make_study):
     assert 'accuracy is the mean over' in table.note
 
 
-def test_who_holds_one_model_has_no_worse_one(make_study):
+def test_worst_node_accuracy_of_a_single_model_variant_is_its_test_accuracy(make_study):
     figures = {'ring': FIVE, 'star': FIVE}
     study = make_study(figures, by='final_accuracy', beside={'lowest_accuracy': 0.4})
     for run in study.groups[1].runs:
@@ -78,7 +78,7 @@ def test_a_baseline_has_a_column(make_study):
     }  # fmt: skip
 
 
-def test_a_few_seeds_are_not_said_to_have_been_tested(make_study):
+def test_too_few_seeds_are_not_reported_as_tested(make_study):
     compare = {'by': 'time_to_target', 'baseline': 'all'}
     study = make_study({'all': [1.0], 'half': [0.5]}, compare=compare)
     assert (
@@ -100,7 +100,7 @@ def test_conditions_stand_side_by_side_and_crossings_are_interpolated(make_study
     assert [cell.text for cell in pair.cells] == ['tree below, ring above', '31.6 kB', '–']
 
 
-def test_who_is_ahead_somewhere_is_not_said_to_be_throughout(make_study):
+def test_a_partial_lead_is_not_reported_as_a_lead_throughout(make_study):
     figures = {('tree', n): [float(n)] * 5 for n in (1, 2, 3)}
     figures |= {('ring', n): [n * x for x in FIVE] for n in (1, 2)}
     figures |= {('ring', 3): [4 * x for x in FIVE]}
@@ -112,7 +112,7 @@ def test_who_is_ahead_somewhere_is_not_said_to_be_throughout(make_study):
     ('ring', 'told'),
     [(FIVE, 'no difference'), (FIVE[::-1], 'no significant difference'), ([2.0], 'too few seeds')],
 )
-def test_who_is_level_is_told_why(make_study, ring, told):
+def test_a_tie_is_reported_with_its_reason(make_study, ring, told):
     figures = {('tree', n): FIVE for n in (4, 16)} | {('ring', n): ring for n in (4, 16)}
     [table] = crossings(make_study(figures, vary='cluster.topology.star.workers'))
     assert table.rows[0].cells[0].text == told
@@ -128,12 +128,12 @@ def test_who_is_level_is_told_why(make_study, ring, told):
         ([1.0] * 5, False, 'The results are deterministic: every seed gives these values.'),
     ],
 )
-def test_a_table_says_what_its_figures_are(make_study, figures, drawn, note):
+def test_a_table_explains_its_values(make_study, figures, drawn, note):
     assert answers(make_study({'ring': figures, 'tree': figures}, drawn=drawn)).note == note
 
 
 @pytest.mark.parametrize('many', [8, 9])
-def test_a_table_says_where_conditions_are_left_out(make_study, many):
+def test_a_table_names_omitted_conditions(make_study, many):
     figures = {('ring', f'{k} kB'): [float(k)] for k in range(1, many + 1)}
     study = make_study(figures, by='time_per_call', vary='training.collective.bytes', drawn=False)
     table = answers(study)
@@ -171,7 +171,7 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
     ]
 
 
-def test_formulas_have_their_values_put_in(make, tmp_path):
+def test_formulas_show_substituted_values(make, tmp_path):
     summary = {
         'bytes': 62e6, 'predicted': {'bytes': 62e6}, 'collective': {'seconds': 1.0},
         'formulas': {
@@ -197,7 +197,7 @@ def test_approximate_predictions_are_marked(make, tmp_path):
     assert table.note.endswith('~ marks an approximate prediction.')
 
 
-def test_a_formula_its_figure_and_the_measurement_are_of_one_seed(make, tmp_path):
+def test_formula_prediction_and_measurement_use_the_same_seed(make, tmp_path):
     for seed, rounds in enumerate((3, 5), 1):
         values = {'R': rounds, 'n': 4, 'N': 1e6}
         summary = {
@@ -211,7 +211,7 @@ def test_a_formula_its_figure_and_the_measurement_are_of_one_seed(make, tmp_path
     assert table.note.startswith('First seed only.')
 
 
-def test_everything_and_what_was_changed_can_be_looked_up(healthy):
+def test_detail_tables_list_all_metrics_and_changed_settings(healthy):
     study = Study.of(load(healthy))
     table = everything(study)
     assert column(table, 'seeds') == {'parameter server': '2', 'ring all-reduce': '2'}
@@ -235,7 +235,7 @@ def byzantine(make, folder, rule, *, f, tolerance, count, **summary):
     )  # fmt: skip
 
 
-def test_rules_beyond_their_tolerance_are_warned_of(make, tmp_path):
+def test_rules_beyond_their_tolerance_get_a_warning(make, tmp_path):
     byzantine(make, tmp_path, 'mean', f=None, tolerance=0, count=3)
     byzantine(make, tmp_path, 'median', f=None, tolerance=2, count=3)
     byzantine(make, tmp_path, 'krum', f=1, tolerance=3, count=3, overflows={'float16': 1500})
@@ -250,7 +250,7 @@ def test_rules_beyond_their_tolerance_are_warned_of(make, tmp_path):
     assert column(table, 'Byzantine') == {'krum': '3 of 5', 'mean': '3 of 5', 'median': '3 of 5'}
 
 
-def test_who_answers_always_the_same_has_learned_nothing(make, tmp_path):
+def test_a_constant_predictor_is_reported_as_not_having_learned(make, tmp_path):
     for name, accuracy in {'mean': 0.96, 'median': 0.97, 'krum': 0.04}.items():
         manifest, summary = {'variant': name, 'commonest': 0.96}, {'test_accuracy': accuracy}
         make(tmp_path / name, manifest=manifest, summary=summary)
@@ -259,7 +259,7 @@ def test_who_answers_always_the_same_has_learned_nothing(make, tmp_path):
     assert told == f'krum and mean {text}'
 
 
-def test_who_sometimes_gets_there_is_not_said_to_never_do(make_study):
+def test_a_variant_that_misses_the_target_in_some_seeds_is_not_shown_as_never(make_study):
     study = make_study({'ring': [1.0] * 5, 'ssp': [1.0, None, 1, 1, 1], 'asp': [None] * 5})
     cells = [row.cells[0].text + row.cells[0].suffix for row in answers(study).rows]
     assert cells == [
@@ -269,7 +269,7 @@ def test_who_sometimes_gets_there_is_not_said_to_never_do(make_study):
     ]
 
 
-def test_figures_stand_in_their_own_rows_however_conditions_are_listed(make_study):
+def test_values_stay_in_their_rows_for_any_order_of_conditions(make_study):
     figures = {('tree', '10 kB'): [4.0], ('ring', '10 kB'): [3.0]}
     figures |= {('tree', '1 kB'): [2.0], ('ring', '1 kB'): [1.0]}
     study = make_study(figures, by='time_per_call', vary='training.collective.bytes')
@@ -339,7 +339,7 @@ def test_a_row_names_its_attack_and_its_rule(make, tmp_path, scenarios, key, tol
     assert [*column(table, title).values()] == told
 
 
-def test_figures_of_one_condition_of_many_say_which(make_study, tmp_path):
+def test_values_of_a_single_condition_name_it(make_study, tmp_path):
     figures = {(v, n): [0.9] * 5 for v in ('mean', 'median') for n in (0, 1, 2)}
     study = make_study(figures, by='final_accuracy', vary='adversary.workers.count')
     assert study.under_which == 'At 1 Byzantine node.'

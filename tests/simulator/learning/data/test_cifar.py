@@ -27,7 +27,7 @@ def pickled(**batch):
     return pickle.dumps({key.encode(): each for key, each in batch.items()}, protocol=2)
 
 
-def test_both_versions_hold_the_same_pictures(write):
+def test_both_cifar_formats_give_the_same_images(write):
     records = np.column_stack([LABELS.astype(np.uint8), PIXELS])
     one = DATA['cifar'](path=write('batch.bin', records.tobytes()))
     other = DATA['cifar'](path=write('batch', pickled(labels=LABELS.tolist(), data=PIXELS)))
@@ -38,7 +38,7 @@ def test_both_versions_hold_the_same_pictures(write):
     assert one.train.inputs[0, 5, 7].tolist() == expected.tolist()
 
 
-def test_several_batches_and_the_two_kinds_of_labels(write):
+def test_multiple_batches_and_both_label_kinds_are_read(write):
     coarse, fine = LABELS.astype(np.uint8), (np.arange(20) % 4).astype(np.uint8)
     records = np.column_stack([coarse, fine, PIXELS])
     path = write('train.bin', records.tobytes())
@@ -59,7 +59,7 @@ class Harmful:
         return os.mkdir, (self.path,)
 
 
-def test_no_code_is_run(write, tmp_path):
+def test_loading_a_pickle_executes_no_code(write, tmp_path):
     path = write('evil', pickle.dumps({b'data': Harmful(str(tmp_path / 'made'))}, protocol=2))
     with pytest.raises(
         DataError, match=r'evil: The pickle calls posix\.mkdir, which is not allowed\.'
@@ -80,6 +80,6 @@ def test_no_code_is_run(write, tmp_path):
         (pickled(data=PIXELS), 'Expected one label per image'),
     ],
 )
-def test_what_is_no_batch_is_refused(write, content, said):
+def test_an_invalid_batch_is_rejected(write, content, said):
     with pytest.raises(DataError, match=said):
         DATA['cifar'](path=write('batch', content))

@@ -18,14 +18,14 @@ def test_a_fifth_of_each_class_is_held_out(labels):
         assert out[labels == label].sum() == (labels == label).sum() // 5
 
 
-def test_every_sample_is_on_one_side():
+def test_every_sample_is_in_exactly_one_split():
     data = dataset('some', INPUTS, LABELS)
     both = np.concatenate([data.train.inputs, data.test.inputs])
     assert sorted(both[:, 0]) == INPUTS[:, 0].tolist()
     assert (data.train.inputs[:, 0] // 2 % 3 == data.train.targets).all()
 
 
-def test_the_fingerprint_sees_values_shapes_and_types():
+def test_the_fingerprint_covers_values_shapes_and_types():
     zeros = np.zeros(4)
     prints = {
         fingerprint(Samples(inputs, zeros))
@@ -34,14 +34,14 @@ def test_the_fingerprint_sees_values_shapes_and_types():
     assert len(prints) == 4
 
 
-def test_what_does_not_vary_is_left_at_0():
+def test_a_constant_feature_is_standardized_to_zero():
     inputs = np.column_stack([INPUTS, np.full(30, 0.1)])
     data = dataset('some', inputs, LABELS, standardize=True)
     assert (data.train.inputs[:, 2] == 0).all()
     assert data.train.inputs[:, :2].std(axis=0) == pytest.approx(1)
 
 
-def test_seconds_since_1970_and_huge_numbers_are_standardized_before_they_are_rounded():
+def test_timestamps_and_huge_numbers_are_standardized_before_rounding():
     plain = dataset('some', INPUTS, LABELS, standardize=True)
     for shifted in (INPUTS + 1.7e9, INPUTS * 1e40):
         data = dataset('some', shifted, LABELS, standardize=True)
@@ -66,7 +66,7 @@ def test_seconds_since_1970_and_huge_numbers_are_standardized_before_they_are_ro
         (INPUTS[:3], LABELS[:3], 'too few for a test split'),
     ],
 )
-def test_what_is_no_data_set_is_refused(inputs, targets, message):
+def test_invalid_datasets_are_rejected(inputs, targets, message):
     with pytest.raises(DataError, match=message):
         dataset('some', inputs, targets)
 
@@ -79,6 +79,6 @@ def test_what_is_no_data_set_is_refused(inputs, targets, message):
         (np.full((30, 2), np.inf), LABELS, r'some \(test\): The inputs of sample'),
     ],
 )
-def test_tests_must_be_like_the_training(inputs, targets, message):
+def test_test_data_must_match_the_training_data(inputs, targets, message):
     with pytest.raises(DataError, match=message):
         dataset('some', INPUTS, LABELS, Samples(inputs, targets))

@@ -259,7 +259,7 @@ def test_emnist_is_upright_and_letters_start_at_zero(tmp_path):
     assert data.classes == ('a', 'b', 'c')
 
 
-def test_cifar_in_the_layout_of_torchvision(tmp_path):
+def test_cifar_loads_from_the_torchvision_layout(tmp_path):
     write(tmp_path / 'data' / 'cifar-10-batches-py', CIFAR10)
     assert np.array_equal(
         DATA['cifar10']().test.inputs, COLOR[25:].transpose(0, 2, 3, 1) / np.float32(255)

@@ -37,7 +37,7 @@ def archive(tmp_path):
 
 
 @pytest.mark.parametrize('packed', [bytes, gzip.compress])
-def test_idx_files_are_read_as_they_are_or_gzipped(write, packed):
+def test_idx_files_are_read_plain_or_gzipped(write, packed):
     raw = packed(as_idx(INPUTS)), packed(as_idx(LABELS))
     images, labels = write('images', raw[0]), write('labels', raw[1])
     data = DATA['idx'](images=images, labels=labels, test_images=images, test_labels=labels)
@@ -63,17 +63,17 @@ def test_idx_files_may_hold_real_numbers(write):
         (as_idx(INPUTS[:19]), 'found 19 inputs and 20 targets.'),
     ],
 )
-def test_what_is_no_idx_file_is_refused(write, images, message):
+def test_invalid_idx_files_are_rejected(write, images, message):
     with pytest.raises(DataError, match=message):
         DATA['idx'](images=write('i', images), labels=write('l', as_idx(LABELS)))
 
 
-def test_idx_labels_must_be_labels(write):
+def test_invalid_idx_labels_are_rejected(write):
     with pytest.raises(DataError, match='one integer label per sample'):
         DATA['idx'](images=write('i', as_idx(INPUTS)), labels=write('l', as_idx(INPUTS)))
 
 
-def test_an_archive_may_bring_its_own_tests_and_names(archive):
+def test_an_archive_may_include_test_data_and_names(archive):
     path = archive(x=INPUTS, y=LABELS, vx=INPUTS[:6], vy=LABELS[:6])
     names = {'inputs': 'x', 'targets': 'y', 'test_inputs': 'vx', 'test_targets': 'vy'}
     data = DATA['npz'](path=path, **names)
@@ -82,7 +82,7 @@ def test_an_archive_may_bring_its_own_tests_and_names(archive):
 
 
 @pytest.mark.parametrize('shape', [(20,), (20, 1), (20, 3)])
-def test_real_targets_are_values(archive, shape):
+def test_real_targets_give_a_regression_task(archive, shape):
     path = archive(inputs=INPUTS, targets=np.random.default_rng(0).random(shape))
     data = DATA['npz'](path=path, standardize=True)
     assert data.task == Task((3, 4), shape[1] if len(shape) > 1 else 1, False)
@@ -107,12 +107,12 @@ def test_real_targets_are_values(archive, shape):
         ),
     ],
 )
-def test_an_archive_without_samples_is_refused(archive, arrays, message):
+def test_an_archive_without_samples_is_rejected(archive, arrays, message):
     with pytest.raises(DataError, match=message):
         DATA['npz'](path=archive(**arrays))
 
 
-def test_bytes_are_scaled_alike_whatever_they_come_in(archive, write):
+def test_bytes_are_scaled_equally_in_idx_and_npz_files(archive, write):
     one = DATA['idx'](images=write('i', as_idx(INPUTS)), labels=write('l', as_idx(LABELS)))
     other = DATA['npz'](path=archive(inputs=INPUTS, targets=LABELS))
     assert (one.train.inputs == other.train.inputs).all()
@@ -120,7 +120,7 @@ def test_bytes_are_scaled_alike_whatever_they_come_in(archive, write):
 
 
 @pytest.mark.parametrize(('most', 'divisor'), [(1, 1), (16, 31), (200, 255)])
-def test_few_levels_are_scaled_by_their_bits(archive, most, divisor):
+def test_small_integer_inputs_are_scaled_by_their_bit_depth(archive, most, divisor):
     inputs = np.full((20, 2), most, np.uint8)
     data = DATA['npz'](path=archive(inputs=inputs, targets=LABELS))
     assert data.train.inputs[0, 0] == np.float32(most / divisor)
@@ -134,7 +134,7 @@ def test_few_levels_are_scaled_by_their_bits(archive, most, divisor):
         ('inputs', 'targets', 'test_inputs', 'test_targets'),
     ],
 )
-def test_usual_names_are_known_tests_included(archive, names):
+def test_common_array_names_are_recognized_including_test_arrays(archive, names):
     arrays = dict(zip(names, (INPUTS, LABELS[:, None], INPUTS[:6], LABELS[:6]), strict=True))
     data = DATA['npz'](path=archive(**arrays, val_images=INPUTS[:3]))
     assert (len(data.train.inputs), len(data.test.inputs)) == (20, 6)
@@ -152,7 +152,7 @@ def test_usual_names_are_known_tests_included(archive, names):
         (LABELS > 0, ('False', 'True')),
     ],
 )
-def test_classes_come_by_name_in_a_column_or_one_hot(archive, targets, classes):
+def test_classes_may_be_names_a_column_or_one_hot(archive, targets, classes):
     data = DATA['npz'](path=archive(inputs=INPUTS, targets=targets))
     assert data.classes == classes
     assert data.task == Task((3, 4), 2, True)
@@ -162,7 +162,7 @@ def test_classes_come_by_name_in_a_column_or_one_hot(archive, targets, classes):
     assert not values or not values.task.labels
 
 
-def test_files_that_are_not_what_they_should_be_are_refused(write, tmp_path):
+def test_malformed_files_are_rejected(write, tmp_path):
     with pytest.raises(DataError, match='not a valid NumPy archive'):
         DATA['npz'](path=write('a.npz', b'a,b\n1,2\n'))
     with pytest.raises(DataError, match='No such file'):
@@ -172,7 +172,7 @@ def test_files_that_are_not_what_they_should_be_are_refused(write, tmp_path):
         DATA['npz'](path=str(tmp_path / 'bare.npy'))
 
 
-def test_tests_come_with_their_targets(archive, write):
+def test_test_inputs_require_test_targets(archive, write):
     with pytest.raises(DataError, match='must be set together'):
         DATA['npz'](path=archive(inputs=INPUTS), test_inputs='inputs')
     with pytest.raises(DataError, match='must be set together'):

@@ -82,7 +82,7 @@ def test_contradictory_options_are_rejected(options, message):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('layout', ['saved', 'parquet'])
-def test_images_with_a_test_split(datasets, femnist, layout):
+def test_images_load_with_a_test_split(datasets, femnist, layout):
     splits = datasets.DatasetDict(
         train=femnist.select(range(30)), test=femnist.select(range(30, 40))
     )
@@ -118,7 +118,7 @@ def test_max_clients_keeps_whole_clients(femnist):
 
 
 @pytest.mark.slow
-def test_tables_arrays_and_text(datasets):
+def test_tables_arrays_and_text_are_loaded(datasets):
     numbers = np.arange(40.0)
     table = load(datasets, {'x': numbers, 'z': -numbers, 'y': numbers / 3})
     assert (table.train.inputs[1].tolist(), table.task.labels) == ([1, -1], False)

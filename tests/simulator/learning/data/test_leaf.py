@@ -30,7 +30,7 @@ def write(tmp_path):
     return write_file
 
 
-def test_samples_know_their_users(write):
+def test_samples_keep_their_user_ids(write):
     train, test = write(USERS), write({'f2': USERS['f2']}, 'test.json')
     data = DATA['leaf'](path=train, test=test)
     assert (data.columns['user'] == [f'f{int(k)}' for k in data.train.inputs[:, 0]]).all()
@@ -38,7 +38,7 @@ def test_samples_know_their_users(write):
     assert len(DATA['leaf'](path=[train, test], test=test).train.inputs) == 45
 
 
-def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, monkeypatch):
+def test_each_worker_gets_whole_users_by_default(write, tmp_path, monkeypatch):
     from simulator.scenario import load_text
     from simulator.scenario.build.learning import load_and_partition
 
@@ -63,7 +63,7 @@ def test_each_worker_gets_whole_users_unless_told_otherwise(write, tmp_path, mon
         ({}, 'contains no samples'),
     ],
 )
-def test_what_is_no_file_of_leaf_is_refused(write, users, said):
+def test_invalid_leaf_files_are_rejected(write, users, said):
     with pytest.raises(DataError, match=rf'train.json: .*{said}'):
         DATA['leaf'](path=write(users))
 

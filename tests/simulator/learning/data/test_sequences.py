@@ -15,7 +15,7 @@ def rng():
     return np.random.default_rng(3)
 
 
-def test_what_is_to_be_copied_stands_at_the_beginning():
+def test_copy_task_puts_the_symbols_at_the_start():
     data = copy(rng(), symbols=5, length=3, gap=4)
     inputs, targets = data.train
     assert (inputs[:, :3] == targets).all()
@@ -25,12 +25,12 @@ def test_what_is_to_be_copied_stands_at_the_beginning():
     assert data.task == Task((10,), 7, tokens=7, steps=3, causal=True, source=7)
 
 
-def test_a_decoder_is_told_the_symbol_before():
+def test_decoder_input_is_the_previous_symbol():
     inputs, targets = copy(rng(), length=3, gap=2, told=True).train
     assert (inputs[:, 6:] == targets[:, :-1]).all()
 
 
-def test_one_number_of_each_half_is_marked():
+def test_adding_task_marks_one_number_in_each_half():
     (numbers, marks), targets = np.moveaxis(adding(rng(), length=7).train.inputs, 2, 0), None
     assert (marks[:, :3].sum(axis=1) == 1).all()
     assert (marks[:, 3:].sum(axis=1) == 1).all()
@@ -40,7 +40,7 @@ def test_one_number_of_each_half_is_marked():
 
 
 @pytest.mark.parametrize('each_step', [False, True])
-def test_parity_is_of_the_bits_that_are_there(each_step):
+def test_parity_covers_only_unpadded_bits(each_step):
     inputs, targets = parity(rng(), length=6, shortest=2, each_step=each_step).train
     assert {int(n) for n in (inputs >= 0).sum(axis=1)} == {2, 3, 4, 5, 6}
     for row, target in zip(inputs, targets, strict=True):
@@ -52,7 +52,7 @@ def test_parity_is_of_the_bits_that_are_there(each_step):
             assert target == so_far[-1]
 
 
-def test_a_wave_turns_by_the_same_angle_at_each_step():
+def test_a_sine_wave_advances_by_a_constant_angle():
     inputs, targets = sine(rng(), noise=0, length=8).train
     wave = np.concatenate([inputs, targets[:, -1:]], axis=1)[..., 0].astype(float)
     ratio = (wave[:, 2:] + wave[:, :-2]) / (2 * wave[:, 1:-1])  # the cosine of the angle
@@ -61,7 +61,7 @@ def test_a_wave_turns_by_the_same_angle_at_each_step():
         assert row[known] == pytest.approx(row[known][0], abs=1e-4)
 
 
-def test_what_continues_a_wave_is_told_the_value_before():
+def test_wave_continuation_gets_the_previous_value():
     data = sine(rng(), noise=0, length=8, form='continue')
     inputs, targets = data.train
     assert (inputs[:, 9:] == targets[:, :-1]).all()
@@ -69,13 +69,13 @@ def test_what_continues_a_wave_is_told_the_value_before():
     assert (data.task.source, data.task.steps) == (8, 4)
 
 
-def test_the_last_value_follows_the_sequence():
+def test_last_value_form_targets_the_value_after_the_sequence():
     shifted, last = sine(rng(), length=8).train, sine(rng(), length=8, form='last').train
     assert (shifted.inputs == last.inputs).all()
     assert (shifted.targets[:, -1] == last.targets).all()
 
 
-def test_a_wave_may_be_asked_for_by_its_frequency_and_phase():
+def test_a_wave_can_be_generated_from_frequency_and_phase():
     inputs, targets = sine(rng(), length=8, form='generate').train
     assert inputs[:, 1] == pytest.approx(targets[:, 0, 0], abs=1e-6)
 
@@ -90,12 +90,12 @@ def test_a_wave_may_be_asked_for_by_its_frequency_and_phase():
         (np.empty((0, 3), int), 'set contains no sequences'),
     ],
 )
-def test_what_is_no_sequence_of_tokens_is_refused(rows, message):
+def test_invalid_token_sequences_are_rejected(rows, message):
     some = Samples(np.asarray(rows), np.zeros(len(rows), int))
     with pytest.raises(DataError, match=message):
         sequences('mine', Task((3,), 2, tokens=5), some, some)
 
 
-def test_a_shortest_length_over_the_longest_is_refused():
+def test_a_minimum_length_above_the_maximum_is_rejected():
     with pytest.raises(DataError, match=r'`shortest` must be at most `length` \(4\), found 9'):
         parity(rng(), length=4, shortest=9)

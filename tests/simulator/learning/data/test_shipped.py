@@ -34,21 +34,21 @@ def test_a_fifth_of_each_class_is_for_testing(name):
 
 
 @pytest.mark.parametrize('name', SHIPPED)
-def test_no_draw_changes_them(name):
+def test_shipped_datasets_do_not_depend_on_the_seed(name):
     one, other = (DATA[name](np.random.default_rng(seed)) for seed in (1, 2))
     assert one.sha256 == other.sha256
     assert (one.train.inputs == other.train.inputs).all()
 
 
 @pytest.mark.parametrize('name', ['iris', 'wine', 'breast_cancer', 'diabetes'])
-def test_tables_are_standardized_by_what_is_for_training(name):
+def test_tables_are_standardized_with_training_statistics(name):
     data = DATA[name]()
     assert data.train.inputs.mean(axis=0) == pytest.approx(0, abs=1e-5)
     assert data.train.inputs.std(axis=0) == pytest.approx(1, rel=1e-5)
     assert np.abs(data.test.inputs.mean(axis=0)).max() < 0.5
 
 
-def test_shuffled_pixels_change_places_in_all_images_alike():
+def test_shuffled_pixels_use_one_permutation_for_all_images():
     plain, mixed = digits(), digits(np.random.default_rng(1), shuffled=True)
     images = [
         np.r_[data.train.inputs, data.test.inputs].reshape(1797, 64) for data in (plain, mixed)

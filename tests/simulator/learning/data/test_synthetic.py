@@ -19,7 +19,7 @@ def test_noise_spreads_xor_around_its_corners():
     assert not (data.test.inputs == data.train.inputs).any()
 
 
-def test_blobs_are_equal_clouds():
+def test_blobs_are_clusters_of_equal_size():
     data = blobs(rng(), samples=5000, classes=5, spread=0.2)
     assert (np.bincount(data.train.targets) == 800).all()
     for label in range(5):
@@ -27,7 +27,7 @@ def test_blobs_are_equal_clouds():
         assert cloud.std(axis=0) == pytest.approx(0.2, rel=0.1)
 
 
-def test_the_arms_of_a_spiral_are_one_arm_turned():
+def test_spiral_arms_are_rotations_of_one_arm():
     data = spirals(rng(), samples=5000, classes=4, turns=2, noise=0)
     x, y = data.train.inputs.T
     radius, angle = np.hypot(x, y), np.arctan2(y, x) / (2 * np.pi)
@@ -46,10 +46,10 @@ def test_moons_are_half_circles():
 
 
 @pytest.mark.parametrize('name', ['blobs', 'spirals', 'moons'])
-def test_other_streams_draw_other_samples(name):
+def test_different_streams_give_different_samples(name):
     assert DATA[name](rng(0)).sha256 != DATA[name](rng(1)).sha256
 
 
-def test_too_few_to_test_on_are_refused():
+def test_too_few_samples_for_a_test_set_are_rejected():
     with pytest.raises(DataError, match='too few for a test split'):
         blobs(rng(), samples=12, classes=4)

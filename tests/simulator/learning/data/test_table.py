@@ -21,7 +21,7 @@ def load(tmp_path):
     return load_text
 
 
-def test_text_becomes_classes_and_one_input_a_category(load):
+def test_text_becomes_classes_and_one_hot_inputs(load):
     data = load(HEADER + ROWS)
     assert data.task == Task((3,), 2, True)
     size, blue, red = data.train.inputs.T
@@ -30,7 +30,7 @@ def test_text_becomes_classes_and_one_input_a_category(load):
     assert (data.train.targets == (size % 2 < 1)).all()  # cat, dog
 
 
-def test_whole_numbers_are_classes_unless_asked_otherwise(load):
+def test_integer_targets_are_classes_by_default(load):
     text = 'x,y\n' + ''.join(f'{n},{10 * (n % 2)}\n' for n in range(20))
     assert set(load(text, 'y').train.targets) == {0, 1}
     values = load(text, 'y', kind='values')
@@ -38,7 +38,7 @@ def test_whole_numbers_are_classes_unless_asked_otherwise(load):
     assert set(values.train.targets.ravel()) == {0.0, 10.0}
 
 
-def test_real_numbers_are_values(load):
+def test_real_targets_give_a_regression_task(load):
     assert not load(HEADER + ROWS, 'size').task.labels
 
 
@@ -46,12 +46,12 @@ def test_columns_can_be_dropped(load):
     assert load(HEADER + ROWS, drop=['colour']).task.inputs == (1,)
 
 
-def test_rows_with_holes_can_be_dropped(load):
+def test_rows_with_missing_values_can_be_dropped(load):
     data = load(HEADER + ROWS + '?, red, cat\n99, , cat\n98, red,\n', missing='drop')
     assert max(data.train.inputs[:, 0].max(), data.test.inputs[:, 0].max()) == 19.5
 
 
-def test_holes_can_be_filled(load):
+def test_missing_values_can_be_filled(load):
     data = load(HEADER + '?, NA, cat\n' + ROWS, missing='mean')
     assert data.train.inputs[0].tolist() == [10, 1, 0, 0]  # mean size; NA, blue, red
 
@@ -61,7 +61,7 @@ def test_quotes_separators_and_byte_order_marks_are_understood(load):
     assert load(text, separator=';').task == Task((1,), 2, True)
 
 
-def test_it_is_standardized_by_default(tmp_path):
+def test_tables_are_standardized_by_default(tmp_path):
     path = tmp_path / 'table.csv'
     path.write_text(HEADER + ROWS)
     data = DATA['csv'](path=str(path), target='kind')
@@ -75,7 +75,7 @@ def numbers(cells):
 
 
 @pytest.mark.parametrize('cell', ['-', 'inf', '1e999', '12 %', '1_000'])
-def test_a_stray_or_infinite_cell_is_named_and_no_category(load, cell):
+def test_a_stray_or_infinite_cell_is_reported_and_not_made_a_category(load, cell):
     cells = [*map(str, range(30)), cell]
     with pytest.raises(
         DataError,
@@ -102,12 +102,12 @@ def test_codes_may_be_categories(load):
         (['"1,037"', '"2,098"'], {'decimal': ','}, 1.037),
     ],
 )
-def test_numbers_are_read_as_people_write_them(load, cells, options, first):
+def test_common_number_formats_are_parsed(load, cells, options, first):
     data = load(numbers(cells * 10), **options)
     assert data.train.inputs[0, 0] == np.float32(first)
 
 
-def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load):
+def test_semicolons_imply_decimal_commas_unless_the_numbers_contradict_it(load):
     head, rows = 'x;y;kind\n', [f'{n},5;1,25{n};{n % 2}' for n in range(20)]
     data = load(head + '\n'.join(rows))
     assert data.train.inputs[1].tolist() == [1.5, np.float32(1.251)]
@@ -148,6 +148,6 @@ def test_semicolons_go_with_decimal_commas_unless_the_numbers_say_otherwise(load
         ('x,kind\n1,?\n2,?\n', {'missing': 'mean'}, "target column 'kind' is empty"),
     ],
 )
-def test_what_is_no_table_is_refused(load, text, options, message):
+def test_invalid_tables_are_rejected(load, text, options, message):
     with pytest.raises(DataError, match=message):
         load(text, **options)

@@ -26,7 +26,7 @@ def said(data, row):
     return [data.vocabulary[token] for token in row if token >= 0]
 
 
-def test_the_next_token_stands_one_further_on(fable):
+def test_targets_are_inputs_shifted_by_one_token(fable):
     data = text(rng(), path=fable, unit='words', length=10, vocabulary=50)
     assert said(data, data.train.inputs[0]) == tokens_of(FABLE, 'words', lower=True)[:10]
     for inputs, targets in zip(*data.train, strict=True):
@@ -55,11 +55,11 @@ def test_rare_tokens_are_unknown(fable):
     assert not unknown(text(rng(), ask='topic', unit='words', samples=100, vocabulary=10))
 
 
-def test_ties_in_frequency_go_by_name():
+def test_frequency_ties_are_broken_by_name():
     assert build_vocabulary('bbaac', 5)[2:] == ('a', 'b', 'c')
 
 
-def test_copies_of_a_masked_window_are_for_training_or_for_validation(tmp_path):
+def test_copies_of_a_masked_window_stay_in_one_split(tmp_path):
     (tmp_path / 'noise.txt').write_text(''.join(rng().choice([*'abcdefgh'], 2000)))
     data = text(rng(), path=str(tmp_path / 'noise.txt'), ask='masked', samples=60, length=20)
     data = with_validation(data, 0.3, rng())
@@ -71,7 +71,7 @@ def test_copies_of_a_masked_window_are_for_training_or_for_validation(tmp_path):
     assert not trained & kept
 
 
-def test_what_is_masked_is_asked_for_and_nothing_else(fable):
+def test_only_masked_tokens_are_targets(fable):
     data = text(rng(), path=fable, ask='masked', length=20, hidden=0.3)
     plain = text(rng(), path=fable, ask='masked', length=20, hidden=1e-9)
     inputs, targets = data.train
@@ -84,21 +84,21 @@ def test_what_is_masked_is_asked_for_and_nothing_else(fable):
     assert (inputs[~asked] == truth[~asked]).all()
 
 
-def test_topics_are_told_by_number():
+def test_topics_become_class_indices():
     data = text(rng(), ask='topic', topics=3, samples=200, unit='words', vocabulary=100)
     assert data.task.outputs == 3
     names = data.columns['topic']
     assert len(set(zip(names, data.train.targets, strict=True))) == 3
 
 
-def test_a_column_tells_where_a_window_comes_from(fable):
+def test_a_column_gives_the_source_of_each_window(fable):
     data = text(rng(), path=fable, length=10)
     assert set(data.columns['topic']) == {fable}
     assert (np.diff(data.columns['part']) >= 0).all()
     assert len(data.columns['part']) == len(data.train.inputs)
 
 
-def test_fewer_windows_are_taken_from_all_over(fable):
+def test_a_sample_limit_takes_windows_from_the_whole_text(fable):
     every, some = text(rng(), path=fable, length=8), text(rng(), path=fable, length=8, samples=20)
     assert len(some.train.inputs) + len(some.test.inputs) == 20
     assert said(some, some.train.inputs[0]) == said(every, every.train.inputs[0])
@@ -121,13 +121,13 @@ def test_the_hash_is_that_of_the_text(fable, tmp_path):
         (FABLE.encode(), {'ask': 'topic'}, '8 topics, found 1.'),
     ],
 )
-def test_what_is_no_text_is_refused(tmp_path, content, options, message):
+def test_invalid_text_files_are_rejected(tmp_path, content, options, message):
     (tmp_path / 'mine.txt').write_bytes(content)
     with pytest.raises(DataError, match=message):
         text(rng(), path=str(tmp_path / 'mine.txt'), **options)
 
 
-def test_a_file_that_is_not_there_is_named(tmp_path):
+def test_a_missing_file_is_named(tmp_path):
     with pytest.raises(DataError, match=r'gone\.txt'):
         text(rng(), path=str(tmp_path / 'gone.txt'))
 
@@ -137,6 +137,6 @@ def test_a_file_that_is_not_there_is_named(tmp_path):
     [('next', {'hidden': 0.3}, 'masked'), ('topic', {'copies': 3}, 'masked'),
      ('masked', {'topics': 3}, 'topic')],
 )  # fmt: skip
-def test_options_that_would_change_nothing_are_refused(ask, option, needs):
+def test_options_without_effect_are_rejected(ask, option, needs):
     with pytest.raises(DataError, match=f'only applies to `ask: {needs}`. Remove'):
         text(rng(), ask=ask, **option)

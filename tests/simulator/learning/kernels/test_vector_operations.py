@@ -20,7 +20,7 @@ print([array.tobytes().hex() for array in found])
 
 
 @pytest.mark.slow
-def test_the_first_process_finds_the_same_bits_as_the_next(tmp_path):
+def test_freshly_compiled_and_cached_layer_norm_give_the_same_bits(tmp_path):
     environment = {**os.environ, 'NUMBA_CACHE_DIR': str(tmp_path)}
     command = [sys.executable, '-c', NORMALIZE]
     first, then = (subprocess.check_output(command, env=environment) for _ in range(2))

@@ -23,7 +23,7 @@ def curve(name, weights=(), noise=None):
         ('step', lambda x: float(x > 0)),
     ],
 )
-def test_each_is_its_textbook_formula(name, formula):
+def test_each_activation_matches_its_textbook_formula(name, formula):
     assert curve(name) == pytest.approx([formula(x) for x in X], abs=1e-12)
 
 

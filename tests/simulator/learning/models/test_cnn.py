@@ -27,7 +27,7 @@ def slow_convolution(image, weights, bias, stride, padding):
 @pytest.mark.parametrize('padding', ['same', 'valid'])
 @pytest.mark.parametrize('stride', [1, 2, 3])
 @pytest.mark.parametrize('size', [1, 2, 3, 5])
-def test_convolution_is_a_window_slid_over_the_image(size, stride, padding):
+def test_convolution_matches_a_sliding_window(size, stride, padding):
     layer = convolution((7, 6, 2), 3, size, stride, padding, 'he_normal')
     images = RNG.random((2, 4, 7, 6, 2))
     weights, bias = RNG.random((2, size, size, 2, 3)), RNG.random((2, 3))
@@ -43,7 +43,7 @@ def test_convolution_is_a_window_slid_over_the_image(size, stride, padding):
 
 @pytest.mark.parametrize('length', [1, 5, 8, 9])
 @pytest.mark.parametrize('stride', [1, 2, 3])
-def test_padding_same_gives_as_many_places_as_strides(length, stride):
+def test_same_padding_gives_one_output_per_stride(length, stride):
     found = axis(length, 3, stride, 'same')
     assert found.places == -(-length // stride)
     assert 0 <= found.after - found.before <= 1
@@ -58,13 +58,13 @@ def test_pooling_reduces_each_window_and_cuts_off_the_rest(kind, reduce):
     assert found == pytest.approx(reduce(windows, axis=(3, 5)))
 
 
-def test_where_several_are_largest_the_first_takes_the_gradient():
+def test_the_first_of_equal_maxima_takes_the_gradient():
     _, vjp = pool((2, 2, 1), 2, 'max').forward((), np.ones((1, 1, 2, 2, 1)), Context(training=True))
     below = vjp(np.full((1, 1, 1, 1, 1), 7.0), (), True)
     assert below.ravel().tolist() == [7, 0, 0, 0]
 
 
-def test_parameters_and_flops_as_counted_by_hand():
+def test_parameters_and_flops_match_a_hand_count():
     model = cnn(Task((8, 8), 10), maps=[8, 16], hidden=[20])
     assert model.dimension == (9 * 8 + 8) + (72 * 16 + 16) + (64 * 20 + 20) + (20 * 10 + 10)
     assert [layer.flops for layer in model.layers if layer.flops] == [
@@ -84,7 +84,7 @@ def test_channels_may_be_given():
     assert cnn(Task((8, 8, 3), 10), maps=[5]).layers[1].arrays['weights'].shape == (3, 3, 3, 5)
 
 
-def test_a_moved_image_gives_moved_maps():
+def test_a_shifted_image_gives_shifted_feature_maps():
     layer = convolution((8, 8, 1), 2, 3, 1, 'same', 'he_normal')
     weights = [RNG.random((1, 3, 3, 1, 2)), np.zeros((1, 2))]
     image = np.zeros((1, 1, 8, 8, 1))
@@ -94,11 +94,11 @@ def test_a_moved_image_gives_moved_maps():
     assert moved == pytest.approx(np.roll(there, (2, 1), axis=(2, 3)))
 
 
-def test_what_is_no_image_is_refused():
+def test_non_image_inputs_are_rejected():
     with pytest.raises(DataError, match=r'images, found samples of shape \(64,\)\.'):
         cnn(Task((64,), 10))
 
 
-def test_windows_that_do_not_fit_are_refused():
+def test_windows_that_do_not_fit_are_rejected():
     with pytest.raises(DataError, match=r'window size \(2\) exceeds the input size \(1\)'):
         cnn(Task((8, 8), 10), maps=[4, 4, 4], padding='valid')

@@ -6,13 +6,13 @@ from simulator.learning.models.losses import LOSSES, PERCEPTRON, head, hits
 from simulator.learning.task import Task
 
 
-def test_cross_entropy_of_indifferent_outputs_is_the_logarithm_of_the_classes():
+def test_cross_entropy_of_uniform_outputs_is_log_of_the_class_count():
     values, slopes = LOSSES['cross_entropy'].slopes(np.zeros((1, 1, 4)), np.array([[2]]))
     assert values[0, 0] == pytest.approx(np.log(4))
     assert slopes[0, 0] == pytest.approx([0.25, 0.25, -0.75, 0.25])
 
 
-def test_cross_entropy_survives_outputs_far_apart():
+def test_cross_entropy_is_stable_for_extreme_logits():
     values, slopes = LOSSES['cross_entropy'].slopes(
         np.array([[[1e4, -1e4]]], np.float32), np.array([[1]])
     )
@@ -20,7 +20,7 @@ def test_cross_entropy_survives_outputs_far_apart():
     assert slopes.tolist() == [[[1, -1]]]
 
 
-def test_squared_error_of_labels_is_that_of_their_units():
+def test_squared_error_of_labels_uses_one_hot_targets():
     outputs = np.random.default_rng(0).random((2, 3, 4))
     labels = np.array([[0, 1, 2], [3, 3, 0]])
     by_label = LOSSES['squared_error'].slopes(outputs, labels)
@@ -31,7 +31,7 @@ def test_squared_error_of_labels_is_that_of_their_units():
 
 
 @pytest.mark.parametrize('name', LOSSES)
-def test_a_loss_leaves_the_outputs_alone(name):
+def test_a_loss_does_not_modify_the_outputs(name):
     outputs = np.random.default_rng(1).random((2, 3, 4))
     before, labels = outputs.copy(), np.zeros((2, 3), int)
     values, _ = LOSSES[name].slopes(outputs, labels)
@@ -39,11 +39,11 @@ def test_a_loss_leaves_the_outputs_alone(name):
     assert (outputs == before).all()
 
 
-def test_an_answer_of_nan_is_never_right():
+def test_a_nan_prediction_is_never_correct():
     assert hits(np.array([[[np.nan, 0.0], [0.0, 1.0]]]), np.array([[0, 1]])).tolist() == [[0, 1]]
 
 
-def test_binary_cross_entropy_evaluates_each_unit_by_itself():
+def test_binary_cross_entropy_treats_units_independently():
     outputs = np.random.default_rng(2).normal(0, 3, (2, 3, 4))
     labels = np.array([[0, 1, 2], [3, 3, 0]])
     sure = 1 / (1 + np.exp(-outputs))
@@ -55,14 +55,14 @@ def test_binary_cross_entropy_evaluates_each_unit_by_itself():
     assert slopes == pytest.approx(sure - wanted)
 
 
-def test_binary_cross_entropy_survives_a_sure_unit():
+def test_binary_cross_entropy_is_stable_for_a_saturated_unit():
     outputs = np.array([[[1e4], [-1e4]]], np.float32)
     values, slopes = LOSSES['binary_cross_entropy'].slopes(outputs, np.array([[0, 0]]))
     assert values.tolist() == [[1e4, 0]]
     assert slopes.tolist() == [[[1], [0]]]
 
 
-def test_the_perceptron_rule_moves_on_mistakes_alone():
+def test_the_perceptron_rule_updates_only_on_mistakes():
     outputs = np.array([[[2.0], [2.0], [-3.0], [-3.0]]])
     values, slopes = PERCEPTRON.slopes(outputs, np.array([[1, 0, 1, 0]]))
     assert slopes.ravel().tolist() == [0, 1, -1, 0]
@@ -70,10 +70,10 @@ def test_the_perceptron_rule_moves_on_mistakes_alone():
 
 
 @pytest.mark.parametrize('name', ['cross_entropy', 'binary_cross_entropy'])
-def test_losses_of_classes_are_refused_for_values(name):
+def test_classification_losses_are_rejected_for_regression(name):
     with pytest.raises(DataError, match=f'`{name}` requires class labels'):
         head(name, Task((3,), 2, labels=False))
 
 
-def test_a_lone_unit_chooses_between_two_classes():
+def test_a_single_output_unit_classifies_two_classes():
     assert hits(np.array([[[0.5], [-0.5]]]), np.array([[1, 1]])).tolist() == [[1, 0]]

@@ -28,7 +28,7 @@ def counted(model, inputs, targets):
     return -found.gradients
 
 
-def test_minus_the_gradient_counts_grams():
+def test_the_negative_gradient_counts_ngrams():
     inputs, targets = windows(5)
     inputs[0, 5:], targets[0, 4:] = -1, -1
     model = ngram(TASK, n=3)
@@ -46,7 +46,7 @@ def test_minus_the_gradient_counts_grams():
         assert {i: table[i] for i in np.ndindex(*shape) if table[i]} == expected
 
 
-def test_counts_of_workers_add_up_to_those_of_all():
+def test_worker_counts_sum_to_the_global_counts():
     inputs, targets = windows(4, 6)
     model = ngram(TASK)
     parts = model.losses_and_gradients(np.zeros((4, model.dimension)), inputs, targets).gradients
@@ -56,7 +56,7 @@ def test_counts_of_workers_add_up_to_those_of_all():
 
 @settings(max_examples=20, deadline=None)
 @given(seed=st.integers(0, 99), n=st.integers(1, 4), smoothing=st.sampled_from(SMOOTHINGS))
-def test_probabilities_sum_to_one_whatever_was_counted(seed, n, smoothing):
+def test_probabilities_sum_to_one_for_any_counts(seed, n, smoothing):
     rng = np.random.default_rng(seed)
     model = ngram(TASK, n=n, smoothing=smoothing)
     counts = rng.integers(-1, 3, (1, model.dimension)).astype(float)
@@ -65,7 +65,7 @@ def test_probabilities_sum_to_one_whatever_was_counted(seed, n, smoothing):
     assert (shares > 0).all() or smoothing == 'interpolated'
 
 
-def test_without_counts_all_tokens_are_alike():
+def test_zero_counts_give_a_uniform_distribution():
     model = ngram(TASK)
     found = model.evaluate(model.init(RNG), *windows(3))
     assert found.perplexity == pytest.approx(4)
@@ -80,13 +80,13 @@ def test_without_counts_all_tokens_are_alike():
         ('witten_bell', (2 + 2 * (2 + 3 / 4) / (4 + 3)) / (3 + 2)),
     ],
 )
-def test_smoothing_by_hand(smoothing, expected):
+def test_smoothing_matches_a_hand_calculation(smoothing, expected):
     model = ngram(Task((1,), 4, tokens=4, steps=1, causal=True), n=2, smoothing=smoothing)
     counts = counted(model, np.array([[0], [0], [0], [3]]), np.array([[1], [1], [2], [0]]))
     assert np.exp(model.outputs(counts, np.array([[[0]]]))[0, 0, 0, 1]) == pytest.approx(expected)
 
 
-def test_the_share_of_grams_never_seen():
+def test_fraction_of_unseen_ngrams_is_reported():
     model = ngram(TASK, n=2)
     seen = np.array([[0, 1, 0, 1, 0, 1, 0]]), np.array([[1, 0, 1, 0, 1, 0, 1]])
     other = np.array([[0, 1, 0, 1, 1, 2, 0]]), np.array([[1, 0, 1, 1, 2, 0, 1]])
@@ -105,19 +105,19 @@ def test_the_share_of_grams_never_seen():
         (Task((2,), 4, tokens=4, steps=2, causal=True), {'n': 4}, '`n` must be at most 3'),
     ],
 )
-def test_what_can_not_be_counted_is_refused(task, options, message):
+def test_unsuitable_ngram_tasks_are_rejected(task, options, message):
     with pytest.raises(DataError, match=message):
         ngram(task, **options)
 
 
-def test_the_longest_gram_is_a_window_and_the_next_token():
+def test_the_longest_ngram_is_the_window_plus_the_next_token():
     model = ngram(Task((2,), 4, tokens=4, steps=2, causal=True), n=3)
     counts = counted(model, np.array([[1, 2]]), np.array([[2, 3]]))[0]
     place, shape = model.layers[2].arrays['counts']
     assert np.argwhere(counts[place].reshape(shape)).tolist() == [[1, 2, 3]]
 
 
-def test_counts_are_added_up_by_optimizers_that_keep_their_proportions():
+def test_counts_require_an_optimizer_that_preserves_their_proportions():
     takes = {}
     for name, entry in OPTIMIZERS.items():
         try:
@@ -140,7 +140,7 @@ def test_a_window_sees_the_last_tokens_and_no_others():
         assert differs.tolist() == [place <= step < place + 3 for step in range(7)]
 
 
-def test_a_window_needs_data_that_ask_what_comes_next():
+def test_a_window_model_requires_a_next_token_task():
     with pytest.raises(DataError, match='a next-step prediction'):
         window_mlp(Task((8, 8), 10))
     with pytest.raises(DataError, match=r'next-step prediction task\. Use `lstm` or `transformer`'):

@@ -17,7 +17,7 @@ def normalized(samples, scale=1.0, shift=0.0):
     return outputs, measured
 
 
-def test_each_unit_of_a_batch_has_mean_shift_and_deviation_scale():
+def test_batch_norm_output_has_mean_shift_and_deviation_scale():
     samples = np.random.default_rng(0).normal(3, 2, (2, 400, 5))
     outputs, (mean, variance) = normalized(samples, scale=0.5, shift=7.0)
     assert outputs.mean(axis=1) == pytest.approx(7)
@@ -26,13 +26,13 @@ def test_each_unit_of_a_batch_has_mean_shift_and_deviation_scale():
     assert variance == pytest.approx(samples.var(axis=1, ddof=1))
 
 
-def test_a_map_of_features_is_one_unit():
+def test_batch_norm_treats_a_feature_map_as_one_unit():
     samples = np.random.default_rng(0).normal(3, 2, (2, 10, 4, 4, 5))
     flat, _ = normalized(samples.reshape(2, 160, 5))
     assert (normalized(samples)[0].reshape(flat.shape) == flat).all()
 
 
-def test_a_batch_of_one_has_no_spread():
+def test_a_batch_of_one_has_zero_variance():
     outputs, (_, variance) = normalized(np.array([[[4.0, 5.0]]]), shift=1.0)
     assert outputs.tolist() == [[[1, 1]]]
     assert variance.tolist() == [[0, 0]]
@@ -45,7 +45,7 @@ def test_evaluation_takes_the_running_statistics():
     assert answer.item() == pytest.approx(np.tanh(2 * (5 - 5) / 2 + 3))
 
 
-def test_dropout_keeps_the_mean_and_silences_its_share():
+def test_dropout_keeps_the_mean_and_zeroes_its_fraction():
     noise = np.random.default_rng(0).random((1, 4000, 5))
     outputs, _ = dropout((5,), share=0.3).forward((), np.ones((1, 4000, 5)), Context(True, noise))
     silent = (outputs == 0).sum()

@@ -22,7 +22,7 @@ def train(model, labels, passes=100, rate=1.0):
 @pytest.mark.slow
 @pytest.mark.parametrize('gate', GATES)
 @pytest.mark.parametrize('rule', ['threshold', 'logistic'])
-def test_it_learns_what_a_line_can_part(gate, rule):
+def test_perceptron_learns_linearly_separable_data(gate, rule):
     model = perceptron(Task((2,), 2), rule=rule)
     parameters = train(model, GATES[gate])
     assert model.evaluate(parameters, CORNERS, np.array(GATES[gate])).accuracy == 1
@@ -30,19 +30,19 @@ def test_it_learns_what_a_line_can_part(gate, rule):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('rule', ['threshold', 'logistic'])
-def test_it_cannot_learn_xor(rule):
+def test_perceptron_cannot_learn_xor(rule):
     model = perceptron(Task((2,), 2), rule=rule)
     parameters = train(model, [0, 1, 1, 0], passes=500)
     assert model.evaluate(parameters, CORNERS, np.array([0, 1, 1, 0])).accuracy < 1
 
 
-def test_it_stops_learning_once_it_makes_no_mistake():
+def test_perceptron_stops_updating_without_mistakes():
     model = perceptron(Task((2,), 2))
     parameters = train(model, GATES['or'])
     assert (train(model, GATES['or'], passes=200) == parameters).all()
 
 
-def test_with_fixed_weights_it_is_the_binary_threshold_neuron():
+def test_perceptron_with_fixed_weights_is_a_threshold_neuron():
     model = perceptron(Task((3,), 2))
     inputs = np.array([[a, b, c] for a in (0, 1) for b in (0, 1) for c in (0, 1)], np.float32)
     fires_from_two = np.array([1, 1, 1, -2], np.float32)
@@ -50,6 +50,6 @@ def test_with_fixed_weights_it_is_the_binary_threshold_neuron():
     assert model.evaluate(fires_from_two, inputs, labels).accuracy == 1
 
 
-def test_values_are_refused():
+def test_perceptron_rejects_regression_targets():
     with pytest.raises(DataError, match='requires class labels'):
         perceptron(Task((2,), 1, labels=False))

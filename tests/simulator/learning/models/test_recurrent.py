@@ -58,7 +58,7 @@ def arrays_of(part, parameters):
 
 
 @pytest.mark.parametrize(('make', 'options', 'step', 'remembers'), EQUATIONS)
-def test_the_last_state_of_the_equations_answers(make, options, step, remembers):
+def test_output_is_the_last_state_of_the_recurrence(make, options, step, remembers):
     rng = np.random.default_rng(0)
     model = make(SERIES, hidden=[6], **options)
     parameters = rng.standard_normal(model.dimension)
@@ -75,7 +75,7 @@ def test_the_last_state_of_the_equations_answers(make, options, step, remembers)
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', MAKERS)
-def test_a_padded_sequence_is_worth_what_it_is_alone(name):
+def test_padding_does_not_change_the_result_of_a_sequence(name):
     rng = np.random.default_rng(1)
     model = MAKERS[name](Task((6,), 3, tokens=9), hidden=[5, 4])
     parameters = model.init(rng)[None]
@@ -88,7 +88,7 @@ def test_a_padded_sequence_is_worth_what_it_is_alone(name):
 
 @pytest.mark.parametrize('arrangement', ['one_network', 'encoder_decoder'])
 @pytest.mark.parametrize('name', MAKERS)
-def test_no_answer_sees_what_comes_after_it(name, arrangement):
+def test_outputs_do_not_depend_on_later_inputs(name, arrangement):
     rng = np.random.default_rng(2)
     task = Task((8,), 7, tokens=7, steps=4, causal=True, source=4)
     model = MAKERS[name](task, arrangement=arrangement)
@@ -103,7 +103,7 @@ def test_no_answer_sees_what_comes_after_it(name, arrangement):
 
 
 @pytest.mark.parametrize('name', MAKERS)
-def test_a_vector_is_shown_at_each_step_of_what_it_becomes(name):
+def test_a_vector_input_is_repeated_at_each_step(name):
     rng = np.random.default_rng(3)
     drawn = MAKERS[name](Task((3,), 2, labels=False, steps=5))
     read = MAKERS[name](Task((5, 3), 2, labels=False, steps=5))
@@ -112,7 +112,7 @@ def test_a_vector_is_shown_at_each_step_of_what_it_becomes(name):
     assert (drawn.outputs(parameters, vector) == read.outputs(parameters, shown)).all()
 
 
-def test_forget_gates_begin_as_open_as_they_are_asked_to():
+def test_forget_gates_start_at_the_requested_bias():
     model = lstm(SERIES, hidden=[2], forget_bias=3.0)
     bias = arrays_of(model.layers[0], model.init(np.random.default_rng(0)))['bias']
     assert bias.tolist() == [0, 0, 3, 3, 0, 0, 0, 0]
@@ -126,7 +126,7 @@ def test_forget_gates_begin_as_open_as_they_are_asked_to():
         (SERIES, {'hidden': []}, '`hidden` is empty'),
     ],
 )
-def test_what_can_not_be_is_refused(task, options, message):
+def test_invalid_recurrent_options_are_rejected(task, options, message):
     with pytest.raises(DataError, match=message):
         lstm(task, **options)
 
@@ -186,7 +186,7 @@ def test_two_layers_agree_with_torch(name):
 
 
 @pytest.mark.parametrize('model', [rnn, lstm, gru])
-def test_a_size_of_embeddings_is_for_tokens(model):
+def test_embedding_size_requires_token_inputs(model):
     with collect_warnings() as messages:
         ignored = model(Task((8, 8), 10), embedding=16)
     assert '`embedding` has no effect' in ' '.join(messages)

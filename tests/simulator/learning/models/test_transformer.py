@@ -42,7 +42,7 @@ def reference_attention(queries, keys, values, heads, allowed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('causal', [False, True])
-def test_attention_is_a_mean_of_values_weighed_by_what_they_have_to_do_with_a_query(causal):
+def test_attention_averages_values_by_query_key_similarity(causal):
     layer = attention(5, 6, 3, causal, 'glorot_uniform')
     matrix, bias, out, out_bias = weights = drawn(layer)
     steps = RNG.standard_normal((5, 6))
@@ -53,7 +53,7 @@ def test_attention_is_a_mean_of_values_weighed_by_what_they_have_to_do_with_a_qu
     assert found[0, 0] == pytest.approx(expected)
 
 
-def test_an_answer_looks_at_its_source():
+def test_decoder_output_attends_to_its_source():
     layer = cross_attention(4, 3, 6, 2, 'glorot_uniform')
     m_q, b_q, m_kv, b_kv, out, out_bias = weights = drawn(layer)
     steps = RNG.standard_normal((7, 6))
@@ -65,7 +65,7 @@ def test_an_answer_looks_at_its_source():
     assert found[0, 0] == pytest.approx(expected)
 
 
-def test_global_attention_puts_what_was_seen_of_the_source_beside_each_step():
+def test_global_attention_appends_the_source_context_to_each_step():
     layer = global_attention(4, 3, 6, zeros)
     [matrix] = drawn(layer)
     steps = RNG.standard_normal((7, 6))
@@ -75,7 +75,7 @@ def test_global_attention_puts_what_was_seen_of_the_source_beside_each_step():
     assert found[0, 0] == pytest.approx(np.concatenate([answer, seen], axis=1))
 
 
-def test_layer_norm_cares_for_neither_scale_nor_shift_of_a_step():
+def test_layer_norm_is_invariant_to_scale_and_shift():
     layer = layer_norm((4, 5))
     weights = [np.ones((1, 5)), np.zeros((1, 5))]
     steps = RNG.standard_normal((1, 2, 4, 5)) * 100
@@ -98,14 +98,14 @@ def seen_by_answers(model, tokens, vocabulary):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('norm', ['after', 'before'])
-def test_a_decoder_does_not_see_what_it_is_to_tell(norm):
+def test_a_decoder_does_not_see_its_targets(norm):
     tokens = RNG.integers(0, 9, (1, 1, 6))
     seen = seen_by_answers(transformer(NEXT, norm=norm, blocks=2), tokens, 9)
     assert list(seen) == [[step >= place for step in range(6)] for place in range(6)]
 
 
 @pytest.mark.parametrize('norm', ['after', 'before'])
-def test_all_answers_see_the_source_and_those_before_them(norm):
+def test_decoder_outputs_depend_on_the_source_and_earlier_outputs(norm):
     tokens = RNG.integers(0, 7, (1, 1, 9))
     seen = list(seen_by_answers(transformer(PAIRS, norm=norm), tokens, 7))
     assert seen[:5] == [[True] * 4] * 5
@@ -119,7 +119,7 @@ def test_an_encoder_sees_all_of_a_sequence():
 
 
 @pytest.mark.parametrize('task', [Task((6,), 3, tokens=9), Task((6,), 9, tokens=9, steps=6)])
-def test_a_padded_sequence_is_worth_what_it_is_alone(task):
+def test_padding_does_not_change_the_result_of_a_sequence(task):
     model = transformer(task, blocks=2)
     parameters = model.init(RNG).astype(float)[None]
     tokens = RNG.integers(0, 9, (1, 1, 6))
@@ -130,7 +130,7 @@ def test_a_padded_sequence_is_worth_what_it_is_alone(task):
     assert (found[:, :, :4] if task.steps else found) == pytest.approx(alone, rel=1e-9)
 
 
-def test_order_matters_by_positions_alone():
+def test_order_matters_only_through_position_encodings():
     tokens = np.arange(6)[None, None]
     for positions in (True, False):
         model = transformer(Task((6,), 3, tokens=9), positions=positions)
@@ -150,7 +150,7 @@ def test_order_matters_by_positions_alone():
         (Task((4,), 2), {}, 'Expected sequences'),
     ],
 )
-def test_what_can_not_be_is_refused(task, options, message):
+def test_invalid_transformer_options_are_rejected(task, options, message):
     with pytest.raises(DataError, match=message):
         transformer(task, **options)
 

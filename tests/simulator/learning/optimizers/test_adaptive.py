@@ -55,7 +55,7 @@ def test_adam_is_algorithm_1_of_its_paper_and_adamw_adds_decay(decay):
         assert step == pytest.approx(w)
 
 
-def test_without_its_correction_adam_begins_with_longer_steps():
+def test_adam_without_bias_correction_starts_with_larger_steps():
     w, m, v = START, np.zeros(3), np.zeros(3)
     for step in walk(adam(rate=0.05, beta1=0.8, beta2=0.95, bias_correction=False)):
         g = gradient_at(w)
@@ -92,7 +92,7 @@ def test_in_float32_the_correction_of_adam_stays_exact():
         ('adamw', {'rate': 0.1}, 'AdamW', {'lr': 0.1, 'weight_decay': 0.01}),
     ],
 )
-def test_they_walk_as_torch_s_do(name, options, theirs, their_options):
+def test_adaptive_optimizers_match_torch(name, options, theirs, their_options):
     torch = pytest.importorskip('torch')
     w = torch.tensor(START, requires_grad=True)
     reference = getattr(torch.optim, theirs)([w], **their_options)
@@ -102,7 +102,7 @@ def test_they_walk_as_torch_s_do(name, options, theirs, their_options):
         assert step == pytest.approx(w.detach().numpy(), rel=1e-6)
 
 
-def test_adam_is_compiled_once_whoever_may_write_to_its_arrays():
+def test_adam_is_compiled_once_for_writable_and_read_only_arrays():
     from simulator.learning.kernels import vector_operations
 
     init, update = adam(rate=0.1)

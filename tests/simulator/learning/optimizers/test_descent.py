@@ -22,7 +22,7 @@ def walk(optimizer, steps=20):
     return path
 
 
-def test_sgd():
+def test_sgd_steps_against_the_gradient():
     w = np.array([1.0, -2.0])
     for step in walk(sgd(rate=RATE)):
         w = w - RATE * gradient_at(w)
@@ -37,7 +37,7 @@ def test_momentum_is_polyak_s_heavy_ball():
         assert step == pytest.approx(w)
 
 
-def test_nesterov_is_sutskever_s_form_seen_from_the_point_ahead():
+def test_nesterov_matches_sutskevers_form_at_the_lookahead_point():
     # v' = beta v - rate g(theta + beta v); theta' = theta + v'
     theta, velocity = np.array([1.0, -2.0]), np.zeros(2)
     for step in walk(nesterov(rate=RATE, beta=BETA)):
@@ -46,7 +46,7 @@ def test_nesterov_is_sutskever_s_form_seen_from_the_point_ahead():
         assert step == pytest.approx(theta + BETA * velocity)
 
 
-def test_a_factor_acts_on_this_step_alone():
+def test_a_learning_rate_factor_affects_only_the_current_step():
     init, update = momentum(rate=1.0, beta=0.5)
     w, state = update(np.ones(1), init(np.ones(1)), np.ones(1), 0.0)
     assert (w, state.velocity) == ([1.0], [1.0])

@@ -56,7 +56,7 @@ def batch(workers=3, seed=0):
     return images, rng.integers(0, 10, (workers, 12))
 
 
-def test_a_module_computes_what_our_model_does():
+def test_a_module_matches_the_builtin_model():
     theirs, model = net(TASK), mlp(TASK, hidden=[16])
     assert theirs.dimension == model.dimension
     assert theirs.forward_flops == sum(part.flops for part in model.layers if part.arrays)
@@ -72,7 +72,7 @@ def test_a_module_computes_what_our_model_does():
     assert evaluated.accuracy == pytest.approx(known.accuracy)
 
 
-def test_values_have_the_same_loss_whoever_computes_them():
+def test_regression_loss_is_the_same_in_both_backends():
     task = Task((8, 8), 10, labels=False)
     theirs, model = net(task), mlp(task, hidden=[16])
     parameters, wanted = theirs.init(np.random.default_rng(0)), np.random.default_rng(1)
@@ -85,7 +85,7 @@ def test_values_have_the_same_loss_whoever_computes_them():
     assert theirs.loss_name == model.loss_name == 'squared_error'
 
 
-def test_our_convolutions_are_torch_s():
+def test_builtin_convolutions_match_torch():
     """The same network once more, channels first as torch has it."""
     model = cnn(TASK, maps=[4, 6])
     parameters = model.init(np.random.default_rng(1))
@@ -140,7 +140,7 @@ class Masked(nn.Module):
         return self.inner(images.flatten(1) * self.mask)
 
 
-def test_buffers_that_stay_as_they_are_are_welcome():
+def test_constant_buffers_are_accepted():
     model = build_plugin_model(Masked, TASK)
     parameters = model.init(np.random.default_rng(0))[None]
     gradient = model.losses_and_gradients(parameters, *batch(workers=1)).gradients[0]
@@ -167,7 +167,7 @@ def test_sequences_of_tokens_are_evaluated_by_their_targets():
     assert evaluated.perplexity == pytest.approx(np.exp(evaluated.loss))
 
 
-def test_a_loss_may_stand_beside_the_module():
+def test_a_module_may_come_with_a_custom_loss():
     def half(outputs, wanted):
         return nn.functional.cross_entropy(outputs, wanted) / 2
 
@@ -179,14 +179,14 @@ def test_a_loss_may_stand_beside_the_module():
     assert found.losses == pytest.approx(np.log(10) / 2)
 
 
-def test_as_many_workers_are_computed_at_once_as_fit():
+def test_workers_are_batched_up_to_the_memory_limit():
     small, large = (net(TASK, width=width) for width in (4, 4000))
     assert isinstance(small, TorchModel)
     assert small.footprint(10) < large.footprint(10) < large.footprint(1000)
 
 
 @pytest.mark.skipif(not torch.cuda.is_available(), reason='needs a GPU')
-def test_a_gpu_computes_what_a_processor_does():
+def test_gpu_results_match_the_cpu():
     model, ours_ = net(TASK), mlp(TASK, hidden=[16])
     parameters = np.stack([model.init(np.random.default_rng(k)) for k in range(3)])
     wanted = ours_.losses_and_gradients(np.stack([ours(p) for p in parameters]), *batch())
@@ -229,7 +229,7 @@ def bosphorus(*arguments):
 
 
 @pytest.mark.parametrize('model', ['tiny', 'plain'])
-def test_a_plug_in_brings_a_module_to_a_scenario(tmp_path, model):
+def test_a_plugin_provides_a_module_to_a_scenario(tmp_path, model):
     plugin, scenario = tmp_path / 'own.py', tmp_path / 'run.yaml'
     plugin.write_text(PLUGIN)
     scenario.write_text(
@@ -253,13 +253,13 @@ def test_a_plug_in_brings_a_module_to_a_scenario(tmp_path, model):
     assert (before['parameters'] == after['parameters']).all()
 
 
-def test_a_plug_in_s_module_keeps_its_contract(tmp_path):
+def test_a_plugin_s_module_keeps_its_contract(tmp_path):
     (tmp_path / 'own.py').write_text(PLUGIN)
     found = bosphorus('check', tmp_path / 'own.py')
     assert found.stdout.count('ok      The gradient matches finite differences') == 2
 
 
-def test_a_template_begins_a_module_and_its_scenario_runs(tmp_path, monkeypatch):
+def test_the_module_template_runs_in_its_scenario(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     bosphorus('new', 'module', 'smooth')
     few = ['--set', 'stop.rounds=3', '--seed', 1, '--no-report']

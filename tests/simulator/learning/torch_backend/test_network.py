@@ -83,7 +83,7 @@ def test_every_layer_has_an_equivalent():
     assert used == EQUIVALENTS.keys() | CELLS.keys()
 
 
-def test_without_torch_a_scenario_is_refused_with_the_remedy(monkeypatch):
+def test_without_torch_a_scenario_is_rejected_with_the_remedy(monkeypatch):
     monkeypatch.setitem(sys.modules, 'torch', None)  # as if it were not installed
     found = CliRunner().invoke(main, ['check', 'quickstart', '--set', 'learning.backend=torch'])
     assert found.exit_code == 2
@@ -92,7 +92,7 @@ def test_without_torch_a_scenario_is_refused_with_the_remedy(monkeypatch):
     )
 
 
-def test_what_counts_is_no_network():
+def test_the_torch_backend_rejects_ngram_models():
     with pytest.raises(DataError, match='only supports neural networks, found Ngram'):
         by_torch(MODELS.choice('ngram')(NEXT))
 
@@ -100,7 +100,7 @@ def test_what_counts_is_no_network():
 @pytest.mark.torch
 @pytest.mark.parametrize(('dtype', 'within'), [(np.float64, 1e-12), (np.float32, 1e-5)])
 @pytest.mark.parametrize(('name', 'task', 'options'), CASES)
-def test_all_models_compute_the_same(name, task, options, dtype, within):
+def test_all_models_agree_between_backends(name, task, options, dtype, within):
     """Losses, gradients, statistics; and evaluation, with those."""
     model, rng = MODELS.choice(name, **options)(task), np.random.default_rng(0)
     theirs = by_torch(model)
@@ -119,7 +119,7 @@ def test_all_models_compute_the_same(name, task, options, dtype, within):
 
 
 @pytest.mark.torch
-def test_a_teacher_s_loss_stays():
+def test_the_torch_backend_keeps_the_distillation_loss():
     model = MODELS.choice('linear')(IMAGES)
     model.training_loss = distillation_loss(3.0)
     rng = np.random.default_rng(0)
@@ -132,7 +132,7 @@ def test_a_teacher_s_loss_stays():
 
 
 @pytest.mark.torch
-def test_a_layer_of_one_s_own_is_refused_by_name():
+def test_a_custom_layer_is_rejected_by_name():
     own = fixed('doubled', (4,), lambda x: (2 * x, lambda upstream: 2 * upstream))
     with pytest.raises(DataError, match=r'the layer `doubled`\. Set `backend: numpy`\.'):
         by_torch(Network([flatten((4,)), own], SQUARED_ERROR))
@@ -142,7 +142,7 @@ def test_a_layer_of_one_s_own_is_refused_by_name():
 
 
 @pytest.mark.torch
-def test_a_scenario_chooses_it_and_the_manifest_names_it(tmp_path):
+def test_a_scenario_selects_the_backend_and_the_manifest_records_it(tmp_path):
     import torch
 
     (tmp_path / 'run.yaml').write_text(

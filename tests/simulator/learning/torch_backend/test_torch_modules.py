@@ -215,7 +215,7 @@ def test_frozen_layers_shorten_the_backward_pass():
     ('options', 'flops'),
     [([], 8192 + 2 * 1280), (['--set', 'learning.simulate_as={flops: 1 Mflop}'], 3e6)],
 )
-def test_time_of_a_step_with_a_frozen_body(tuned, tmp_path, options, flops):
+def test_step_time_reflects_a_frozen_body(tuned, tmp_path, options, flops):
     options = [*options, '--set', 'cluster.device.speed=1 flop/s', '--out', tmp_path / 'runs']
     bosphorus('run', tmp_path / 'run.yaml', '--plugin', tmp_path / 'own.py', *options)
     [file] = tmp_path.rglob('summary.json')

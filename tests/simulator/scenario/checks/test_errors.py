@@ -15,7 +15,7 @@ training: {collective: {algorithm: ring, bytes: 100 MB}}
 """
 
 
-def test_what_is_right_passes(runs):
+def test_a_valid_scenario_passes(runs):
     assert len(runs()) == 1
 
 
@@ -85,11 +85,11 @@ def test_what_is_right_passes(runs):
         ),
     ],
 )
-def test_what_does_not_fit(small, wrong, old, new, message):
+def test_inconsistent_settings_are_rejected(small, wrong, old, new, message):
     assert any(message in line for line in wrong(small.replace(old, new)))
 
 
-def test_every_override_is_told_of(small, wrong):
+def test_every_invalid_override_is_reported(small, wrong):
     overrides = '{links: {0-1: {}, 4-*: {}, x: {}}, devices: {7: {}, 3..2: {}, "*": {}}}'
     found = wrong(small.replace('learning:\n', f'  overrides: {overrides}\nlearning:\n'))
     assert [
@@ -102,7 +102,7 @@ def test_every_override_is_told_of(small, wrong):
     ]
 
 
-def test_units_are_not_normalized_over_a_single_sample(small, wrong):
+def test_batch_norm_rejects_a_batch_of_one(small, wrong):
     text = small.replace('model: linear', 'model: {mlp: {batch_norm: true}}\n  batch: {2: 1}')
     [line] = wrong(text)
     assert line.startswith(
@@ -112,7 +112,7 @@ def test_units_are_not_normalized_over_a_single_sample(small, wrong):
     load_text(text.replace('mlp', 'cnn'))  # a map has many places
 
 
-def test_a_kind_that_trains_needs_learning(small, wrong):
+def test_a_training_algorithm_requires_a_learning_section(small, wrong):
     text = small[: small.index('learning:')] + 'training: parameter_server\n'
     [line] = wrong(text)
     assert line.startswith(
@@ -120,7 +120,7 @@ def test_a_kind_that_trains_needs_learning(small, wrong):
     )
 
 
-def test_a_study_refuses_what_it_would_not_use(wrong):
+def test_a_workload_without_a_model_rejects_unused_sections(wrong):
     text = STUDY + 'stop: {rounds: 3, time: 1 s}\nevaluate: {every: 1 epoch}\n'
     assert wrong(text) == [
         (
@@ -134,14 +134,14 @@ def test_a_study_refuses_what_it_would_not_use(wrong):
     ]
 
 
-def test_a_resolved_study_is_a_study_still():
+def test_a_resolved_workload_scenario_loads_unchanged():
     from simulator.scenario import load_text
 
     [spec] = load_text(STUDY)
     assert load_text(spec.yaml)[0].resolved == spec.resolved
 
 
-def test_the_closed_form_of_a_ring():
+def test_ring_prediction_matches_its_closed_form():
     """info.md: m = 8, 100 MB, 10 Gb/s, 50 us a link."""
     from simulator.scenario import load_text
 
@@ -155,7 +155,7 @@ def test_the_closed_form_of_a_ring():
     ('attack', 'counts'),
     [('sign_flip', True), ('rush', True), ('flood', False), ('withhold', False)],
 )
-def test_traffic_is_not_predicted_where_some_add_to_it_or_keep_silent(runs, attack, counts):
+def test_traffic_is_not_predicted_with_flooding_or_silent_workers(runs, attack, counts):
     [spec] = runs(f'adversary: {{workers: {{count: 1, attack: {attack}}}}}')
     assert ('bytes' in predict_metrics(spec.scenario)) is counts
 
@@ -171,7 +171,7 @@ def test_the_longest_route_may_be_between_any_two_workers():
     assert build_run_info(load_text(text)[0].scenario).latency == pytest.approx(0.02)
 
 
-def test_facts_are_those_of_the_cluster_and_the_model(runs):
+def test_run_info_describes_the_cluster_and_the_model(runs):
     more = 'vary: {learning.stands_for: [{parameters: 65k, flops: 1 Mflop}]}'
     info = build_run_info(runs(more)[0].scenario)
     assert (info.workers, info.servers, info.parameters, info.rounds) == (4, 1, 650, 3)
@@ -180,7 +180,7 @@ def test_facts_are_those_of_the_cluster_and_the_model(runs):
     assert info.scale.flops > 1
 
 
-def test_epochs_tell_rounds_too(runs):
+def test_an_epoch_limit_determines_the_round_count(runs):
     """1442 samples in batches of 4 x 32."""
     epochs = ['stop={epochs: 2}', 'stop.rounds=']
     assert build_run_info(runs(sets=epochs)[0].scenario).rounds == 23

@@ -283,7 +283,7 @@ def test_run_warns_only_where_the_limitation_applies(limited, unaffected, kind, 
     ('training', 'learning'),
     [('all_reduce', {'simulate_as': SIZE}), ('all_reduce', {})],
 )
-def test_frozen_parameters_that_are_charged_as_trained(training, learning, tmp_path):
+def test_frozen_parameters_charged_as_trained_get_a_warning(training, learning, tmp_path):
     nn = pytest.importorskip('torch').nn
 
     def frozen_base(task):
@@ -299,7 +299,7 @@ def test_frozen_parameters_that_are_charged_as_trained(training, learning, tmp_p
     assert ['frozen parameters' in text for text in summary.get('doubts', [])] == [True] * warns
 
 
-def test_centered_clipping_that_does_not_converge(monkeypatch):
+def test_centered_clipping_warns_if_it_does_not_converge(monkeypatch):
     parts = np.float32([[0.0], [0.2], [0.1], [50.0]])
     with collect_warnings() as messages:
         btard.centered_clip(1.0, *parts)
@@ -309,7 +309,7 @@ def test_centered_clipping_that_does_not_converge(monkeypatch):
     assert [message.kind for message in messages] == ['limit_reached']
 
 
-def test_custom_algorithm_with_running_statistics_and_little_memory(tmp_path):
+def test_custom_algorithm_with_running_statistics_and_little_memory_warns(tmp_path):
     @algorithm
     def undeclared(node):
         """Apply the aggregate of all gradients."""
@@ -325,7 +325,7 @@ def test_custom_algorithm_with_running_statistics_and_little_memory(tmp_path):
 @pytest.mark.parametrize(
     ('period', 'kinds'), [({'from': '1 rounds'}, ['assumption_violated']), ({}, None)]
 )
-def test_detection_outside_the_attack_period(period, kinds, tmp_path):
+def test_detection_outside_the_attack_period_warns(period, kinds, tmp_path):
     content = scenario(server(aggregation='cge'))
     content['adversary'] = {'workers': {'count': 1, 'attack': 'sign_flip', **period}}
     assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
@@ -340,7 +340,7 @@ def test_detection_outside_the_attack_period(period, kinds, tmp_path):
         ([1], 'absences', None),
     ],
 )
-def test_churn_trace_that_does_not_match_the_workers(devices, listed, kinds, tmp_path):
+def test_churn_trace_that_does_not_match_the_workers_warns(devices, listed, kinds, tmp_path):
     trace = tmp_path / 'trace.csv'
     trace.write_text('device,from,to\n' + ''.join(f'{device},0,50\n' for device in devices))
     faults = [{'churn': {'trace': str(trace), 'listed': listed}}]
@@ -351,7 +351,7 @@ def test_churn_trace_that_does_not_match_the_workers(devices, listed, kinds, tmp
 @pytest.mark.parametrize(
     ('regions', 'expected'), [('aabb', None), ('abab', '50.5 ms, where 1 ms is possible')]
 )
-def test_clients_far_from_their_edge_server(regions, expected, tmp_path):
+def test_clients_far_from_their_edge_server_get_a_warning(regions, expected, tmp_path):
     hosts = [*regions, 'c', 'a', 'b']  # the clients, the cloud and the two edge servers
     rows = [','.join('1' if one == other else '100' for other in hosts) for one in hosts]
     (tmp_path / 'pings.csv').write_text('\n'.join(rows))
@@ -367,7 +367,7 @@ def test_clients_far_from_their_edge_server(regions, expected, tmp_path):
     ('distance', 'rule', 'kinds'),
     [(2, 'weighted', ['skipped_mixing']), (1, 'weighted', None), (2, 'median', None)],
 )
-def test_mixing_with_nodes_that_are_not_neighbors(distance, rule, kinds, tmp_path):
+def test_mixing_with_nodes_that_are_not_neighbors_warns(distance, rule, kinds, tmp_path):
     @algorithm
     def shifted(node):
         """Mix with the two peers at a fixed distance on the ring."""
@@ -384,13 +384,13 @@ def test_mixing_with_nodes_that_are_not_neighbors(distance, rule, kinds, tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize(('median', 'kinds'), [(1000, ['limit_reached']), (2, None)])
-def test_sampled_epochs_above_the_limit(median, kinds, tmp_path):
+def test_sampled_epochs_above_the_limit_warn(median, kinds, tmp_path):
     epochs = {'lognormal': {'median': median, 'sigma': 0.5}}
     content = scenario({'fedavg': {'local_epochs': epochs}}, data='iris', rounds=1)
     assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
 
 
-def test_measured_peers_that_miss_the_worst_peer(tmp_path):
+def test_measured_peers_that_miss_the_worst_peer_warn(tmp_path):
     def gossip(peers):
         content = scenario(
             {'gossip': {'measured_peers': peers}},

@@ -38,13 +38,13 @@ def refused(text, memory=None, sets=()):
         (LEARNING, ['cluster.device.speed=1e-9 flop/s']),
     ],
 )
-def test_more_time_than_traces_hold(text, sets):
+def test_a_run_longer_than_traces_can_store_is_rejected(text, sets):
     told = refused(text, sets=sets)
     assert 'simulated years, but traces are limited to 292 years.' in told
     assert load_text(text, sets=[*sets, 'stop.time=1 d'])
 
 
-def test_messages_that_do_not_fit_are_refused_with_what_helps():
+def test_messages_that_exceed_memory_are_rejected_with_a_remedy():
     [spec] = load_text(STUDY)
     info = build_run_info(spec.scenario)
     needed = message_memory(spec.scenario, info, predict_metrics(spec.scenario, info))
@@ -67,7 +67,7 @@ def test_messages_that_do_not_fit_are_refused_with_what_helps():
         ('{gossip: {protocol: dpsgd}}', 4 * 3),
     ],
 )
-def test_messages_at_once(training, under_way):
+def test_concurrent_message_count_is_predicted(training, under_way):
     sets = [f'training={training}', 'cluster.topology={complete: {workers: 4, servers: 1}}']
     [spec] = load_text(LEARNING, sets=sets)
     info = build_run_info(spec.scenario)
@@ -76,7 +76,7 @@ def test_messages_at_once(training, under_way):
 
 
 @pytest.mark.parametrize('name', COLLECTIVES)
-def test_every_collective_says_how_much_it_sends_at_once(name):
+def test_every_collective_declares_its_concurrent_messages(name):
     steps = stream(COLLECTIVES[name])(Ranks(16, groups=(0,) * 8 + (1,) * 8, nics=8))
     largest = max(len(transfers.source) for transfers in steps.transfers)
     assert largest <= steps.at_once <= 32 * largest
