@@ -38,7 +38,7 @@ from simulator.scenario.checks.warnings.limitations import (
 from simulator.scenario.checks.warnings.transport import transport_summary
 from simulator.scenario.schema import Scenario
 from simulator.seeds import WatchedSeeds, collect_streams
-from simulator.signatures.calls import collected_doubts
+from simulator.signatures.calls import collect_result_warnings
 from simulator.training import Experiment
 from simulator.training.diagnosis.convergence import warn_about_schedule, warn_about_training
 from simulator.training.journal.diagnostics import Diagnostics
@@ -139,9 +139,13 @@ def _attempt(
         warn_of_limitations(setup, experiment.info)
         stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
         with (
-            collected_doubts(lambda: f'in round {experiment.scoreboard.rounds + 1}') as doubts,
+            collect_result_warnings(
+                lambda: f'in round {experiment.scoreboard.rounds + 1}'
+            ) as result_warnings,
             reusing_large_blocks(stack_bytes),
-            resumption.attempt(experiment, Diagnostics(warnings, doubts, overflows), streams),
+            resumption.attempt(
+                experiment, Diagnostics(warnings, result_warnings, overflows), streams
+            ),
         ):
             algorithm_metrics = dict(scenario.training(experiment) or {})
         randomness = randomness_notes(scenario, experiment, seeds)

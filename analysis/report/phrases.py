@@ -166,7 +166,7 @@ def difference(contrast: Contrast) -> str:
 
 
 def format_test(test: Evidence, *, interval: bool = True) -> str:
-    """Format the statistics of a significance test as a parenthetical remark.
+    """Format the statistics of a significance test in parentheses.
 
     Returns '' if the results are deterministic. Pass ``interval=False`` if the test was corrected
     for multiple comparisons, because its uncorrected interval could then contradict the sentence.

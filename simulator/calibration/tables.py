@@ -44,7 +44,7 @@ _TRAINING_OPTIONAL = (
     *('cp', 'ep', 'context', 'expert', 'expert_tp', 'tp_overlap', 'shard_group', 'lora'),
     *('head_dim', 'experts', 'top_k', 'expert_ffn_size', 'shared_experts', 'dense_layers'),
     *('q_lora_rank', 'kv_lora_rank', 'rope_head_dim', 'window', 'window_layers', 'mtp_layers'),
-    *('model', 'release', 'reported_tflops', 'note'),  # remarks for the reader
+    *('model', 'release', 'reported_tflops', 'note'),  # comments, which are not used
 )
 _PRECISIONS = {
     **dict.fromkeys(('bf16', 'fp16'), 'bf16'),

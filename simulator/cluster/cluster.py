@@ -122,7 +122,7 @@ class Cluster:
     tracer : Tracer
     down : dict of int to float
         The devices that are currently down, with the time at which they went down.
-    mortal : set of int
+    crashable : set of int
         Devices that may crash.
     detours : Detours
         Records failures, to report those that a real network would route around.
@@ -189,7 +189,7 @@ class Cluster:
         tracer.table = self.fabric.table
         self.clock = Clock(self.fabric)
         self.down: dict[int, float] = {}
-        self.mortal: set[int] = set()
+        self.crashable: set[int] = set()
         self.detours = Detours(self.fabric.table)
         self.outages = [0] * len(network.source)
         self.diagnoses: list[Callable[[], Iterator[str]]] = []

@@ -50,7 +50,7 @@ def _apply_host_outages(
     if all(value for _, value in events):
         return
     if crashes:
-        cluster.mortal.add(device)
+        cluster.crashable.add(device)
     outage = Outage(cluster, device, crashes=crashes)
     act(cluster, _zero_windows(events, period), outage.begin, outage.end, revives=crashes)
 

@@ -288,7 +288,7 @@ class Learning:
             offset += len(poisoned.inputs)
             self._poisoned_index[worker] = copy_indices
             self._origins = np.concatenate([self._origins, self.shards[worker]])
-            self.mislead(worker, on=True)
+            self.use_poisoned_samples(worker, on=True)
 
     def _with_poisoned_inputs(self, samples: Mapping[int, Samples]) -> Any:
         inputs = self.pool.samples.inputs
@@ -300,7 +300,7 @@ class Learning:
                 raise DataError(f'adversary: {problem}')
         return lazy.subset(np.concatenate([np.arange(len(lazy)), *shards]))
 
-    def mislead(self, worker: int, *, on: bool) -> None:
+    def use_poisoned_samples(self, worker: int, *, on: bool) -> None:
         """Switch a poisoned worker between its poisoned and its original samples."""
         (self._attacked.add if on else self._attacked.discard)(worker)
 

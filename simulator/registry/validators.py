@@ -14,7 +14,7 @@ from typing import Any
 
 import numpy as np
 
-from simulator.signatures.calls import Doubt
+from simulator.signatures.calls import ResultWarning
 
 _MODEL = (
     'dimension', 'layers', 'forward_flops', 'bytes', 'noise', 'statistics',
@@ -79,7 +79,7 @@ def check_attack_result(result: Any, shown: Any, *_: Any) -> str | None:
         return expected
     problem = not_finite(result, shown.honest)
     # non-finite values may be intentional
-    return Doubt(f'values of which {problem}') if problem else None
+    return ResultWarning(f'values of which {problem}') if problem else None
 
 
 def parts(result: Any, _: Any, labels: Any, workers: int) -> str | None:

@@ -33,16 +33,16 @@ SELF_DESCRIBING_ERRORS = AlgorithmError, HorizonError, PluginError, ScenarioErro
 """Errors whose message already includes their origin."""
 
 
-class Doubt(str):
+class ResultWarning(str):
     """A warning about a component's result that is suspicious but may be intentional.
 
-    Validators return it to cause a warning instead of an error. See `collected_doubts`.
+    Validators return it to cause a warning instead of an error. See `collect_result_warnings`.
     """
 
     __slots__ = ()
 
 
-class Doubts(dict[str, str]):
+class ResultWarnings(dict[str, str]):
     """Warnings about suspicious results, with at most one warning per component.
 
     *when* returns a description of the current point in the run.
@@ -53,29 +53,29 @@ class Doubts(dict[str, str]):
         self.when = when
 
 
-_DOUBTS: ContextVar[Doubts | None] = ContextVar('doubts', default=None)
+_RESULT_WARNINGS: ContextVar[ResultWarnings | None] = ContextVar('result_warnings', default=None)
 
 
-def doubt(origin: str, description: str) -> None:
+def warn_of_result(origin: str, description: str) -> None:
     """Warn that a component returned a suspicious result, once per component and run."""
-    doubts = _DOUBTS.get()
-    if doubts is not None and origin not in doubts:
-        doubts[origin] = f'{origin} returned {description}. This first occurred {doubts.when()}.'
-        warn(doubts[origin], kind='suspicious_result')
+    issued = _RESULT_WARNINGS.get()
+    if issued is not None and origin not in issued:
+        issued[origin] = f'{origin} returned {description}. This first occurred {issued.when()}.'
+        warn(issued[origin], kind='suspicious_result')
 
 
 @contextmanager
-def collected_doubts(when: Callable[[], str]) -> Iterator[Doubts]:
-    """Enable `doubt` within a `with` block, and yield the warnings that it has issued.
+def collect_result_warnings(when: Callable[[], str]) -> Iterator[ResultWarnings]:
+    """Enable `warn_of_result` within a `with` block, and yield the warnings that it has issued.
 
     *when* returns a description of the current point in the run.
     """
-    doubts = Doubts(when)
-    token = _DOUBTS.set(doubts)
+    issued = ResultWarnings(when)
+    token = _RESULT_WARNINGS.set(issued)
     try:
-        yield doubts
+        yield issued
     finally:
-        _DOUBTS.reset(token)
+        _RESULT_WARNINGS.reset(token)
 
 
 def call_plugin(
@@ -116,8 +116,8 @@ def call_plugin(
         raise PluginError(f'{as_sentence(message)} {remedy}' if remedy else message) from error
     if expected := validator(result, *context):
         origin = f'{defined_at(entry.function)}{entry.name} ({kind})'
-        if isinstance(expected, Doubt):
-            doubt(origin, expected)
+        if isinstance(expected, ResultWarning):
+            warn_of_result(origin, expected)
             return result
         raise PluginError(
             f'{origin} returned {described_value(result)}{_call_details(entry, context, options)}. '
@@ -188,9 +188,9 @@ def _call_details(entry: Entry[Any], context: Sequence[Any], options: Mapping[st
     description = format_arguments(
         {name: value for name, value in arguments.items() if name in declared}
     )
-    if (doubts := _DOUBTS.get()) is not None:
+    if (issued := _RESULT_WARNINGS.get()) is not None:
         description = (
-            f'({doubts.when()}, {description[1:]}' if description else f'({doubts.when()})'
+            f'({issued.when()}, {description[1:]}' if description else f'({issued.when()})'
         )
     return description and f' {description}'
 

@@ -55,7 +55,7 @@ class Checkpoints:
         self._saved_seconds = self._finished_seconds = 0.0
         self._saving: Event | None = None
         self._count = self.failures = self._futile_failures = 0
-        self._can_roll_back = only_replica and not cluster.mortal.isdisjoint(devices)
+        self._can_roll_back = only_replica and not cluster.crashable.isdisjoint(devices)
         self.batches: dict[int, Any] = {}
         self.optimizer_state: Any = None
         if not experiment.scoreboard.timing_only:
@@ -110,7 +110,7 @@ class Checkpoints:
         """
         self._switch(self._activity)
         elapsed = self._cluster.clock.now
-        can_crash = not self._cluster.mortal.isdisjoint(self._devices)
+        can_crash = not self._cluster.crashable.isdisjoint(self._devices)
         if not elapsed or not (self._settings or can_crash or self._seconds['down']):
             return {}
         details = {

@@ -115,7 +115,7 @@ def _comparisons(study: Study, pairs: Sequence[_Pair]) -> list[Comparison]:
     return [compare_groups(study.criterion, p.group, p.baseline, p.test) for p in pairs]
 
 
-def _remark(test: Evidence) -> str:
+def _significance_note(test: Evidence) -> str:
     """Mark a difference that is not established."""
     if test.contrast.equal:
         return ''
@@ -126,7 +126,7 @@ def _difference(study: Study, pair: _Pair) -> Markup:
     """Describe a variant's result, as in `0.1 higher with A (not significant)`."""
     has_size = pair.test.contrast.finite and _size(study, pair) >= 0
     size = difference(pair.test.contrast) if has_size else study.criterion.format_mean(pair.group)
-    return say('{} with {}{}', size, variant_name(study, pair.group), _remark(pair.test))
+    return say('{} with {}{}', size, variant_name(study, pair.group), _significance_note(pair.test))
 
 
 def _certainty(pairs: Sequence[_Pair]) -> Markup:
@@ -137,7 +137,7 @@ def _certainty(pairs: Sequence[_Pair]) -> Markup:
     if not (significant := sum(test.significant for test in tests)):
         is_untested = any(test.too_few_seeds for test in tests)
         return say('{}.', untested(seeds) if is_untested else f'The tests used {seeds} seeds')
-    other = 'other ' * any(_remark(test) for test in tests)
+    other = 'other ' * any(_significance_note(test) for test in tests)
     verb = 'difference is' if significant == 1 else 'differences are'
     return say('The {}{} significant ({} seeds).', other, verb, seeds)
 
@@ -228,4 +228,4 @@ def _change(study: Study, pair: _Pair) -> Markup:
         return say('stayed at {}{}', start, variant)
     verb = 'rose' if criterion.mean(pair.group) > criterion.mean(pair.baseline) else 'fell'
     verb = verb if pair.test.significant else 'went'
-    return say('{} from {} to {}{}{}', verb, start, end, variant, _remark(pair.test))
+    return say('{} from {} to {}{}{}', verb, start, end, variant, _significance_note(pair.test))

@@ -91,14 +91,14 @@ def _warnings(study: Study) -> list[Markup]:
     for alike in occurrences.values():
         texts = [*dict.fromkeys(text for text, _ in alike)]
         groups = [*dict.fromkeys(group for _, group in alike)]
-        remarks = []
+        qualifiers = []
         if len(groups) < len(study.groups):
-            remarks.append(say('applies to {}', _variant_names(study, groups)))
+            qualifiers.append(say('applies to {}', _variant_names(study, groups)))
         if len(texts) > 1:
-            remarks.append(say('the numbers are from the first of {} runs', len(alike)))
-        remark = Markup('; ').join(remarks)
-        shown = message(texts[0].removesuffix('.') if remark else texts[0])
-        warnings.append(say('{} ({}).', shown, remark) if remark else shown)
+            qualifiers.append(say('the numbers are from the first of {} runs', len(alike)))
+        qualifier = Markup('; ').join(qualifiers)
+        shown = message(texts[0].removesuffix('.') if qualifier else texts[0])
+        warnings.append(say('{} ({}).', shown, qualifier) if qualifier else shown)
     return warnings
 
 

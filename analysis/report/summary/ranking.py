@@ -259,14 +259,16 @@ def trend(study: Study) -> Answer:
         result = say('{} was {} {}: {}, versus {}.', metric, *optimum, series(ends))
         return Answer(result, _optimum_certainty(study, verdict, places), _comparisons(verdict))
     test = criterion.test(last, first)
-    remark = ''
+    qualifier = ''
     if is_ranked and test.limit:
-        remark = '; the change is undecided'
+        qualifier = '; the change is undecided'
     elif is_ranked and test.too_few_seeds:
-        remark = f'; {untested(test.contrast.seeds)}'
+        qualifier = f'; {untested(test.contrast.seeds)}'
     elif is_ranked and test.contrast.drawn and not test.contrast.equal:
-        remark = ('' if test.significant else '; the change is not significant') + format_test(test)
-    result = say('{} went from {} to {}{}.', metric, value(first), value(last), remark)
+        qualifier = ('' if test.significant else '; the change is not significant') + format_test(
+            test
+        )
+    result = say('{} went from {} to {}{}.', metric, value(first), value(last), qualifier)
     is_inside = is_ranked and worst not in (first, last)
     other = say('In between, it was {}.', value(worst)) if is_inside else Markup('')
     leads = reversed(_comparisons(verdict))  # the largest first

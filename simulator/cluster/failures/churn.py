@@ -114,7 +114,7 @@ def churn(
     for device, times in _absences_by_device(
         cluster, seeds, devices, at, until, up, down, trace, listed, period
     ):
-        cluster.mortal.add(device)
+        cluster.crashable.add(device)
         outage = Outage(cluster, device, crashes=True)
         act(cluster, times, outage.begin, outage.end, revives=True)
 

@@ -67,7 +67,7 @@ def day_night(
     session = _resolve(period=period, online=online, spread=spread)
     midpoints = seeds.stream('day and night').normal(peak, session['spread'], cluster.network.hosts)
     for device in cluster.workers if devices is None else devices_in(cluster, devices):
-        cluster.mortal.add(device)
+        cluster.crashable.add(device)
         outage = Outage(cluster, device, crashes=True)
         start = float(midpoints[device]) - session['online'] / 2
         absences = _absences(start % period, session['online'], period)

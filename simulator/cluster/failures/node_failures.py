@@ -86,7 +86,7 @@ def node_failures(
         assert repair is not None  # noqa: S101
         events = _poisson(seeds, len(nodes), mtbf, repair, stream=repr(cluster.failure_rate))
         cluster.failure_rate += len(nodes) / mtbf
-    cluster.mortal.update(gpu for node in nodes for gpu in node)
+    cluster.crashable.update(gpu for node in nodes for gpu in node)
     cluster.clock.process(_inject(cluster, nodes, events))
 
 

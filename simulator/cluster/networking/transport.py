@@ -57,7 +57,7 @@ class Transport:
 
     def __init__(self, cluster: Cluster):
         self.clock, self._fabric, self._tags = cluster.clock, cluster.fabric, cluster.tags.numbers
-        self._born, self._mortal = cluster.born, cluster.mortal
+        self._born, self._crashable = cluster.born, cluster.crashable
 
     def send(
         self,
@@ -101,7 +101,7 @@ class Transport:
         task = submit(now, TRANSFER, route, size, tag, step, 0, flags)
         if task < 0:
             task = fabric.number(now, TRANSFER, route, size, tag, step, 0, flags)
-        callbacks = (self._deliver if box is None or target in self._mortal else box.put,)
+        callbacks = (self._deliver if box is None or target in self._crashable else box.put,)
         envelope = clock.completions[task] = Envelope(
             source, target, size, payload, now, box, callbacks
         )

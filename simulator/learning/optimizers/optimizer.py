@@ -12,7 +12,7 @@ from annotated_types import Gt
 from simulator.aliases import Alias
 from simulator.learning.arrays import Floats
 from simulator.registry.validators import not_finite
-from simulator.signatures.calls import defined_at, doubt
+from simulator.signatures.calls import defined_at, warn_of_result
 
 State = tuple[Any, ...]
 LearningRate = Annotated[float, Gt(0), Alias('learning_rate', was='rate')]
@@ -106,7 +106,9 @@ def watch_optimizer(call: Callable[[], Any]) -> Any:
         if isinstance(result, tuple) and (
             non_finite := not_finite(result[0], gradient, parameters)
         ):
-            doubt(f'{defined_at(step)}{name} (optimizer)', f'parameters of which {non_finite}')
+            warn_of_result(
+                f'{defined_at(step)}{name} (optimizer)', f'parameters of which {non_finite}'
+            )
         return result
 
     return Optimizer(optimizer.init, update)

@@ -21,7 +21,7 @@ class Diagnostics:
     warnings : list of str
         From `collect_warnings`.
     doubts : dict
-        From `collected_doubts`.
+        From `collect_result_warnings`.
     overflows : Counter
         From `counted_overflows`.
     """

@@ -70,8 +70,8 @@ class GpuGroup:
         self._outages: set[tuple[str, int]] = set()  # of all workers, who wait for each other
         self._is_pacing = False
         self._is_stale = False
-        if not cluster.mortal.isdisjoint(self.gpus):
-            cluster.mortal.add(self.leader)
+        if not cluster.crashable.isdisjoint(self.gpus):
+            cluster.crashable.add(self.leader)
         cluster.on_crash.append(self._crashed)
         cluster.on_return.append(self._returned)
         cluster.fabric.on_device_rate.append(self._rate_changed)

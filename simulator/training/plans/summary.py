@@ -63,10 +63,10 @@ def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
         )
         outside = step_seconds - sum(parts)
         cluster = experiment.cluster
-        if cluster.mortal or cluster.checkpointing or groups[0].saw_outage:
+        if cluster.crashable or cluster.checkpointing or groups[0].saw_outage:
             summary['goodput'] = _goodput(experiment, sum(parts))
         details['step'] = {**parts._asdict(), 'outside': outside * (outside > 1e-9 * step_seconds)}
-    elif experiment.cluster.mortal:  # every step was lost
+    elif experiment.cluster.crashable:  # every step was lost
         summary['goodput'] = 0.0
     details['margins'] = margin_notes(deployment, plan, fullest.total, capacity)
     return {**summary, 'peak_memory_bytes': fullest.total, 'parallelism': details}

@@ -164,7 +164,7 @@ class Runtime:
         )
         inboxes = ById[Inbox]()
         for id_, node in nodes.items():
-            inboxes[id_] = Inbox(node, context, can_crash=node.device in cluster.mortal)
+            inboxes[id_] = Inbox(node, context, can_crash=node.device in cluster.crashable)
         self.wire = Wire(experiment, inboxes)
         self.timing_attacks = None
         if experiment.adversary:

@@ -19,7 +19,7 @@ from simulator.registry.plugins import use_plugins
 from simulator.robust.aggregation import aggregate
 from simulator.robust.attacks import View, apply_attack
 from simulator.seeds import Seeds
-from simulator.signatures.calls import collected_doubts, described_value
+from simulator.signatures.calls import collect_result_warnings, described_value
 
 VECTORS = np.ones((5, 3), np.float32)
 USES = {
@@ -162,7 +162,7 @@ def test_non_finite_attack_output_is_allowed_and_noted(tmp_path):
 
 BOSPHORUS = {'attacks': {'mine': mine}}""")
     rounds = iter(range(1, 9))
-    with use_plugins([file]), collected_doubts(lambda: f'in round {next(rounds)}') as doubts:
+    with use_plugins([file]), collect_result_warnings(lambda: f'in round {next(rounds)}') as doubts:
         for _ in range(2):
             USES['attacks']()
     [text] = doubts.values()
@@ -186,7 +186,7 @@ def mine(*, rate: float = 0.1):
 
 BOSPHORUS = {'optimizers': {'mine': mine}}""")
     few = np.zeros(3, np.float32)
-    with use_plugins([file]), collected_doubts(lambda: 'in round 7') as doubts, DIVERGENCE:
+    with use_plugins([file]), collect_result_warnings(lambda: 'in round 7') as doubts, DIVERGENCE:
         USES['optimizers']().update(few, (), few)
     [text] = doubts.values()
     assert text.endswith(

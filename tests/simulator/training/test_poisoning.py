@@ -73,7 +73,7 @@ def test_they_attack_in_their_period_only():
     true, (false, mind) = learning(), poisoned(period=AttackPeriod(AttackTime(1), AttackTime(2)))
     same = []
     for done in range(3):
-        false.mislead(1, on=bool(mind.by_device[1].acting('data', done, now=0.0)))
+        false.use_poisoned_samples(1, on=bool(mind.by_device[1].acting('data', done, now=0.0)))
         batches = [learning.next_batches(1, 1)[0] for learning in (true, false)]
         same.append(bool((batches[0] == batches[1]).all()))
     assert same == [True, False, True]

@@ -1,4 +1,4 @@
-"""Find out which class a module's outputs predict, if its loss leaves no doubt about that."""
+"""Find out which class a module's outputs predict, if its loss determines that."""
 
 from __future__ import annotations
 

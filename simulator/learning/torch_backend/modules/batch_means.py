@@ -102,7 +102,7 @@ def find_weighting(read: Callable[[Samples], Reading], samples: Samples) -> Weig
     return Weighting(None)
 
 
-def doubtful_pairs(readings: Sequence[Reading], position: int) -> set[tuple[int, int]]:
+def most_discrepant_pairs(readings: Sequence[Reading], position: int) -> set[tuple[int, int]]:
     """Return the pairs of batches on which other denominators disagree most with the weights.
 
     A sum of differently weighted means passes a probe on whose samples the weights coincide.

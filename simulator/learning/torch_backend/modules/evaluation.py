@@ -21,9 +21,9 @@ from simulator.learning.torch_backend.modules.batch_means import (
     Weighting,
     as_number,
     combine,
-    doubtful_pairs,
     find_weighting,
     is_mean_of,
+    most_discrepant_pairs,
     observe,
     rows_of,
     weighted_mean,
@@ -211,10 +211,10 @@ class Evaluator:
 def _holds_on_batches(
     read: Callable[[Samples], Reading], parts: list[Samples], readings: list[Reading], position: int
 ) -> bool:
-    """Return whether the weights at *position* exist, and fit the batches that raise a doubt."""
+    """Return whether the weights at *position* exist, and fit the most discrepant batches."""
     if any(math.isnan(reading.weights[position]) for reading in readings):
         return False
-    for first, second in doubtful_pairs(readings, position):
+    for first, second in most_discrepant_pairs(readings, position):
         joined = Samples(*map(np.concatenate, zip(parts[first], parts[second], strict=True)))
         if not is_mean_of(read(joined), [readings[first], readings[second]], position):
             return False

@@ -106,7 +106,7 @@ class TimingAttacks:
         withheld waits for a reply forever, unless a crash restarts it.
         """
         experiment = self._experiment
-        if experiment.cluster.mortal or experiment.scoreboard.stop.time is not None:
+        if experiment.cluster.crashable or experiment.scoreboard.stop.time is not None:
             return
         senders = workers - len(self._silent_senders.get(node.id, set()).difference(received))
         if senders < count:

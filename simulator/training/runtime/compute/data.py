@@ -173,7 +173,7 @@ class LocalData:
         return batches, self._stream(node, 'noise').random(shape, np.float32)
 
     def _update_poisoning(self, node: NodeState) -> None:
-        self._learning.mislead(node.number, on=bool(node.attacks('data')))
+        self._learning.use_poisoned_samples(node.number, on=bool(node.attacks('data')))
 
     def _stream(self, node: NodeState, purpose: str) -> np.random.Generator:
         key = ('data', purpose)

@@ -59,13 +59,13 @@ class Reload:
         # Both are keyed by the round that follows the checkpoint.
         self._saved = {1: {node: Snapshot.of(node) for node in self._keepers}}
         self._tallies = {1: rounds.tally()}
-        if self._keepers and self._cluster.mortal:
+        if self._keepers and self._cluster.crashable:
             rounds.after_scoring.append(self._round_scored)
 
     def entered_round(self, node: NodeState) -> None:
         """Store a node's state if it saved a checkpoint during the round that it has finished."""
         group = self._groups.get(node.device)
-        if group is None or not (self._keepers and node.is_keeper and self._cluster.mortal):
+        if group is None or not (self._keepers and node.is_keeper and self._cluster.crashable):
             return
         if group.has_saved and node.round >= min(self._saved):
             self._saved.setdefault(node.round, {})[node] = Snapshot.of(node)

@@ -58,7 +58,7 @@ class RestartRound:
             return
         snapshots = self._snapshots.setdefault(node.id, {})
         snapshots[node.round] = Snapshot.of(node)
-        finished = self._board.rounds if self._cluster.mortal else node.round
+        finished = self._board.rounds if self._cluster.crashable else node.round
         while (oldest := next(iter(snapshots))) <= min(finished, node.round - KEPT_ROUNDS):
             del snapshots[oldest]
         is_first = node.round > self._latest_round

@@ -128,7 +128,7 @@ class Rounds:
         """Return the nodes that have restarted after a crash but have not rejoined yet."""
         if 'collectives' in self._usage.features:
             return {*self._roster.waiting, *self._roster.receiving_state}
-        if self._may_lack_model and self._cluster.mortal:
+        if self._may_lack_model and self._cluster.crashable:
             return {node.id for node in self._finished if node.model is None}
         return set()
 
