@@ -37,7 +37,7 @@ def view_of(seed, h=8, b=2, d=12):
 @pytest.mark.parametrize('label', [*CHOICES, *ON_DATA])
 @given(seed=st.integers(0, 2**32))
 @few
-def test_it_keeps_its_promises(label, seed):
+def test_an_attack_meets_its_contract(label, seed):
     choice = ATTACKS.read(CHOICES.get(label, label))
     for check in robust.ATTACK.checks(choice):
         check(choice, np.random.default_rng(seed))
@@ -47,7 +47,7 @@ def test_it_keeps_its_promises(label, seed):
 @every_choice
 @given(seed=st.integers(0, 2**32), h=st.integers(1, 9), b=st.integers(0, 4), d=st.integers(1, 20))
 @few
-def test_it_sends_a_row_for_each_byzantine_node(label, seed, h, b, d):
+def test_an_attack_returns_one_row_per_byzantine_node(label, seed, h, b, d):
     choice = ATTACKS.read(CHOICES[label])
     view = view_of(seed, h, b, d)
     for array in (view.honest, view.own):
@@ -60,7 +60,7 @@ def test_it_sends_a_row_for_each_byzantine_node(label, seed, h, b, d):
 
 
 @every_choice
-def test_it_looks_at_what_it_says_it_knows_only(label):
+def test_an_attack_reads_only_its_declared_knowledge(label):
     choice = ATTACKS.read(CHOICES[label])
     view = view_of(3)
     blind = choice(replace(view_of(3), honest=np.full_like(view.honest, 1e3)))
@@ -69,7 +69,7 @@ def test_it_looks_at_what_it_says_it_knows_only(label):
 
 
 @every_choice
-def test_it_tries_the_rule_only_if_it_says_so(label):
+def test_an_attack_queries_the_rule_only_if_declared(label):
     choice = ATTACKS.read(CHOICES[label])
     calls = []
 
@@ -83,7 +83,7 @@ def test_it_tries_the_rule_only_if_it_says_so(label):
 
 
 @pytest.mark.parametrize('name', ATTACKS)
-def test_it_is_documented_and_survives_being_written_as_a_scenario(name):
+def test_an_attack_is_documented_and_round_trips_through_a_scenario(name):
     entry, choice = ATTACKS.entry(name), ATTACKS.read(name)
     assert entry.doc.summary.endswith('.')
     assert entry.doc.references

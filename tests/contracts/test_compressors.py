@@ -85,7 +85,7 @@ def compressor(request):
     return made(LISTS[request.param])
 
 
-def test_every_entry_is_put_to_the_test():
+def test_every_compressor_is_under_test():
     names = {
         stage if isinstance(stage, str) else next(iter(stage))
         for c in LISTS.values()
@@ -112,7 +112,7 @@ def receiver(compressor, d):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', VECTORS)
-def test_the_size_is_that_of_the_encoding_and_decoding_gives_the_vector(compressor, kind):
+def test_packet_size_matches_the_encoding_and_decoding_restores_the_vector(compressor, kind):
     vectors = [drawn(kind, seed) for seed in range(3)]
     receive = receiver(compressor, D)
     for step, (packet, _) in enumerate(walk(compressor, vectors)):
@@ -128,7 +128,7 @@ def test_the_size_is_that_of_the_encoding_and_decoding_gives_the_vector(compress
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', [name for name in LISTS if 'powersgd' not in name])
-def test_any_length_will_do(name):
+def test_a_compressor_accepts_any_dimension(name):
     compressor = made(LISTS[name])
     for d in (1, 2, 9, 33, 1000):
         receive = receiver(compressor, d)
@@ -139,13 +139,13 @@ def test_any_length_will_do(name):
 
 
 @pytest.mark.slow
-def test_it_keeps_its_promises(compressor):
+def test_a_compressor_meets_its_contract(compressor):
     for check in select_checks(compressor):
         check(compressor, np.random.default_rng(0))
 
 
 @pytest.mark.slow
-def test_where_it_does_not_say_so_it_is_not_unbiased(compressor):
+def test_a_compressor_not_declared_unbiased_is_biased(compressor):
     if compressor.promises.unbiased or compressor.promises.memory:
         return
     vector = drawn('heavy')
@@ -154,7 +154,7 @@ def test_where_it_does_not_say_so_it_is_not_unbiased(compressor):
 
 
 @pytest.mark.slow
-def test_many_at_once_get_bitwise_what_each_gets_alone(compressor):
+def test_batched_compression_equals_single_compression_bitwise(compressor):
     alone = [list(walk(compressor, [drawn(k, 1), drawn(k, 2)], seed=9)) for k in VECTORS]
     states = [compressor.init(D) for _ in VECTORS]
     rngs = [np.random.default_rng(9) for _ in VECTORS]
@@ -170,25 +170,25 @@ def test_many_at_once_get_bitwise_what_each_gets_alone(compressor):
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', ['nan', 'inf'])
 @pytest.mark.parametrize('name', [name for name in LISTS if 'random_k' not in name])
-def test_what_is_not_finite_is_seen_and_then_forgotten(name, kind):
+def test_non_finite_values_propagate_once_and_leave_no_state(name, kind):
     packets = [p for p, _ in walk(made(LISTS[name]), [drawn(kind), *[drawn('normal')] * 3])]
     assert not np.isfinite(packets[0].vector).all()
     for packet in packets[1:]:
         assert np.isfinite(packet.vector).all()
 
 
-def test_it_states_what_it_costs(compressor):
+def test_a_compressor_declares_its_cost(compressor):
     assert 0 <= compressor.flops(D) <= 100 * D * 10
 
 
 @pytest.mark.parametrize('name', COMPRESSORS)
-def test_it_is_documented(name):
+def test_a_compressor_is_documented(name):
     entry = COMPRESSORS.entry(name)
     assert entry.doc.references or name == 'identity'
     assert set(entry.parameters) <= set(entry.doc.parameters)
 
 
-def test_error_feedback_follows_just_those_whose_error_is_bounded_by_the_vector():
+def test_error_feedback_accepts_exactly_the_contractive_compressors():
     for name, choices in LISTS.items():
         if 'error_feedback' in choices:
             continue

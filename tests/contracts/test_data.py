@@ -53,7 +53,7 @@ def data(make):
 
 
 @pytest.mark.slow
-def test_its_arrays_are_of_its_task(data):
+def test_dataset_arrays_match_the_task(data):
     for inputs, targets in (data.train, data.test):
         task, count = data.task, (len(inputs),)
         assert inputs.dtype == (np.int32 if task.tokens else np.float32)

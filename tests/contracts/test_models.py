@@ -128,7 +128,7 @@ each_with_a_task = pytest.mark.parametrize(
 
 @pytest.mark.slow
 @all_pairs
-def test_a_model_says_how_large_it_is(make, task):
+def test_a_model_reports_its_size(make, task):
     model = make(task)
     drawn = model.init(np.random.default_rng(0))
     assert drawn.shape == (model.dimension,)
@@ -139,7 +139,7 @@ def test_a_model_says_how_large_it_is(make, task):
 
 @pytest.mark.slow
 @all_pairs
-def test_its_layers_share_out_its_parameters_and_its_flops(make, task):
+def test_layers_sum_to_the_parameters_and_flops_of_the_model(make, task):
     model = make(task)
     places = [place for layer in model.layers for place, _ in layer.arrays.values()]
     assert [i for place in places for i in range(place.start, place.stop)] == list(
@@ -155,7 +155,7 @@ def test_its_layers_share_out_its_parameters_and_its_flops(make, task):
 
 @pytest.mark.slow
 @pairs([case for case in CASES if case[0] not in COUNTS])
-def test_its_gradient_agrees_with_finite_differences(make, task):
+def test_the_gradient_agrees_with_finite_differences(make, task):
     rng = np.random.default_rng(1)
     model = make(task)
     inputs, targets = samples(task, 2, 5, rng=rng)
@@ -183,7 +183,7 @@ STACKS = {
 @settings(max_examples=6, deadline=None)
 @given(**STACKS)
 @pytest.mark.slow
-def test_a_worker_in_a_stack_computes_bitwise_what_it_computes_alone(workers, batch, seed, odd):
+def test_a_batched_worker_computes_bitwise_what_it_computes_alone(workers, batch, seed, odd):
     plain = [case for case in CASES if case[0] not in SEQUENCES_ONLY]
     check_bits(plain, workers, batch, seed, odd)
 
@@ -191,7 +191,7 @@ def test_a_worker_in_a_stack_computes_bitwise_what_it_computes_alone(workers, ba
 @pytest.mark.slow
 @settings(max_examples=2, deadline=None)
 @given(**STACKS)
-def test_so_does_it_on_sequences(workers, batch, seed, odd):
+def test_a_batched_worker_computes_bitwise_the_same_on_sequences(workers, batch, seed, odd):
     sequences = [case for case in CASES if case[0] in SEQUENCES_ONLY]
     check_bits(sequences, workers, batch, seed, odd)
 
@@ -216,7 +216,7 @@ def check_bits(cases, workers, batch, seed, odd):
 
 @pytest.mark.slow
 @all_pairs
-def test_how_the_arrays_lie_in_memory_does_not_matter(make, task):
+def test_results_are_independent_of_the_memory_layout(make, task):
     rng = np.random.default_rng(2)
     model = make(task)
     inputs, targets = samples(task, 6, 9, rng=rng)
@@ -229,7 +229,7 @@ def test_how_the_arrays_lie_in_memory_does_not_matter(make, task):
 
 @pytest.mark.slow
 @all_pairs
-def test_one_vector_may_serve_all_workers(make, task):
+def test_workers_may_share_one_parameter_vector(make, task):
     rng = np.random.default_rng(3)
     model = make(task)
     inputs, targets = samples(task, 5, 8, rng=rng)
@@ -243,7 +243,7 @@ def test_one_vector_may_serve_all_workers(make, task):
 
 @pytest.mark.slow
 @all_pairs
-def test_evaluation_is_the_mean_over_samples_of_one_model_or_of_many(make, task):
+def test_evaluation_is_the_mean_over_samples_for_one_model_or_many(make, task):
     rng = np.random.default_rng(4)
     model = make(task)
     inputs, targets = samples(task, 1300, rng=rng)
@@ -280,7 +280,7 @@ def test_perplexity_is_the_exponential_of_the_cross_entropy_of_tokens(make, task
 
 @pytest.mark.slow
 @all_pairs
-def test_running_statistics_go_with_each_model(make, task):
+def test_each_model_has_its_own_running_statistics(make, task):
     rng = np.random.default_rng(6)
     model = make(task)
     inputs, targets = samples(task, 20, rng=rng)
@@ -305,7 +305,7 @@ def test_a_diverged_model_is_a_result_not_an_error(make, task):
 
 
 @each_with_a_task
-def test_draws_that_do_not_fit_are_refused(make, task):
+def test_random_inputs_of_the_wrong_shape_are_rejected(make, task):
     model = make(task)
     inputs, targets = samples(task, 1, 4, rng=np.random.default_rng(7))
     with pytest.raises(ValueError, match='noise'):

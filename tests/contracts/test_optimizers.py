@@ -27,14 +27,14 @@ def walk(optimizer, start, gradients, factors=(1.0,) * STEPS):
     return np.array(path), state
 
 
-def test_it_keeps_its_promises(optimizer):
+def test_an_optimizer_meets_its_contract(optimizer):
     for check in OPTIMIZER.checks(optimizer):
         check(optimizer, np.random.default_rng(0))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', OPTIMIZERS)
-def test_it_finds_the_bottom_of_a_bowl(name):
+def test_an_optimizer_minimizes_a_quadratic(name):
     optimizer = OPTIMIZERS[name](rate=0.1)
     parameters = np.array([0.5, -0.3, 0.2])
     state = optimizer.init(parameters)
@@ -43,7 +43,7 @@ def test_it_finds_the_bottom_of_a_bowl(name):
     assert np.abs(parameters).max() < 1e-2
 
 
-def test_each_worker_may_have_a_factor_of_its_own(optimizer, gradients):
+def test_each_worker_may_have_its_own_learning_rate_factor(optimizer, gradients):
     start = np.ones((4, 7), np.float32)
     factors = np.linspace(0.1, 2, STEPS * 4).reshape(STEPS, 4)
     together, _ = walk(optimizer, start, gradients, factors[..., None])
@@ -52,7 +52,7 @@ def test_each_worker_may_have_a_factor_of_its_own(optimizer, gradients):
         assert (alone == together[:, worker]).all()
 
 
-def test_types_are_kept_and_nothing_is_written_to(optimizer, gradients):
+def test_an_optimizer_keeps_dtypes_and_does_not_modify_its_inputs(optimizer, gradients):
     start = np.ones(7, np.float32)
     state = optimizer.init(start)
     for array in (start, gradients, *state):
@@ -63,7 +63,7 @@ def test_types_are_kept_and_nothing_is_written_to(optimizer, gradients):
     assert [part.dtype for part in new_state] == [part.dtype for part in state]
 
 
-def test_what_diverges_goes_on(optimizer):
+def test_an_optimizer_tolerates_diverged_values(optimizer):
     parameters = np.full(2, 3e38, np.float32)
     gradient = np.array([-3e38, np.nan], np.float32)
     state = optimizer.init(parameters)

@@ -38,7 +38,7 @@ def deal(name, seed, labels, workers):
     workers=st.integers(1, 6),
     seed=st.integers(0, 2**32),
 )
-def test_each_sample_goes_to_one_worker_and_no_worker_goes_empty(name, labels, workers, seed):
+def test_each_sample_goes_to_one_worker_and_no_shard_is_empty(name, labels, workers, seed):
     if name == 'labels_per_worker':  # it needs a sample of a class for each of its workers
         labels *= workers
     parts = deal(name, seed, np.array(labels), workers)
@@ -48,13 +48,13 @@ def test_each_sample_goes_to_one_worker_and_no_worker_goes_empty(name, labels, w
     assert all((np.diff(part) > 0).all() for part in parts)
 
 
-def test_what_is_shared_is_whole_everywhere():
+def test_the_shared_partition_gives_every_worker_all_samples():
     parts = deal('shared', 0, np.arange(9) % 2, 4)
     assert [part.tolist() for part in parts] == [list(range(9))] * 4
 
 
 @pytest.mark.parametrize('name', sorted(PARTITIONS.keys() - BY_COLUMN - WHOLE))
-def test_the_stream_decides(name):
+def test_the_random_stream_determines_the_partition(name):
     labels = np.arange(300) % 7
     one, same, other = (deal(name, seed, labels, 5) for seed in (1, 1, 2))
     assert all((a == b).all() for a, b in zip(one, same, strict=True))
@@ -62,7 +62,7 @@ def test_the_stream_decides(name):
 
 
 @pytest.mark.parametrize('name', PARTITIONS)
-def test_too_few_samples_are_refused(name):
+def test_too_few_samples_are_rejected(name):
     with pytest.raises(
         DataError, match=r'^(partition: 3 training|column: .* per worker.* found 1)'
     ):

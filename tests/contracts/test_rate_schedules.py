@@ -19,7 +19,7 @@ def test_factors_lie_between_0_and_1(schedule):
     assert max(factors) == 1
 
 
-def test_once_it_goes_down_it_does_not_rise_again(schedule):
+def test_a_schedule_never_rises_after_it_starts_to_decay(schedule):
     factors = np.array([schedule(done) for done in range(500)])
     peak = factors.argmax()
     assert (np.diff(factors[: peak + 1]) >= 0).all()

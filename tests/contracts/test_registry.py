@@ -32,7 +32,7 @@ print(*(name for name in ('krum', 'brute', 'filters') if f'{package}.{name}' in 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(('catalogue', 'name'), ENTRIES)
-def test_an_entry_is_there_documented_and_a_schema(catalogue, name):
+def test_every_component_loads_and_has_documentation_and_a_schema(catalogue, name):
     entry = catalogue.entry(name)
     assert entry.doc.summary
     assert entry.model
@@ -40,7 +40,7 @@ def test_an_entry_is_there_documented_and_a_schema(catalogue, name):
 
 
 @pytest.mark.parametrize('kind', CATALOGUES)
-def test_each_entry_has_an_example_that_a_scenario_may_hold(kind):
+def test_every_component_has_a_valid_example(kind):
     catalogue = TIME_LAWS if kind == 'distributions' else CATALOGUES[kind]
     for name in catalogue:
         choice = example(catalogue, name)
@@ -49,7 +49,7 @@ def test_each_entry_has_an_example_that_a_scenario_may_hold(kind):
 
 
 @pytest.mark.slow
-def test_nothing_is_imported_before_it_is_asked_for():
+def test_components_are_imported_lazily():
     found = subprocess.run([sys.executable, '-c', LAZY], capture_output=True, text=True, check=True)
     small = (
         'simulator simulator.aliases simulator.compatibility simulator.compatibility.imports '

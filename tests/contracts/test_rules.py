@@ -62,7 +62,7 @@ TRANSFORMING = {
 }
 
 
-def test_every_rule_is_put_through_it():
+def test_every_rule_is_under_test():
     assert {RULES.read(make(0)).name for make in CHOICES.values()} == set(RULES)
 
 
@@ -88,7 +88,7 @@ def cases(draw, label, most=3):
 @every_choice
 @given(data=st.data())
 @few
-def test_it_keeps_its_promises(label, data):
+def test_a_rule_meets_its_contract(label, data):
     case = data.draw(cases(label))
     for check in RULE.checks(case.choice):
         check(case.choice, case.rng)
@@ -98,7 +98,7 @@ def test_it_keeps_its_promises(label, data):
 @every_choice
 @given(data=st.data())
 @few
-def test_a_weight_counts_like_so_many_equal_vectors(label, data):
+def test_an_integer_weight_equals_repeating_the_vector(label, data):
     case = data.draw(cases(label))
     samples = case.rng.integers(1, 4, len(case.vectors))
     result = case(case.vectors, samples=samples)
@@ -130,9 +130,7 @@ JUNK = [
 @every_choice
 @given(data=st.data())
 @few
-def test_whatever_tolerated_byzantine_nodes_send_the_result_is_finite_and_near_the_honest(
-    label, data
-):
+def test_tolerated_attacks_leave_the_result_finite_and_near_the_honest_vectors(label, data):
     case = data.draw(cases(label))
     d = case.vectors.shape[1]
     junk = data.draw(st.lists(st.sampled_from(JUNK), min_size=case.f, max_size=case.f))
@@ -151,7 +149,7 @@ def test_whatever_tolerated_byzantine_nodes_send_the_result_is_finite_and_near_t
 
 @pytest.mark.slow
 @every_choice
-def test_inputs_are_not_written_to_and_dtypes_are_kept(label):
+def test_a_rule_keeps_dtypes_and_does_not_modify_its_inputs(label):
     choice = RULES.read(CHOICES[label](1 if tolerance(RULES.read(CHOICES[label](1)), 11) else 0))
     for dtype in (np.float32, np.float64):
         vectors = np.random.default_rng(0).standard_normal((11, 40)).astype(dtype)
@@ -167,7 +165,7 @@ def test_inputs_are_not_written_to_and_dtypes_are_kept(label):
 
 @pytest.mark.slow
 @every_choice
-def test_columns_or_rows_first_make_no_difference(label):
+def test_results_are_independent_of_the_memory_layout(label):
     choice = RULES.read(CHOICES[label](0))
     vectors = np.random.default_rng(0).standard_normal((9, 30)).astype(np.float32)
     straight = aggregate(choice, vectors, context(vectors))
@@ -177,7 +175,7 @@ def test_columns_or_rows_first_make_no_difference(label):
 
 @pytest.mark.slow
 @every_choice
-def test_more_byzantine_nodes_than_tolerated_are_refused_with_the_numbers(label):
+def test_more_byzantine_nodes_than_tolerated_are_rejected_with_the_numbers(label):
     with_f = CHOICES[label](1) != CHOICES[label](2)
     if not with_f:
         return
@@ -198,7 +196,7 @@ def test_more_byzantine_nodes_than_tolerated_are_refused_with_the_numbers(label)
 
 @pytest.mark.slow
 @every_choice
-def test_no_n_by_n_by_d_array_and_at_most_two_copies(label):
+def test_a_rule_allocates_at_most_two_copies_of_its_input(label):
     choice = RULES.read(CHOICES[label](2))
     if tolerance(choice, 23) < 2:
         choice = RULES.read(CHOICES[label](0))
@@ -218,7 +216,7 @@ def test_no_n_by_n_by_d_array_and_at_most_two_copies(label):
 
 @pytest.mark.slow
 @every_choice
-def test_a_rule_that_selects_returns_members_and_others_say_so(label):
+def test_only_selecting_rules_report_a_selection(label):
     choice = RULES.read(CHOICES[label](0))
     vectors = np.random.default_rng(0).standard_normal((9, 5))
     chosen = accepted_indices(choice, vectors, context(vectors))
@@ -238,13 +236,13 @@ def test_cost_grows_with_the_vectors(label):
 
 
 @every_choice
-def test_it_survives_being_written_as_a_scenario(label):
+def test_a_rule_round_trips_through_a_scenario(label):
     choice = RULES.read(CHOICES[label](1))
     assert RULES.read(choice.plain()) == choice
 
 
 @pytest.mark.parametrize('name', RULES)
-def test_it_is_documented(name):
+def test_a_rule_is_documented(name):
     doc = RULES.entry(name).doc
     assert doc.summary.endswith('.')
     assert doc.references
@@ -252,6 +250,6 @@ def test_it_is_documented(name):
 
 
 @pytest.mark.parametrize('name', sorted(DRAWING))
-def test_a_rule_that_draws_refuses_to_do_without_a_generator(name):
+def test_a_randomized_rule_requires_a_generator(name):
     with pytest.raises(ScenarioError, match=f'{name} requires a random number'):
         aggregate(RULES.read(CHOICES[name](0)), np.ones((5, 2)))

@@ -54,7 +54,7 @@ def test_names_are_unique():
 
 
 @pytest.mark.slow
-def test_it_is_short_asks_a_question_and_its_first_run_begins_well(file, tmp_path):
+def test_a_scenario_is_short_asks_a_question_and_starts_its_first_run(file, tmp_path):
     """All in one, as it takes a while to look at all runs of a large one."""
     lines = file.read_text().splitlines()
     assert lines[0].startswith('# ') and lines[1].startswith('#')
@@ -71,7 +71,7 @@ def test_it_is_short_asks_a_question_and_its_first_run_begins_well(file, tmp_pat
 
 
 @pytest.mark.slow
-def test_what_a_run_keeps_of_it_runs_again_to_the_same_bytes(file, tmp_path):
+def test_a_stored_scenario_reruns_to_the_same_bytes(file, tmp_path):
     with use_plugins(own(file)):
         spec, *_ = load(file)
         _two_rounds(spec, tmp_path / 'first')

@@ -26,14 +26,14 @@ def promise(name):
 
 
 @pytest.mark.slow
-def test_it_keeps_its_promise_at_the_stated_cost(name):
+def test_a_schedule_meets_its_postcondition_at_the_stated_cost(name):
     choice = COLLECTIVES.read(name)
     for check in COLLECTIVE.checks(choice):
         check(choice, np.random.default_rng(0))
 
 
 @pytest.mark.slow
-def test_applied_it_gives_what_it_promises(name):
+def test_applying_a_schedule_gives_the_promised_values(name):
     for m in [*range(1, 34), 64]:
         schedule = COLLECTIVES[name](Ranks(m))
         values = np.random.default_rng(m).normal(size=(m, 2 * schedule.chunks + 1))
@@ -61,20 +61,20 @@ def test_applied_it_gives_what_it_promises(name):
             np.testing.assert_array_equal(result, np.tile(gathered, (m, 1)))
 
 
-def test_two_calls_give_the_same_columns(name):
+def test_building_a_schedule_is_deterministic(name):
     first, second = (COLLECTIVES[name](Ranks(11)) for _ in range(2))
     for column in COLUMNS:
         np.testing.assert_array_equal(getattr(first, column), getattr(second, column))
 
 
-def test_every_entry_has_a_prediction_and_a_text(name):
+def test_every_collective_has_a_prediction_and_a_description(name):
     assert COLLECTIVES.entry(name).properties.predict.__doc__
     assert COLLECTIVES[name].__doc__
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['fair', 'fifo'])
-def test_in_the_fabric_it_takes_the_predicted_time(name, sharing):
+def test_a_schedule_takes_the_predicted_time_in_the_fabric(name, sharing):
     if name == 'auto':
         pytest.skip('it is timed as flows, not row by row; see test_auto.py')
     for m in [*range(1, 34), 64]:

@@ -45,17 +45,17 @@ def graph(build):
     return build()
 
 
-def test_it_keeps_its_promises(build):
+def test_a_topology_meets_its_contract(build):
     for check in TOPOLOGY.checks(build):
         check(build, np.random.default_rng(0))
 
 
-def test_hosts_have_the_roles_asked_for(graph):
+def test_hosts_have_the_requested_roles(graph):
     roles = [role for _, role in sorted(graph.nodes(data='role')) if role]
     assert roles == ['worker'] * WORKERS + ['server'] * SERVERS
 
 
-def test_groups_are_all_or_none_of_the_hosts(graph):
+def test_groups_cover_all_hosts_or_none(graph):
     groups = [n.get('group') for n in graph.nodes.values() if n['kind'] == 'host']
     assert all(g is None for g in groups) or all(isinstance(g, int) for g in groups)
 
@@ -73,6 +73,6 @@ def test_gossip_weights_are_doubly_stochastic_and_mix(graph):
         assert 0 < spectral_gap(weights) <= 1
 
 
-def test_it_names_what_it_is(name, graph):
+def test_a_topology_has_its_name_and_a_description(name, graph):
     assert graph.name == name
     assert TOPOLOGIES[name].__doc__

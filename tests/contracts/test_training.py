@@ -89,7 +89,7 @@ def figures(algorithm, *features):
 @pytest.mark.slow
 @pytest.mark.parametrize('feature', [None, 'compression', 'attacks on values'])
 @pytest.mark.parametrize('algorithm', ALGORITHMS)
-def test_times_that_are_said_to_be_certain_are_those_of_any_seed(tmp_path, algorithm, feature):
+def test_times_declared_deterministic_are_the_same_for_any_seed(tmp_path, algorithm, feature):
     if (algorithm, feature) in REFUSED:
         with pytest.raises(BosphorusError, match=REFUSED[algorithm, feature]):
             figures(algorithm, feature)
@@ -117,7 +117,7 @@ def plain():
 @pytest.mark.slow
 @pytest.mark.parametrize('feature', FEATURES)
 @pytest.mark.parametrize('algorithm', ALGORITHMS)
-def test_every_feature_takes_effect_or_is_refused_with_the_reason(plain, algorithm, feature):
+def test_every_feature_takes_effect_or_is_rejected_with_the_reason(plain, algorithm, feature):
     said = REFUSED.get((algorithm, feature))
     if said is not None:
         with pytest.raises(BosphorusError, match=said):
@@ -140,7 +140,7 @@ def test_every_feature_takes_effect_or_is_refused_with_the_reason(plain, algorit
         ('decoupled_diloco', {'compression': ['low_rank']}, 'requires whole layers'),
     ],
 )
-def test_what_has_no_meaning_is_refused_before_the_run(algorithm, sections, said):
+def test_meaningless_settings_are_rejected_before_the_run(algorithm, sections, said):
     kind, options, topology = ALGORITHMS[algorithm]
     scenario = {**SMALL, 'cluster': {**SMALL['cluster'], 'topology': topology}}
     if 'adversary' not in sections:
@@ -151,7 +151,7 @@ def test_what_has_no_meaning_is_refused_before_the_run(algorithm, sections, said
 
 @pytest.mark.slow
 @pytest.mark.parametrize('seed', [0, 5])
-def test_members_may_crash_while_others_still_begin_anew(tmp_path, seed):
+def test_members_may_crash_while_others_are_still_restarting(tmp_path, seed):
     churn = {'devices': '0..3', 'up': '3 ms', 'down': '0.5 ms'}
     scenario = {
         **SMALL,
@@ -183,7 +183,7 @@ def with_outages(scenario, *outages):
     ],
     ids=['neighbours are far ahead', 'twice in a row', 'a server in the last round'],
 )
-def test_the_run_goes_on_with_who_comes_back(tmp_path, scenario, outages):
+def test_the_run_continues_with_a_returning_node(tmp_path, scenario, outages):
     scenario = with_outages(scenario, *outages)
     assert summary_of(scenario, tmp_path / 'run')['rounds'] == 8
 
@@ -194,14 +194,14 @@ def test_servers_that_are_missing_from_a_quorum_are_named(tmp_path):
         summary_of(scenario, tmp_path / 'run')
 
 
-def test_who_rushes_computes_nothing_with_buckets_either(tmp_path):
+def test_a_rushing_worker_computes_nothing_with_buckets(tmp_path):
     scenario = scenario_of('all_reduce', 'rushing') | {'training': {'all_reduce': {'buckets': 3}}}
     assert summary_of(scenario, tmp_path / 'run')['samples'] == 8 * 6 * 8  # rounds, honest, batch
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', ['peers', 'ranks'])
-def test_peers_and_ranks_are_other_words_for_workers(name):
+def test_peers_and_ranks_are_synonyms_of_workers(name):
     scenario, attackers = scenario_of('dpsgd'), {'count': 2, 'attack': 'gaussian'}
     one, other = (
         try_scenario(scenario | {'adversary': {role: attackers}}) for role in (name, 'workers')

@@ -22,7 +22,7 @@ def ring_bytes(problem):
         (ADAMW, {'worker_momentum': 0.5}),
     ],
 )
-def test_synchronous_sgd(simulate, setting, options):
+def test_synchronous_sgd_matches_its_reference_loop(simulate, setting, options):
     """Goyal et al. 2017, equation 2."""
     problem = Problem()
     run = simulate(problem, {'all_reduce': options}, setting, cluster=UNEVEN)
@@ -39,7 +39,7 @@ def test_synchronous_sgd(simulate, setting, options):
     run.assert_bytes(ring_bytes(problem))
 
 
-def test_a_round_is_a_gradient_and_then_a_ring(simulate):
+def test_round_time_is_a_gradient_plus_a_ring_all_reduce(simulate):
     problem = Problem(5, samples=400)
     cluster = timed_cluster(problem, gradient=1, transfer=0.5)
     run = simulate(problem, {'all_reduce': {}}, cluster=cluster)
@@ -47,7 +47,7 @@ def test_a_round_is_a_gradient_and_then_a_ring(simulate):
 
 
 @pytest.mark.parametrize(('setting', 'steps', 'growth'), [(FULL, 3, 1), (PLAIN, 1, 2)])
-def test_local_sgd(simulate, setting, steps, growth):
+def test_local_sgd_matches_its_reference_loop(simulate, setting, steps, growth):
     """Stich 2019, algorithm 1. Each worker keeps its momentum across rounds."""
     problem = Problem()
     options = {'local_steps': steps, 'local_growth': growth}
@@ -62,7 +62,7 @@ def test_local_sgd(simulate, setting, steps, growth):
     run.assert_bytes(ring_bytes(problem) * 5 / ROUNDS)
 
 
-def test_slowmo(simulate):
+def test_slowmo_matches_its_reference_loop(simulate):
     """Wang et al. 2020, algorithm 1, over local SGD with a constant learning rate."""
     problem = Problem()
     alpha, beta, gamma = 0.8, 0.6, PLAIN.lr()
@@ -82,7 +82,7 @@ def test_slowmo(simulate):
 @pytest.mark.parametrize(
     ('late', 'divide_by'), [('drop', None), ('apply', None), ('apply', 'gradients')]
 )
-def test_partial_all_reduce(simulate, late, divide_by, setting):
+def test_partial_all_reduce_matches_its_reference_loop(simulate, late, divide_by, setting):
     """Chen et al. 2016 drop late gradients, and divide by the number that they use.
 
     Eager-SGD (Li et al. 2020, as in the authors' code) adds them, and divides by all workers.

@@ -22,7 +22,7 @@ def in_order(events):
 
 @covers('protocols', 'pairwise')
 @pytest.mark.parametrize(('setting', 'transfer'), [(PLAIN, 0.1), (FULL, 0.6)])
-def test_adpsgd(simulate, setting, transfer):
+def test_adpsgd_matches_its_reference_loop(simulate, setting, transfer):
     """Lian et al. 2018, algorithm 1, with computation and averaging in separate threads."""
     problem = Problem()
     cluster = UNEVEN | timed_cluster(problem, gradient=1, transfer=transfer)
@@ -97,7 +97,7 @@ def test_adpsgd_computes_while_it_averages(simulate, transfer):
 @pytest.mark.slow
 @pytest.mark.parametrize(('setting', 'merge', 'steps'), [(PLAIN, 'age', 1), (FULL, 'average', 2)])
 @pytest.mark.parametrize('name', ['push', 'pull', 'push_pull'])
-def test_gossip_learning(simulate, name, setting, merge, steps):
+def test_gossip_learning_matches_its_reference_loop(simulate, name, setting, merge, steps):
     """Hegedus et al. 2021: merge each received model into the own one, then train.
 
     The period is long, so that no model arrives during training.

@@ -20,7 +20,7 @@ def uploaded_bytes(run):
     ('algorithm', 'stage', 'beta'),
     [('parameter_server', 'sign', 0), ('parameter_server', TOP_4, 0.9), ('all_reduce', TOP_4, 0)],
 )
-def test_error_feedback(simulate, setting, algorithm, stage, beta):
+def test_error_feedback_matches_its_reference_loop(simulate, setting, algorithm, stage, beta):
     """Karimireddy et al. 2019, algorithm 2. Their code applies momentum before compression."""
     problem = Problem()
     options = {'compression': [stage, 'error_feedback'], 'worker_momentum': beta}
@@ -42,7 +42,9 @@ def test_error_feedback(simulate, setting, algorithm, stage, beta):
 
 
 @pytest.mark.parametrize('setting', [PLAIN, SCHEDULED])
-def test_error_feedback_on_both_compressions_of_an_all_reduce(simulate, setting):
+def test_error_feedback_on_both_phases_of_an_all_reduce_matches_its_reference_loop(
+    simulate, setting
+):
     """Tang et al. 2019 (DoubleSqueeze), with each worker as the server of one slice."""
     problem = Problem(workers=5)
     options = {'compression': ['sign', 'error_feedback'], 'exchange': 'scatter'}
@@ -61,7 +63,7 @@ def test_error_feedback_on_both_compressions_of_an_all_reduce(simulate, setting)
     run.assert_matches(x)
 
 
-def test_error_feedback_before_momentum(simulate):
+def test_error_feedback_before_momentum_matches_its_reference_loop(simulate):
     """Vogels et al. 2019, algorithm 2, in which the memory holds gradients."""
     problem = Problem()
     run = simulate(problem, {'all_reduce': {'compression': [TOP_4, 'error_feedback']}}, FULL)
@@ -78,7 +80,7 @@ def test_error_feedback_before_momentum(simulate):
 
 
 @pytest.mark.parametrize('setting', [PLAIN, FULL])
-def test_qsparse_local_sgd(simulate, setting):
+def test_qsparse_local_sgd_matches_its_reference_loop(simulate, setting):
     """Basu et al. 2019, algorithm 1."""
     problem = Problem()
     options = {'compression': [TOP_4, 'error_feedback'], 'local_steps': 3}
@@ -100,7 +102,7 @@ def test_qsparse_local_sgd(simulate, setting):
 @covers('compressors', 'ef21')
 @pytest.mark.parametrize('algorithm', ['parameter_server', 'all_reduce'])
 @pytest.mark.parametrize(('setting', 'beta'), [(PLAIN, 0), (SCHEDULED, 0.9), (FULL, 0)])
-def test_ef21(simulate, algorithm, setting, beta):
+def test_ef21_matches_its_reference_loop(simulate, algorithm, setting, beta):
     """Richtarik et al. 2021, algorithm 2, and EF21-SGDM of Fatkhullin et al. 2023."""
     problem = Problem()
     options = {'compression': [TOP_4, 'ef21'], 'worker_momentum': beta}
@@ -123,7 +125,7 @@ def test_ef21(simulate, algorithm, setting, beta):
 
 
 @pytest.mark.parametrize('setting', [PLAIN, FULL])
-def test_ef21_p(simulate, setting):
+def test_ef21_p_matches_its_reference_loop(simulate, setting):
     """Gruntkowska et al. 2023: workers take gradients at their estimate w of the model."""
     problem = Problem()
     run = simulate(problem, {'parameter_server': {'compression_down': [TOP_4]}}, setting, servers=1)
@@ -139,7 +141,7 @@ def test_ef21_p(simulate, setting):
 
 
 @pytest.mark.parametrize(('setting', 'beta'), [(PLAIN, 0), (PLAIN, 0.9)])
-def test_signum_with_majority_vote(simulate, setting, beta):
+def test_signum_with_majority_vote_matches_its_reference_loop(simulate, setting, beta):
     """Bernstein et al. 2019, algorithm 1, with one bit per parameter in each direction."""
     problem = Problem(workers=5)
     options = {
@@ -165,7 +167,7 @@ def test_signum_with_majority_vote(simulate, setting, beta):
 @pytest.mark.parametrize(
     ('setting', 'options'), [(PLAIN, {}), (SCHEDULED, {'warmup': 4, 'clip': 5.0})]
 )
-def test_dgc(simulate, setting, options):
+def test_dgc_matches_its_reference_loop(simulate, setting, options):
     """Lin et al. 2018, algorithm 2, with momentum factor masking, local clipping and warmup."""
     problem = Problem(workers=4, inputs=31, outputs=32)
     run = simulate(problem, {'all_reduce': {'compression': [{'dgc': options}]}}, setting)
@@ -196,7 +198,7 @@ def test_dgc(simulate, setting, options):
 @pytest.mark.parametrize(
     ('setting', 'rank'), [(PLAIN, 2), (SCHEDULED, 2), (NESTEROV, 1), (FULL, 3)]
 )
-def test_powersgd(simulate, setting, rank):
+def test_powersgd_matches_its_reference_loop(simulate, setting, rank):
     """Vogels et al. 2019, algorithms 1 and 2. The random first subspace is read off the run."""
     problem = Problem(inputs=12, outputs=9)
     options = {'compression': [{'powersgd': {'rank': rank}}, 'error_feedback']}

@@ -26,7 +26,7 @@ def one_chunk_problem():
 @pytest.mark.parametrize(
     ('setting', 'options'), [(ADAMW, {}), (SCHEDULED_ADAMW, {'inner_steps': 3})]
 )
-def test_diloco(simulate, setting, options):
+def test_diloco_matches_its_reference_loop(simulate, setting, options):
     """Douillard et al. 2023, algorithm 1."""
     problem = Problem(workers=4)
     run = simulate(problem, {'diloco': options}, setting, rounds=ROUNDS, cluster=UNEVEN)
@@ -51,7 +51,7 @@ def test_diloco(simulate, setting, options):
         (FULL, {'inner_steps': 8, 'fragments': 2, 'fragment_sync_delay': 3, 'exchange': 'gather'}),
     ],
 )
-def test_streaming_diloco(simulate, setting, options):
+def test_streaming_diloco_matches_its_reference_loop(simulate, setting, options):
     """Douillard et al. 2025, algorithm 2, with outer gradients in E3M0."""
     problem = Problem(workers=4, inputs=7, outputs=4)
     run = simulate(problem, {'streaming_diloco': options}, setting, rounds=ROUNDS, cluster=UNEVEN)
@@ -94,7 +94,7 @@ def test_streaming_diloco_hides_a_transfer_behind_tau_steps(simulate, tau, expos
 @pytest.mark.parametrize(
     ('setting', 'H', 'P'), [(ADAMW, 24, 24), (FULL, 6, 2), (PLAIN, 4, 1), (PLAIN, 8, 4)]
 )
-def test_decoupled_diloco(simulate, setting, H, P):
+def test_decoupled_diloco_matches_its_reference_loop(simulate, setting, H, P):
     """Douillard et al. 2026, with equal learners whose fragments return within one step."""
     problem = Problem(workers=4, inputs=7, outputs=6)
     options = {'inner_steps': H, 'fragments': P}
@@ -130,7 +130,7 @@ def test_decoupled_diloco(simulate, setting, H, P):
     ('setting', 'options'),
     [(ADAMW, {}), (FULL, {'inner_steps': 3, 'group': 3, 'momentum': 0.3, 'lr': 0.4, 'pull': 0.2})],
 )
-def test_noloco(simulate, setting, options):
+def test_noloco_matches_its_reference_loop(simulate, setting, options):
     """Kolehmainen et al. 2025, as in the authors' code (gensyn-ai/noloco)."""
     problem = Problem()
     run = simulate(problem, {'noloco': options}, setting, rounds=ROUNDS, cluster=UNEVEN)
@@ -152,7 +152,7 @@ def test_noloco(simulate, setting, options):
 
 @covers('training', 'sparse_loco')
 @pytest.mark.parametrize(('setting', 'options'), [(PLAIN, {}), (FULL, {'inner_steps': 3})])
-def test_sparse_loco(simulate, setting, options):
+def test_sparse_loco_matches_its_reference_loop(simulate, setting, options):
     """Sarfi et al. 2025, as in the authors' code (templar), with the declared quantizer."""
     problem = one_chunk_problem()
     run = simulate(problem, {'sparse_loco': options}, setting, rounds=ROUNDS)
@@ -175,7 +175,7 @@ def test_sparse_loco(simulate, setting, options):
 @pytest.mark.parametrize(
     'setting', [PLAIN, SCHEDULED, Setting('sgd', {'lr': 0.01, 'weight_decay': 0.1}, halving=True)]
 )
-def test_demo(simulate, setting):
+def test_demo_matches_its_reference_loop(simulate, setting):
     """Peng et al. 2024, as in the authors' code (bloc97/DeMo)."""
     problem = one_chunk_problem()
     run = simulate(problem, 'demo', setting, rounds=6)
@@ -203,7 +203,7 @@ def test_demo(simulate, setting):
         (FULL, 6, 2, {'inner_steps': 3, 'axes': 3}),
     ],
 )
-def test_moshpit(simulate, setting, workers, M, options):
+def test_moshpit_matches_its_reference_loop(simulate, setting, workers, M, options):
     """Ryabinin et al. 2021, as in the authors' averaging experiments, also on incomplete grids."""
     problem = Problem(workers)
     run = simulate(problem, {'moshpit': options}, setting, rounds=ROUNDS, cluster=UNEVEN)

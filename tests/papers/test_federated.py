@@ -134,7 +134,7 @@ ADAM = {'lr': 0.05, 'betas': [0.9, 0.99], 'eps': 1e-3, 'bias_correction': False}
         ({'adagrad': {'lr': 0.05, 'eps': 1e-3}}, fedadagrad),
     ],
 )
-def test_server_optimizers(simulate, optimizer, update):
+def test_server_optimizers_match_their_reference_loops(simulate, optimizer, update):
     state = [0.0, 0.0]
 
     def step(federation, cohort, model):
@@ -145,7 +145,7 @@ def test_server_optimizers(simulate, optimizer, update):
 
 
 @covers('training', 'fedprox')
-def test_fedprox(simulate):
+def test_fedprox_matches_its_reference_loop(simulate):
     result = simulate({'fedprox': SAMPLED | {'mu': 0.7}}, learning=MOMENTUM)
     assert_follows(
         result, lambda f, cohort, x: x + f.mean_change(cohort, x, momentum=0.6, mu=0.7, anchor=x)
@@ -176,7 +176,7 @@ def test_scaffold_corrects_the_gradients_and_forgets_late_updates(simulate, sele
 
 @covers('training', 'fednova')
 @pytest.mark.parametrize('r', [0.0, 0.6])
-def test_fednova(simulate, r):
+def test_fednova_matches_its_reference_loop(simulate, r):
     def step(federation, cohort, model):
         trained, k = zip(*(federation.train(i, model, momentum=r) for i in cohort), strict=True)
         k = np.array(k)
@@ -189,7 +189,7 @@ def test_fednova(simulate, r):
 
 
 @covers('training', 'fedbuff')
-def test_fedbuff(simulate):
+def test_fedbuff_matches_its_reference_loop(simulate):
     result = simulate({'fedbuff': {'concurrency': 4, 'buffer_size': 3, 'local_epochs': 2}})
     messages = table(result.folder, 'messages').sort_values('sent_ns', kind='stable')
     versions = defaultdict(list)  # of the model in each client's tasks
@@ -221,7 +221,7 @@ def assert_scores(result, federation, models):
 
 
 @covers('training', 'ditto')
-def test_ditto(simulate):
+def test_ditto_matches_its_reference_loop(simulate):
     options = SAMPLED | {'lambda': 0.8, 'personal_epochs': 1}
     result = simulate({'ditto': options}, learning={'client_test_fraction': 0.25})
     personal = {}
@@ -283,7 +283,7 @@ def test_fedbn_keeps_every_layer_norm_of_a_transformer_local(simulate, norm, mor
 
 
 @covers('training', 'hierarchical_fedavg')
-def test_hierarchical_fedavg(simulate):
+def test_hierarchical_fedavg_matches_its_reference_loop(simulate):
     blocks = [[0, 1, 2], [3, 4, 5], [6, 7]]
 
     def step(federation, _, model):

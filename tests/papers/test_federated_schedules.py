@@ -36,7 +36,7 @@ def test_clients_restart_their_optimizer_in_each_round(simulate, name, options):
     assert sent.bytes.sum() == ROUNDS * problem.n * 2 * problem.model_bytes + step_counts
 
 
-def test_scaffold(simulate):
+def test_scaffold_with_a_schedule_matches_its_reference_loop(simulate):
     """Karimireddy et al. 2020, algorithm 1 with option II."""
     problem = Problem()
     setting = Setting('sgd', {'lr': 0.05, 'weight_decay': 0.1}, halving=True)

@@ -25,7 +25,7 @@ WEIGHT_BYTES = 8
 @covers('protocols', 'dpsgd')
 @covers('gossip_aggregation', 'weighted')
 @pytest.mark.parametrize(('setting', 'options'), [(PLAIN, {}), (FULL, {'overlay': IRREGULAR})])
-def test_dpsgd(simulate, setting, options):
+def test_dpsgd_matches_its_reference_loop(simulate, setting, options):
     """Lian et al. 2017, algorithm 1."""
     problem = Problem()
     run = simulate(problem, {'gossip': options}, setting, cluster=UNEVEN)
@@ -43,7 +43,7 @@ def test_dpsgd(simulate, setting, options):
 @pytest.mark.parametrize(
     ('protocol', 'steps'), [({'weights': 'max_degree', 'overlap': False}, 1), ({}, 3)]
 )
-def test_dpsgd_that_steps_first(simulate, protocol, steps):
+def test_dpsgd_that_steps_first_matches_its_reference_loop(simulate, protocol, steps):
     """Koloskova et al. 2020, "A Unified Theory of Decentralized SGD", algorithm 1."""
     problem = Problem()
     options = {'protocol': {'dpsgd': protocol}, 'overlay': IRREGULAR, 'local_steps': steps}
@@ -80,7 +80,7 @@ def test_communication_overlaps_where_the_paper_says_so(simulate, options, secon
 
 @covers('protocols', 'choco')
 @pytest.mark.parametrize(('setting', 'gamma', 'k'), [(PLAIN, None, 7), (FULL, 0.45, None)])
-def test_choco(simulate, setting, gamma, k):
+def test_choco_matches_its_reference_loop(simulate, setting, gamma, k):
     """Koloskova et al. 2019, algorithm 2, and 2020 with momentum and signs."""
     problem = Problem()
     options = {
@@ -105,7 +105,7 @@ def test_choco(simulate, setting, gamma, k):
 
 @covers('protocols', 'epidemic')
 @pytest.mark.parametrize(('setting', 'receivers', 'steps'), [(PLAIN, None, 1), (FULL, 2, 3)])
-def test_epidemic_learning(simulate, setting, receivers, steps):
+def test_epidemic_learning_matches_its_reference_loop(simulate, setting, receivers, steps):
     """De Vos et al. 2023, EL-Local, as in the authors' decentralizepy."""
     problem = Problem()
     options = {'protocol': {'epidemic': {'receivers': receivers}}, 'local_steps': steps}
@@ -128,7 +128,7 @@ def test_epidemic_learning(simulate, setting, receivers, steps):
     ('setting', 'options', 'steps'),
     [(PLAIN, {}, 1), (NESTEROV, ONE_PEER, 1), (FULL, {'overlay': DIRECTED}, 3)],
 )
-def test_stochastic_gradient_push(simulate, setting, options, steps):
+def test_stochastic_gradient_push_matches_its_reference_loop(simulate, setting, options, steps):
     """Assran et al. 2019, algorithms 1 and 3: gradients are taken at z, and applied to x."""
     problem = Problem()
     options = {'protocol': 'push_sum', 'local_steps': steps, **options}
@@ -153,7 +153,9 @@ def test_stochastic_gradient_push(simulate, setting, options, steps):
     ('staleness', 'tau', 'options'),
     [(1, 1, ONE_PEER), (8, 1, {'overlay': 'exponential'}), (4, 3, {'overlay': 'exponential'})],
 )
-def test_overlap_stochastic_gradient_push(simulate, staleness, tau, options):
+def test_overlap_stochastic_gradient_push_matches_its_reference_loop(
+    simulate, staleness, tau, options
+):
     """Assran et al. 2019, algorithm 2, with shares that arrive tau steps after they are sent.
 
     As in the authors' code, the delay of the network sets tau, and `staleness` only bounds it.
@@ -187,7 +189,7 @@ def test_overlap_stochastic_gradient_push(simulate, staleness, tau, options):
     ('setting', 'options'),
     [(PLAIN, {'overlay': 'ring'}), (SCHEDULED, {'overlay': IRREGULAR, 'redraw_every': 3})],
 )
-def test_gradient_tracking(simulate, setting, options):
+def test_gradient_tracking_matches_its_reference_loop(simulate, setting, options):
     """Pu & Nedic 2021, DSGT."""
     problem = Problem()
     options = {'protocol': 'gradient_tracking', **options}
@@ -208,7 +210,7 @@ def test_gradient_tracking(simulate, setting, options):
 
 
 @pytest.mark.parametrize('setting', [SCHEDULED, FULL])
-def test_gradient_tracking_with_local_steps(simulate, setting):
+def test_gradient_tracking_with_local_steps_matches_its_reference_loop(simulate, setting):
     """Liu et al. 2025, K-GT. With momentum, c is added outside the optimizer, as declared."""
     problem = Problem()
     K = 3

@@ -33,7 +33,7 @@ def butterfly_clip(gradients, tau):
 
 @covers('training', 'btard')
 @pytest.mark.parametrize(('setting', 'options'), [(PLAIN, {}), (FULL, {'radius': 3.0})])
-def test_btard(simulate, setting, options):
+def test_btard_matches_its_reference_loop(simulate, setting, options):
     """Gorbunov et al. 2022, algorithms 1 and 2, as in the authors' code."""
     problem = Problem()
     run = simulate(problem, {'btard': options}, setting, cluster=UNEVEN)
@@ -103,7 +103,7 @@ def selected_peers(run, t):
 @pytest.mark.parametrize(
     ('setting', 'options'), [(PLAIN, {}), (FULL, {'inner_steps': 3, 'counted': 3})]
 )
-def test_gauntlet(simulate, setting, options):
+def test_gauntlet_matches_its_reference_loop(simulate, setting, options):
     """Covenant-72B, as in the authors' code (templar). The selected peers are read off the run."""
     problem = Problem(workers=4, inputs=63, outputs=64)
     run = simulate(problem, {'gauntlet': options}, setting, rounds=4, servers=1)

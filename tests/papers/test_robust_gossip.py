@@ -71,7 +71,9 @@ STEPPING_FIRST = {
         ('balance', {'gamma': 0.1, 'kappa': 2.0, 'alpha': 0.2}, 0.9, DENSE),
     ],
 )
-def test_rules_that_step_and_then_mix(simulate, name, options, beta, overlay):
+def test_rules_that_step_and_then_mix_match_their_reference_loops(
+    simulate, name, options, beta, overlay
+):
     problem = Problem(PEERS)
     setting = SCHEDULED if beta else PLAIN
     gossip = {'aggregation': {name: options}, 'worker_momentum': beta, 'overlay': overlay}
@@ -104,7 +106,7 @@ def test_rules_that_step_and_then_mix(simulate, name, options, beta, overlay):
         ('krum', {'f': 1}, FULL),
     ],
 )
-def test_bridge(simulate, name, options, setting):
+def test_bridge_matches_its_reference_loop(simulate, name, options, setting):
     """Fang, Yang & Bajwa 2022: BRIDGE-T, BRIDGE-M and BRIDGE-K screen the models, and then step."""
     problem = Problem(PEERS)
     overlay = DENSE if setting is FULL else 'complete'

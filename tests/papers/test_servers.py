@@ -13,7 +13,7 @@ from tests.papers.rules import RULES, median
 @covers('training', 'parameter_server')
 @covers('sync', 'bsp')
 @pytest.mark.parametrize(('setting', 'servers'), [(PLAIN, 1), (FULL, 2)])
-def test_bulk_synchronous_parallel(simulate, setting, servers):
+def test_bulk_synchronous_parallel_matches_its_reference_loop(simulate, setting, servers):
     """Li et al. 2014, algorithm 1."""
     problem = Problem()
     run = simulate(problem, {'parameter_server': {}}, setting, servers=servers, cluster=UNEVEN)
@@ -36,7 +36,7 @@ def test_a_synchronous_round_overlaps_nothing(simulate):
 
 
 @pytest.mark.parametrize(('name', 'options'), [('krum', {}), ('multi_krum', {'keep': 3})])
-def test_krum_under_attack(simulate, name, options):
+def test_krum_under_attack_matches_its_reference_loop(simulate, name, options):
     """Blanchard et al. 2017."""
     problem = Problem(7)
     training = {'parameter_server': {'aggregation': {name: {'f': 2, **options}}}}
@@ -99,7 +99,7 @@ class Server:
 
 @covers('sync', 'backup')
 @pytest.mark.parametrize(('setting', 'late'), [(PLAIN, 'drop'), (FULL, 'drop'), (FULL, 'apply')])
-def test_backup_workers(simulate, setting, late):
+def test_backup_workers_match_their_reference_loop(simulate, setting, late):
     """Chen et al. 2016, algorithms 3 and 4."""
     server = Server(simulate, {'sync': {'backup': {'wait_for': 4, 'late': late}}}, setting)
 
@@ -119,7 +119,7 @@ def test_backup_workers(simulate, setting, late):
 
 @covers('sync', 'ssp')
 @pytest.mark.parametrize(('setting', 's'), [(PLAIN, 1), (FULL, 2)])
-def test_stale_synchronous_parallel(simulate, setting, s):
+def test_stale_synchronous_parallel_matches_its_reference_loop(simulate, setting, s):
     """Ho et al. 2013, with the declared factor 1/n."""
     server = Server(simulate, {'sync': {'ssp': {'staleness': s}}}, setting)
     n = server.problem.n
@@ -133,7 +133,7 @@ def test_stale_synchronous_parallel(simulate, setting, s):
 
 @covers('sync', 'asp')
 @pytest.mark.parametrize(('setting', 'damped'), [(PLAIN, False), (FULL, True)])
-def test_asynchronous_parallel(simulate, setting, damped):
+def test_asynchronous_parallel_matches_its_reference_loop(simulate, setting, damped):
     """Dean et al. 2012, and Zhang et al. 2016 with the declared divisor."""
     server = Server(simulate, {'sync': {'asp': {'damped': damped}}}, setting)
 
@@ -162,7 +162,7 @@ def test_a_buffer_keeps_the_latest_gradient_of_each_worker(simulate):
     ('setting', 'name', 'options', 'gather_every'),
     [(PLAIN, 'median', {}, 1), (FULL, 'multi_krum', {'f': 2, 'keep': 3}, 3)],
 )
-def test_guanyu(simulate, setting, name, options, gather_every):
+def test_guanyu_matches_its_reference_loop(simulate, setting, name, options, gather_every):
     """El-Mhamdi et al. 2019, with 6 servers (f = 1, q = 5) and 9 workers (f = 2, q = 7)."""
     problem = Problem(9)
     workers, servers = range(9), range(9, 15)

@@ -54,7 +54,7 @@ def assert_sgd(simulate):
     ('setting', 'schedule', 'replicas'),
     [(PLAIN, 'fill_drain', 1), (FULL, 'one_forward_one_backward', 2)],
 )
-def test_pipeline(assert_sgd, setting, schedule, replicas):
+def test_pipeline_matches_its_reference_loop(assert_sgd, setting, schedule, replicas):
     """Huang et al. 2019: activations and their gradients cross the boundary between stages."""
     problem = Problem(replicas)
     options = {'stages': 2, 'micro_batches': 4, 'schedule': schedule}
@@ -66,7 +66,7 @@ def test_pipeline(assert_sgd, setting, schedule, replicas):
 
 @covers('training', 'tensor_parallel')
 @SETTINGS
-def test_tensor_parallel(assert_sgd, setting):
+def test_tensor_parallel_matches_its_reference_loop(assert_sgd, setting):
     """Shoeybi et al. 2019: split by columns, then by rows, and all-reduce the outputs.
 
     The inputs need no gradient, so the backward pass has no all-reduce.
@@ -78,14 +78,14 @@ def test_tensor_parallel(assert_sgd, setting):
 
 @covers('training', 'model_parallel')
 @SETTINGS
-def test_model_parallel(assert_sgd, setting):
+def test_model_parallel_matches_its_reference_loop(assert_sgd, setting):
     """Mirhoseini et al. 2017: a placement changes only the time."""
     assert_sgd(Problem(1), {'model_parallel': {'placement': 'hash'}}, setting)
 
 
 @covers('training', 'single_worker')
 @SETTINGS
-def test_single_worker(assert_sgd, setting):
+def test_single_worker_matches_its_reference_loop(assert_sgd, setting):
     """Rajbhandari et al. 2020: sharding changes only the time and the memory."""
     assert_sgd(
         Problem(1),

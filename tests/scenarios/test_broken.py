@@ -26,7 +26,7 @@ def error_output(*arguments):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('file', FILES, ids=lambda file: file.stem)
-def test_what_is_said(file, monkeypatch):
+def test_check_prints_the_expected_error(file, monkeypatch):
     monkeypatch.chdir(BROKEN)
     found, expected = error_output('check', file.name), file.with_suffix('.txt')
     if os.environ.get('BOSPHORUS_GOLDEN') == 'write':
@@ -34,20 +34,20 @@ def test_what_is_said(file, monkeypatch):
     assert found == expected.read_text()
 
 
-def test_none_is_left_without_a_word():
+def test_every_broken_scenario_has_an_expected_error():
     assert {f.stem for f in FILES} == {f.stem for f in BROKEN.glob('*.txt')}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('file', FILES, ids=lambda file: file.stem)
-def test_run_says_the_same_and_writes_nothing(file, monkeypatch, tmp_path):
+def test_run_prints_the_same_error_and_writes_nothing(file, monkeypatch, tmp_path):
     monkeypatch.chdir(BROKEN)
     found = error_output('run', file.name, '--out', str(tmp_path / 'runs'))
     assert found == file.with_suffix('.txt').read_text()
     assert not list(tmp_path.iterdir())
 
 
-def test_files_that_are_too_large_to_ship(tmp_path, monkeypatch):
+def test_generated_broken_files_get_their_errors(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path('large.yaml').write_text('# filler\n' * 120_000)
     assert error_output('check', 'large.yaml') == (

@@ -108,7 +108,7 @@ def rates(runs):
 
 
 @pytest.mark.slow
-def test_the_table_of_a_paper(report_of, plugin):
+def test_the_benchmark_produces_a_table_for_a_paper(report_of, plugin):
     report = report_of(COMMON + PAPER_TABLE, plugins=[plugin])
     assert [row.name for row in report.table.rows] == ['TrMean', 'NNM+TrMean', 'ours']
     assert report.table.head[:4] == [

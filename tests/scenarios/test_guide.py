@@ -19,14 +19,14 @@ LONGEST = {
 }
 
 
-def test_the_templates_behave_as_the_guide_asserts(monkeypatch):
+def test_the_templates_behave_as_the_guide_states(monkeypatch):
     monkeypatch.chdir(ROOT)
     examples = [block.code for block in blocks(GUIDE) if block.language == 'python']
     assert len(examples) == 11
     exec('\n'.join(examples), {})  # noqa: S102
 
 
-def test_the_guide_leads_to_every_kind():
+def test_the_guide_covers_every_component_category():
     guide = GUIDE.read_text('utf-8')
     assert all(f'/own/{name}.py)' in guide for name in TEMPLATES.values())
     assert '(algorithms.md)' in guide
@@ -53,7 +53,7 @@ def test_algorithms_of_the_tutorial_are_short():
     assert all(lengths[name] <= most for name, most in LONGEST.items()), lengths
 
 
-def test_the_attack_does_harm_which_a_rule_withstands(tmp_path):
+def test_the_tutorial_attack_does_harm_unless_the_rule_is_robust(tmp_path):
     scenario, plugins = OWN / 'my_attack.yaml', [OWN / 'my_attack.py']
     keys = ['vary.seed=[1]', 'stop.rounds=20']
     found = run(scenario, plugins=plugins, sets=keys, out=tmp_path, progress=False).totals()

@@ -44,7 +44,7 @@ def test_momentum_at_the_workers_defeats_inner_product_manipulation(tmp_path):
             assert accuracy < (0.15 if krum else 0.6)
 
 
-def test_the_fewer_bytes_the_slower_the_link(tmp_path):
+def test_algorithms_that_send_fewer_bytes_win_on_slower_links(tmp_path):
     """Douillard et al. 2023 and 2025, Sarfi et al. 2025: local steps and few bytes pay."""
     seconds = {
         (variant, vary['cluster.link.bandwidth']): summary['time_to_target']
@@ -57,7 +57,7 @@ def test_the_fewer_bytes_the_slower_the_link(tmp_path):
     assert sorted(fast, key=lambda name: seconds[name, '100 Gb/s']) == fast
 
 
-def test_one_byzantine_node_ruins_diloco_and_no_defence_of_it(tmp_path):
+def test_one_byzantine_node_ruins_diloco_but_none_of_its_defenses(tmp_path):
     """Gorbunov et al. 2022, and the validator of a public run."""
     found = summaries('open_training/one_byzantine_worker.yaml', tmp_path)
     loss = {variant: summary['test_loss'] for variant, _, summary in found}
@@ -65,7 +65,7 @@ def test_one_byzantine_node_ruins_diloco_and_no_defence_of_it(tmp_path):
     assert max(loss.values()) < 2.3
 
 
-def test_a_validator_needs_no_majority_but_a_guarded_score(tmp_path):
+def test_a_validator_withstands_a_majority_unless_its_score_is_exploited(tmp_path):
     """Most names may be one adversary's, unless two negative factors make a good score."""
     loss = {
         (variant, vary['adversary.workers.count']): summary['test_loss']
@@ -78,7 +78,7 @@ def test_a_validator_needs_no_majority_but_a_guarded_score(tmp_path):
     assert loss['validator, score exploited', 4] > 3
 
 
-def test_a_mimic_halves_the_geometric_median_on_unlike_data(tmp_path):
+def test_mimic_halves_the_accuracy_of_the_geometric_median_on_non_iid_data(tmp_path):
     """Karimireddy, He & Jaggi 2022: 5 of 25 Byzantine; averaging in buckets first helps."""
     found = summaries('byzantine/heterogeneous.yaml', tmp_path)
     accuracy = [summary['test_accuracy'] for *_, summary in found]
@@ -103,7 +103,7 @@ def test_the_outer_momentum_makes_up_for_small_inner_steps(tmp_path):
         assert sorted(published, key=lambda name, rate=rate: loss[name, rate]) == order
 
 
-def test_the_more_replicas_the_worse_they_learn(tmp_path):
+def test_more_diloco_replicas_learn_worse(tmp_path):
     """Charles et al. 2025: 4 % more loss from one to eight."""
     found = summaries('open_training/replicas.yaml', tmp_path)
     loss = {variant: summary['test_loss'] for variant, _, summary in found}

@@ -40,7 +40,7 @@ def test_no_switch_of_a_fat_tree_has_more_ports_than_promised(workers, servers):
 
 
 @pytest.mark.parametrize('oversubscription', [1.0, 4.0])
-def test_the_halves_see_the_bisection_bandwidth(oversubscription):
+def test_the_cut_between_halves_has_the_bisection_bandwidth(oversubscription):
     fat = fat_tree(workers=16, oversubscription=oversubscription)
     assert flow_between_halves(fat, 16) == pytest.approx(8 / oversubscription)
     spread = leaf_spine(workers=32, hosts_per_leaf=8, spines=3, oversubscription=oversubscription)
@@ -56,7 +56,7 @@ def test_pods_are_the_groups_of_a_fat_tree():
 
 
 @pytest.mark.parametrize(('ports', 'said'), [(5, 'must be even'), (4, 'at most 16 hosts')])
-def test_a_fat_tree_refuses_ports_that_do_not_fit(ports, said):
+def test_a_fat_tree_rejects_ports_that_do_not_fit(ports, said):
     with pytest.raises(TopologyError, match=said):
         fat_tree(workers=17, ports=ports)
 

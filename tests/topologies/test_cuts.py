@@ -8,7 +8,7 @@ from topologies.cuts import hosts_at_the_cut
 
 
 @pytest.mark.parametrize('workers', [6, 8, 12])
-def test_a_dumbbells_ends_come_first(workers):
+def test_the_bridge_hosts_of_a_dumbbell_come_first(workers):
     graph = TOPOLOGIES['dumbbell'](workers=workers, ends='hosts')
     bridge = next(iter(nx.bridges(graph)))
     assert set(hosts_at_the_cut(graph, range(workers))[:2]) == set(bridge)
@@ -26,5 +26,5 @@ def test_a_line_is_cut_in_the_middle():
     assert set(hosts_at_the_cut(graph, range(10))[:2]) == {4, 5}
 
 
-def test_one_host():
+def test_a_single_host_is_its_own_cut():
     assert hosts_at_the_cut(TOPOLOGIES['star'](workers=1), [0]) == [0]

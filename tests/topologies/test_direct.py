@@ -28,17 +28,17 @@ def test_a_line_is_a_path(hosts):
 
 @pytest.mark.parametrize('hosts', [1, 2])
 @pytest.mark.parametrize('kind', [line, ring, complete])
-def test_the_smallest_have_no_loops(kind, hosts):
+def test_the_smallest_graphs_have_no_self_loops(kind, hosts):
     assert kind(workers=hosts).number_of_edges() == hosts - 1
 
 
 @given(st.integers(1, 40))
 @few
-def test_in_a_complete_graph_all_are_neighbours(hosts):
+def test_all_hosts_of_a_complete_graph_are_neighbors(hosts):
     graph = complete(workers=hosts)
     assert set(dict(graph.degree()).values()) == {hosts - 1}
 
 
-def test_a_complete_graph_too_large_is_refused_before_it_is_built():
+def test_a_complete_graph_too_large_is_rejected_before_it_is_built():
     with pytest.raises(TopologyError, match='edges'):
         complete(workers=100_000)

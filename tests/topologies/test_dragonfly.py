@@ -24,7 +24,7 @@ def test_a_full_balanced_dragonfly_has_the_published_counts(p, hosts):
 
 @given(st.integers(1, 150), st.integers(1, 3), st.integers(1, 5), st.integers(1, 4))
 @settings(max_examples=60, deadline=None)
-def test_all_pairs_of_groups_have_as_many_links_of_their_own(workers, p, a, h):
+def test_all_pairs_of_groups_have_equally_many_global_links(workers, p, a, h):
     groups = -(-workers // (p * a))
     options = {'hosts_per_router': p, 'routers_per_group': a, 'global_links': h}
     if groups > a * h + 1:

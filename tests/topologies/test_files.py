@@ -55,7 +55,7 @@ def test_an_edge_list_is_read_with_its_units(written):
     assert graph.edges[2, 3] == {'bandwidth': 1e9, 'latency': 1e-3}
 
 
-def test_graphml_and_json_give_the_same(written):
+def test_graphml_and_json_give_the_same_graph(written):
     path = written('n.graphml', '\n'.join(nx.generate_graphml(network())))
     graphs = [file(path=path), file(path=written('n.json', as_json(network())))]
     for graph in graphs:
@@ -67,7 +67,7 @@ def test_graphml_and_json_give_the_same(written):
     assert sorted(graphs[0].edges) == sorted(graphs[1].edges)
 
 
-def test_hosts_that_nobody_asked_for_stay_idle(written):
+def test_surplus_hosts_stay_idle(written):
     graph = file(path=written('n.csv', CSV), workers=1, switches=['s'])
     assert [graph.nodes[n].get('role') for n in range(3)] == ['worker', None, None]
 
@@ -77,14 +77,14 @@ def test_by_default_all_hosts_but_the_servers_are_workers(written):
     assert [graph.nodes[n]['role'] for n in range(4)] == ['worker'] * 3 + ['server']
 
 
-def test_groups_of_some_hosts_only_are_no_groups(written):
+def test_groups_are_ignored_unless_all_hosts_have_one(written):
     graph = network()
     del graph.nodes['a']['group']
     read = file(path=written('n.json', as_json(graph)))
     assert not any('group' in read.nodes[n] for n in range(3))
 
 
-def test_places_of_the_file_are_kept(written):
+def test_positions_in_the_file_are_kept(written):
     graph = nx.path_graph(3)
     for node in graph:
         graph.nodes[node].update(x=node * 2, y=0)
@@ -155,7 +155,7 @@ def test_places_of_the_file_are_kept(written):
         ('n.graphml', '<!DOCTYPE x [<!ENTITY a "b">]><graphml/>', 'entities are not supported'),
     ],
 )
-def test_bad_files_are_told_what_is_wrong_and_where(written, name, text, said):
+def test_bad_files_are_reported_with_the_cause_and_location(written, name, text, said):
     with pytest.raises(TopologyError, match=said) as caught:
         file(path=written(name, text))
     assert name in str(caught.value)
@@ -169,18 +169,18 @@ def test_bad_files_are_told_what_is_wrong_and_where(written, name, text, said):
         ({'switches': ['s', 't']}, "Unknown node 't'"),
     ],
 )
-def test_roles_that_the_file_can_not_fill_are_refused(written, options, said):
+def test_roles_that_the_file_cannot_fill_are_rejected(written, options, said):
     with pytest.raises(TopologyError, match=said):
         file(path=written('n.csv', CSV), **({'switches': ['s']} | options))
 
 
-def test_roles_in_the_file_must_be_those_asked_for(written):
+def test_roles_in_the_file_must_match_the_requested_ones(written):
     path = written('n.json', as_json(network()))
     assert len(file(path=path, workers=2, servers=1)) == 4
     with pytest.raises(TopologyError, match='Expected 3 workers, but the file defines 2'):
         file(path=path, workers=3)
 
 
-def test_a_file_that_is_not_there():
+def test_a_missing_file_is_reported():
     with pytest.raises(TopologyError, match=r'no\.csv: No such file'):
         file(path='no.csv')

@@ -70,7 +70,7 @@ def zoo():
         ('zoo.gml', lambda graph: '\n'.join(nx.generate_gml(graph)).replace('multigraph 1', '')),
     ],
 )
-def test_links_of_the_zoo_are_as_fast_as_it_says(read, name, write):
+def test_topology_zoo_links_have_their_stated_speed(read, name, write):
     graph = read(name, write(zoo()))
     assert seconds(graph, (0, 1, 10e6)) == pytest.approx(80e6 / 155e6)
     assert graph.edges[1, 2] == {'bandwidth': 12.5e9 / 8}  # side by side: they add up
@@ -80,20 +80,20 @@ def test_links_of_the_zoo_are_as_fast_as_it_says(read, name, write):
     assert (graph.nodes[0]['x'], graph.nodes[0]['y']) == (10.0, 54.3)
 
 
-def test_distances_give_latencies_where_they_are_asked_for(read):
+def test_distances_give_latencies_on_request(read):
     text = '\n'.join(nx.generate_graphml(zoo()))
     graph = read('zoo.graphml', text, route_factor=2)
     assert graph.edges[0, 1]['latency'] == pytest.approx(2 * 697e3 / 2e8, rel=0.01)
 
 
-def test_of_parallel_links_the_least_latency_counts_and_unknown_ones_scale(read):
+def test_parallel_links_take_the_lowest_latency_and_unknown_ones_scale(read):
     text = 'source,target,latency,bandwidth\na,b,3 ms,\na,b,1 ms,\nb,c,,8 b/s\nb,c,,\n'
     graph = read('n.csv', text)
     assert graph.edges[0, 1] == {'scale': 2.0, 'latency': 1e-3}
     assert graph.edges[1, 2] == {'bandwidth': 1.0}
 
 
-def test_an_edge_that_stands_there_both_ways_has_two_directions(read):
+def test_an_edge_listed_both_ways_has_two_directions(read):
     text = (
         'source,target,latency,bandwidth\na,b,1 ms,8 Mb/s\nb,a,3 ms,4 Mb/s\nb,c,2 ms,\nc,b,2 ms,\n'
     )
@@ -104,14 +104,14 @@ def test_an_edge_that_stands_there_both_ways_has_two_directions(read):
 
 
 @pytest.mark.parametrize('kind', [nx.DiGraph, nx.Graph])
-def test_graphs_with_one_direction_alone_are_the_same_both_ways(read, kind):
+def test_edges_listed_one_way_are_symmetric(read, kind):
     graph = nx.path_graph(2, create_using=kind)
     nx.set_edge_attributes(graph, '5 ms', 'latency')
     read = read('n.graphml', '\n'.join(nx.generate_graphml(graph)))
     assert seconds(read, (0, 1, 0.0)) == seconds(read, (1, 0, 0.0)) == pytest.approx(5e-3)
 
 
-def test_hosts_bring_their_speed_and_what_is_not_read_is_named(read):
+def test_hosts_keep_their_speed_and_ignored_attributes_are_named(read):
     graph = nx.Graph([('pi', 'big', {'delay': '5 ms', 'colour': 'red'})])
     graph.nodes['pi'].update(speed='1 Gflop/s', memory='2 GB', cores=4)
     read = read('n.graphml', '\n'.join(nx.generate_graphml(graph)))
@@ -132,7 +132,7 @@ def test_a_platform_has_its_rates_and_routes(read):
     assert graph.graph['unused'] == ['These node attributes are not used: core (4).']
 
 
-def test_a_shared_link_is_one_for_both_directions_a_split_one_is_two(read):
+def test_a_shared_link_serves_both_directions_and_a_split_link_is_two(read):
     graph = read('p.xml', PLATFORM)
     assert seconds(graph, (0, 1, 1e6), (1, 0, 1e6)) == pytest.approx(60e-6 + 2 / 40)
     assert seconds(graph, (0, 2, 1e6), (2, 0, 1e6)) == pytest.approx(1e-3 + 1 / 125)
@@ -163,13 +163,13 @@ def test_a_shared_link_is_one_for_both_directions_a_split_one_is_two(read):
         ),
     ],
 )
-def test_platforms_that_are_not_understood_are_told_by_line(read, old, new, said):
+def test_unsupported_platforms_are_reported_by_line(read, old, new, said):
     assert old in PLATFORM
     with pytest.raises(TopologyError, match=said):
         read('p.xml', PLATFORM.replace(old, new, 1))
 
 
-def test_wrong_numbers_in_graphml_are_told_by_line(read):
+def test_invalid_numbers_in_graphml_are_reported_by_line(read):
     text = '\n'.join(nx.generate_graphml(nx.Graph([(0, 1, {'latency': 0.5})])))
     with pytest.raises(
         TopologyError, match=r"n.graphml:\d+: The file is not valid GraphML: .*'0.x'"

@@ -25,7 +25,7 @@ wide_area = TOPOLOGIES['wide_area']
         ('Istanbul', 'Cairo', 1230),
     ],
 )
-def test_distances_are_those_of_the_atlas(one, two, kilometres):
+def test_distances_match_known_city_distances(one, two, kilometres):
     assert great_circle(CITIES[one], CITIES[two]) == pytest.approx(kilometres * 1e3, rel=0.015)
 
 
@@ -37,7 +37,7 @@ def test_distance_is_a_metric(a, b, c):
     assert great_circle(a, b) <= 20_016_000
 
 
-def test_latency_is_distance_at_the_speed_of_light_in_fibre():
+def test_latency_is_distance_at_the_speed_of_light_in_fiber():
     graph = wide_area(workers=2, cities=['London', 'New York'], route_factor=1.0)
     metres = great_circle(CITIES['London'], CITIES['New York'])
     assert graph.edges[2, 3] == {'latency': metres / LIGHT_IN_FIBRE}
@@ -46,7 +46,7 @@ def test_latency_is_distance_at_the_speed_of_light_in_fibre():
     ] == pytest.approx(2 * metres / LIGHT_IN_FIBRE)
 
 
-def test_a_city_of_one_s_own_says_where_it_is():
+def test_a_custom_city_gives_its_coordinates():
     known = wide_area(workers=2, cities=['London', 'New York'])
     named = wide_area(workers=2, cities=['London', {'Gotham': [*CITIES['New York']]}])
     assert named.edges[2, 3] == known.edges[2, 3]
@@ -57,7 +57,7 @@ def test_a_city_of_one_s_own_says_where_it_is():
 
 @given(st.integers(1, 60), st.integers(1, 10))
 @settings(max_examples=30, deadline=None)
-def test_workers_are_dealt_out_evenly_in_runs(workers, cities):
+def test_workers_are_assigned_to_cities_evenly_and_contiguously(workers, cities):
     names = list(CITIES)[: min(cities, workers)]
     graph = wide_area(workers=workers, servers=1, cities=names)
     groups = [graph.nodes[worker]['group'] for worker in range(workers)]
@@ -66,7 +66,7 @@ def test_workers_are_dealt_out_evenly_in_runs(workers, cities):
     assert all(a <= b for a, b in pairwise(groups))
 
 
-def test_servers_stand_in_one_city():
+def test_servers_are_placed_in_one_city():
     first = wide_area(workers=3, servers=2)
     assert {first.nodes[server]['city'] for server in (3, 4)} == {'Istanbul'}
     away = wide_area(workers=2, servers=1, cities=['Paris', 'London'], server_city='Zurich')
@@ -76,7 +76,7 @@ def test_servers_stand_in_one_city():
     assert among.nodes[2]['group'] == 1
 
 
-def test_by_default_there_is_a_city_for_each_worker_while_there_are_any():
+def test_by_default_each_worker_has_its_own_city_while_cities_remain():
     assert len(wide_area(workers=5)) == 10
     assert len(wide_area(workers=100)) == 100 + len(CITIES)
 
@@ -92,6 +92,6 @@ def test_by_default_there_is_a_city_for_each_worker_while_there_are_any():
         ({'servers': 1, 'server_city': 'Atlantis'}, "Unknown city 'Atlantis'"),
     ],
 )
-def test_cities_that_make_no_sense_are_refused(options, said):
+def test_invalid_cities_are_rejected(options, said):
     with pytest.raises(TopologyError, match=said):
         wide_area(workers=3, **options)

@@ -65,7 +65,7 @@ def test_the_default_shape_is_nearly_square(hosts, shape):
 
 @pytest.mark.parametrize('shape', [[3, 3], [], [-2, -4], [0]])
 @pytest.mark.parametrize('kind', [mesh, torus])
-def test_a_shape_that_does_not_hold_the_hosts_is_refused(kind, shape):
+def test_a_shape_that_does_not_hold_the_hosts_is_rejected(kind, shape):
     with pytest.raises(TopologyError, match=r'must equal workers \+ servers = 8'):
         kind(workers=7, servers=1, shape=shape)
 

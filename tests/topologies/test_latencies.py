@@ -34,7 +34,7 @@ def latencies(graph):
     return [[table.routes['latency'][route] * 1e3 for route in row] for row in routes]
 
 
-def test_half_of_each_round_trip_directly_and_no_diagonal(matrix):
+def test_latency_is_half_of_each_round_trip_and_the_diagonal_is_ignored(matrix):
     found = latencies(matrix())  # by way of virginia it would be nearer to tokyo
     assert found[0] == pytest.approx([0, 44.45, 168.05])
     assert found[2] == pytest.approx([167.85, 80.95, 0])
@@ -69,6 +69,6 @@ def test_the_first_hosts_take_part(matrix):
         (CITIES, {'workers': 4}, 'has 3 hosts, but 4 are required'),
     ],
 )
-def test_cells_that_are_no_latencies_are_named(matrix, text, options, said):
+def test_invalid_latency_cells_are_named(matrix, text, options, said):
     with pytest.raises(TopologyError, match=said):
         matrix(text, **options)

@@ -17,7 +17,7 @@ few = settings(max_examples=20, deadline=None)
 
 @given(st.integers(3, 40))
 @few
-def test_the_gap_of_a_ring_is_known(hosts):
+def test_the_spectral_gap_of_a_ring_matches_its_closed_form(hosts):
     gap = spectral_gap(metropolis(host_graph(TOPOLOGIES['ring'](workers=hosts))))
     eigenvalues = [abs(1 + 2 * cos(2 * pi * k / hosts)) / 3 for k in range(1, hosts)]
     assert gap == pytest.approx(1 - max(eigenvalues))
@@ -25,13 +25,13 @@ def test_the_gap_of_a_ring_is_known(hosts):
 
 @given(st.integers(1, 6))
 @few
-def test_the_gap_of_a_hypercube_is_known(bits):
+def test_the_spectral_gap_of_a_hypercube_matches_its_closed_form(bits):
     near = host_graph(TOPOLOGIES['hypercube'](workers=2**bits))
     eigenvalues = [abs(1 + bits - 2 * k) / (bits + 1) for k in range(1, bits + 1)]
     assert spectral_gap(max_degree(near)) == pytest.approx(1 - max(eigenvalues))
 
 
-def test_a_disagreement_that_swings_to_and_fro_counts():
+def test_the_spectral_gap_counts_negative_eigenvalues():
     """Between two halves that hear of each other alone, each round turns it around."""
     halves = nx.complete_bipartite_graph(3, 3)
     assert spectral_gap(metropolis(halves)) == pytest.approx(1 - abs(1 - 3) / 4)
@@ -51,14 +51,14 @@ def test_disagreement_shrinks_by_the_second_eigenvalue(mixing, seed, hosts):
     assert after <= (1 - spectral_gap(weights)) * before * (1 + 1e-9) + 1e-12
 
 
-def test_metropolis_weighs_by_the_larger_degree_of_two():
+def test_metropolis_weights_use_the_larger_of_two_degrees():
     weights = metropolis(nx.star_graph(3))
     assert weights[0, 1] == 1 / 4
     assert weights[1, 1] == 3 / 4
     assert weights[1, 2] == 0
 
 
-def test_hosts_behind_the_same_switches_are_neighbours_and_paths_through_hosts_do_not_count():
+def test_hosts_are_neighbors_through_switches_but_not_through_other_hosts():
     near = host_graph(TOPOLOGIES['fat_tree'](workers=9))
     assert near.number_of_edges() == 36
     assert host_graph(TOPOLOGIES['line'](workers=4)).number_of_edges() == 3
@@ -66,7 +66,7 @@ def test_hosts_behind_the_same_switches_are_neighbours_and_paths_through_hosts_d
     assert list(nx.bridges(host_graph(dumbbell))) == [(2, 3)]
 
 
-def test_those_who_do_not_take_part_have_no_weight():
+def test_hosts_that_do_not_participate_have_no_weight():
     near = host_graph(TOPOLOGIES['ring'](workers=5), [0, 1, 3])
     assert sorted(near.edges) == [(0, 1)]
     assert metropolis(near).tolist() == [[0.5, 0.5, 0.0], [0.5, 0.5, 0.0], [0.0, 0.0, 1.0]]
@@ -77,6 +77,6 @@ def test_one_host_agrees_with_itself():
     assert spectral_gap(metropolis(host_graph(TOPOLOGIES['star'](workers=1)))) == 1.0
 
 
-def test_matrices_too_large_are_refused():
+def test_matrices_too_large_are_rejected():
     with pytest.raises(TopologyError, match='at most 4096 hosts, found 5000'):
         metropolis(nx.path_graph(5000))

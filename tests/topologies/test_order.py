@@ -32,7 +32,7 @@ def test_a_torus_has_a_ring_through_all_hosts(shape):
 
 @given(st.lists(st.integers(1, 6), min_size=1, max_size=3))
 @few
-def test_a_mesh_has_one_wherever_there_is_one(shape):
+def test_a_mesh_has_a_ring_through_all_hosts_if_one_exists(shape):
     graph = TOPOLOGIES['mesh'](workers=prod(shape), shape=shape)
     order = ring_order(graph)
     assert sorted(order) == list(range(prod(shape)))
@@ -69,7 +69,7 @@ def test_on_a_tree_each_link_is_crossed_once_each_way(seed):
     assert sum(hops(graph, around)) == 2 * graph.number_of_edges()
 
 
-def test_hosts_that_do_not_take_part_are_passed_by():
+def test_hosts_that_do_not_participate_are_skipped():
     graph = TOPOLOGIES['torus'](workers=16)
     hosts = [5, 1, 9, 13, 0]
     around = [hosts[place] for place in ring_order(graph, hosts)]
@@ -78,7 +78,7 @@ def test_hosts_that_do_not_take_part_are_passed_by():
     assert [way.index(host) for host in around] == sorted(way.index(host) for host in hosts)
 
 
-def test_most_steps_through_a_random_graph_lead_to_a_neighbour():
+def test_most_steps_through_a_random_graph_lead_to_a_neighbor():
     graph = TOPOLOGIES['random_regular'](np.random.default_rng(1), workers=100, degree=6)
     way = hops(graph, ring_order(graph))
     assert sum(step == 1 for step in way) > 80

@@ -33,7 +33,7 @@ def test_a_random_regular_graph_is_regular_and_connected(seed, hosts, degree):
 
 @pytest.mark.parametrize(('hosts', 'degree'), [(4, 4), (5, 3), (1, 1)])
 @pytest.mark.parametrize('kind', [random_regular, expander])
-def test_no_regular_graph_where_there_is_none(kind, hosts, degree):
+def test_an_impossible_regular_graph_is_rejected(kind, hosts, degree):
     with pytest.raises(
         TopologyError, match=f'must be less than .* degree={degree} and {hosts} hosts'
     ):
@@ -41,14 +41,14 @@ def test_no_regular_graph_where_there_is_none(kind, hosts, degree):
 
 
 @pytest.mark.slow
-def test_what_is_hardly_ever_connected_is_given_up():
+def test_a_graph_that_is_rarely_connected_is_rejected():
     with pytest.raises(TopologyError, match='connected graph of 100 hosts in 100 attempts'):
         random_regular(rng(), workers=100, degree=1)
 
 
 @given(seeds, st.integers(10, 80), st.sampled_from([4, 6]))
 @few
-def test_an_expander_keeps_its_promise(seed, hosts, degree):
+def test_an_expander_meets_its_spectral_bound(seed, hosts, degree):
     graph = expander(rng(seed), workers=hosts, degree=degree, slack=0.1)
     values = np.linalg.eigvalsh(nx.to_numpy_array(graph))
     assert max(-values[0], values[-2]) <= 1.1 * 2 * (degree - 1) ** 0.5 * (1 + 1e-3)
@@ -65,7 +65,7 @@ def test_the_second_eigenvalue_is_found(seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('seed', range(3))
-def test_that_of_a_large_graph_is_nearly_found(seed):
+def test_the_second_eigenvalue_of_a_large_graph_is_approximated(seed):
     graph = nx.random_regular_graph(4, _EXACT + 2, seed=rng(seed))
     values = np.linalg.eigvalsh(nx.to_numpy_array(graph))
     exact = max(-values[0], values[-2])
@@ -80,7 +80,7 @@ def test_an_erdos_renyi_graph_is_connected(seed, hosts):
 
 @given(seeds, st.integers(2, 50), st.floats(0.01, 1.0))
 @few
-def test_pairs_are_drawn_once_each_in_order(seed, hosts, p):
+def test_pairs_are_sampled_once_each_in_order(seed, hosts, p):
     pairs = _gilbert(rng(seed), hosts, p)
     assert ((pairs[:, 0] < pairs[:, 1]) & (pairs >= 0).all(axis=1)).all()
     assert pairs.max(initial=0) < hosts
@@ -99,7 +99,7 @@ def test_every_pair_is_equally_likely():
     assert np.abs(share - 0.3).max() < 5 * (0.3 * 0.7 / draws) ** 0.5
 
 
-def test_too_few_links_to_connect_are_given_up_with_the_threshold():
+def test_too_few_links_to_connect_are_rejected_with_the_threshold():
     with pytest.raises(TopologyError, match=r'to well above ln\(n\)/n = 0\.0461\.'):
         erdos_renyi(rng(), workers=100, probability=0.001)
     with pytest.raises(TopologyError, match=r'in 100 attempts\. Increase `probability` from 0 '):
@@ -116,7 +116,7 @@ def test_a_small_world_keeps_its_number_of_links(seed, hosts, neighbours, rewiri
 
 
 @pytest.mark.parametrize('neighbours', [3, 10, 12])
-def test_a_small_world_refuses_neighbourhoods_that_do_not_fit(neighbours):
+def test_a_small_world_rejects_invalid_neighborhoods(neighbours):
     with pytest.raises(
         TopologyError, match=r'must be even and less than the number of hosts \(10\)'
     ):
@@ -124,7 +124,7 @@ def test_a_small_world_refuses_neighbourhoods_that_do_not_fit(neighbours):
 
 
 @pytest.mark.parametrize('kind', [random_regular, erdos_renyi, small_world, expander])
-def test_another_generator_draws_another_graph(kind):
+def test_another_generator_gives_another_graph(kind):
     one, two, again = (set(kind(rng(seed), workers=40).edges) for seed in (1, 2, 1))
     assert one == again != two
 

@@ -29,7 +29,7 @@ def test_every_host_of_a_star_has_one_link(workers, servers):
         ({'workers': 250_000}, '250,001 nodes, but the limit is 250,000'),
     ],
 )
-def test_a_star_refuses_absurd_counts(options, said):
+def test_a_star_rejects_absurd_counts(options, said):
     with pytest.raises(TopologyError, match=said):
         star(**options)
 
@@ -44,7 +44,7 @@ def test_a_tree_is_a_tree_with_hosts_for_leaves(workers, arity):
 
 
 @pytest.mark.parametrize(('oversubscription', 'scales'), [(None, {1}), (1, {3, 9}), (3, {1})])
-def test_a_tree_grows_thicker_towards_its_root(oversubscription, scales):
+def test_tree_bandwidth_grows_toward_the_root(oversubscription, scales):
     graph = tree(workers=27, arity=3, oversubscription=oversubscription)
     found = {data.get('scale') for *_, data in graph.edges(data=True)}
     assert found == {None} | scales
@@ -62,6 +62,6 @@ def test_the_sides_of_a_dumbbell_share_one_bottleneck(workers, servers, ends):
     assert all((ends == 'switches') == (node >= hosts) for node in bottleneck)
 
 
-def test_within_the_sides_of_a_dumbbell_of_hosts_all_are_neighbours():
+def test_hosts_on_one_side_of_a_dumbbell_are_all_neighbors():
     graph = dumbbell(workers=10, ends='hosts')
     assert nx.density(graph.subgraph(range(5))) == nx.density(graph.subgraph(range(5, 10))) == 1

@@ -41,7 +41,7 @@ def workers(graph):
         ('Planned for 2010 March', None), ('Phase 2', None), ('12 months', None),
     ],
 )  # fmt: skip
-def test_speeds_in_labels(label, speed):
+def test_speeds_are_parsed_from_labels(label, speed):
     assert bits_per_second(label) == pytest.approx(speed)
 
 

@@ -31,7 +31,7 @@ def rng():
 
 
 @pytest.mark.parametrize('name', LAWS)
-def test_every_law_draws_finite_positive_values_in_base_units(name):
+def test_every_distribution_samples_finite_positive_values_in_base_units(name):
     law = TypeAdapter(TimeOrLaw).validate_python({name: TIMES[name]})
     values = sample_values(law, rng(), 1000)
     assert values.shape == (1000,)
@@ -40,13 +40,13 @@ def test_every_law_draws_finite_positive_values_in_base_units(name):
 
 
 @pytest.mark.parametrize('name', LAWS)
-def test_every_law_is_written_as_it_was_read(name):
+def test_every_distribution_round_trips(name):
     times = TypeAdapter(TimeOrLaw)
     law = times.validate_python({name: TIMES[name]})
     assert times.validate_python(times.dump_python(law)) == law
 
 
-def test_laws_of_plug_ins_serve_every_quantity():
+def test_plug_in_distributions_serve_every_quantity():
     def twice(rng, size, *, value: Value):
         """Return twice the value."""
         return np.full(size, 2 * value)
@@ -70,7 +70,7 @@ def test_laws_of_plug_ins_serve_every_quantity():
     assert 'twice' not in TIME_LAWS
 
 
-def test_moments():
+def test_samples_have_the_expected_moments():
     laws = TIME_LAWS
     size = 20_000
     exponential = laws.read({'exponential': {'mean': '2 s'}})(rng(), size)
@@ -93,7 +93,7 @@ def test_uniform_keeps_its_bounds(low, width, seed):
     assert (values <= (low + width) * 1e-9 * (1 + 1e-12)).all()
 
 
-def test_a_value_is_the_same_everywhere():
+def test_a_constant_gives_equal_samples():
     rate = TypeAdapter(RateOrLaw).validate_python('8 b/s')
     assert sample_values(rate, rng(), 3).tolist() == [1.0, 1.0, 1.0]
 
@@ -117,11 +117,11 @@ def test_a_value_is_the_same_everywhere():
         (ChanceOrLaw, '0.1', 'Expected a number or a distribution'),
     ],
 )
-def test_refuses(kind, data, message):
+def test_invalid_distributions_are_rejected(kind, data, message):
     with pytest.raises(ValidationError, match=message):
         TypeAdapter(kind).validate_python(data)
 
 
-def test_editors_learn_both_ways():
+def test_the_schema_allows_a_value_or_a_distribution():
     schema = TypeAdapter(TimeOrLaw).json_schema()
     assert schema['anyOf'][0]['type'] == 'string'

@@ -26,13 +26,13 @@ def test_every_rank_ends_with_the_sum(name, m, d, seed):
 
 
 @pytest.mark.parametrize('name', ALL_REDUCES)
-def test_any_commutative_reduction_will_do(name):
+def test_any_commutative_reduction_is_supported(name):
     values = np.random.default_rng(1).integers(0, 1000, (11, 7))
     result = apply(COLLECTIVES[name](Ranks(11)), values, np.maximum)
     np.testing.assert_array_equal(result, np.tile(values.max(axis=0), (11, 1)))
 
 
-def test_an_attack_of_the_master_is_believed_by_all_but_itself():
+def test_an_attack_by_the_master_reaches_all_other_ranks():
     def double(rank, step, target, part, values):
         return values * 2
 
@@ -67,7 +67,7 @@ def test_the_hook_sees_each_transfer_of_a_byzantine_node_once_with_the_true_valu
     np.testing.assert_array_equal(result, np.tile(values.sum(axis=0), (3, 1)))
 
 
-def test_how_far_an_attack_in_a_ring_reaches_depends_on_when_it_is_told():
+def test_the_reach_of_an_attack_in_a_ring_depends_on_its_step():
     def spoil(rank, step, target, part, values):
         return values + 100 * (step == 3)
 
@@ -81,12 +81,12 @@ def test_values_must_have_a_row_for_each_rank(shape):
         apply(ring(Ranks(3)), np.zeros(shape))
 
 
-def test_an_attack_of_another_size_is_refused():
+def test_an_attack_of_another_size_is_rejected():
     with pytest.raises(ScheduleError, match='from rank 0, found shape'):
         apply(ring(Ranks(3)), np.zeros((3, 3)), corrupt=lambda *_: np.zeros(7))
 
 
-def test_fewer_elements_than_chunks():
+def test_a_vector_may_have_fewer_elements_than_chunks():
     values = np.arange(5.0)[:, None]
     assert apply(ring(Ranks(5)), values).tolist() == [[10.0]] * 5
 

@@ -13,7 +13,7 @@ from simulator.registry import COLLECTIVES
 
 @given(st.sampled_from(sorted(COLLECTIVES)), st.integers(1, 20), st.data())
 @settings(deadline=None, max_examples=60)
-def test_counts_agree_with_the_slow_way(name, m, data):
+def test_counts_agree_with_a_plain_loop(name, m, data):
     schedule = COLLECTIVES[name](Ranks(m))
     size = st.floats(0, 1e6)
     sizes = np.array(data.draw(st.lists(size, min_size=schedule.chunks, max_size=schedule.chunks)))
@@ -32,6 +32,6 @@ def test_blocks_of_rows_change_nothing(monkeypatch):
     assert traffic(schedule, 3.0).sent.tolist() == [10 * 3.0] * 6
 
 
-def test_negative_sizes_are_refused():
+def test_negative_sizes_are_rejected():
     with pytest.raises(ScheduleError, match='`sizes` must be non-negative'):
         traffic(COLLECTIVES['ring'](Ranks(2)), [1.0, -1.0])

@@ -105,7 +105,7 @@ def _gathers_at_once(schedule):
 @pytest.mark.parametrize('shape', SHAPES)
 @given(m=st.integers(1, 200), root=st.integers(0, 199))
 @few
-def test_trees_are_trees(shape, m, root):
+def test_tree_schedules_form_trees(shape, m, root):
     tree = plant(shape, m, root % m)
     assert sorted([*tree.child.tolist(), root % m]) == list(range(m))
     above = dict(zip(tree.child.tolist(), tree.parent.tolist(), strict=True))
@@ -119,7 +119,7 @@ def test_trees_are_trees(shape, m, root):
 
 @given(st.integers(1, 300))
 @few
-def test_no_rank_has_two_edges_of_one_colour_in_the_twin_trees(m):
+def test_no_rank_has_two_edges_of_one_color_in_the_twin_trees(m):
     trees = twins(m)
     for port in ('child', 'parent'):
         ends = [
@@ -149,7 +149,7 @@ def test_overlapping_phases_save_steps():
     assert overlapped <= plain - 2 * 6
 
 
-def test_groups_of_the_topology_lead_their_own():
+def test_hierarchical_groups_follow_the_topology():
     ranks = Ranks(5, groups=(7, 3, 7, 3, 3))
     schedule = COLLECTIVES['hierarchical'](ranks, inner='flat', outer='master_worker')
     pairs = list(zip(schedule.source.tolist(), schedule.target.tolist(), strict=True))
@@ -157,12 +157,12 @@ def test_groups_of_the_topology_lead_their_own():
 
 
 @pytest.mark.parametrize(('ranks', 'sizes'), [(1, [1]), (4, [2, 2]), (10, [4, 4, 2])])
-def test_by_default_groups_are_as_large_as_there_are_groups(ranks, sizes):
+def test_the_default_group_size_is_the_square_root_of_the_ranks(ranks, sizes):
     assert [len(group) for group in members_of_groups(Ranks(ranks), None)] == sizes
 
 
 @pytest.mark.parametrize('algorithm', ['ring', 'direct', 'bruck'])
-def test_halves_of_an_all_reduce_make_a_whole(algorithm):
+def test_reduce_scatter_and_all_gather_compose_to_an_all_reduce(algorithm):
     values = np.random.default_rng(0).normal(size=(7, 21))
     ranks = Ranks(7)
     scattered = apply(COLLECTIVES['reduce_scatter'](ranks, algorithm=algorithm), values)
@@ -193,12 +193,12 @@ def test_halves_of_an_all_reduce_make_a_whole(algorithm):
         ('hierarchical', {'segments': 10**8}, 'Use fewer'),
     ],
 )
-def test_options_that_fit_nothing_are_refused(name, options, said):
+def test_invalid_options_are_rejected(name, options, said):
     with pytest.raises(ScheduleError, match=said):
         COLLECTIVES[name](Ranks(12), **options)
 
 
-def test_rings_among_the_leaders_of_very_many_boxes_are_refused_before_they_are_built():
+def test_rings_among_very_many_nodes_are_rejected_before_they_are_built():
     ranks = Ranks(65_536, groups=tuple(k // 8 for k in range(65_536)), nics=8)
     with pytest.raises(ScheduleError, match=r'hierarchical: .* 1,074,528,256 transfers .*65,536'):
         COLLECTIVES['hierarchical'](ranks)

@@ -31,7 +31,7 @@ def piece(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize('name', COLLECTIVES)
 @pytest.mark.parametrize('ranks', [1, 2, 5, 8])
-def test_pieces_together_are_the_schedule(piece, name, ranks):
+def test_pieces_concatenate_to_the_whole_schedule(piece, name, ranks):
     piece(7)
     whole = COLLECTIVES[name](Ranks(ranks))
     streamed = Streamed.of(COLLECTIVES[name], Ranks(ranks))

@@ -63,13 +63,13 @@ FACTS = {
 }
 
 
-def test_every_all_reduce_stands_in_the_table():
+def test_every_all_reduce_is_in_the_table_of_closed_forms():
     assert set(FACTS) == set(FIXED_ALL_REDUCES)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', FIXED_ALL_REDUCES)
-def test_predictions_are_the_table_of_facts(name):
+def test_predictions_match_the_table_of_closed_forms(name):
     for m in [*range(2, 34), 100]:
         seconds, total = FACTS[name](m, 1e6, ALPHA, BETA)
         predicted = COLLECTIVES.entry(name).properties.predict(Ranks(m), 1e6, ALPHA, BETA)
@@ -79,7 +79,7 @@ def test_predictions_are_the_table_of_facts(name):
 
 
 @pytest.mark.parametrize('name', FIXED_ALL_REDUCES)
-def test_the_most_loaded_rank_of_the_table(name):
+def test_the_most_loaded_rank_matches_its_closed_form(name):
     m, n = 16, 1e6
     most = {
         'all_to_all': (m - 1) * n,
@@ -137,7 +137,7 @@ def test_reductions_lengthen_the_critical_path(name, m, star_time):
 
 @given(st.integers(2, 300), st.floats(1e3, 1e9))
 @settings(deadline=None, max_examples=40)
-def test_nothing_beats_the_lower_bounds(m, n):
+def test_no_schedule_beats_the_lower_bounds(m, n):
     for name in set(FIXED_ALL_REDUCES) - {'double_binary_tree', 'hierarchical'}:
         seconds = COLLECTIVES.entry(name).properties.predict(Ranks(m), n, ALPHA, BETA).seconds
         assert seconds >= 2 * (m - 1) / m * n * BETA * (1 - EXACT)

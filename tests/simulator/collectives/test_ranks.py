@@ -15,7 +15,7 @@ from simulator.diagnostics.errors import ScheduleError
         ({'count': 3, 'order': (0, 1, 1)}, r'each rank from 0 to 2 exactly once'),
     ],
 )
-def test_what_does_not_fit_is_refused(given, said):
+def test_invalid_ranks_are_rejected(given, said):
     with pytest.raises(ScheduleError, match=said):
         Ranks(**given)
 

@@ -49,12 +49,12 @@ def test_columns_become_small_integers():
         ({'ranks': 0}, r'`ranks` .* found 0 and'),
     ],
 )
-def test_columns_that_describe_no_transfers_are_refused(changed, said):
+def test_columns_that_describe_no_transfers_are_rejected(changed, said):
     with pytest.raises(ScheduleError, match=said):
         Schedule(**columns(**changed))
 
 
-def test_bounds_know_steps_without_transfers():
+def test_bounds_include_steps_without_transfers():
     schedule = Schedule(**columns(step=[1, 3]))
     assert schedule.bounds().tolist() == [0, 0, 1, 1, 2]
 
@@ -74,7 +74,7 @@ def test_a_stream_holds_the_rows_of_the_schedule(name, count):
         np.testing.assert_array_equal(np.concatenate([[], *rows[column]]), getattr(whole, column))
 
 
-def test_a_schedule_too_large_is_refused_before_it_is_built():
+def test_a_schedule_too_large_is_rejected_before_it_is_built():
     with pytest.raises(ScheduleError, match='19,999,800,000 transfers over 100,000 ranks'):
         ring(Ranks(100_000))
 
@@ -94,6 +94,6 @@ def test_real_chunks_are_equal(total, chunks):
 
 
 @pytest.mark.parametrize(('total', 'whole'), [(-1, False), (2.5, True)])
-def test_no_chunks_of_what_is_no_size(total, whole):
+def test_chunk_sizes_reject_an_invalid_total(total, whole):
     with pytest.raises(ScheduleError, match='total'):
         chunk_sizes(total, 2, whole=whole)

@@ -12,7 +12,7 @@ from simulator.recording.options import NOTHING
 from simulator.registry import TOPOLOGIES
 
 
-def test_where_sizes_depend_on_what_all_bring_nothing_is_sent_before(tmp_path):
+def test_a_collective_with_data_dependent_sizes_waits_for_all_ranks(tmp_path):
     graph, ones, left = TOPOLOGIES['star'](workers=3), np.ones(3), {}
     network = Network.of(graph, hosts=3, bandwidth=1e6, latency=0.0)
     with Recorder(tmp_path, NOTHING) as recorder:

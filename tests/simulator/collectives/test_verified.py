@@ -45,7 +45,7 @@ def test_a_ring_with_a_reduction_turned_into_a_copy_or_back_is_broken(m, data):
         verify(replace(whole, reduce=reduce))
 
 
-def test_what_is_missing_is_named():
+def test_a_missing_contribution_is_named():
     gathered = schedule(3, 2, (0, 1, 0, 0, 2, True), (0, 2, 0, 0, 1, True))
     message = r'rank 0, chunk 1: Expected .* ranks 0, 1, 2, found contributions from ranks 0, 1\.'
     with pytest.raises(ScheduleError, match=message):
@@ -65,7 +65,7 @@ def test_a_double_reduction_within_one_step_is_caught():
         verify(twice, 'reduce')
 
 
-def test_two_arrivals_of_which_one_overwrites_are_refused():
+def test_two_arrivals_of_which_one_overwrites_are_rejected():
     race = schedule(3, 1, (0, 1, 0, 0, 1, True), (0, 2, 0, 0, 1, False))
     with pytest.raises(ScheduleError, match='Step 0 overwrites'):
         verify(race, 'reduce')
@@ -79,7 +79,7 @@ def test_sends_read_what_was_held_before_the_step():
         verify(chain, 'reduce')
 
 
-def test_schedules_of_inputs_send_the_own_part_whatever_was_added():
+def test_a_schedule_of_inputs_sends_the_original_contribution():
     rows = [(0, 1, 0, 0, 1, True), (0, 0, 1, 0, 1, True), (0, 2, 1, 0, 1, True)]
     more = [(1, 1, 2, 0, 1, True), (1, 0, 2, 0, 1, True), (1, 2, 0, 0, 1, True)]
     verify(schedule(3, 1, *rows, *more, inputs=True))
@@ -87,7 +87,7 @@ def test_schedules_of_inputs_send_the_own_part_whatever_was_added():
         verify(schedule(3, 1, *rows, *more))
 
 
-def test_each_postcondition_is_its_own():
+def test_each_postcondition_is_checked_separately():
     spread = schedule(2, 2, (0, 1, 0, 0, 2, False))
     verify(spread, 'broadcast', root=1)
     with pytest.raises(ScheduleError, match='broadcast: rank 0, chunk 0'):
@@ -105,7 +105,7 @@ def test_each_postcondition_is_its_own():
         verify(scattered, 'all_gather')
 
 
-def test_chunks_that_belong_to_nobody_in_particular_are_refused():
+def test_chunks_without_an_owner_are_rejected():
     with pytest.raises(ScheduleError, match=r'the number of ranks, found 2 chunks and 3 ranks\.'):
         verify(schedule(3, 2), 'reduce_scatter')
 
@@ -120,6 +120,6 @@ def test_blocks_of_chunks_change_nothing(m, monkeypatch):
         verify(broken)
 
 
-def test_many_ranks_are_named_in_short():
+def test_long_rank_lists_are_abbreviated():
     with pytest.raises(ScheduleError, match=r'9, 10, 11, \.\.\. \(99 in total\)\.'):
         verify(without(master_worker(Ranks(100)), 98))

@@ -15,7 +15,7 @@ def numbers(draw):
 
 @few
 @given(numbers())
-def test_what_is_packed_comes_back(case):
+def test_packed_values_round_trip(case):
     choices, values = case
     data = pack(np.array(values, np.int64), choices)
     assert len(data) == packed_bytes(len(values), choices)
@@ -24,7 +24,7 @@ def test_what_is_packed_comes_back(case):
 
 @few
 @given(st.lists(st.integers(0, 2), max_size=40))
-def test_five_of_three_choices_share_a_byte(values):
+def test_five_ternary_values_share_a_byte(values):
     data = pack(np.array(values, np.int64), 3)
     assert len(data) == -(-len(values) // 5)
     digits = [byte // 3**k % 3 for byte in data for k in range(5)]
@@ -33,6 +33,6 @@ def test_five_of_three_choices_share_a_byte(values):
 
 @few
 @given(st.integers(1, 2**40))
-def test_as_many_bits_as_it_takes(choices):
+def test_bit_width_is_the_minimum_needed(choices):
     assert choices <= 2 ** width(choices)
     assert choices == 1 or choices > 2 ** (width(choices) - 1)

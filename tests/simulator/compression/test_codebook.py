@@ -16,7 +16,7 @@ def sent(compressor, vector):
 
 @few
 @given(VECTORS)
-def test_float4_sends_the_nearest_power_of_two_of_the_largest(vector):
+def test_float4_rounds_to_a_power_of_two_times_the_largest_value(vector):
     most = np.abs(vector).max()
     possible = np.float32([0, *most * 2.0 ** np.arange(-6, 1)])
     nearest = np.abs(np.abs(vector)[:, None] - possible).min(axis=1)

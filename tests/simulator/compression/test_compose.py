@@ -35,11 +35,11 @@ def error_messages(*choices):
     ]
 
 
-def test_none_is_identity():
+def test_an_empty_list_of_stages_is_identity():
     assert compose_stages([]).size(10) == compose_stages(read('identity')).size(10) == 40
 
 
-def test_each_stage_acts_on_what_the_one_before_sends():
+def test_each_stage_acts_on_the_output_of_the_previous_one():
     vector = np.float32([0.1, 1 / 3, 9, -5])
     compressor = compose_stages(read({'top_k': {'count': 3}}, 'float16', 'error_feedback'))
     packet, state = compressor.apply(vector, compressor.init(4), np.random.default_rng(0))
@@ -48,7 +48,7 @@ def test_each_stage_acts_on_what_the_one_before_sends():
     np.testing.assert_array_equal(state.residual, vector - packet.vector)
 
 
-def test_promises_are_made_together():
+def test_stages_combine_their_guarantees():
     both = compose_stages(
         read({'random_k': {'fraction': 0.5}}, {'qsgd': {'levels': 1, 'chunk': 4}})
     )
@@ -91,7 +91,7 @@ def test_costs_add_up():
         ),
     ],
 )
-def test_what_does_not_go_together_is_told_at_its_place(choices, place, words):
+def test_incompatible_stages_are_reported_at_their_position(choices, place, words):
     assert any(
         f'compression[{place}]: ' in message and words in message
         for message in error_messages(*choices)
@@ -100,7 +100,7 @@ def test_what_does_not_go_together_is_told_at_its_place(choices, place, words):
         compose_stages(read(*choices))
 
 
-def test_a_share_and_a_count_contradict_each_other():
+def test_fraction_and_count_together_are_rejected():
     [text] = error_messages({'top_k': {'fraction': 0.1, 'count': 3}})
     assert text == (
         'compression[0].top_k: `fraction` and `k` are mutually exclusive, found fraction=0.1 '
@@ -108,12 +108,12 @@ def test_a_share_and_a_count_contradict_each_other():
     )
 
 
-def test_a_misspelt_name_is_told_at_its_place():
+def test_a_misspelled_name_is_reported_at_its_position():
     [text] = error_messages('top_k', 'flaot16')
     assert text.startswith("compression[1]: Unknown compressor 'flaot16'. Did you mean 'float16'?")
 
 
-def test_a_list_can_be_written_and_read_again():
+def test_a_list_of_stages_round_trips():
     options = Options.model_validate({'compression': [{'top_k': {'fraction': 0.1}}, 'float16']})
     plain = options.model_dump()
     assert plain == {'compression': [{'top_k': {'fraction': 0.1}}, 'float16']}
@@ -126,7 +126,7 @@ def test_low_rank_needs_shapes():
         compose_stages(read('low_rank'))
 
 
-def test_entries_of_plug_ins_are_codes_unless_they_say_otherwise():
+def test_a_plug_in_stage_without_a_wire_format_cannot_follow_another():
     def doubled():
         """Send everything twice."""
 

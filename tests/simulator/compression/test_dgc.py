@@ -17,7 +17,7 @@ def gradients():
     return np.random.default_rng(0).standard_normal((40, 20)).astype(np.float32)
 
 
-def test_it_is_the_algorithm_of_its_paper(gradients):
+def test_dgc_matches_the_algorithm_of_its_paper(gradients):
     packets, _ = walk(dgc(4, share=0.1, momentum=0.9, clip=6.0), gradients)
     u = v = np.zeros(20)
     for gradient, packet in zip(gradients, packets, strict=True):
@@ -35,14 +35,14 @@ def test_without_momentum_nothing_is_lost(gradients):
     np.testing.assert_allclose(total, gradients.sum(axis=0), atol=1e-4)
 
 
-def test_all_sent_is_plain_momentum(gradients):
+def test_dgc_that_sends_everything_is_plain_momentum(gradients):
     # factor masking forgets the momentum of what is sent, so none is left here
     packets, state = walk(dgc(1, share=1.0), gradients)
     assert all((p.vector == g).all() for p, g in zip(packets, gradients, strict=True))
     assert not state.momentum.any()
 
 
-def test_the_share_falls_in_four_stages():
+def test_the_warmup_fraction_falls_in_four_stages():
     compressor, gradients = dgc(1, share=0.001, warm_up=8), np.ones((10, 1024), np.float32)
     packets, _ = walk(compressor, gradients)
     kept = [len(packet.indices) for packet in packets]
@@ -50,6 +50,6 @@ def test_the_share_falls_in_four_stages():
     assert kept == [compressor.kept(1024, step) for step in range(10)]
 
 
-def test_a_warm_up_never_goes_below_the_share():
+def test_the_warmup_never_goes_below_the_final_fraction():
     compressor = dgc(1, share=0.1, warm_up=4)
     assert [compressor.kept(1000, step) for step in range(5)] == [250, 100, 100, 100, 100]

@@ -9,7 +9,7 @@ from simulator.compression.quantizers import omega, omega_bits, qsgd, read_omega
 
 
 @given(st.lists(st.integers(1, 10**9), min_size=1, max_size=8))
-def test_codes_one_after_the_other_are_told_apart(numbers):
+def test_concatenated_codes_decode_unambiguously(numbers):
     codes = [omega(number) for number in numbers]
     assert [len(code) for code in codes] == omega_bits(np.array(numbers)).tolist()
     bits = iter([int(bit) for bit in chain(*codes)])

@@ -59,7 +59,7 @@ def by_encoding(schedule, packets):
 @pytest.mark.parametrize(
     ('m', 'd', 'share'), [(2, 9, 0.3), (5, 40, 0.1), (8, 64, 0.5), (6, 3, 0.5)]
 )
-def test_merging_sends_what_encoding_what_is_held_gives(name, m, d, share):
+def test_merging_sends_the_encoded_size_of_the_partial_sums(name, m, d, share):
     schedule = COLLECTIVES[name](Ranks(m))
     packets = packets_of(drawn(m, d), {'top_k': {'share': share}}, 'float16')
     sizes, vectors = by_encoding(schedule, packets)
@@ -103,7 +103,7 @@ def test_sending_all_to_all_is_gathering_too(name):
     np.testing.assert_allclose(result.vectors[3], sum(packet.vector for packet in packets))
 
 
-def test_the_same_entries_everywhere_do_not_grow_on_the_way():
+def test_packets_with_equal_indices_do_not_grow_when_merged():
     vectors = np.zeros((8, 800), np.float32)
     vectors[:, ::100] = 1
     result = merge_packets(ring(Ranks(8)), packets_of(vectors, {'top_k': {'count': 8}}))
@@ -112,7 +112,7 @@ def test_the_same_entries_everywhere_do_not_grow_on_the_way():
 
 
 @pytest.mark.parametrize(('code', 'itemsize'), [('identity', 4), ('float16', 2), ('bfloat16', 2)])
-def test_dense_floats_are_added_on_the_way_without_headers(code, itemsize):
+def test_dense_floats_are_summed_in_transit_without_headers(code, itemsize):
     vectors = np.random.default_rng(0).standard_normal((6, 50)).astype(np.float32)
     packets = packets_of(vectors, code)
     result = merge_packets(ring(Ranks(6)), packets)
@@ -130,7 +130,7 @@ def test_identity_is_the_plain_all_reduce_bit_by_bit():
         assert result.vectors.tobytes() == apply(schedule, vectors).tobytes()
 
 
-def test_sums_of_halves_overflow_and_are_counted():
+def test_float16_sums_overflow_and_are_counted():
     vectors = np.full((4, 8), 30_000, np.float32)
     with counted_overflows() as overflows:
         result = merge_packets(ring(Ranks(4)), packets_of(vectors, 'float16'))
@@ -138,7 +138,7 @@ def test_sums_of_halves_overflow_and_are_counted():
     assert overflows == {'float16': 8}  # where the third vector is added to two; inf stays inf
 
 
-def test_inf_and_nan_arrive():
+def test_inf_and_nan_propagate():
     vectors = drawn(4, 20)
     vectors[2, 7], vectors[1, 3] = np.nan, np.inf
     result = merge_packets(ring(Ranks(4)), packets_of(vectors, {'top_k': {'count': 5}}))
@@ -146,7 +146,7 @@ def test_inf_and_nan_arrive():
     assert np.isinf(result.vectors[:, 3]).all()
 
 
-def test_what_can_not_be_added_on_the_way_is_refused():
+def test_packets_that_cannot_be_summed_in_transit_are_rejected():
     with pytest.raises(CompressionError, match='Only floating-point packets'):
         merge_packets(ring(Ranks(3)), packets_of(drawn(3, 9), 'sign'))
     mixed = packets_of(drawn(2, 9), 'identity') + packets_of(drawn(1, 9), 'float16')
@@ -154,7 +154,7 @@ def test_what_can_not_be_added_on_the_way_is_refused():
         merge_packets(ring(Ranks(3)), mixed)
 
 
-def test_wrong_numbers_and_schedules_are_refused():
+def test_wrong_numbers_and_schedules_are_rejected():
     packets = packets_of(drawn(3, 9), 'sign')
     with pytest.raises(CompressionError, match='3 packets for 4 ranks'):
         gather_packets(all_gather(Ranks(4)), packets)
@@ -162,7 +162,7 @@ def test_wrong_numbers_and_schedules_are_refused():
         gather_packets(ring(Ranks(3)), packets)
 
 
-def test_plain_columns_will_do():
+def test_merging_accepts_plain_schedule_columns():
     pair = np.array([0, 1])
     columns = SimpleNamespace(
         ranks=2, chunks=1, inputs=False, step=np.zeros(2, int), source=pair, target=pair[::-1],

@@ -30,7 +30,7 @@ def walk(compressor, vectors):
 
 @settings(max_examples=20)
 @given(st.sampled_from(list(INNER)), st.integers(0, 10**6), st.integers(1, 12))
-def test_what_was_sent_and_the_residual_are_all_there_was(name, seed, steps):
+def test_sent_values_and_the_residual_sum_to_the_inputs(name, seed, steps):
     vectors = np.random.default_rng(seed).standard_normal((steps, 12)).astype(np.float32)
     *_, (sent, state) = walk(error_feedback(INNER[name]()), vectors)
     total = vectors.sum(axis=0, dtype=float)
@@ -47,7 +47,7 @@ def test_the_residual_stays_within_its_bound(count):
         assert residual <= 4 * (1 - delta) / delta**2 * most
 
 
-def test_it_finds_the_way_where_signs_alone_do_not():
+def test_error_feedback_converges_where_sign_compression_does_not():
     # the mean of these gradients leads down, the mean of their signs leads up
     gradients = np.tile(np.float32([[4, 1], [-1, 1], [-1, 1]]), (50, 1))
     *_, (fed_back, _) = walk(error_feedback(sign()), gradients)
@@ -57,7 +57,7 @@ def test_it_finds_the_way_where_signs_alone_do_not():
     assert np.abs(alone.mean(axis=0) - gradients.mean(axis=0)).max() > 0.3
 
 
-def test_what_is_not_finite_is_not_remembered():
+def test_non_finite_values_stay_out_of_the_residual():
     vectors = np.float32([[1, np.nan, 3], [1, 1, 1], [0, 0, 0]])
     (_, first), (_, second), (sent, third) = walk(error_feedback(top_k(count=1)), vectors)
     assert first.residual.tolist() == [1, 0, 3]

@@ -24,7 +24,7 @@ def test_identity_changes_no_bit(vector):
     assert packet.vector.tobytes() == encode(packet) == vector.tobytes()
 
 
-def test_all_halves_survive():
+def test_all_16_bit_values_round_trip():
     bits = np.arange(2**16, dtype=np.uint16)
     for form in (Floats('float16'), Floats('bfloat16')):
         values = form.vector(bits, len(bits))
@@ -34,7 +34,7 @@ def test_all_halves_survive():
 
 @few
 @given(st.floats(width=32, allow_nan=False, allow_infinity=False))
-def test_bfloat16_is_the_nearest_there_is_even_among_equals(value):
+def test_bfloat16_rounds_to_nearest_with_ties_to_even(value):
     exact = np.float32(value)
     above = (exact.view(np.uint32) >> 16).astype(np.uint16)
     around = [int(above), int(above) + 1]
@@ -47,7 +47,7 @@ def test_bfloat16_is_the_nearest_there_is_even_among_equals(value):
 
 @few
 @given(st.floats(-65504, 65504, width=32))
-def test_float16_is_numpy_s(value):
+def test_float16_matches_numpy(value):
     assert sent(float16(), [value]).vector[0] == np.float16(value)
 
 
@@ -60,7 +60,7 @@ def test_beyond_the_range_numbers_overflow_and_are_counted(make, most):
     assert overflows == {make.__name__: 2}
 
 
-def test_the_nan_that_rounding_would_turn_into_zero():
+def test_bfloat16_keeps_a_nan_that_rounding_would_turn_into_zero():
     nan = np.array([0x7FFFFFFF, 0xFFFFFFFF, 0x7F800001], np.uint32).view(np.float32)
     packet = sent(bfloat16(), nan)
     assert np.isnan(packet.vector).all()

@@ -34,7 +34,7 @@ def test_int8_is_within_half_a_step_of_each_chunk(vector, chunk):
 
 @few
 @given(VECTORS, st.integers(1, 300), st.integers(0, 5))
-def test_qsgd_is_one_of_the_two_levels_around(vector, levels, seed):
+def test_qsgd_rounds_to_one_of_the_two_adjacent_levels(vector, levels, seed):
     step = np.sqrt(squares(vector)) / levels
     decoded = sent(qsgd(levels=levels, chunk='whole'), vector, seed)
     assert (np.abs(decoded - vector) <= step * 1.0001).all()
@@ -44,7 +44,7 @@ def test_qsgd_is_one_of_the_two_levels_around(vector, levels, seed):
 
 @few
 @given(VECTORS, st.integers(0, 5))
-def test_terngrad_says_nothing_the_largest_or_its_opposite(vector, seed):
+def test_terngrad_sends_zero_or_plus_or_minus_the_maximum(vector, seed):
     most = np.abs(vector).max()
     decoded = sent(terngrad(), vector, seed)
     assert set(np.abs(decoded).tolist()) <= {0.0, float(most)}
@@ -55,7 +55,7 @@ def test_terngrad_says_nothing_the_largest_or_its_opposite(vector, seed):
 @pytest.mark.slow
 @few
 @given(VECTORS)
-def test_sign_is_off_by_what_its_paper_says(vector):
+def test_the_error_of_sign_matches_its_paper(vector):
     error = squares(sent(sign(), vector) - vector.astype(float))
     norm1 = np.abs(vector.astype(float)).sum()
     assert error == pytest.approx(squares(vector) - norm1**2 / len(vector), rel=1e-4, abs=1e-6)
@@ -75,7 +75,7 @@ def test_terngrad_clips_at_deviations_of_the_chunk():
     assert np.abs(padded[:99]).max() == pytest.approx(vector[:99].std())
 
 
-def test_what_is_not_finite_stays_in_its_chunk():
+def test_non_finite_values_stay_in_their_chunk():
     vector = np.float32([1, np.nan, 2, 3, np.inf, 5])
     for compressor in (int8(chunk=2), qsgd(chunk=2), terngrad(chunk=2), sign(chunk=2)):
         lost = np.isnan(sent(compressor, vector))
@@ -87,7 +87,7 @@ def test_norms_do_not_overflow():
     np.testing.assert_allclose(sent(qsgd(levels=2), vector), vector)
 
 
-def test_a_vector_longer_than_a_block_is_as_good():
+def test_a_vector_longer_than_a_block_is_equally_accurate():
     vector = np.random.default_rng(0).standard_normal(200_001).astype(np.float32)
     for compressor in (int8(chunk='whole'), int8(chunk=100_000), int8(chunk=3)):
         assert np.abs(sent(compressor, vector) - vector).max() <= np.abs(vector).max() / 253

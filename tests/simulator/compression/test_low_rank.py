@@ -18,7 +18,7 @@ def matrix():
 
 
 @pytest.mark.parametrize('rank', [1, 2, 4])
-def test_a_matrix_of_that_rank_is_exact(rank):
+def test_a_matrix_of_the_given_rank_is_exact(rank):
     rng = np.random.default_rng(rank)
     exact = (rng.standard_normal((12, rank)) @ rng.standard_normal((rank, 9))).ravel()
     [packet] = packets(low_rank([(12, 9)], rank=rank), [exact])
@@ -26,7 +26,7 @@ def test_a_matrix_of_that_rank_is_exact(rank):
     assert packet.bytes == 4 * rank * (12 + 9) == len(encode(packet))
 
 
-def test_asked_again_and_again_it_finds_the_best_approximation(matrix):
+def test_repeated_compression_converges_to_the_best_approximation(matrix):
     *_, last = packets(low_rank([(12, 9)], rank=2), [matrix.ravel()] * 200)
     u, s, vt = np.linalg.svd(matrix)
     np.testing.assert_allclose(
@@ -34,7 +34,7 @@ def test_asked_again_and_again_it_finds_the_best_approximation(matrix):
     )
 
 
-def test_what_is_left_out_is_orthogonal_to_what_is_sent(matrix):
+def test_the_residual_is_orthogonal_to_the_approximation(matrix):
     [packet] = packets(low_rank([(12, 9)], rank=2), [matrix.ravel()])
     left_out = matrix.ravel() - packet.vector
     assert left_out @ packet.vector == pytest.approx(0, abs=1e-4)
@@ -48,7 +48,7 @@ def test_biases_and_small_arrays_are_sent_as_they_are():
     assert packet.bytes == compressor.size(76) == 4 * (2 * 16 + 8 + 4)
 
 
-def test_factors_of_many_senders_add_up_in_two_phases(matrix):
+def test_factors_of_many_senders_are_summed_in_two_phases(matrix):
     compressor = low_rank([(12, 9), (9,)], rank=2)
     rng = np.random.default_rng(1)
     vectors = rng.standard_normal((4, 117)).astype(np.float32)
@@ -61,18 +61,18 @@ def test_factors_of_many_senders_add_up_in_two_phases(matrix):
     assert compressor.form.phases == (12 * 2 + 9, 9 * 2)
 
 
-def test_kernels_are_cut_where_their_sides_are_most_alike():
+def test_kernels_are_reshaped_to_the_most_nearly_square_matrix():
     form = low_rank([(64, 32, 3, 3), (5, 5, 16, 32)]).form
     assert [(piece.rows, piece.columns) for piece in form.pieces] == [(64, 288), (400, 32)]
 
 
-def test_a_zero_matrix_does_not_stop_it(matrix):
+def test_low_rank_handles_a_zero_matrix(matrix):
     zero, after, later = packets(low_rank([(12, 9)]), [np.zeros(108), *[matrix.ravel()] * 2])
     assert not zero.vector.any()
     assert 0 < np.linalg.norm(after.vector) < np.linalg.norm(later.vector)
 
 
-def test_only_the_matrix_concerned_is_lost_and_only_once(matrix):
+def test_a_non_finite_value_affects_one_matrix_for_one_step(matrix):
     broken = np.r_[matrix.ravel(), matrix.ravel()]
     broken[3] = np.inf
     first, second = packets(low_rank([(12, 9)] * 2), [broken, np.tile(matrix.ravel(), 2)])
@@ -81,6 +81,6 @@ def test_only_the_matrix_concerned_is_lost_and_only_once(matrix):
     assert np.isfinite(second.vector).all()
 
 
-def test_a_part_of_a_model_is_refused():
+def test_a_part_of_a_model_is_rejected():
     with pytest.raises(CompressionError, match='vector with all 108 model parameters, found 54'):
         low_rank([(12, 9)]).init(54)

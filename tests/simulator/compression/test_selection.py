@@ -26,7 +26,7 @@ def reference(vector, count):
 
 @few
 @given(VECTORS, st.data())
-def test_the_largest_are_those_of_a_sort(vector, data):
+def test_largest_matches_a_sort(vector, data):
     count = data.draw(st.integers(1, len(vector)))
     np.testing.assert_array_equal(largest(vector, count), reference(vector, count))
     for row in largest_of_each(np.stack([vector, vector[::-1]]), count)[:1]:
@@ -52,7 +52,7 @@ RISING = np.arange(LONG, dtype=np.float32)
     ],
     ids=['normal', 'equal', 'rising', 'falling', 'unseen', 'seen', 'nan'],
 )
-def test_long_vectors_too_whatever_a_sample_shows(vector, count):
+def test_largest_matches_a_sort_on_long_vectors_with_misleading_samples(vector, count):
     np.testing.assert_array_equal(largest(vector, count), reference(vector, count))
 
 
@@ -69,7 +69,7 @@ def test_top_k_is_the_best_choice_of_k(vector, data):
 
 @few
 @given(st.integers(1, 200), st.floats(0.001, 1))
-def test_a_share_is_of_all_entries_and_at_least_one(d, share):
+def test_a_fraction_counts_all_entries_and_keeps_at_least_one(d, share):
     packet, _ = top_k(share=share).apply(np.ones(d, np.float32), (), np.random.default_rng(0))
     assert abs(len(packet.indices) - share * d) <= max(0.5, 1 - share * d) + 1e-9
 
@@ -84,7 +84,7 @@ def test_random_entries_are_equally_likely_and_scaled():
         np.testing.assert_allclose(packet.vector[packet.indices], vector[packet.indices] * 10 / 3)
 
 
-def test_threshold_sends_what_reaches_it():
+def test_threshold_sends_entries_that_reach_it():
     vector = np.float32([0.5, -0.5, 0.49, np.nan, -np.inf, 0])
     packet, _ = threshold(value=0.5).apply(vector, (), np.random.default_rng(0))
     assert packet.indices.tolist() == [0, 1, 3, 4]

@@ -16,7 +16,7 @@ def entries(draw):
 
 
 @given(entries(), st.sampled_from(FORMS))
-def test_the_shortest_layout_is_taken_and_can_be_read(case, form):
+def test_the_shortest_layout_is_chosen_and_decodes(case, form):
     d, indices, values = case
     content = Scattered(indices, form.numbers.content(values))
     data, item, kept = form.encode(content, d), form.numbers.itemsize, len(indices)
@@ -29,7 +29,7 @@ def test_the_shortest_layout_is_taken_and_can_be_read(case, form):
         assert decoded.indices.tolist() == indices.tolist()
 
 
-def test_what_was_sent_whole_stays_whole():
+def test_a_dense_encoding_stays_dense_when_encoded_again():
     form = Sparse()
     data = form.encode(Scattered(np.arange(99), np.ones(99, np.float32)), 100)
     again = form.encode(form.decode(data, 100), 100)

@@ -39,7 +39,7 @@ def random_execution(seed, **world):
 @pytest.mark.parametrize('scheduler', sorted(SCHEDULERS))
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds)
-def test_without_contention_it_is_list_scheduling(scheduler, seed):
+def test_execution_without_contention_is_list_scheduling(scheduler, seed):
     problem, executor, execution = random_execution(seed, scheduler=scheduler)
     urgency = executor.scheduler(problem, execution.placement)
     wanted = replayed(problem, execution.placement, urgency)
@@ -50,7 +50,7 @@ def test_without_contention_it_is_list_scheduling(scheduler, seed):
 @pytest.mark.parametrize('sharing', ['none', 'fifo', 'fair'])
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds, scheduler=st.sampled_from(sorted(SCHEDULERS)))
-def test_what_holds_of_any(sharing, seed, scheduler):
+def test_any_execution_satisfies_the_invariants(sharing, seed, scheduler):
     problem, executor, execution = random_execution(seed, sharing=sharing, scheduler=scheduler)
     graph, place = problem.graph, execution.placement
     least = bounds(problem)
@@ -90,7 +90,7 @@ def test_the_critical_path_fills_the_makespan(seed, sharing):
         assert other.start == pytest.approx(one.end, abs=1e-9)
 
 
-def test_critical_path_on_one_device_is_all_that_it_does():
+def test_the_critical_path_on_one_device_includes_every_operation():
     rng = np.random.default_rng(3)
     graph = random_graph(rng, 12)
     _, executor = make_world(rng, graph, 1)
@@ -113,7 +113,7 @@ def run(graph, platform, placement, scheduler='fifo'):
     return executor.run(np.array(placement))
 
 
-def test_a_small_one_step_by_step(pair):
+def test_a_small_execution_matches_its_expected_timeline(pair):
     # a (2 s) feeds b and c on the other device, and d at home; 20 bytes take 1 + 2 s, once
     fork = OperationGraph(
         ('a', 'b', 'c', 'd'),
@@ -158,7 +158,7 @@ def test_activations_are_kept_until_their_backward(pair):
     assert run(step, pair, [0, 0, 0, 0]).peak[0] == 111.0
 
 
-def test_an_execution_over_memory_is_refused():
+def test_an_execution_that_exceeds_memory_is_rejected():
     apart = 1.0 - np.eye(2)
     small = Platform(np.arange(2), np.ones(2), np.full(2, 30.0), ('', ''), apart, 0.1 * apart)
     chain = OperationGraph(('a', 'b'), 1.0, 0.0, 20.0, [0], [1])

@@ -36,7 +36,7 @@ def graph(names='abc', flops=1.0, parameters=0.0, outputs=0.0, edges=(), **words
         ({'kinds': ['cpu']}, r'`kinds` must have one entry per operation \(3\), found 1'),
     ],
 )
-def test_graphs_that_make_no_sense_are_refused(given, message):
+def test_invalid_graphs_are_rejected(given, message):
     with pytest.raises(PlacementError, match=message):
         graph(**given)
 
@@ -47,7 +47,7 @@ def test_an_edge_counts_once():
 
 @settings(max_examples=30, deadline=None)
 @given(seed=seeds, count=st.integers(1, 30))
-def test_order_and_circles_are_those_of_networkx(seed, count):
+def test_order_and_cycles_match_networkx(seed, count):
     rng = np.random.default_rng(seed)
     edges = rng.integers(count, size=(int(rng.integers(count + 1)), 2)).tolist()
     wanted = nx.DiGraph(edges)
@@ -92,14 +92,14 @@ def platform(memory=np.inf, kinds=('cpu', 'gpu')):
         ),
     ],
 )
-def test_operations_that_no_device_can_hold_are_refused(given, place, message):
+def test_operations_that_no_device_can_hold_are_rejected(given, place, message):
     with pytest.raises(PlacementError, match=message):
         Problem(graph(**given), platform(**place))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', GENERATED)
-def test_generators_keep_their_promises(name):
+def test_graph_generators_meet_their_contract(name):
     first, same, other = (OPERATION_GRAPHS[name](np.random.default_rng(seed)) for seed in (1, 1, 2))
     assert first.names == same.names
     np.testing.assert_array_equal(first.flops, same.flops)
@@ -134,7 +134,7 @@ def test_layers_have_their_width_and_density():
     assert made.edges / (29 * 40 * 40) == pytest.approx(0.2 + 0.8 / 40, rel=0.05)
 
 
-def test_kinds_and_colocation_by_share():
+def test_kinds_and_colocation_follow_their_fractions():
     made = OPERATION_GRAPHS['layered'](
         np.random.default_rng(0), width=50, colocated=0.3, kinds={'gpu': 0.25}
     )
@@ -199,7 +199,7 @@ NODE = '"nodes": [{"id": "conv"}, {"id": "b"}]'
         ),
     ],
 )
-def test_json_files_that_make_no_sense_are_refused(tmp_path, content, message):
+def test_invalid_json_files_are_rejected(tmp_path, content, message):
     path = tmp_path / 'graph.json'
     path.write_text(content)
     with pytest.raises(PlacementError, match=message) as caught:
@@ -222,7 +222,7 @@ def test_json_files_that_make_no_sense_are_refused(tmp_path, content, message):
         ('id\na\nb\n', 'source,target\na,b\nb,a\n', r'edges.csv: Operation .* dependency cycle'),
     ],
 )
-def test_csv_files_that_make_no_sense_are_refused(tmp_path, operations, edges, message):
+def test_invalid_csv_files_are_rejected(tmp_path, operations, edges, message):
     paths = {name: tmp_path / f'{name}.csv' for name in ('operations', 'edges')}
     for name, text in (('operations', operations), ('edges', edges)):
         paths[name].write_text(text)
@@ -230,6 +230,6 @@ def test_csv_files_that_make_no_sense_are_refused(tmp_path, operations, edges, m
         OPERATION_GRAPHS['csv'](None, **{name: str(path) for name, path in paths.items()})
 
 
-def test_a_file_that_is_not_there_is_refused():
+def test_a_missing_file_is_rejected():
     with pytest.raises(PlacementError, match=r'nowhere\.json: No such file'):
         OPERATION_GRAPHS['json'](None, path='nowhere.json')

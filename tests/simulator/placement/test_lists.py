@@ -14,7 +14,7 @@ def pair(*speed):
     return Platform(np.arange(2), np.array(speed), np.full(2, np.inf), ('', ''), apart, 0.1 * apart)
 
 
-def test_a_rank_is_the_longest_way_at_mean_costs():
+def test_rank_is_the_longest_path_at_mean_costs():
     """On devices of 1 and 2 flop/s, 4 flop take 3 s; 10 bytes 2 s, or none on the same one."""
     chain = OperationGraph(['a', 'b'], [4.0, 8.0], 0.0, [10.0, 0.0], [0], [1])
     assert upward_rank(Problem(chain, pair(1.0, 2.0))) == pytest.approx([3 + 2 / 2 + 6, 6])

@@ -12,7 +12,7 @@ from simulator.placement.memory_bound import Ledger
 
 @given(seed=st.integers(0, 2**32 - 1))
 @settings(max_examples=30)
-def test_unit_by_unit_as_much_is_taken_as_of_all_at_once(seed):
+def test_incremental_memory_accounting_matches_the_total_demand(seed):
     rng = np.random.default_rng(seed)
     problem, _ = make_world(rng, random_graph(rng, 12), 3, memory=1e12)
     placement = rng.integers(3, size=12)
@@ -24,7 +24,7 @@ def test_unit_by_unit_as_much_is_taken_as_of_all_at_once(seed):
     assert ledger.used == pytest.approx(demand(problem.graph, placement, 3))
 
 
-def test_an_output_makes_room_for_one_that_is_taken_at_the_same_instant():
+def test_an_output_is_freed_before_one_allocated_at_the_same_instant():
     chain = OperationGraph(('a', 'b', 'c'), 1e9, 0.0, [10.0, 20.0, 30.0], [0, 1], [1, 2])
     _, executor = make_world(np.random.default_rng(0), chain, 1)
 

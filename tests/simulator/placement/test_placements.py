@@ -30,7 +30,7 @@ def place(name, problem, seed=0):
 @each
 @settings(max_examples=8, deadline=None)
 @given(seed=seeds)
-def test_it_keeps_to_kinds_groups_and_memory(name, seed):
+def test_a_placement_respects_kinds_groups_and_memory(name, seed):
     rng = np.random.default_rng(seed)
     graph = random_graph(rng, int(rng.integers(1, 30)), kinds=name != 'single', groups=True)
     problem, _ = make_world(rng, graph, int(rng.integers(2, 6)), memory=3e9)
@@ -45,7 +45,7 @@ def test_it_keeps_to_kinds_groups_and_memory(name, seed):
 @each
 @settings(max_examples=8, deadline=None)
 @given(seed=seeds)
-def test_in_tight_memory_it_fits_or_is_refused_by_name(name, seed):
+def test_a_placement_in_tight_memory_fits_or_is_rejected_by_name(name, seed):
     rng = np.random.default_rng(seed)
     graph = random_graph(rng, 12, edges=14)
     roomy, executor = make_world(rng, graph, 4)
@@ -63,7 +63,7 @@ def test_in_tight_memory_it_fits_or_is_refused_by_name(name, seed):
 
 @settings(max_examples=8, deadline=None)
 @given(seed=seeds)
-def test_none_beats_the_optimum(seed):
+def test_no_method_beats_the_optimum(seed):
     rng = np.random.default_rng(seed)
     kinds = bool(rng.integers(2))
     graph = random_graph(rng, int(rng.integers(2, 7)), kinds=kinds, groups=True)
@@ -73,7 +73,7 @@ def test_none_beats_the_optimum(seed):
         assert problem.seconds(place(name, problem, seed)) >= least, name
 
 
-def test_none_beats_the_best_of_all_placements_of_seven_operations():
+def test_no_method_beats_the_best_placement_of_seven_operations():
     rng = np.random.default_rng(4)
     graph = random_graph(rng, 7, edges=10)
     problem, executor = make_world(rng, graph, 3, scheduler='longest_remaining')
@@ -86,7 +86,7 @@ def test_none_beats_the_best_of_all_placements_of_seven_operations():
 
 @settings(max_examples=8, deadline=None)
 @given(seed=seeds)
-def test_what_is_found_by_trying_all_is_no_worse_than_any_other(seed):
+def test_exhaustive_search_is_no_worse_than_hash(seed):
     rng = np.random.default_rng(seed)
     graph = random_graph(rng, 5, kinds=True, groups=True)
     problem, _ = make_world(rng, graph, 3, memory=3e9)
@@ -96,7 +96,7 @@ def test_what_is_found_by_trying_all_is_no_worse_than_any_other(seed):
     assert problem.seconds(best) <= problem.seconds(other)
 
 
-def test_who_tries_all_does_not_begin_what_it_can_not_end():
+def test_exhaustive_search_rejects_a_search_space_that_is_too_large():
     rng = np.random.default_rng(0)
     problem, executor = make_world(rng, random_graph(rng, 12), 3)
     with pytest.raises(PlacementError, match=r'531,441 possible .* `executions` \(20,000\)'):
@@ -111,7 +111,7 @@ def test_exhaustive_search_reports_a_count_that_overflows_a_float():
         exhaustive(problem, np.random.default_rng(0))
 
 
-def test_nothing_that_is_tried_fits():
+def test_a_search_reports_when_no_candidate_fits():
     lone = OperationGraph(list('abc'), 1e9, 10.0, 0.0, [], [])
     problem, _ = make_world(np.random.default_rng(0), lone, 2, memory=14.0)
     with pytest.raises(PlacementError, match=': None of the 8 placements fits in memory'):
@@ -128,13 +128,13 @@ def test_one_operation_goes_to_the_fastest_device(name):
 
 
 @each
-def test_its_options_are_its_schema(name):
+def test_the_options_of_a_method_form_its_schema(name):
     parameters = list(inspect.signature(PLACEMENTS[name]).parameters.values())
     assert [p.name for p in parameters[:2]] == ['problem', 'rng']
     assert all(p.kind is p.KEYWORD_ONLY and p.default is not p.empty for p in parameters[2:])
 
 
-def test_who_tries_executions_out_says_so():
+def test_a_method_that_simulates_executions_requires_an_executor():
     rng = np.random.default_rng(0)
     problem, _ = make_world(rng, random_graph(rng, 5), 2)
     with pytest.raises(PlacementError, match=r'Set `Problem\.seconds` to'):
@@ -151,7 +151,7 @@ def test_annealing_is_no_worse_than_its_start_and_keeps_to_its_budget():
     assert problem.seconds(found) < start
 
 
-def test_weights_of_several_aims_count():
+def test_multi_objective_weights_change_the_placement():
     rng = np.random.default_rng(1)
     graph = random_graph(rng, 40, edges=60)
     problem, executor = make_world(rng, graph, 6)
@@ -161,7 +161,7 @@ def test_weights_of_several_aims_count():
     assert executor.run(apart).busy.max() < executor.run(together).busy.max()
 
 
-def test_a_cut_severs_little():
+def test_a_graph_cut_severs_few_edges():
     # two dense halves, joined by a single edge
     rng = np.random.default_rng(2)
     halves = [range(8), range(8, 16)]

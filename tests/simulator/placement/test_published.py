@@ -65,7 +65,7 @@ def test_critical_path_is_2_to_4_times_as_fast_as_hash_with_fifo(shape, devices,
 
 @pytest.mark.slow
 @pytest.mark.parametrize(('shape', 'devices', 'seeds'), SIZES)
-def test_the_ordering_of_the_methods(shape, devices, seeds):
+def test_methods_rank_in_the_published_order(shape, devices, seeds):
     faster = speedups(shape, devices, seeds, 0)
     assert faster['critical_path'] >= 0.95 * faster['multi_objective']
     worst = min(faster[m] for m in ('critical_path', 'multi_objective', 'depth_first'))
@@ -74,7 +74,7 @@ def test_the_ordering_of_the_methods(shape, devices, seeds):
 
 
 @pytest.mark.parametrize('devices', [50, 100])
-def test_on_350_operations_critical_path_is_ahead_of_all_that_were_published(devices):
+def test_critical_path_beats_the_published_methods_on_350_operations(devices):
     faster = speedups('convolutional', devices, SEEDS, 0)
     del faster['heft']
     assert faster['critical_path'] == max(faster.values())
@@ -82,7 +82,7 @@ def test_on_350_operations_critical_path_is_ahead_of_all_that_were_published(dev
 
 
 @pytest.mark.parametrize(('shape', 'devices', 'seeds'), SIZES)
-def test_heft_as_it_should_be_is_ahead_of_all(shape, devices, seeds):
+def test_standard_heft_beats_all_other_methods(shape, devices, seeds):
     for scheduler in (0, 1):
         faster = speedups(shape, devices, seeds, scheduler)
         heft = faster.pop('heft')
@@ -97,7 +97,7 @@ def test_longest_remaining_is_never_behind_fifo_on_average(shape, devices, seeds
 
 
 @pytest.mark.parametrize(('shape', 'devices', 'seeds'), SIZES)
-def test_hash_moves_most(shape, devices, seeds):
+def test_hash_moves_the_most_bytes(shape, devices, seeds):
     _, carried = figures(shape, devices, seeds)
     means = {method: own.mean() for method, own in carried.items()}
     assert means['hash'] == max(means.values())

@@ -19,6 +19,6 @@ from simulator.registry import OPERATION_GRAPHS
         ('encoder_decoder', {'steps': 10_000}),
     ],
 )
-def test_a_graph_that_explodes_is_refused(name, options):
+def test_a_graph_that_expands_too_far_is_rejected(name, options):
     with pytest.raises(PlacementError, match='limit of 1,000,000 operations and edges'):
         OPERATION_GRAPHS[name](np.random.default_rng(0), **options)

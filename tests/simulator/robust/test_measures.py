@@ -12,14 +12,14 @@ from simulator.robust.measures import (
 )
 
 
-def test_distance_from_the_honest_mean(rng):
+def test_distance_is_measured_from_the_honest_mean(rng):
     honest, aggregate = rng.standard_normal((5, 9)), rng.standard_normal(9)
     assert distance(aggregate, honest) == pytest.approx(
         np.linalg.norm(aggregate - honest.mean(axis=0))
     )
 
 
-def test_angles(rng):
+def test_angle_handles_parallel_opposite_and_degenerate_vectors(rng):
     vector = rng.standard_normal(9).astype(np.float32)
     assert angle(vector, 3 * vector) == pytest.approx(0, abs=1e-3)
     assert angle(vector, -vector) == pytest.approx(np.pi, abs=1e-3)
@@ -36,7 +36,7 @@ def test_variance_to_norm_is_estimated_without_bias():
     assert np.isnan(variance_to_norm(honest[:1]))
 
 
-def test_slices_of_a_vector_add_up_to_what_holds_for_the_whole(rng):
+def test_measures_of_slices_sum_to_those_of_the_whole_vector(rng):
     honest, aggregate = 1 + rng.standard_normal((5, 9)), rng.standard_normal(9)
     slices = (slice(0, 4), slice(4, 9))
     left, right = (Closeness.of(aggregate[part], honest[:, part]) for part in slices)
@@ -50,6 +50,6 @@ def test_noise_around_zero_has_no_direction():
     assert variance_to_norm(np.array([[1.0], [-1.0]])) == np.inf
 
 
-def test_share_of_byzantine_nodes_among_the_selected():
+def test_the_byzantine_fraction_counts_selected_vectors():
     assert byzantine_share(np.array([1, 2, 3, 4]), [4, 9]) == 0.25
     assert byzantine_share(np.array([1, 2]), []) == 0

@@ -36,12 +36,12 @@ def test_without_byzantine_nodes_the_mean_is_unbiased():
     assert not found.holds
 
 
-def test_one_byzantine_node_turns_the_mean_around():
+def test_one_byzantine_node_reverses_the_mean():
     assert study('mean', {'scaled': {'factor': -1.0}}, f=1).angle == pytest.approx(np.pi, abs=0.1)
 
 
 @pytest.mark.parametrize('attack', ['sign_flip', 'little_is_enough', 'min_max', 'inner_product'])
-def test_krum_keeps_what_was_published_where_its_condition_holds(attack):
+def test_krum_meets_the_published_bound_where_its_condition_holds(attack):
     constant = krum_constant(N, f=F)
     found = study({'krum': {'f': F}}, attack, spread=0.05, constant=constant)
     assert found.holds
@@ -49,14 +49,14 @@ def test_krum_keeps_what_was_published_where_its_condition_holds(attack):
     assert found.angle <= found.largest_angle < np.pi / 2
 
 
-def test_where_the_condition_does_not_hold_nothing_is_promised():
+def test_no_bound_is_claimed_where_the_condition_fails():
     found = study({'krum': {'f': F}}, 'sign_flip', spread=1.0, constant=krum_constant(N, f=F))
     assert not found.holds
     assert np.isnan(found.largest_angle)
 
 
 @given(seed=st.integers(0, 2**32), draws=st.integers(2, 9), d=st.integers(1, 6))
-def test_sums_say_what_all_draws_together_say(seed, draws, d):
+def test_running_sums_match_the_statistics_of_all_samples(seed, draws, d):
     rng = np.random.default_rng(seed)
     gradient, results = rng.standard_normal(d), rng.standard_normal((draws, d))
     vectors = rng.standard_normal((draws, 3, d))
@@ -72,7 +72,7 @@ def test_sums_say_what_all_draws_together_say(seed, draws, d):
     assert found.leeway == pytest.approx(np.abs(away).max() / (deviation / np.sqrt(d)))
 
 
-def test_an_aggregate_that_is_no_number_leaves_the_honest_figures():
+def test_a_nan_aggregate_keeps_the_honest_statistics():
     moments = Moments(np.ones(2))
     moments.add(np.array([np.nan, 1.0]), np.ones((3, 2)) + 1)
     found = moments.measured()

@@ -15,33 +15,33 @@ def adversary(*attacks, devices=(1, 3), period=AttackPeriod(), knowledge='all'):
     return Adversary([Attackers('workers', devices, choices, period, knowledge)], Seeds(7))
 
 
-def test_one_of_nobody_controls_nobody():
+def test_an_empty_adversary_controls_no_node():
     empty = Adversary()
     assert not empty
     assert not empty.among(range(9))
 
 
-def test_it_controls_whom_it_is_told_to():
+def test_an_adversary_controls_the_given_nodes():
     mind = adversary('zero')
     assert mind.by_device.keys() == {1, 3}
     assert mind.among([3, 0, 1]) == [0, 2]
 
 
 @given(start=st.integers(0, 9), length=st.integers(1, 9), done=st.integers(0, 20))
-def test_byzantine_nodes_act_from_a_time_until_another(start, length, done):
+def test_byzantine_nodes_act_only_in_their_period(start, length, done):
     period = AttackPeriod(AttackTime(start), AttackTime(start + length))
     acts = adversary('zero', period=period).by_device[1].acting('values', done, now=99.0)
     assert bool(acts) == (start <= done < start + length)
 
 
-def test_moments_may_be_times():
+def test_attack_periods_may_be_given_as_times():
     period = AttackPeriod(AttackTime(2.0, 'seconds'), AttackTime(5))
     times = [period.holds(done=3, now=now) for now in (1.9, 2.0, 9.0)]
     assert times == [False, True, True]
     assert not period.holds(done=5, now=9.0)
 
 
-def test_attacks_are_told_apart_by_what_they_act_on():
+def test_attacks_are_classified_by_their_target():
     byzantine = adversary('label_flip', 'zero', {'gaussian': {'deviation': 1.0}}).by_device[3]
     on = {what: [attack.name for attack in byzantine.on(what)] for what in ('values', 'data')}
     assert on == {'values': ['zero', 'gaussian'], 'data': ['label_flip']}
@@ -60,7 +60,7 @@ def never():
 
 
 @pytest.mark.parametrize('attack', ['little_is_enough', 'sign_flip'])
-def test_nobody_looks_at_honest_vectors_who_may_not_or_need_not(attack):
+def test_honest_vectors_are_read_only_if_allowed_and_needed(attack):
     knowledge = 'own' if attack == 'little_is_enough' else 'all'
     mind = adversary({attack: {'z': 1.0} if knowledge == 'own' else {}}, knowledge=knowledge)
     own = np.array([[1.0], [3.0]])
@@ -69,7 +69,7 @@ def test_nobody_looks_at_honest_vectors_who_may_not_or_need_not(attack):
     assert sent.tolist() == expected
 
 
-def test_draws_depend_on_step_receiver_and_place_alone():
+def test_attack_randomness_depends_only_on_step_receiver_and_position():
     own = np.ones((2, 5))
 
     def draw(**where):

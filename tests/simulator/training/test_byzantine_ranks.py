@@ -59,7 +59,7 @@ def reached(algorithm, ranks, byzantine):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('algorithm', SIMPLE)
-def test_an_attack_reaches_what_the_schedule_lets_it_reach(reduce_, algorithm):
+def test_an_attack_spreads_as_far_as_the_schedule_allows(reduce_, algorithm):
     run = reduce_(ATTACK, algorithm=algorithm, workers=8)
     honest = [rank for rank in range(8) if rank != BYZANTINE]
     expected = reached(algorithm, 8, BYZANTINE)[honest] > 0
@@ -70,9 +70,7 @@ def test_an_attack_reaches_what_the_schedule_lets_it_reach(reduce_, algorithm):
 
 
 @pytest.mark.parametrize('algorithm', ['ring', 'tree', 'butterfly', 'all_to_all'])
-def test_one_byzantine_node_spoils_nearly_everything_that_is_added_up_on_the_way(
-    reduce_, algorithm
-):
+def test_one_byzantine_node_corrupts_most_of_a_sum_in_transit(reduce_, algorithm):
     run = reduce_(ATTACK, algorithm=algorithm)
     assert run.summary['lie_spread'] > 0.85
     assert run.errors[BYZANTINE].min() < 1e-3 or algorithm in ('ring', 'tree', 'butterfly')
@@ -82,7 +80,7 @@ def test_where_all_are_byzantine_no_honest_member_is_deceived(reduce_):
     assert 'lie_spread' not in reduce_(ATTACK, byzantine=range(8)).summary
 
 
-def test_gathering_first_and_aggregating_robustly_stops_it(reduce_):
+def test_all_gather_with_a_robust_rule_stops_the_attack(reduce_):
     options = {'algorithm': 'all_to_all', 'stop': {'rounds': 40}, 'rate': 0.5}
     honest = reduce_(**options)
     attack = {'sign_flip': {'factor': 20.0}}
@@ -97,7 +95,7 @@ def test_gathering_first_and_aggregating_robustly_stops_it(reduce_):
     assert spoilt.summary['test_accuracy'] < honest.summary['test_accuracy'] - 0.2
 
 
-def test_it_costs_the_traffic_of_whole_vectors_to_everybody(reduce_):
+def test_robust_aggregation_sends_whole_vectors_to_all_ranks(reduce_):
     ring = reduce_(algorithm='ring')
     robust = reduce_(algorithm='all_to_all', aggregation='median')
     assert robust.summary['bytes'] == robust.predicted['bytes']
@@ -124,7 +122,7 @@ def test_aggregating_takes_time_after_the_last_vector(reduce_):
     assert robust.summary['simulated_seconds'] > plain.summary['simulated_seconds']
 
 
-def test_a_rank_may_tell_each_other_rank_something_else(reduce_):
+def test_a_rank_may_send_each_other_rank_a_different_vector(reduce_):
     run = reduce_(ATTACK, 'equivocate', algorithm='all_to_all')
     errors = run.errors[[rank for rank in range(8) if rank != BYZANTINE]]
     assert not np.allclose(errors[0], errors[1], rtol=1e-4)
@@ -151,7 +149,7 @@ def test_honest_ranks_are_measured(reduce_):
     'name', [n for n in ATTACKS if ATTACKS.entry(n).properties.acts_on != 'time']
 )
 @pytest.mark.parametrize('options', [{}, {'algorithm': 'all_to_all', 'aggregation': 'median'}])
-def test_every_attack_can_be_carried_out(reduce_, name, options):
+def test_every_attack_runs_against_an_all_reduce(reduce_, name, options):
     robust = 'aggregation' in options
     role = KINDS.read({'all_reduce': options}).properties.roles(
         **KINDS.read({'all_reduce': options}).options
@@ -167,7 +165,7 @@ def test_every_attack_can_be_carried_out(reduce_, name, options):
     assert np.isfinite(run.model).all() or not robust
 
 
-def test_a_group_that_is_rebuilt_aggregates_on(reduce_):
+def test_a_rebuilt_group_keeps_aggregating_robustly(reduce_):
     options = {'algorithm': 'all_to_all', 'aggregation': 'median', 'timeout': '10 ms'}
     fault = {'churn': {'devices': 5, 'at': '20 ms', 'until': '80 ms'}}
     run = reduce_('sign_flip', **options, faults=fault, stop={'rounds': 12})
@@ -178,7 +176,7 @@ def test_a_group_that_is_rebuilt_aggregates_on(reduce_):
 
 
 @pytest.mark.parametrize('buckets', [2, 3])
-def test_buckets_are_aggregated_each_by_itself(reduce_, buckets):
+def test_buckets_are_aggregated_separately(reduce_, buckets):
     options = {'algorithm': 'all_to_all', 'aggregation': 'median'}
     whole, cut = (reduce_(**options, buckets=count) for count in (1, buckets))
     np.testing.assert_allclose(whole.model, cut.model, atol=1e-6)  # coordinate by coordinate
@@ -198,7 +196,7 @@ def test_buckets_are_aggregated_each_by_itself(reduce_, buckets):
         ({'algorithm': 'ring', 'aggregation': 'mean'}, None),
     ],
 )
-def test_who_can_aggregate_robustly_is_checked(options, words):
+def test_robust_rules_are_checked_against_the_collective(options, words):
     choice = KINDS.read({'all_reduce': options})
     found = list(choice.properties.check(RunInfo(workers=8), **choice.options))
     assert found == [] if words is None else words in found[0]
@@ -217,7 +215,7 @@ def test_a_rule_takes_compressed_vectors_as_a_server_does(
     np.testing.assert_allclose(run.model, served.model, atol=1e-6)
 
 
-def test_where_each_is_told_something_else_by_its_owner_ranks_come_apart(reduce_):
+def test_equivocation_splits_the_ranks_under_all_to_all_but_not_in_a_ring(reduce_):
     options = {'aggregation': 'median', 'stop': {'rounds': 1}}
     apart = reduce_(ATTACK, 'equivocate', algorithm='all_to_all', **options)
     assert apart.summary['consensus'] > 1e-6
@@ -226,7 +224,7 @@ def test_where_each_is_told_something_else_by_its_owner_ranks_come_apart(reduce_
     assert 'consensus' not in together.summary
 
 
-def test_who_tries_the_rule_out_may_be_the_first_to_speak(reduce_):
+def test_an_adaptive_attacker_may_send_before_any_honest_rank(reduce_):
     """Where sizes depend on values, it is decided at once: no honest rank has said anything yet."""
     lengths = [{'threshold': {'value': 0.01}}, 'error_feedback']
     rule = {'aggregation': {'krum': {'f': 2}}, 'compression': lengths}

@@ -40,7 +40,7 @@ def spans(experiment, activity):
 @pytest.mark.parametrize(
     'options', [{'local_steps': 3}, {'compression': ['top_k', 'error_feedback']}]
 )
-def test_workers_that_come_and_go_train_on(make_experiment, train, clock, options):
+def test_training_continues_under_worker_churn(make_experiment, train, clock, options):
     experiment = make_experiment(sigma=0.4, servers=2, stop={'rounds': 25})
     churn(experiment, devices='0..3', up='100 ms', down='40 ms')
     start = experiment.learning.evaluate(experiment.learning.initial).loss
@@ -65,7 +65,7 @@ def test_a_scenario_may_name_a_trace_of_more_devices_than_it_has_workers(tmp_pat
 
 
 @pytest.mark.parametrize('clock', WAITING)
-def test_who_waits_for_a_dead_worker_says_so(make_experiment, train, clock):
+def test_waiting_for_a_crashed_worker_is_reported(make_experiment, train, clock):
     experiment = churn(make_experiment(stop={'rounds': 50}), devices=2, at='30 ms')
     with pytest.raises(
         StalledError, match=r'device 4 has been waiting .*device 2 has been down since 0\.03 s'
@@ -74,7 +74,7 @@ def test_who_waits_for_a_dead_worker_says_so(make_experiment, train, clock):
 
 
 @pytest.mark.parametrize('clock', GOING_ON)
-def test_who_does_not_wait_goes_on(make_experiment, train, clock):
+def test_a_server_that_does_not_wait_continues_after_a_crash(make_experiment, train, clock):
     experiment = churn(make_experiment(stop={'rounds': 20}), devices=2, at='30 ms')
     downs = spans(experiment, 'down')
     trained = train(experiment, 'parameter_server', clock=clock)
@@ -91,7 +91,7 @@ def test_bsp_waits_for_a_worker_to_come_back_and_loses_nothing(make_experiment, 
     assert 1 < experiment.clock.now < 1 + whole.clock.now
 
 
-def test_late_gradients_of_a_round_that_went_on_are_dropped(make_experiment, train):
+def test_late_gradients_of_a_finished_round_are_dropped(make_experiment, train):
     experiment = make_experiment(workers=3, stop={'rounds': 10})
     experiment.cluster.devices.speed[2] /= 30
     rule = {'bsp': {'timeout': '20 ms'}}
@@ -136,7 +136,7 @@ def test_a_peer_that_joins_late_downloads_model_and_momentum_before_it_trains(
     assert first == pytest.approx(state.delivered_ns / 1e9)
 
 
-def test_what_a_server_held_is_lost_with_it(make_experiment, train):
+def test_a_server_crash_loses_its_state(make_experiment, train):
     experiment = churn(make_experiment(servers=2, stop={'rounds': 50}), devices=5, at='30 ms')
     with pytest.raises(StalledError, match=r'Device 5 crashed .* shard 1 .*replicas: 1'):
         train(experiment, 'parameter_server')
@@ -144,7 +144,7 @@ def test_what_a_server_held_is_lost_with_it(make_experiment, train):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('clock', ['bsp', 'asp'])
-def test_a_replica_takes_over_where_it_was_left(make_experiment, train, clock):
+def test_a_replica_continues_from_the_state_of_the_crashed_server(make_experiment, train, clock):
     options = {'clock': clock, 'replicas': 1, 'failover': '100 ms'}
     quiet = make_experiment(servers=3, stop={'rounds': 15})
     before = train(quiet, 'parameter_server', **options)
@@ -163,7 +163,9 @@ def test_a_replica_takes_over_where_it_was_left(make_experiment, train, clock):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('stop', [{'rounds': 15}, {'time': 0.06}])
-def test_a_server_that_is_back_early_gets_its_own_part_from_a_replica(make_experiment, train, stop):
+def test_a_server_that_returns_early_restores_its_shard_from_a_replica(
+    make_experiment, train, stop
+):
     models = []
     for back in ({}, {'until': '50 ms'}):
         experiment = make_experiment(servers=3, stop=stop)
@@ -172,7 +174,7 @@ def test_a_server_that_is_back_early_gets_its_own_part_from_a_replica(make_exper
     np.testing.assert_array_equal(*models)
 
 
-def test_a_part_is_honest_once_an_honest_server_has_taken_it_over(make_experiment, train):
+def test_a_shard_is_honest_once_an_honest_server_takes_it_over(make_experiment, train):
     def run(*byzantine):
         experiment = churn(make_experiment(servers=3, stop={'rounds': 15}), devices=4, at='40 ms')
         experiment.adversary = Adversary(byzantine, Seeds(7))
@@ -183,13 +185,13 @@ def test_a_part_is_honest_once_an_honest_server_has_taken_it_over(make_experimen
     np.testing.assert_array_equal(run(byzantine).model, run().model)
 
 
-def test_when_all_copies_are_gone_the_run_ends(make_experiment, train):
+def test_the_run_ends_when_all_replicas_are_lost(make_experiment, train):
     experiment = churn(make_experiment(servers=2, stop={'rounds': 99}), devices='4..5', at='30 ms')
     with pytest.raises(StalledError, match='no copy is left at'):
         train(experiment, 'parameter_server', replicas=1)
 
 
-def test_as_many_replicas_as_servers_are_refused(make_experiment, train):
+def test_as_many_replicas_as_servers_are_rejected(make_experiment, train):
     checked = train(make_experiment(), 'parameter_server')
     choice = KINDS.read({'parameter_server': {'replicas': 1}})
     assert list(choice.properties.check(checked.info, **choice.options)) == [
@@ -211,7 +213,7 @@ def test_as_many_replicas_as_servers_are_refused(make_experiment, train):
         {'compression': ['low_rank', 'error_feedback'], 'exchange': 'merge'},
     ],
 )
-def test_ranks_that_come_and_go_train_on(make_experiment, train, timeout, options):
+def test_training_continues_under_rank_churn(make_experiment, train, timeout, options):
     experiment = make_experiment(sigma=0.4, stop={'rounds': 25})
     churn(experiment, devices='0..2', up='400 ms', down='30 ms')
     start = experiment.learning.evaluate(experiment.learning.initial).loss
@@ -221,7 +223,7 @@ def test_ranks_that_come_and_go_train_on(make_experiment, train, timeout, option
 
 
 @pytest.mark.parametrize('algorithm', ['ring', 'butterfly', 'hierarchical'])
-def test_a_group_is_rebuilt_without_the_dead(make_experiment, train, algorithm):
+def test_a_group_is_rebuilt_without_crashed_ranks(make_experiment, train, algorithm):
     experiment = churn(make_experiment(stop={'rounds': 10}), devices=1, at='30 ms')
     options = {'algorithm': algorithm, 'timeout': '20 ms'}
     trained = train(experiment, 'all_reduce', **options)
@@ -230,7 +232,7 @@ def test_a_group_is_rebuilt_without_the_dead(make_experiment, train, algorithm):
     assert experiment.scoreboard.samples in {samples * (40 - k) for k in range(1, 10)}
 
 
-def test_without_a_timeout_a_group_waits_and_begins_its_round_anew(make_experiment, train):
+def test_without_a_timeout_a_group_waits_and_restarts_its_round(make_experiment, train):
     experiment = churn(make_experiment(stop={'rounds': 10}), devices=1, at='30 ms', until='1 s')
     trained = train(experiment, 'all_reduce')
     whole = make_experiment(stop={'rounds': 10})
@@ -240,7 +242,7 @@ def test_without_a_timeout_a_group_waits_and_begins_its_round_anew(make_experime
     assert trained.summary['rounds'] == 10
 
 
-def test_a_group_that_waits_for_ever_says_for_whom(make_experiment, train):
+def test_a_group_that_waits_forever_names_the_missing_ranks(make_experiment, train):
     experiment = churn(make_experiment(stop={'rounds': 10}), devices=1, at='30 ms')
     with pytest.raises(
         StalledError, match=r'waiting in all_reduce .*device 1 has been down since 0\.03 s'
@@ -249,7 +251,7 @@ def test_a_group_that_waits_for_ever_says_for_whom(make_experiment, train):
 
 
 @pytest.mark.parametrize('late', ['drop', 'apply'])
-def test_the_first_rank_calls_the_others_again_when_it_is_back(make_experiment, train, late):
+def test_the_first_rank_reassembles_the_group_when_it_returns(make_experiment, train, late):
     experiment = churn(make_experiment(stop={'rounds': 20}), devices=0, at='30 ms', until='90 ms')
     trained = train(experiment, 'all_reduce', wait_for=3, late=late, timeout='10 ms')
     assert trained.summary['rounds'] == 20
@@ -257,7 +259,7 @@ def test_the_first_rank_calls_the_others_again_when_it_is_back(make_experiment, 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('at', ['60 ms', '200 ms'])
-def test_peers_that_have_banned_one_go_on_without_another(make_experiment, train, at):
+def test_btard_continues_after_a_ban_and_a_crash(make_experiment, train, at):
     experiment = churn(make_experiment(workers=5, stop={'rounds': 20}), devices=0, at=at)
     byzantine = Attackers('workers', (2,), (ATTACKS.read('sign_flip'),))
     experiment.adversary = Adversary([byzantine], Seeds(7))
@@ -266,13 +268,13 @@ def test_peers_that_have_banned_one_go_on_without_another(make_experiment, train
     assert trained.summary['mean_ban'] < 5  # long before the end
 
 
-def test_with_the_last_rank_the_model_is_lost(make_experiment, train):
+def test_the_model_is_lost_when_the_last_rank_crashes(make_experiment, train):
     experiment = churn(make_experiment(stop={'rounds': 99}), devices='0..3', at='30 ms')
     with pytest.raises(StalledError, match='model is lost, because all members'):
         train(experiment, 'all_reduce', timeout='10 ms')
 
 
-def test_a_collective_that_was_broken_begins_anew(make_experiment, train):
+def test_an_interrupted_collective_restarts(make_experiment, train):
     experiment = churn(make_experiment(stop={}), devices=2, at='10 ms', until='1 s')
     whole = make_experiment(stop={})
     for trial in (experiment, whole):
@@ -282,7 +284,7 @@ def test_a_collective_that_was_broken_begins_anew(make_experiment, train):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
-def test_no_end_of_churn_keeps_a_run_alive_that_cannot_go_on(make_experiment, train, kind):
+def test_endless_churn_does_not_keep_a_stalled_run_alive(make_experiment, train, kind):
     experiment = make_experiment(stop={'rounds': 1000})
     FAULTS.read({'link_down': {'links': '0-5', 'at': '1 ms'}})(experiment.cluster, Seeds(7))
     churn(experiment, devices=3, up='1 ms', down='1 ms')

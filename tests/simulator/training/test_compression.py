@@ -40,7 +40,7 @@ def sent(experiment, kind):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', LISTS)
-def test_what_workers_push_is_as_long_as_its_encoding(make_experiment, train, name, monkeypatch):
+def test_pushed_bytes_equal_the_encoded_size(make_experiment, train, name, monkeypatch):
     experiment, packets = make_experiment(workers=3), []
     sizes, compress = sent(experiment, 'gradient'), Compression.__call__
 
@@ -61,7 +61,7 @@ def test_what_workers_push_is_as_long_as_its_encoding(make_experiment, train, na
 
 
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
-def test_with_identity_the_model_is_bitwise_that_without_compression(make_experiment, train, kind):
+def test_identity_compression_gives_the_uncompressed_model_bitwise(make_experiment, train, kind):
     plain = train(make_experiment(), kind)
     options = (
         {'compression_down': ['identity']} if kind == 'parameter_server' else {'exchange': 'merge'}
@@ -75,7 +75,7 @@ def test_with_identity_the_model_is_bitwise_that_without_compression(make_experi
 @pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ['ring', 'all_to_all'])
 @pytest.mark.parametrize('name', LISTS)
-def test_gathering_is_what_a_server_does(make_experiment, train, name, algorithm):
+def test_gathering_gives_the_same_model_as_a_server(make_experiment, train, name, algorithm):
     server = train(make_experiment(sigma=0.5), 'parameter_server', compression=LISTS[name])
     options = {'algorithm': algorithm, 'compression': LISTS[name], 'exchange': 'gather'}
     experiment = make_experiment(sigma=0.5)
@@ -89,7 +89,7 @@ def test_gathering_is_what_a_server_does(make_experiment, train, name, algorithm
 @pytest.mark.slow
 @pytest.mark.parametrize('name', MERGED)
 @pytest.mark.parametrize('algorithm', ['ring', 'tree'])
-def test_merging_leads_to_the_model_that_gathering_does(make_experiment, train, name, algorithm):
+def test_merging_gives_the_same_model_as_gathering(make_experiment, train, name, algorithm):
     options = {'algorithm': algorithm, 'compression': LISTS[name]}
     gathered = train(make_experiment(sigma=0.5), 'all_reduce', **options)
     merged = train(make_experiment(sigma=0.5), 'all_reduce', exchange='merge', **options)
@@ -113,7 +113,7 @@ def test_sums_grow_as_they_are_merged(make_experiment, train):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
-def test_error_feedback_makes_up_for_what_is_left_out(make_experiment, train, kind):
+def test_error_feedback_compensates_for_compression(make_experiment, train, kind):
     losses = []
     for feedback in ([], [FEEDBACK]):
         experiment = make_experiment(stop={'rounds': 60}, every=None, rate=0.3)
@@ -152,7 +152,9 @@ def test_servers_send_updates_and_hold_what_workers_decode(make_experiment, trai
 
 @pytest.mark.slow
 @pytest.mark.parametrize(('clock', 'saves'), [('bsp', True), ('asp', False)])
-def test_the_ratio_of_models_is_that_of_the_bytes_sent(make_experiment, train, clock, saves):
+def test_the_compression_ratio_of_models_matches_the_bytes_sent(
+    make_experiment, train, clock, saves
+):
     experiment = make_experiment(workers=8, stop={'rounds': 20})
     sizes = sent(experiment, 'model')
     trained = train(experiment, 'parameter_server', clock=clock, compression_down=['int8'])
@@ -182,6 +184,6 @@ def test_compressing_costs_its_operations_on_the_device(make_experiment, train):
         ({'buckets': 2, 'compression': ['low_rank'], 'exchange': 'gather'}, 'Set `buckets: 1`'),
     ],
 )
-def test_what_cannot_be_exchanged_is_refused(make_experiment, train, options, said):
+def test_an_unsupported_exchange_is_rejected(make_experiment, train, options, said):
     with pytest.raises(ValueError, match=said):
         train(make_experiment(), 'all_reduce', **options)

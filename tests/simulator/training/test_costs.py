@@ -51,7 +51,7 @@ def scenario(training, *, cluster=None, **sections):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', KINDS)
-def test_all_that_is_charged_grows_with_the_model_that_a_small_one_stands_for(name, tmp_path):
+def test_time_and_bytes_scale_with_the_simulated_model(name, tmp_path):
     """Without latencies, 8 times the bytes and operations take 8 times as long.
 
     Only control messages keep their size.
@@ -78,7 +78,7 @@ def test_all_that_is_charged_grows_with_the_model_that_a_small_one_stands_for(na
 
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce', 'gossip'])
-def test_each_local_step_is_stretched_by_a_draw_of_its_own(kind, tmp_path):
+def test_each_local_step_samples_its_own_slowdown(kind, tmp_path):
     """So as many steps take a device as long, however many of them make a round."""
     found = run(
         scenario(
@@ -101,7 +101,7 @@ def test_each_local_step_is_stretched_by_a_draw_of_its_own(kind, tmp_path):
     assert len(set(np.round(local, -3))) == 4
 
 
-def test_buckets_are_sent_when_the_backward_pass_has_come_to_them(tmp_path):
+def test_buckets_are_sent_when_the_backward_pass_reaches_them(tmp_path):
     """A gradient takes 12 ms here: 4 the forward pass, then 2 each quarter of the backward one."""
     fast = {
         'link': {'bandwidth': '1000 Gb/s', 'latency': '0 s'},

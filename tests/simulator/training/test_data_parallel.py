@@ -49,13 +49,13 @@ def test_shards_change_the_traffic_and_not_the_model(make_experiment, train, sha
 @pytest.mark.slow
 @pytest.mark.parametrize('sharing', ['fair', 'fifo', 'none'])
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
-def test_traffic_is_what_the_closed_form_says(make_experiment, train, kind, sharing):
+def test_traffic_matches_the_closed_form(make_experiment, train, kind, sharing):
     trained = train(make_experiment(workers=5, sigma=0.5, sharing=sharing), kind)
     assert trained.predicted['bytes'] == pytest.approx(trained.summary['bytes'], rel=1e-12)
     assert trained.predicted['messages'] == trained.summary['messages']
 
 
-def test_a_round_of_the_server_takes_what_arithmetic_says(make_experiment, train):
+def test_server_round_time_matches_the_closed_form(make_experiment, train):
     experiment = make_experiment(workers=4)
     rounds = train(experiment, 'parameter_server').summary['rounds']
     model = 4 * experiment.parameters / BANDWIDTH  # s on a wire
@@ -103,7 +103,7 @@ def test_steps_of_a_device_take_the_same_time_under_every_algorithm(make_experim
     ('stop', 'rounds'), [({'rounds': 3}, 3), ({'epochs': 1.0}, None), ({'time': 0.05}, None)]
 )
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce'])
-def test_runs_stop_where_they_are_told(make_experiment, train, kind, stop, rounds):
+def test_runs_stop_at_their_limit(make_experiment, train, kind, stop, rounds):
     experiment = make_experiment(stop=stop)
     summary = train(experiment, kind).summary
     assert rounds is None or summary['rounds'] == rounds
@@ -121,7 +121,7 @@ def test_accuracy_stops_a_run_and_marks_the_time(make_experiment, train):
     assert summary['rounds_to_target'] == summary['rounds']
 
 
-def test_what_goes_on_beyond_its_target_says_when_it_was_reached_first(make_experiment, train):
+def test_a_run_that_passes_its_target_reports_the_first_time_it_was_reached(make_experiment, train):
     stopped = train(make_experiment(stop={'accuracy': 0.5, 'rounds': 500}), 'all_reduce').summary
     experiment = make_experiment(stop={'rounds': 60}, target=Target('test_accuracy', 0.5))
     longer = train(experiment, 'all_reduce').summary
@@ -172,6 +172,8 @@ def test_a_server_aggregates_by_any_rule(make_experiment, train, rule):
     assert not np.array_equal(trained.model, mean.model)
 
 
-def test_a_rule_that_tolerates_less_ends_the_run_with_the_numbers(make_experiment, train):
+def test_a_rule_that_tolerates_too_few_attackers_ends_the_run_with_the_numbers(
+    make_experiment, train
+):
     with pytest.raises(StalledError, match=r'krum requires n >= 2f \+ 3, found n=6 and f=4'):
         train(make_experiment(workers=6), 'parameter_server', aggregation={'krum': {'f': 4}})

@@ -71,7 +71,7 @@ def layers(*sizes_and_gflops):
         ({'all_reduce': {'bucket_cap_mb': 16}}, {'latency': 0.25}, 1 + 2 / 4 + 4 + 4),
     ],
 )
-def test_a_round_takes_its_closed_form(simulate, training, link, seconds):
+def test_round_time_matches_its_closed_form(simulate, training, link, seconds):
     summary = simulate(training, **link).summary
     casting = 0.01 if 'float16' in str(training) else 1e-9
     assert summary['simulated_seconds'] == pytest.approx(seconds, rel=casting)

@@ -21,18 +21,18 @@ def served(make_experiment, train):
     return run
 
 
-def test_nothing_is_learned(served):
+def test_a_sign_flipping_server_prevents_learning(served):
     long = {'rounds': 200}
     honest, attacked = served(stop=long), served('sign_flip', stop=long)
     assert honest.summary['test_accuracy'] > attacked.summary['test_accuracy'] + 0.3
     assert honest.summary['simulated_seconds'] == attacked.summary['simulated_seconds']
 
 
-def test_the_model_of_the_run_is_what_is_handed_out(served):
+def test_the_final_model_is_the_one_that_the_server_sends(served):
     assert (served('zero').model == 0).all()
 
 
-def test_a_slice_that_is_false_leaves_the_others(served):
+def test_an_attacked_shard_leaves_the_other_shards_intact(served):
     honest = served(servers=2, stop={'rounds': 1})
     attacked = served('zero', servers=2, stop={'rounds': 1}, period=AttackPeriod(AttackTime(1)))
     half = -(-len(honest.model) // 2)
@@ -40,12 +40,12 @@ def test_a_slice_that_is_false_leaves_the_others(served):
     assert (attacked.model[half:] == honest.model[half:]).all()
 
 
-def test_byzantine_nodes_wait_for_their_time(served):
+def test_byzantine_servers_attack_only_from_their_start_time(served):
     late = served('zero', period=AttackPeriod(AttackTime(99)))
     assert (late.model == served().model).all()
 
 
-def test_each_worker_may_be_told_something_else(served):
+def test_a_server_may_send_each_worker_a_different_model(served):
     @attack(per_receiver=True)
     def to_each_its_own(view):
         """Send the number of the receiver."""
@@ -68,7 +68,7 @@ def test_each_worker_may_be_told_something_else(served):
     assert np.all(found.model == -1.0)
 
 
-def test_a_server_may_hold_its_model_back(served):
+def test_a_server_may_withhold_its_model(served):
     honest, late = served(), served({'delay': {'by': '50 ms'}})
     assert (late.model == honest.model).all()
     took = late.summary['simulated_seconds'] - honest.summary['simulated_seconds']

@@ -35,14 +35,14 @@ def test_without_byzantine_nodes_nothing_changes(attacked):
 
 
 @pytest.mark.parametrize('shards', [1, 3])
-def test_one_byzantine_node_makes_the_mean_whatever_it_wants(attacked, make_experiment, shards):
+def test_one_byzantine_node_controls_the_mean(attacked, make_experiment, shards):
     wanted = {'scaled': {'factor': 0.0, 'offset': 2.0}}
     found = attacked(wanted, stop={'rounds': 3}, shards=shards)
     start = make_experiment().learning.initial
     assert found.model == pytest.approx(start - 3 * 0.1 * 2.0, abs=1e-5)
 
 
-def test_they_attack_in_their_period_only(attacked):
+def test_attacks_act_only_in_their_period(attacked):
     honest = attacked(stop={'rounds': 2})
     until_then = attacked('scaled', stop={'rounds': 2}, period=AttackPeriod(AttackTime(2)))
     assert (honest.model == until_then.model).all()
@@ -54,13 +54,13 @@ def test_they_attack_in_their_period_only(attacked):
     assert not np.allclose(before.model, after.model)
 
 
-def test_attacks_take_no_time_of_their_own(attacked):
+def test_attacks_take_no_simulated_time(attacked):
     honest, attacked = attacked(sigma=0.5), attacked('scaled', sigma=0.5)
     assert honest.summary['simulated_seconds'] == attacked.summary['simulated_seconds']
     assert honest.summary['bytes'] == attacked.summary['bytes']
 
 
-def test_knowledge_of_ones_own_is_less(attacked):
+def test_local_knowledge_changes_the_attack(attacked):
     z = {'little_is_enough': {'z': 1.0}}
     models = [
         attacked(z, byzantine=(2, 3), knowledge=knowledge).model for knowledge in ('own', 'all')
@@ -81,7 +81,7 @@ CLOCKS = [
 @pytest.mark.slow
 @pytest.mark.parametrize('clock', CLOCKS, ids=str)
 @pytest.mark.parametrize('more', [{}, {'compression': ['int8']}, {'shards': 2}], ids=str)
-def test_attacks_work_under_every_clock_and_repeat(attacked, clock, more):
+def test_attacks_run_reproducibly_in_every_sync_mode(attacked, clock, more):
     some = ['little_is_enough', {'gaussian': {'deviation': 0.1}}]
     runs = [attacked(*some, clock=clock, sigma=1.0, **more) for _ in range(2)]
     assert (runs[0].model == runs[1].model).all()
@@ -96,13 +96,13 @@ FIT = [name for name in ON_VALUES if not ATTACKS.entry(name).properties.needs_re
 @pytest.mark.slow
 @pytest.mark.parametrize('rule', ['mean', {'krum': {'f': 1}}], ids=str)
 @pytest.mark.parametrize('attack', FIT)
-def test_every_attack_against_a_rule(attacked, attack, rule):
+def test_every_attack_runs_against_a_robust_rule(attacked, attack, rule):
     found = attacked(attack, workers=5, byzantine=(4,), stop={'rounds': 2}, aggregation=rule)
     assert found.summary['rounds'] == 2
     assert np.isfinite(found.model).all() == (rule != 'mean' or attack not in ('nan', 'infinite'))
 
 
-def test_krum_keeps_loud_byzantine_nodes_out(attacked):
+def test_krum_rejects_large_byzantine_vectors(attacked):
     krum = {'krum': {'f': 1}}
     honest = attacked(workers=5, stop={'rounds': 20}, aggregation=krum)
     attacked = attacked(
@@ -120,7 +120,7 @@ def mean_of(vectors):
 
 
 @pytest.mark.slow
-def test_momentum_is_what_workers_send(attacked, make_experiment):
+def test_workers_send_their_momentum(attacked, make_experiment):
     keep, rounds = 0.5, 3
     found = attacked(worker_momentum=keep, stop={'rounds': rounds})
     learning = make_experiment().learning
@@ -132,14 +132,14 @@ def test_momentum_is_what_workers_send(attacked, make_experiment):
     assert found.model == pytest.approx(model, abs=1e-6)
 
 
-def test_byzantine_nodes_see_what_honest_workers_send_momentum_and_all(attacked):
+def test_byzantine_nodes_see_the_momentum_that_honest_workers_send(attacked):
     wanted = {'scaled': {'factor': 0.0, 'offset': 1.0}}
     found = attacked(wanted, worker_momentum=0.9, stop={'rounds': 2})
     start = attacked('zero', byzantine=(0, 1, 2, 3), stop={'rounds': 1}).model
     assert found.model == pytest.approx(start - 2 * 0.1, abs=1e-5)
 
 
-def test_under_asp_a_round_of_attacks_is_what_the_byzantine_node_wants(attacked):
+def test_one_byzantine_node_controls_the_model_under_asp(attacked):
     far = {'scaled': {'factor': 0.0, 'offset': 50.0}}
     found = attacked(far, clock='asp', stop={'rounds': 3})
     assert np.median(found.model) < -10
@@ -147,7 +147,7 @@ def test_under_asp_a_round_of_attacks_is_what_the_byzantine_node_wants(attacked)
 
 @pytest.mark.slow
 @pytest.mark.parametrize('clock', ['asp', {'ssp': {'staleness': 2}}], ids=str)
-def test_a_rule_over_a_buffer_stands_what_a_mean_does_not(attacked, clock):
+def test_a_buffered_rule_withstands_an_attack_that_breaks_the_mean(attacked, clock):
     loud = {'gaussian': {'deviation': 200.0}}
     options = {'workers': 7, 'byzantine': (6,), 'stop': {'rounds': 30}, 'clock': clock}
     bare = attacked(loud, **options)
@@ -165,14 +165,14 @@ def test_the_mean_of_a_buffer_of_one_is_the_asynchronous_update(attacked):
     assert plain.model == pytest.approx(buffered.model, abs=1e-6)
 
 
-def test_a_late_round_waits_until_its_rule_has_enough(attacked):
+def test_a_late_round_waits_until_its_rule_has_enough_vectors(attacked):
     krum = {'krum': {'f': 1}}
     clock = {'bsp': {'timeout': '1 ms'}}  # sooner than any worker
     found = attacked(workers=7, clock=clock, aggregation=krum, sigma=1.0)
     assert found.summary['rounds'] == 5
 
 
-def test_weights_are_the_samples_behind_a_gradient(attacked):
+def test_weights_are_the_sample_counts_of_the_gradients(attacked):
     even, weighted = (attacked(weighted=is_weighted, sigma=0.3) for is_weighted in (False, True))
     assert even.model == pytest.approx(weighted.model, abs=1e-6)  # all use as many
     wanted = {'scaled': {'factor': 0.0, 'offset': 2.0}}
@@ -181,7 +181,7 @@ def test_weights_are_the_samples_behind_a_gradient(attacked):
     assert ruled.model == pytest.approx(start - 3 * 0.1 * 2.0, abs=1e-5)
 
 
-def test_what_is_measured_goes_into_the_summary(attacked):
+def test_attack_metrics_appear_in_the_summary(attacked):
     found = attacked('sign_flip', workers=5, byzantine=(4,), aggregation={'multi_krum': {'f': 1}})
     names = {'aggregate_distance', 'aggregate_angle', 'byzantine_share', 'variance_to_norm'}
     assert names | {'rounds_per_second'} <= found.summary.keys()
@@ -206,13 +206,13 @@ CHECK = KINDS.read('parameter_server').properties.check
     ],
     ids=str,
 )
-def test_what_does_not_fit_is_refused_with_the_numbers(options, said):
+def test_invalid_attack_settings_are_rejected_with_the_numbers(options, said):
     choice = KINDS.read({'parameter_server': options})
     [problem] = CHECK(RunInfo(workers=10, servers=1, parameters=99), **choice.options)
     assert said in problem
 
 
-def test_roles_say_what_byzantine_workers_can_do():
+def test_roles_declare_the_capabilities_of_byzantine_workers():
     roles = KINDS.read('parameter_server').properties.roles()
     assert roles['workers'].tries_rule
     assert not roles['workers'].has_receiver

@@ -77,7 +77,7 @@ def test_a_scenario_may_hold_every_fault():
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', OPTIONS)
 @pytest.mark.parametrize('fault', PASSING)
-def test_what_passes_makes_a_run_late_and_nothing_else(make_experiment, train, fault, kind):
+def test_a_temporary_fault_only_delays_a_run(make_experiment, train, fault, kind):
     stop, options = rounds(kind, 6)
     healthy, broken = (make_experiment(workers=4, stop=stop) for _ in range(2))
     break_(broken, {fault: PASSING[fault]})
@@ -92,7 +92,7 @@ def test_what_passes_makes_a_run_late_and_nothing_else(make_experiment, train, f
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', OPTIONS)
 @pytest.mark.parametrize('fault', FOR_GOOD)
-def test_what_never_heals_ends_with_a_diagnosis(make_experiment, train, fault, kind):
+def test_a_permanent_fault_ends_with_a_diagnosis(make_experiment, train, fault, kind):
     stop, options = rounds(kind, 50, time=1e9)
     experiment = make_experiment(workers=4, stop=stop)
     break_(experiment, {fault: FOR_GOOD[fault]})
@@ -108,7 +108,7 @@ def test_a_collective_names_the_ranks_that_wait(make_experiment, train):
         train(experiment, 'collective', algorithm='ring', bytes='1 MB')
 
 
-def test_a_fault_that_comes_and_goes_elsewhere_keeps_no_stalled_run_alive(make_experiment, train):
+def test_an_unrelated_recurring_fault_does_not_keep_a_stalled_run_alive(make_experiment, train):
     experiment = make_experiment(workers=4, stop={'rounds': 1000})
     break_(
         experiment,
@@ -121,7 +121,7 @@ def test_a_fault_that_comes_and_goes_elsewhere_keeps_no_stalled_run_alive(make_e
         train(experiment, 'parameter_server')
 
 
-def test_faults_by_chance_strike_at_the_same_times_under_every_algorithm(make_experiment, train):
+def test_random_faults_strike_at_the_same_times_under_every_algorithm(make_experiment, train):
     downs = []
     for kind in ('parameter_server', 'all_reduce'):
         experiment, log = make_experiment(workers=4, stop={'time': 0.5}), []
@@ -148,7 +148,7 @@ def test_faults_by_chance_strike_at_the_same_times_under_every_algorithm(make_ex
         ),
     ],
 )
-def test_contradictions_are_refused(fault, message):
+def test_contradictory_fault_settings_are_rejected(fault, message):
     with pytest.raises(ValueError, match=message):
         FAULTS.read({'link_down': fault})
 
@@ -158,7 +158,7 @@ STAR = {'topology': {'star': {'workers': 8}}}
 
 @pytest.mark.slow
 @pytest.mark.parametrize('training', [{'gossip': {}}, {'noloco': {'steps': 2, 'group': 4}}])
-def test_who_trains_alone_for_want_of_time_is_told(training, tmp_path):
+def test_a_worker_that_trains_alone_after_timeouts_is_reported(training, tmp_path):
     [(kind, options)] = training.items()
     told = {
         timeout: run(
@@ -172,7 +172,7 @@ def test_who_trains_alone_for_want_of_time_is_told(training, tmp_path):
     assert doubt.startswith('24 of 24 receive operations ended without a message. ')
 
 
-def test_peers_who_have_banned_each_other_for_want_of_time_say_so(tmp_path):
+def test_peers_that_ban_each_other_after_timeouts_are_reported(tmp_path):
     hasty = short_run({'btard': {'timeout': '1 us'}}, STAR, width=4, hidden=[4])
     with pytest.raises(StalledError, match=r'without a message\. The timeout'):
         run(hasty, tmp_path / 'run')

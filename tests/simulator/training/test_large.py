@@ -37,7 +37,7 @@ record: {messages: false, spans: false}
 @pytest.mark.skipif(sys.platform != 'linux', reason='reads the peak memory from /proc')
 @pytest.mark.parametrize('sharing', ['fair', 'fifo'])
 @pytest.mark.parametrize('stream', ['true', 'false'])
-def test_a_ring_of_4096_fits_and_takes_the_time_of_the_closed_form(tmp_path, sharing, stream):
+def test_a_ring_of_4096_ranks_fits_and_takes_the_time_of_the_closed_form(tmp_path, sharing, stream):
     file = tmp_path / 'large.yaml'
     file.write_text(SCENARIO)
     sets = [f'cluster.sharing={sharing}', f'training.collective.stream={stream}']

@@ -39,7 +39,9 @@ def peak(make_experiment, train, kind, workers, **options):
         ('gossip', {'protocol': 'push'}),
     ],
 )
-def test_memory_grows_by_less_than_six_copies_a_worker(make_experiment, train, kind, options):
+def test_memory_grows_by_less_than_six_model_copies_per_worker(
+    make_experiment, train, kind, options
+):
     peak(make_experiment, train, kind, 2, **options)  # what is made once
     few, model = peak(make_experiment, train, kind, 10, **options)
     many, _ = peak(make_experiment, train, kind, 30, **options)

@@ -11,7 +11,9 @@ from simulator.training.adversary import Adversary, Attackers
 @pytest.mark.slow
 @pytest.mark.parametrize('keep', [0.0, 0.9])
 @pytest.mark.parametrize('options', [{}, {'local_steps': 3}, {'aggregation': 'median'}])
-def test_ranks_have_the_same_as_workers_of_a_server(make_experiment, train, keep, options):
+def test_worker_momentum_gives_the_same_model_with_a_server_and_an_all_reduce(
+    make_experiment, train, keep, options
+):
     options = {'worker_momentum': keep, **options}
     algorithm = 'all_to_all' if 'aggregation' in options else 'ring'
     served = train(make_experiment(sigma=0.5, stop={'rounds': 12}), 'parameter_server', **options)
@@ -34,7 +36,7 @@ def test_ranks_have_the_same_as_workers_of_a_server(make_experiment, train, keep
         {'algorithm': 'all_to_all', 'wait_for': 4},
     ],
 )
-def test_however_ranks_exchange_it(make_experiment, train, options):
+def test_worker_momentum_is_independent_of_the_exchange(make_experiment, train, options):
     plain, other = (
         train(make_experiment(stop={'rounds': 8}), 'all_reduce', worker_momentum=0.9, **settings)
         for settings in ({}, options)
@@ -44,7 +46,7 @@ def test_however_ranks_exchange_it(make_experiment, train, options):
     )
 
 
-def test_a_round_that_is_begun_anew_counts_once_in_it(make_experiment, train):
+def test_a_restarted_round_counts_once_in_the_momentum(make_experiment, train):
     """Rank 1 crashes, and is back: the others' momenta are as if nothing had happened."""
     whole, broken = make_experiment(stop={'rounds': 1}), make_experiment(stop={'rounds': 1})
     seconds = broken.learning.gradient_flops(0) / broken.cluster.devices.speed[0]
@@ -62,7 +64,9 @@ def test_a_round_that_is_begun_anew_counts_once_in_it(make_experiment, train):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', {'little_is_enough': {'z': 1.5}}])
-def test_byzantine_nodes_have_the_same_to_hide_in(make_experiment, train, attack):
+def test_attacks_on_momentum_agree_between_a_server_and_an_all_reduce(
+    make_experiment, train, attack
+):
     models = []
     for kind, role in (('parameter_server', 'workers'), ('all_reduce', 'ranks')):
         experiment = make_experiment(workers=7, stop={'rounds': 10})

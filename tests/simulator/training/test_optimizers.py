@@ -32,7 +32,7 @@ def test_with_local_steps_the_server_averages_models_unless_it_has_an_optimizer(
     assert np.abs(plain.model - start).max() > 0.01
 
 
-def test_half_a_step_of_the_server_goes_half_of_the_way(make_experiment, train):
+def test_a_server_learning_rate_of_one_half_moves_halfway(make_experiment, train):
     start = make_experiment().learning.initial
     whole, half = (
         trained(
@@ -61,7 +61,9 @@ def test_workers_keep_the_state_of_their_own_optimizer(make_experiment, train, k
 @pytest.mark.slow
 @pytest.mark.parametrize('kind', ['parameter_server', 'all_reduce', 'gossip'])
 @pytest.mark.parametrize(('first', 'growth', 'steps'), [(2, 2.0, 2 + 4 + 8), (8, 0.5, 8 + 4 + 2)])
-def test_h_grows_and_decays_in_every_kind(make_experiment, train, kind, first, growth, steps):
+def test_local_steps_grow_and_decay_in_every_algorithm(
+    make_experiment, train, kind, first, growth, steps
+):
     experiment = make_experiment(servers=1 if kind == 'parameter_server' else 0, stop={'rounds': 3})
     run = train(experiment, kind, local_steps=first, local_growth=growth)
     taken = sum(experiment.learning.batch(worker) for worker in range(4)) * steps

@@ -13,7 +13,7 @@ def test_buckets_change_the_time_and_not_the_model(make_experiment, train):
     assert overlapped.summary['messages'] == overlapped.predicted['messages']
 
 
-def test_what_overlaps_is_saved(make_experiment, train):
+def test_buckets_hide_communication_behind_computation(make_experiment, train):
     """Computing takes long and sending too: with buckets, one hides behind the other."""
     times = {}
     for buckets in (1, 4):
@@ -25,13 +25,13 @@ def test_what_overlaps_is_saved(make_experiment, train):
     assert times[4] < times[1]
 
 
-def test_overlap_is_bounded_by_the_longer_of_the_two(make_experiment, train):
+def test_overlap_is_bounded_by_the_longer_of_computation_and_communication(make_experiment, train):
     experiment = make_experiment(workers=2, servers=0, stop={'rounds': 1})
     train(experiment, 'all_reduce', buckets=6)
     compute = experiment.learning.gradient_flops(0) / 1e6
     assert experiment.clock.now > compute
 
 
-def test_buckets_and_local_steps_do_not_go_together(make_experiment, train):
+def test_buckets_with_local_steps_are_rejected(make_experiment, train):
     with pytest.raises(ValueError, match='requires a single backward pass'):
         train(make_experiment(), 'all_reduce', buckets=2, local_steps=2)

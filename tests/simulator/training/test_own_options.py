@@ -74,14 +74,14 @@ def own(tmp_path):
         ),
     ],
 )
-def test_algorithms_are_refused_that_would_be_misread(own, option, called, said):
+def test_algorithms_with_ambiguous_options_are_rejected(own, option, called, said):
     with pytest.raises(PluginError) as refused, use_plugins(own(option, called)):
         pass
     assert said in str(refused.value)
     assert 'own.py:' in str(refused.value)
 
 
-def test_steps_may_be_what_their_author_likes(own, tmp_path):
+def test_a_custom_steps_option_may_have_any_type(own, tmp_path):
     with use_plugins(own('steps: list[int] = (2, 4)')):
         [spec] = load_text(SCENARIO % '')
         assert run(spec.scenario, tmp_path / 'run')['rounds'] == 2
@@ -98,7 +98,7 @@ def test_steps_may_be_what_their_author_likes(own, tmp_path):
         ),
     ],
 )
-def test_ways_to_add_up_are_checked_as_of_shipped_algorithms(own, options, said):
+def test_exchange_options_of_custom_algorithms_are_validated(own, options, said):
     with use_plugins(own('pause: float = 1.0')), pytest.raises(ScenarioError) as refused:
         load_text(SCENARIO % options)
     assert said in str(refused.value)

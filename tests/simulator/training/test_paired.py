@@ -65,7 +65,7 @@ def compute_times(folder):
     'attack',
     ['{gaussian: {deviation: 3}}', 'little_is_enough_optimized', '{backdoor: {features: 1}}'],
 )
-def test_the_same_scenario_leaves_the_same_bytes(done, attack):
+def test_the_same_scenario_writes_identical_traces(done, attack):
     one, other = (
         traces(done('{bucketing: {rule: {krum: {f: 1}}, size: 2}}', attack)[0]) for _ in range(2)
     )
@@ -73,7 +73,7 @@ def test_the_same_scenario_leaves_the_same_bytes(done, attack):
     assert len(one) >= 4
 
 
-def test_rules_meet_the_same_byzantine_nodes_compute_times_and_batches(done):
+def test_rules_face_the_same_byzantine_nodes_compute_times_and_batches(done):
     # with no steps taken, losses tell of the batches alone
     runs = [done(rule, rate=1e-30) for rule in ('{krum: {f: 2}}', 'median', 'mean')]
     byzantine, times, losses = [], [], []

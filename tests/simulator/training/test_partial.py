@@ -83,7 +83,7 @@ def work_of(trained, device, activity):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('options', [{}, {'local_steps': 2}, {'compression': ['top_k']}])
-def test_who_waits_for_all_does_what_is_done_without_the_option(reduce_, options):
+def test_waiting_for_all_ranks_equals_a_plain_all_reduce(reduce_, options):
     plain, all_ = reduce_(sigma=0.5, **options), reduce_(sigma=0.5, wait_for=4, **options)
     np.testing.assert_array_equal(plain.model, all_.model)
     np.testing.assert_array_equal(plain.spans, all_.spans)
@@ -107,7 +107,7 @@ def test_a_straggler_delays_no_round(reduce_, slow):
 
 
 @pytest.mark.parametrize('late', ['drop', 'apply'])
-def test_nor_does_what_it_has_to_aggregate(reduce_, late):
+def test_the_aggregation_work_of_a_straggler_delays_no_round(reduce_, late):
     """It puts that off until it has done with its own work."""
     rule = {'algorithm': 'all_to_all', 'aggregation': {'krum': {'f': 1}}}
     run = reduce_(
@@ -131,7 +131,7 @@ def test_nor_does_what_it_has_to_aggregate(reduce_, late):
     assert took >= 0.999 * (missed - 1) * least
 
 
-def test_meanwhile_the_straggler_works_on(reduce_):
+def test_a_straggler_keeps_computing_during_the_collective(reduce_):
     run = reduce_(wait_for=3, factor=40.0)
     mine = work_of(run, 3, 'compute')
     compute = run.experiment.learning.gradient_flops(3) / SPEED
@@ -145,7 +145,7 @@ def test_meanwhile_the_straggler_works_on(reduce_):
 @given(
     workers=st.integers(2, 6), data=st.data(), sigma=st.floats(0.1, 1.5), seed=st.integers(0, 99)
 )
-def test_exactly_k_are_in_time(reduce_, workers, data, sigma, seed):
+def test_exactly_k_ranks_are_on_time(reduce_, workers, data, sigma, seed):
     k = data.draw(st.integers(1, workers - 1))
     run = reduce_((), workers=workers, wait_for=k, sigma=sigma, seed=seed, stop={'rounds': 6})
     assert run.summary['rounds'] == 6
@@ -167,7 +167,7 @@ def test_a_round_divides_the_gradients_by_the_number_of_workers(
     np.testing.assert_allclose(run.model, model, rtol=1e-5, atol=1e-6)
 
 
-def test_what_is_dropped_has_no_say(reduce_, make_experiment):
+def test_dropped_gradients_do_not_affect_the_model(reduce_, make_experiment):
     """The slow rank never comes in time: the others alone train the model."""
     run = reduce_(wait_for=3)
     learning = make_experiment(servers=0).learning
@@ -180,7 +180,7 @@ def test_what_is_dropped_has_no_say(reduce_, make_experiment):
 
 
 @pytest.mark.parametrize('options', [{}, {'local_steps': 2}])
-def test_nothing_is_lost_if_what_is_late_is_applied(reduce_, options):
+def test_applying_late_gradients_loses_none(reduce_, options):
     run = reduce_((2, 3), wait_for=2, late='apply', stop={'rounds': 30}, **options)
     brought = [contribution for _, heard in run.calls for contribution in heard]
     assert len(set(brought)) == len(brought)  # each once
@@ -189,7 +189,7 @@ def test_nothing_is_lost_if_what_is_late_is_applied(reduce_, options):
         assert 0 <= done - sum(each == rank for each, _ in brought) <= 1  # the last one
 
 
-def test_a_hand_computed_trajectory_with_a_late_gradient(reduce_, make_experiment):
+def test_a_late_gradient_follows_the_closed_form_trajectory(reduce_, make_experiment):
     """Rank 1 is 2.5 times slower than rank 0: its first gradient counts in the third round."""
     run = reduce_((1,), workers=2, wait_for=1, late='apply', factor=2.5, stop={'rounds': 4})
     learning = make_experiment(workers=2, servers=0).learning
@@ -231,7 +231,7 @@ def test_staleness_is_recorded_as_for_a_server(reduce_, make_experiment, train):
 
 @quick
 @given(sigma=st.floats(0.1, 1.5), late=st.sampled_from(['drop', 'apply']), seed=st.integers(0, 99))
-def test_ranks_hold_one_model_and_go_on_from_the_newest(reduce_, sigma, late, seed):
+def test_ranks_hold_one_model_and_continue_from_the_newest(reduce_, sigma, late, seed):
     run = reduce_((), wait_for=2, late=late, sigma=sigma, seed=seed, stop={'rounds': 8})
     for rank in range(4):
         mine = [begun for _, heard in run.calls for each, begun in heard if each == rank]
@@ -255,7 +255,7 @@ OTHERS = [
 @pytest.mark.slow
 @pytest.mark.parametrize('late', ['drop', 'apply'])
 @pytest.mark.parametrize('options', OTHERS)
-def test_it_goes_together_with_everything(reduce_, options, late):
+def test_a_partial_all_reduce_learns_reproducibly_with_other_options(reduce_, options, late):
     options = {'wait_for': 3, 'late': late, 'sigma': 0.8, 'stop': {'rounds': 40}, **options}
     run, again = reduce_(**options), reduce_(**options)
     assert run.summary['rounds'] == 40
@@ -268,7 +268,7 @@ def test_it_goes_together_with_everything(reduce_, options, late):
 @pytest.mark.slow
 @pytest.mark.parametrize('timeout', [None, '15 ms'])
 @pytest.mark.parametrize('options', OTHERS)
-def test_ranks_come_and_go(reduce_, timeout, options):
+def test_a_partial_all_reduce_survives_churn(reduce_, timeout, options):
     fault = {'churn': {'devices': '0..2', 'up': '400 ms', 'down': '30 ms'}}
     run = reduce_(
         (),
@@ -300,7 +300,7 @@ def test_passive_ranks_send_no_packets(reduce_):
     assert control == 5 * WORD * (3 + 2)  # calls to three, two that are ready beside the first
 
 
-def test_the_schedules_own_traffic_is_the_same(reduce_):
+def test_a_partial_all_reduce_adds_only_control_traffic(reduce_):
     whole = reduce_(stop={'rounds': 5})
     part = reduce_(wait_for=3, factor=1e6, stop={'rounds': 5})
     assert whole.summary['bytes'] == whole.predicted['bytes']
@@ -315,7 +315,7 @@ def test_a_byzantine_node_that_is_late_attacks_when_it_forwards(reduce_, late):
     assert ring.summary['lie_spread'] > 0.5
 
 
-def test_where_all_gather_a_byzantine_node_that_is_late_has_no_say(reduce_):
+def test_a_late_byzantine_node_has_no_effect_under_all_gather(reduce_):
     attack = ((3,), {'constant': {'value': 1e3}})
     options = {'algorithm': 'all_to_all', 'aggregation': 'median', 'stop': {'rounds': 3}}
     attacked = reduce_(wait_for=3, factor=1e6, attack=attack, **options)
@@ -337,7 +337,7 @@ def test_where_all_gather_a_byzantine_node_that_is_late_has_no_say(reduce_):
         ({'wait_for': 8}, None),
     ],
 )
-def test_who_is_waited_for_has_to_be_enough(options, words):
+def test_wait_for_must_cover_the_vectors_that_the_rule_needs(options, words):
     choice = KINDS.read({'all_reduce': options})
     found = list(choice.properties.check(RunInfo(workers=8), **choice.options))
     if words is None:
@@ -356,6 +356,6 @@ def test_who_is_waited_for_has_to_be_enough(options, words):
         ),
     ],
 )
-def test_what_can_not_go_together_is_refused(make_experiment, train, options, words):
+def test_incompatible_options_are_rejected(make_experiment, train, options, words):
     with pytest.raises((ValueError, ScenarioError), match=words):
         train(make_experiment(), 'all_reduce', **options)

@@ -25,7 +25,7 @@ def test_each_worker_holds_one_part_of_one_replica(replicas, width, together):
     assert not list(check_grid(place, grid.ravel().tolist(), width, 'degree', 'teams'))
 
 
-def test_what_is_near_in_the_topology_is_together():
+def test_the_grid_groups_workers_that_are_close_in_the_topology():
     place = info(workers=6, per_box=3)
     group_of = nx.get_node_attributes(place.graph, 'group')
     rows = grid_of(place, (), 3, parts_together=True).tolist()
@@ -34,7 +34,7 @@ def test_what_is_near_in_the_topology_is_together():
         assert all(len({group_of[node] for node in group}) == 1 for group in members)
 
 
-def test_an_order_is_kept():
+def test_the_grid_keeps_an_explicit_device_order():
     order = [3, 1, 0, 2]
     for together, wanted in ((True, [[3, 1], [0, 2]]), (False, [[3, 0], [1, 2]])):
         grid = grid_of(info(workers=4, per_box=4), order, 2, parts_together=together)
@@ -42,11 +42,11 @@ def test_an_order_is_kept():
 
 
 @pytest.mark.parametrize('devices', [[0, 1], [0, 1, 2, 2], [0, 1, 2, 7], [0, 1, 2, 3, 3]])
-def test_an_order_that_leaves_somebody_out(devices):
+def test_a_device_order_that_omits_a_worker_is_rejected(devices):
     [error] = check_grid(info(workers=4, per_box=4), devices, 2, 'stages', 'pipelines')
     assert error == f'devices: Expected each of the 4 workers exactly once, found {devices}.'
 
 
-def test_workers_that_are_left_over():
+def test_workers_that_do_not_divide_into_teams_are_rejected():
     [error] = check_grid(info(workers=4, per_box=4), [], 3, 'degree', 'teams')
     assert error.startswith('4 workers cannot be divided into teams of 3 devices. Set `degree`')

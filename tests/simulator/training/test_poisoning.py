@@ -34,14 +34,14 @@ def poisoned(attack='label_flip', period=AttackPeriod()):
     return fresh, mind
 
 
-def test_byzantine_nodes_compute_gradients_of_false_samples_all_others_of_true_ones():
+def test_only_byzantine_nodes_compute_gradients_on_poisoned_samples():
     true, (false, _) = learning(), poisoned()
     pairs = [(true.request(k, true.initial), false.request(k, true.initial)) for k in range(4)]
     same = [bool((one.value == other.value).all()) for one, other in pairs]
     assert same == [True, False, True, False]
 
 
-def test_the_mini_batches_are_those_that_would_have_been_drawn():
+def test_poisoning_does_not_change_the_sampled_mini_batches():
     true, (false, _) = learning(), poisoned()
     one, other = (learning.next_batches(1, 3)[0] for learning in (true, false))
     inputs = false.pool.samples.inputs
@@ -50,7 +50,7 @@ def test_the_mini_batches_are_those_that_would_have_been_drawn():
     assert (false.pool.samples.targets[other] == flipped).all()
 
 
-def test_the_data_set_stays_what_it_is():
+def test_poisoning_leaves_the_dataset_unchanged():
     true, (false, _) = learning(), poisoned()
     assert false.data is not None
     assert false.samples_per_epoch == true.samples_per_epoch
@@ -69,7 +69,7 @@ def test_a_label_past_the_last_class_is_rejected():
         adversary.poison(learning(digits), [0, 1, 2, 3])
 
 
-def test_they_attack_in_their_period_only():
+def test_poisoning_acts_only_in_its_period():
     true, (false, mind) = learning(), poisoned(period=AttackPeriod(AttackTime(1), AttackTime(2)))
     same = []
     for done in range(3):
@@ -84,14 +84,14 @@ def test_they_attack_in_their_period_only():
     [('backdoor', 1), ({'label_flip': {'source': 1, 'target': 7}}, 1), ('label_flip', 0)],
     ids=str,
 )
-def test_what_an_attack_wants_of_test_samples(attack, count):
+def test_attack_test_samples_carry_the_target_label(attack, count):
     found = list(attack_test_samples(learning(digits), [ATTACKS.read(attack)]))
     assert len(found) == count
     for samples in found:
         assert len(np.unique(samples.targets)) == 1
 
 
-def test_a_back_door_opens():
+def test_a_backdoor_attack_succeeds():
     doors = {'backdoor': {'target': 3, 'share': 1.0, 'value': 5.0}}
     fresh = learning(digits)
     mind = Adversary([Attackers('workers', (0, 1, 2, 3), (ATTACKS.read(doors),))], Seeds(7))

@@ -23,7 +23,7 @@ vary: {seed: [1, 2, 3]}
 
 
 @pytest.mark.slow
-def test_accuracy_is_that_of_the_literature(tmp_path):
+def test_accuracy_matches_the_literature(tmp_path):
     file = tmp_path / 'reference.yaml'
     file.write_text(SCENARIO)
     found = []

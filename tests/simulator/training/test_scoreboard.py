@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 
-def test_models_that_have_run_off_are_measured_without_a_warning(make_experiment):
+def test_diverged_models_are_evaluated_without_a_warning(make_experiment):
     experiment, infinite, found = make_experiment(), np.full(2, np.inf), []
     board = experiment.scoreboard
     board.parameters = experiment.learning.initial
@@ -18,7 +18,9 @@ def test_models_that_have_run_off_are_measured_without_a_warning(make_experiment
 
 
 @pytest.mark.parametrize('keep', ['best', 'last'])
-def test_a_run_that_only_does_harm_ends_early_with_what_it_began_with(make_experiment, train, keep):
+def test_a_run_that_never_improves_stops_early_and_keeps_the_initial_model(
+    make_experiment, train, keep
+):
     experiment = make_experiment(rate=1e3, stop={'rounds': 50})
     learning = experiment.learning
     learning.data = learning.data._replace(validation=learning.data.test)

@@ -43,7 +43,7 @@ def first_of_each_round(run):
     return rows.loc[rows.groupby('step').delivered_ns.idxmin()].source
 
 
-def test_who_rushes_is_first_and_computes_nothing(attacked):
+def test_a_rushing_worker_arrives_first_and_computes_nothing(attacked):
     honest, run = attacked(sigma=0.5), attacked('rush', sigma=0.5)
     assert (first_of_each_round(run) == BYZANTINE).all()
     assert not (first_of_each_round(honest) == BYZANTINE).all()
@@ -59,7 +59,7 @@ def test_a_rush_fills_the_quorum_of_the_fastest(attacked):
 
 
 @pytest.mark.parametrize('clock', ['bsp', {'ssp': {'staleness': 1}}])
-def test_silence_stalls_who_waits_for_all(attacked, clock):
+def test_silence_stalls_a_server_that_waits_for_all(attacked, clock):
     said = r'Byzantine devices \(\d\) withhold messages.*waiting for gradient'
     with pytest.raises(StalledError, match=said):
         attacked('withhold', clock=clock, stop={'rounds': 50})
@@ -68,7 +68,7 @@ def test_silence_stalls_who_waits_for_all(attacked, clock):
 @pytest.mark.parametrize(
     'clock', [{'bsp': {'timeout': '30 ms'}}, 'asp', {'backup': {'wait_for': 4}}]
 )
-def test_silence_is_survived_by_who_does_not(attacked, clock):
+def test_silence_does_not_stall_a_server_that_waits_for_fewer(attacked, clock):
     run = attacked('withhold', clock=clock)
     assert run.summary['rounds'] == 6
     assert not (gradients(run).source == BYZANTINE).any()
@@ -101,7 +101,7 @@ def test_a_delay_makes_a_byzantine_gradient_stale_under_asp(attacked):
     assert run.summary['mean_staleness'] != honest.summary['mean_staleness']
 
 
-def test_by_default_it_comes_just_in_time(attacked):
+def test_a_default_delay_arrives_just_before_the_deadline(attacked):
     clock = {'bsp': {'timeout': '60 ms'}}
     honest, run = attacked(clock=clock), attacked('delay', clock=clock)
     assert run.summary['updates'] == 6
@@ -115,7 +115,7 @@ def test_by_default_it_comes_just_in_time(attacked):
 @pytest.mark.slow
 @pytest.mark.parametrize('clock', ['bsp', 'asp', {'ssp': {'staleness': 1}}])
 @pytest.mark.parametrize('shards', [1, 2])
-def test_of_a_flood_one_counts(attacked, clock, shards):
+def test_one_message_of_a_flood_counts(attacked, clock, shards):
     """On links that are fast enough for all copies, the model is as if there were none."""
     small = {'flood': {'copies': 3, 'bytes': '1 B'}}
     honest, run = (attacked(*attacks, clock=clock, shards=shards) for attacks in ((), (small,)))
@@ -128,7 +128,7 @@ def test_of_a_flood_one_counts(attacked, clock, shards):
 
 
 @pytest.mark.slow
-def test_a_flooding_byzantine_node_is_one_of_the_buffer(attacked):
+def test_a_flooding_byzantine_node_fills_one_buffer_slot(attacked):
     options = {'clock': 'asp', 'buffer': 5, 'aggregation': 'median', 'stop': {'rounds': 30}}
     attack = {'sign_flip': {'factor': 5.0}}
     honest = attacked(**options)
@@ -146,14 +146,14 @@ def test_a_flood_loads_the_link_and_makes_all_wait_under_bsp(attacked):
     np.testing.assert_array_equal(run.model, honest.model)
 
 
-def test_attacks_on_time_go_with_those_on_values(attacked):
+def test_timing_attacks_combine_with_value_attacks(attacked):
     attack = {'scaled': {'factor': -1.0}}
     only, both = attacked(attack), attacked(attack, {'delay': {'by': '20 ms'}})
     np.testing.assert_allclose(only.model, both.model, atol=1e-6)
     assert both.seconds > only.seconds + 6 * 0.015
 
 
-def test_what_rushes_and_knows_itself_only_sends_nothing_of_worth(attacked):
+def test_rushing_with_local_knowledge_sends_zeros(attacked):
     own, zero = attacked('rush', knowledge='own'), attacked('zero')
     np.testing.assert_allclose(own.model, zero.model, atol=1e-6)
 
@@ -169,13 +169,15 @@ def test_what_rushes_and_knows_itself_only_sends_nothing_of_worth(attacked):
         ({'diloco': {'timeout': '1 s'}}, False),  # for members that have crashed
     ],
 )
-def test_where_there_is_a_deadline_a_delay_needs_no_length(training, has):
+def test_a_delay_needs_no_duration_if_there_is_a_deadline(training, has):
     choice = KINDS.read(training)
     roles = choice.properties.roles(**choice.options)
     assert roles['workers'].has_deadline == has
 
 
-def test_a_crash_beside_a_byzantine_node_is_survived_by_who_waits_for_fewer(make_experiment, train):
+def test_a_server_that_waits_for_fewer_survives_a_crash_and_a_byzantine_node(
+    make_experiment, train
+):
     experiment = make_experiment(workers=6, stop={'rounds': 20})
     attack = (ATTACKS.read({'sign_flip': {'factor': 5.0}}),)
     experiment.adversary = Adversary([Attackers('workers', (BYZANTINE,), attack)], Seeds(7))

@@ -27,7 +27,7 @@ LAWS = {
 }
 
 
-def test_every_law_is_under_test():
+def test_every_straggler_model_is_under_test():
     assert set(LAWS) == set(STRAGGLERS)
 
 
@@ -49,30 +49,30 @@ def test_the_kth_step_of_a_device_does_not_depend_on_what_others_do(name):
         (pareto(Seeds(1), 1, shape=2.0), 2.0**0.5, 1.0),
     ],
 )
-def test_factors_follow_their_law(law, median, least):
+def test_factors_follow_their_distribution(law, median, least):
     factors = np.array([law(0, 0.0, 1.0) for _ in range(4000)])
     assert np.median(factors) == pytest.approx(median, rel=0.05)
     assert factors.min() >= least
 
 
 @pytest.mark.parametrize('name', ['exponential', 'lognormal', 'pareto', 'intermittent'])
-def test_devices_are_not_slow_together(name):
+def test_devices_straggle_independently(name):
     law = STRAGGLERS[name](Seeds(3), 4, **LAWS[name])
     assert len({law(device, 0.0, 10.0) for device in range(4)}) == 4
 
 
-def test_none_changes_nothing():
+def test_the_none_model_changes_nothing():
     assert none(Seeds(0), 1)(0, 5.0, 0.25) == 0.25
 
 
-def test_slow_nodes_are_the_given_ones_or_so_many():
+def test_slow_nodes_are_chosen_by_list_or_count():
     given_ones = slow_nodes(Seeds(0), 4, nodes=[1, 3], factor=2.0)
     assert [given_ones(d, 0.0, 1.0) for d in range(4)] == [1.0, 2.0, 1.0, 2.0]
     drawn = slow_nodes(Seeds(0), 10, count=3, factor=2.0)
     assert sorted(drawn(d, 0.0, 1.0) for d in range(10)) == [1.0] * 7 + [2.0] * 3
 
 
-def test_slow_nodes_that_are_not_there_are_refused():
+def test_unknown_slow_nodes_are_rejected():
     with pytest.raises(ScenarioError, match=r'Unknown device 4\. .* 0\.\.3'):
         slow_nodes(Seeds(0), 4, nodes=[1, 4], factor=2.0)
     with pytest.raises(ScenarioError, match=r'`count` must be at most .* \(4\), found 5'):

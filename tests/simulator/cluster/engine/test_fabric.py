@@ -16,7 +16,7 @@ def fabric():
 
 
 @pytest.mark.parametrize('size', [-1.0, np.nan, np.inf])
-def test_sizes_and_times_that_make_no_sense_are_refused(fabric, size):
+def test_invalid_sizes_and_times_are_rejected(fabric, size):
     with pytest.raises(ValueError, match='`size` must be finite and non-negative'):
         fabric.send(0.0, 0, 1, size)
     with pytest.raises(ValueError, match='must be finite and non-negative'):
@@ -24,7 +24,7 @@ def test_sizes_and_times_that_make_no_sense_are_refused(fabric, size):
     assert fabric.active == 0
 
 
-def test_nothing_can_be_done_before_what_is_still_to_happen(fabric):
+def test_actions_cannot_precede_pending_events(fabric):
     fabric.send(0.0, 0, 1, 100.0)
     with pytest.raises(
         ValueError, match=r'`now` must be between .*\(0\.0\) .*\(0\.0\), found 5\.0'
@@ -57,12 +57,12 @@ def test_a_gate_opens_once(fabric):
 
 
 @pytest.mark.parametrize('bandwidth', [0.0, -1.0, np.nan])
-def test_a_link_can_not_stand_still_without_failing(fabric, bandwidth):
+def test_zero_bandwidth_is_rejected(fabric, bandwidth):
     with pytest.raises(ValueError, match=r'`bandwidth` must be positive.*Use `fail`'):
         fabric.set_bandwidth(0.0, 0, bandwidth)
 
 
-def test_time_is_that_of_the_last_event_and_of_the_next(fabric):
+def test_the_fabric_reports_the_times_of_the_last_and_next_event(fabric):
     assert (fabric.now, fabric.next) == (0.0, np.inf)
     fabric.send(2.0, 0, 1, 100.0)
     assert (fabric.now, fabric.next) == (2.0, 2.0)
@@ -72,7 +72,7 @@ def test_time_is_that_of_the_last_event_and_of_the_next(fabric):
     assert (fabric.now, fabric.next, fabric.active) == (4.0, np.inf, 0)
 
 
-def test_rows_of_messages_and_spans(fabric):
+def test_messages_and_spans_are_recorded_as_rows(fabric):
     messages, spans = [], []
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=100.0, latency=1.0)
     fabric = Fabric(network, reduce=50.0, on_messages=messages.append, on_spans=spans.append)
@@ -97,7 +97,7 @@ def test_ids_count_up_over_messages_computations_and_schedules(fabric):
     assert fabric.send(0.0, 0, 1, 1.0) == 3
 
 
-def test_columns_of_any_kind_and_layout_are_taken(fabric):
+def test_columns_of_any_dtype_and_layout_are_accepted(fabric):
     wide = np.arange(12, dtype=np.int64).reshape(2, 6)[:, ::3] * 0
     wide.flags.writeable = False
     step, source, target = wide[0], wide[1], wide[1] + 1
@@ -108,7 +108,7 @@ def test_columns_of_any_kind_and_layout_are_taken(fabric):
     assert fabric.now == 2.0
 
 
-def test_rewound_it_plays_the_same_again():
+def test_a_rewound_fabric_replays_identically():
     for sharing in ('fair', 'fifo', 'none'):
         fabric = Fabric(PAIR, sharing=sharing)
         times = []
@@ -123,14 +123,14 @@ def test_rewound_it_plays_the_same_again():
         assert fabric.links['bytes'].sum() == 400.0
 
 
-def test_it_can_not_be_rewound_while_something_is_under_way():
+def test_an_active_fabric_cannot_be_rewound():
     fabric = Fabric(PAIR)
     fabric.send(0.0, 0, 1, 200.0)
     with pytest.raises(ValueError, match='1 tasks are still in'):
         fabric.rewind()
 
 
-def test_tapped_it_tells_another_as_well():
+def test_a_tap_receives_the_same_rows_as_the_first_listener():
     first, second, spans = [], [], []
     for given in ({}, {'on_messages': first.append}):
         fabric = Fabric(PAIR, **given)

@@ -43,7 +43,7 @@ def play(fabric, graph, at=0.0):
 @settings(max_examples=30, deadline=None)
 @given(seed=seeds, tasks=st.integers(0, 60))
 @pytest.mark.slow
-def test_random_graphs(sharing, whole, seed, tasks):
+def test_random_graphs_match_the_reference(sharing, whole, seed, tasks):
     rng = np.random.default_rng(seed)
     network = random_network(rng)
     if whole:
@@ -86,7 +86,7 @@ def test_an_empty_graph_is_done_at_once(pair):
     assert fabric.advance(np.inf) == [('gate', launched.exit)]
 
 
-def test_a_circle_never_starts(pair):
+def test_a_cycle_never_starts(pair):
     fabric = Fabric(pair)
     launched = fabric.launch_graph(TaskGraph([0, 0], [-1, -1], [1.0, 1.0], [0, 1], [1, 0]))
     fabric.open(0.0, launched.entry)
@@ -95,7 +95,7 @@ def test_a_circle_never_starts(pair):
 
 
 @pytest.mark.slow
-def test_one_graph_after_another_and_beside_messages(pair):
+def test_graphs_run_in_sequence_and_alongside_messages(pair):
     fabric = Fabric(pair, sharing='fifo')
     graph = TaskGraph([0, 0], [-1, 1], [1.0, 100.0], [0], [1], watch=[False, True])
     for start in (0.0, 10.0):
@@ -121,12 +121,12 @@ def test_one_graph_after_another_and_beside_messages(pair):
         (([0, 1], [-1], [1.0], [], []), 'All columns must be one-dimensional and of equal length'),
     ],
 )
-def test_columns_that_do_not_fit_are_refused(columns, message):
+def test_inconsistent_columns_are_rejected(columns, message):
     with pytest.raises(ScheduleError, match=message):
         TaskGraph(*columns)
 
 
-def test_devices_that_are_not_there_are_refused(pair):
+def test_unknown_devices_are_rejected(pair):
     fabric = Fabric(pair)
     for graph in (TaskGraph([2], [-1], [1.0], [], []), TaskGraph([0], [2], [1.0], [], [])):
         with pytest.raises(ScheduleError, match=r'task 0: The device .* between 0 and 1, found 2'):

@@ -30,7 +30,7 @@ def launch(fabric, schedule, size, enter=True):
     return launched
 
 
-def test_rings_wrap_and_grow_around_a_schedule_that_stays():
+def test_ring_buffers_wrap_and_grow_around_a_pending_schedule():
     """Ranks that never enter keep their tasks and gates alive: nothing else is mixed up."""
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=1.0, latency=0.0)
     fabric = Fabric(network, sharing='none')
@@ -49,7 +49,7 @@ def test_rings_wrap_and_grow_around_a_schedule_that_stays():
     assert fabric.now == before + 2.0
 
 
-def test_a_task_that_stays_costs_those_after_it_no_memory():
+def test_a_pending_task_costs_later_tasks_no_memory():
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=1.0, latency=0.0)
     fabric = Fabric(network, sharing='none')
     stays = fabric.compute(0.0, 0, 1e9, watch=True)
@@ -82,7 +82,7 @@ def test_longer_routes_after_shorter_ones_leave_messages_in_place(sharing):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
-def test_as_many_messages_as_there_are(sharing):
+def test_buffers_grow_for_thousands_of_simultaneous_messages(sharing):
     """Slots, buckets, what wakes and what is ready grow in the middle of an instant."""
     graph = TOPOLOGIES['star'](workers=4)
     network = Network.of(graph, hosts=4, bandwidth=1e3, latency=0.0)
@@ -93,7 +93,7 @@ def test_as_many_messages_as_there_are(sharing):
 
 
 @pytest.mark.parametrize('sharing', SHARING)
-def test_traces_come_whole_however_many(sharing):
+def test_traces_are_complete_at_any_size(sharing):
     messages, spans = [], []
     graph = TOPOLOGIES['star'](workers=32)
     network = Network.of(graph, hosts=32, bandwidth=1e6, latency=1e-3)
@@ -113,7 +113,7 @@ def test_traces_come_whole_however_many(sharing):
 
 
 @pytest.mark.parametrize('sharing', SHARING)
-def test_times_below_the_clocks_resolution_end_all_the_same(sharing):
+def test_durations_below_the_clock_resolution_still_end(sharing):
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=1e12, latency=0.0)
     fabric = Fabric(network, sharing=sharing)
     numbers = [fabric.send(1e9, 0, 1, 1e-3 * (k + 1), watch=True) for k in range(20)]
@@ -122,7 +122,7 @@ def test_times_below_the_clocks_resolution_end_all_the_same(sharing):
     assert fabric.now == 1e9
 
 
-def test_years_of_simulated_time():
+def test_the_clock_handles_years_of_simulated_time():
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=1.0, latency=1.0)
     fabric = Fabric(network)
     ends = {fabric.compute(0.0, 0, 1e18, watch=True): 1e18}
@@ -135,7 +135,7 @@ def test_years_of_simulated_time():
 
 @pytest.mark.parametrize('ranks', [4, 16])
 @pytest.mark.parametrize('earlier', range(4))
-def test_what_is_ready_is_found_again_when_the_ring_grows_at_that_instant(ranks, earlier):
+def test_ready_tasks_survive_growth_of_the_ring_buffer_at_the_same_instant(ranks, earlier):
     """Groups that call at one instant: the tasks of the first are ready as the last is laid."""
     network = Network.of(TOPOLOGIES['star'](workers=ranks), hosts=ranks, bandwidth=1.0, latency=0.5)
     fabric = Fabric(network, sharing='none')

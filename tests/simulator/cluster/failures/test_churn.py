@@ -68,7 +68,7 @@ def test_a_trace_lists_windows_by_device_in_order_of_time(trace):
         ([], r'trace\.csv: The trace lists no devices'),
     ],
 )
-def test_bad_traces_are_told_of_by_file_and_line(trace, lines, said):
+def test_bad_traces_are_reported_with_file_and_line(trace, lines, said):
     path = trace(*lines)
     with pytest.raises(DataError, match=said):
         read_trace(path)
@@ -76,7 +76,7 @@ def test_bad_traces_are_told_of_by_file_and_line(trace, lines, said):
         FAULTS.read({'churn': {'trace': path}})
 
 
-def test_a_wrong_header_and_a_missing_file_are_told_of(trace, tmp_path):
+def test_a_wrong_header_and_a_missing_file_are_reported(trace, tmp_path):
     with pytest.raises(
         DataError, match=r':1: The header must contain the columns device, from, to'
     ):
@@ -96,7 +96,7 @@ def test_outside_of_its_sessions_a_device_is_away(cluster, trace):
     assert moments(cluster, 10, trace=path, listed='sessions') == crashes
 
 
-def test_a_trace_is_of_workers_and_never_takes_down_a_server(trace, tmp_path):
+def test_a_trace_affects_workers_and_never_a_server(trace, tmp_path):
     graph = nx.star_graph(4)
     for node, role in enumerate(['worker', 'server', 'worker', 'worker']):
         graph.nodes[node]['role'] = role
@@ -125,7 +125,7 @@ def test_times_may_have_units(trace):
         ({'devices': 1, 'trace': 'x.csv'}, 'cannot be combined with'),
     ],
 )
-def test_contradictions_are_refused(options, said):
+def test_contradictory_churn_settings_are_rejected(options, said):
     with pytest.raises(ValueError, match=said):
         FAULTS.read({'churn': options})
 
@@ -138,7 +138,7 @@ def test_two_faults_on_one_device_end_when_both_have_ended(cluster):
 
 
 @pytest.mark.parametrize('sharing', ['fair', 'fifo', 'none'])
-def test_a_crash_takes_work_and_messages_and_nothing_else(sharing):
+def test_a_crash_loses_only_work_and_messages(sharing):
     network = Network.of(nx.star_graph(4), hosts=5, bandwidth=100.0, latency=1.0)
     fabric = Fabric(network, sharing=sharing)
     lost = [fabric.send(0.0, 1, 2, 500.0, watch=True), fabric.send(0.0, 3, 1, 900.0, watch=True)]
@@ -158,7 +158,7 @@ def test_a_crash_takes_work_and_messages_and_nothing_else(sharing):
 
 @pytest.mark.parametrize('sharing', ['fair', 'fifo', 'none'])
 @pytest.mark.parametrize('entered', [0, 1, 2, 3])
-def test_a_schedule_that_is_given_up_leaves_nothing_behind(sharing, entered):
+def test_an_aborted_schedule_leaves_nothing_behind(sharing, entered):
     network = Network.of(nx.star_graph(3), hosts=4, bandwidth=100.0, latency=1.0)
     fabric = Fabric(network, sharing=sharing)
     schedule = ring(Ranks(3))

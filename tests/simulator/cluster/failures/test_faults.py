@@ -40,7 +40,7 @@ def took(tmp_path):
         ({'partition': {'nodes': 1, 'at': '1.5 s', 'until': '1.6 s'}}, 2.4),
     ],
 )
-def test_a_fault_costs_what_it_should(took, fault, seconds):
+def test_a_fault_adds_the_expected_delay(took, fault, seconds):
     assert took()['simulated_seconds'] == pytest.approx(2.0)
     assert took(fault)['simulated_seconds'] == pytest.approx(seconds)
 
@@ -55,7 +55,7 @@ def test_a_fault_costs_what_it_should(took, fault, seconds):
         {'partition': {'nodes': 1}},
     ],
 )
-def test_what_a_link_was_like_before_a_fault_it_is_afterwards(took, fault):
+def test_a_link_is_restored_after_a_fault(took, fault):
     [(name, options)] = fault.items()
     over = {name: {**options, 'at': '0.1 s', 'until': '0.2 s'}}
     lossy = {'message_loss': 0.9}

@@ -28,13 +28,13 @@ def work(fabric, now, seconds, device=0, **options):
     return fabric.compute(now, device, seconds, watch=True, **options)
 
 
-def test_the_least_priority_number_goes_first_whatever_came_first(fabric):
+def test_the_lowest_priority_number_runs_first(fabric):
     for priority in (2, 1, 3, 1):
         work(fabric, 0.0, 1.0, priority=priority)
     assert run(fabric) == {1: 1.0, 3: 2.0, 0: 3.0, 2: 4.0}
 
 
-def test_what_runs_is_not_interrupted(fabric):
+def test_a_running_computation_is_not_preempted(fabric):
     work(fabric, 0.0, 2.0, priority=5)
     fabric.advance(1.0)
     work(fabric, 1.0, 1.0, priority=0)
@@ -42,7 +42,7 @@ def test_what_runs_is_not_interrupted(fabric):
 
 
 @pytest.mark.slow
-def test_a_device_that_becomes_free_chooses_among_all_that_is_there_by_then(fabric):
+def test_a_free_device_chooses_among_all_waiting_computations(fabric):
     """Also what only becomes ready at that instant, here behind a message that takes no time."""
     graph = TaskGraph(
         device=[0, 0, 0, 0],
@@ -58,7 +58,7 @@ def test_a_device_that_becomes_free_chooses_among_all_that_is_there_by_then(fabr
     assert run(fabric) == {0: 1.0, 1: 1.0, 2: 2.0, 3: 3.0}
 
 
-def test_a_device_that_stands_still_goes_on_where_it_was(fabric):
+def test_a_paused_device_resumes_its_computation(fabric):
     work(fabric, 0.0, 4.0)
     fabric.advance(1.0)
     fabric.set_device_rate(1.0, 0, 0.0)
@@ -68,7 +68,7 @@ def test_a_device_that_stands_still_goes_on_where_it_was(fabric):
     assert fabric.devices['busy'].tolist() == [16.0, 0.0]
 
 
-def test_what_arrives_together_is_added_up_one_after_the_other():
+def test_simultaneous_arrivals_are_reduced_sequentially():
     network = Network.of(nx.path_graph(3), hosts=3, bandwidth=100.0, latency=1.0)
     fabric = Fabric(network, reduce=50.0)
     for source in (0, 2):
@@ -76,7 +76,7 @@ def test_what_arrives_together_is_added_up_one_after_the_other():
     assert run(fabric) == {0: 4.0, 1: 6.0}
 
 
-def test_devices_work_side_by_side(fabric):
+def test_devices_work_concurrently(fabric):
     for device in (0, 1):
         work(fabric, 0.0, 1.0, device)
     assert run(fabric) == {0: 1.0, 1: 1.0}
@@ -84,7 +84,7 @@ def test_devices_work_side_by_side(fabric):
 
 @settings(max_examples=30, deadline=None)
 @given(seed=st.integers(0, 2**32 - 1))
-def test_many_of_equal_priority_at_equal_times(seed):
+def test_tied_computations_match_the_reference(seed):
     rng = np.random.default_rng(seed)
     world = on_a_grid(random_world(rng, 'none', sends=0, changes=0), rng)
     world.collectives = []

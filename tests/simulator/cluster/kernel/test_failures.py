@@ -58,7 +58,7 @@ def test_a_message_that_is_cut_continues_where_it_stopped(pair, sharing, when):
 
 
 @pytest.mark.parametrize('sharing', SHARING)
-def test_what_has_arrived_is_not_lost(pair, sharing):
+def test_a_delivered_message_is_not_lost(pair, sharing):
     fabric = Fabric(pair, sharing=sharing, reduce=50.0)
     fabric.send(0.0, 0, 1, 200.0, watch=True, reduce=True)
     fabric.advance(3.0)
@@ -67,7 +67,7 @@ def test_what_has_arrived_is_not_lost(pair, sharing):
 
 
 @pytest.mark.parametrize('sharing', SHARING)
-def test_patience_doubles_and_ends(pair, sharing):
+def test_the_retry_timeout_doubles_and_ends(pair, sharing):
     fabric = Fabric(pair, sharing=sharing, resend=1.0, attempts=4)
     fabric.fail(0.0, 0)
     fabric.never_restore(0.0, [0])
@@ -78,7 +78,7 @@ def test_patience_doubles_and_ends(pair, sharing):
 
 
 @pytest.mark.parametrize('sharing', SHARING)
-def test_the_other_direction_works_on(pair, sharing):
+def test_a_failed_link_keeps_its_other_direction(pair, sharing):
     fabric = Fabric(pair, sharing=sharing)
     fabric.fail(0.0, 0)
     fabric.fail(0.0, 0)  # once more changes nothing
@@ -90,7 +90,7 @@ def test_the_other_direction_works_on(pair, sharing):
     assert run(fabric) == [('done', 1, 6.0)]
 
 
-def test_what_others_leave_of_a_link_that_failed_is_shared_anew(pair):
+def test_bandwidth_is_shared_again_after_a_link_fails(pair):
     network = Network.of(nx.path_graph(3), hosts=3, bandwidth=100.0, latency=0.0)
     fabric = Fabric(network)
     fabric.send(0.0, 0, 1, 200.0, watch=True)
@@ -103,7 +103,7 @@ def test_what_others_leave_of_a_link_that_failed_is_shared_anew(pair):
 
 @settings(max_examples=20, deadline=None)
 @given(seed=st.integers(0, 2**64 - 1), loss=st.floats(0.05, 0.6))
-def test_losses_come_as_often_as_they_should_and_the_same_every_time(seed, loss):
+def test_losses_have_the_given_rate_and_are_reproducible(seed, loss):
     network = Network.of(nx.path_graph(3), hosts=3, bandwidth=1.0, latency=0.0, loss=loss)
     totals = []
     for sharing in SHARING:
@@ -136,7 +136,7 @@ def pair_of():
 
 
 @pytest.mark.parametrize('sharing', SHARING)
-def test_a_device_that_crashes_lets_go_of_work_and_messages(sharing):
+def test_a_crashed_device_drops_its_work_and_messages(sharing):
     network = Network.of(nx.path_graph(3), hosts=3, bandwidth=100.0, latency=1.0)
     spans = []
     fabric = Fabric(network, sharing=sharing, on_spans=spans.append)
@@ -164,7 +164,7 @@ def run_until(fabric, until):
 
 
 @pytest.mark.parametrize('sharing', SHARING)
-def test_a_schedule_is_given_up_in_the_middle(sharing):
+def test_a_running_schedule_can_be_aborted(sharing):
     network = Network.of(nx.complete_graph(4), hosts=4, bandwidth=100.0, latency=1.0)
     fabric = Fabric(network, sharing=sharing)
     schedule = ring(Ranks(4))
@@ -182,7 +182,7 @@ def test_a_schedule_is_given_up_in_the_middle(sharing):
         assert unchanged(fabric)
 
 
-def test_a_graph_is_given_up_and_its_devices_go_on_with_other_work(pair):
+def test_an_aborted_graph_frees_its_devices(pair):
     fabric = Fabric(pair)
     graph = TaskGraph(
         [0, 0, 0, 1], [-1, -1, 1, -1], [2.0, 2.0, 1e3, 1.0], [0, 2], [2, 3], watch=True

@@ -109,7 +109,7 @@ def test_bytes_are_conserved(sharing, seed):
         ('all_to_all', 64, 5.040100),
     ],
 )
-def test_the_reference_points(sharing, name, ranks, seconds):
+def test_collective_times_match_a_reference_fluid_model(sharing, name, ranks, seconds):
     """Star, 10 Gb/s, 50 us a link, 100 MB: what another simulator's fluid model gives."""
     graph = TOPOLOGIES['star'](workers=ranks)
     network = Network.of(graph, hosts=ranks, bandwidth=1.25e9, latency=50e-6)
@@ -123,7 +123,7 @@ def test_the_reference_points(sharing, name, ranks, seconds):
 @pytest.mark.parametrize('sharing', SHARING)
 @settings(max_examples=20, deadline=None)
 @given(seed=seeds)
-def test_alone_a_message_takes_its_latencies_and_its_bytes_over_the_narrowest_link(sharing, seed):
+def test_a_lone_message_takes_its_latency_plus_its_bytes_over_the_narrowest_link(sharing, seed):
     network = random_network(np.random.default_rng(seed))
     fabric = Fabric(network, sharing=sharing)
     number = fabric.send(3.0, 0, network.hosts - 1, 1e4, watch=True)
@@ -132,7 +132,7 @@ def test_alone_a_message_takes_its_latencies_and_its_bytes_over_the_narrowest_li
     assert run(fabric) == {number: pytest.approx(3.0 + seconds, rel=1e-12)}
 
 
-def test_two_share_until_one_is_done():
+def test_two_flows_share_a_link_until_one_ends():
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=10.0, latency=1.0)
     fabric = Fabric(network)
     for size in (100.0, 20.0):

@@ -31,7 +31,7 @@ def run(fabric):
     return ends
 
 
-def test_the_second_waits_for_the_first_ones_bytes_not_for_its_flight(make):
+def test_a_queued_message_waits_for_transmission_but_not_for_latency(make):
     fabric = make()
     for _ in range(2):
         send(fabric, 0.0, 0, 1, 20.0)
@@ -45,7 +45,7 @@ def test_a_message_is_cut_through(make):
     assert run(fabric) == {0: 4.0}
 
 
-def test_a_tail_can_not_leave_before_it_has_come():
+def test_the_tail_of_a_message_cannot_leave_before_it_arrives():
     graph = nx.path_graph(3)
     graph.edges[1, 2]['bandwidth'] = 1000.0
     network = Network.of(graph, hosts=3, bandwidth=10.0, latency=1.0)
@@ -95,7 +95,7 @@ def test_a_queued_message_keeps_its_place_when_the_bandwidth_changes(make):
     assert run(fabric) == {0: 3.0, 2: 5.0, 3: 5.0, 4: 5.5}
 
 
-def test_a_link_that_fails_loses_what_is_on_it_and_serves_the_rest_anew(make):
+def test_a_failed_link_loses_its_current_message_and_requeues_the_rest(make):
     fabric = make(resend=10.0)
     send(fabric, 0.0, 0, 1, 20.0)  # leaves at 2, arrives at 3
     send(fabric, 0.0, 0, 1, 20.0, reliable=False)  # leaves at 4, arrives at 5
@@ -108,7 +108,7 @@ def test_a_link_that_fails_loses_what_is_on_it_and_serves_the_rest_anew(make):
     assert fabric.totals == {'messages': 3, 'lost': 1, 'bytes': 45.0}  # 5 of the lost one
 
 
-def test_what_has_left_a_link_is_not_lost_with_it(make):
+def test_a_message_that_has_left_a_link_survives_its_failure(make):
     fabric = make(resend=10.0)
     send(fabric, 0.0, 0, 2, 20.0)  # its last byte is off link 0 at 3 s
     fabric.advance(3.0)

@@ -33,7 +33,7 @@ def few(examples):
 @pytest.mark.parametrize('sharing', SHARING)
 @few(40)
 @given(seed=seeds)
-def test_random_worlds(sharing, seed):
+def test_random_worlds_match_the_reference(sharing, seed):
     """Messages, computations, collectives, reductions, loss, jitter, faults: all at once."""
     assert_same(random_world(np.random.default_rng(seed), sharing))
 
@@ -42,7 +42,7 @@ def test_random_worlds(sharing, seed):
 @pytest.mark.parametrize('sharing', ['fifo', 'none'])
 @few(30)
 @given(seed=seeds)
-def test_worlds_in_which_much_happens_at_the_same_instant(sharing, seed):
+def test_worlds_with_simultaneous_events_match_the_reference(sharing, seed):
     """Times are small whole numbers, so that ties are broken in every possible way."""
     rng = np.random.default_rng(seed)
     assert_same(on_a_grid(random_world(rng, sharing), rng))
@@ -50,7 +50,7 @@ def test_worlds_in_which_much_happens_at_the_same_instant(sharing, seed):
 
 @few(15)
 @given(seed=seeds)
-def test_fair_flows_that_tie(seed):
+def test_tied_fair_flows_match_the_reference(seed):
     rng = np.random.default_rng(seed)
     world = on_a_grid(random_world(rng, 'fair', changes=0), rng)
     world.options['reduce'] = np.inf  # or the order of reductions hangs on the last bit
@@ -61,7 +61,7 @@ def test_fair_flows_that_tie(seed):
 @pytest.mark.parametrize('sharing', SHARING)
 @few(15)
 @given(seed=seeds)
-def test_collectives_of_ranks_that_come_when_they_like(sharing, seed):
+def test_collectives_with_staggered_ranks_match_the_reference(sharing, seed):
     rng = np.random.default_rng(seed)
     world = World(random_network(rng), sharing, {'reduce': 1e4})
     world.collectives = [random_collective(rng, world.network, steps=8) for _ in range(3)]
@@ -73,7 +73,7 @@ def test_collectives_of_ranks_that_come_when_they_like(sharing, seed):
 @pytest.mark.parametrize('sharing', SHARING)
 @few(20)
 @given(name=st.sampled_from(sorted(COLLECTIVES)), ranks=st.integers(2, 6), seed=seeds)
-def test_schedules_of_the_catalogue_among_other_messages(sharing, name, ranks, seed):
+def test_registered_schedules_among_other_messages_match_the_reference(sharing, name, ranks, seed):
     rng = np.random.default_rng(seed)
     schedule = COLLECTIVES[name](Ranks(ranks))
     network = random_network(rng, nodes=12)
@@ -93,7 +93,7 @@ def test_schedules_of_the_catalogue_among_other_messages(sharing, name, ranks, s
 
 @pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
-def test_a_fat_tree_with_a_thousand_flows(sharing):
+def test_a_fat_tree_with_a_thousand_flows_matches_the_reference(sharing):
     graph = TOPOLOGIES['fat_tree'](workers=16)
     rng = np.random.default_rng(5)
     network = Network.of(graph, hosts=16, bandwidth=100.0, latency=0.01)
@@ -106,7 +106,7 @@ def test_a_fat_tree_with_a_thousand_flows(sharing):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
-def test_the_same_world_twice_is_the_same_to_the_last_bit(sharing):
+def test_a_world_replays_bitwise(sharing):
     worlds = [random_world(np.random.default_rng(3), sharing, sends=200) for _ in range(2)]
     one, other = (play(world) for world in worlds)
     assert one.attempts == other.attempts
@@ -118,7 +118,7 @@ def test_the_same_world_twice_is_the_same_to_the_last_bit(sharing):
 @pytest.mark.parametrize('sharing', SHARING)
 @few(10)
 @given(seed=seeds)
-def test_who_is_woken_at_one_instant_is_woken_in_task_order(sharing, seed):
+def test_simultaneous_wakeups_come_in_task_order(sharing, seed):
     rng = np.random.default_rng(seed)
     for batch in play(on_a_grid(random_world(rng, sharing), rng)).batches:
         order = [(what.kind == 'gate', what.id) for what in batch]

@@ -48,7 +48,7 @@ def test_a_route_is_one_of_the_shortest(seed, routing):
     assert len(set(route)) == len(route)
 
 
-def test_every_route_that_ties_is_used_as_often_as_any_other():
+def test_tied_routes_are_used_equally_often():
     graph, network = network_of('leaf_spine', workers=64, hosts_per_leaf=32, spines=4)
     table = RouteTable(network, 'ecmp')
     spines = Counter(nodes_on(table, s, t)[2] for s in range(32) for t in range(32, 64))
@@ -56,7 +56,7 @@ def test_every_route_that_ties_is_used_as_often_as_any_other():
     assert max(spines.values()) < 1.3 * min(spines.values())
 
 
-def test_all_paths_of_a_fat_tree_are_used_and_the_shortest_one_is_one():
+def test_multipath_routing_uses_all_shortest_paths_of_a_fat_tree():
     graph, network = network_of('fat_tree', workers=16)
     flows = list(permutations(range(16), 2))
     spread, plain = RouteTable(network, 'ecmp'), RouteTable(network)
@@ -68,7 +68,7 @@ def test_all_paths_of_a_fat_tree_are_used_and_the_shortest_one_is_one():
         assert len(nodes_on(spread, *flow)) == len(nodes_on(plain, *flow))
 
 
-def test_a_flow_takes_the_same_route_whatever_was_asked_before():
+def test_the_route_of_a_flow_is_independent_of_earlier_queries():
     _, network = network_of('fat_tree', workers=16)
     flows = list(permutations(range(16), 2))
     one, other = RouteTable(network, 'ecmp'), RouteTable(network, 'ecmp')
@@ -96,7 +96,7 @@ def test_a_fat_tree_carries_a_permutation_faster_over_many_paths(sharing):
 
 
 @pytest.mark.parametrize('routing', ['shortest', 'ecmp'])
-def test_no_route_is_told(routing):
+def test_a_missing_route_is_reported(routing):
     _, network = network_of('star', workers=2)
     cut = replace(network, first=np.zeros(network.nodes + 1, np.int64))
     with pytest.raises(TopologyError, match='no route from node 0 to node 1'):

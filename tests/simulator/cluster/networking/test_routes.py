@@ -46,7 +46,7 @@ def test_every_route_is_a_shortest_one(seed, routing):
 
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds, routing=st.sampled_from(['shortest', 'ecmp']))
-def test_routes_do_not_depend_on_what_is_asked_together(seed, routing):
+def test_routes_do_not_depend_on_how_queries_are_batched(seed, routing):
     rng = np.random.default_rng(seed)
     network = random_network(rng, nodes=24, extra=20)
     devices = rng.permutation(network.hosts)
@@ -74,7 +74,7 @@ def test_fewer_hops_win_where_latencies_tie_then_lower_nodes():
 
 @pytest.mark.slow
 @pytest.mark.parametrize('seed', range(12))
-def test_of_all_routes_that_tie_the_lowest_is_taken_though_directions_differ(seed):
+def test_ties_pick_the_lowest_route_in_each_direction(seed):
     rng = np.random.default_rng(seed)
     wired = nx.connected_watts_strogatz_graph(20, 4, 0.3, seed=seed)
     network = Network.of(wired, hosts=20, bandwidth=1.0, latency=0.0)
@@ -91,7 +91,7 @@ def test_of_all_routes_that_tie_the_lowest_is_taken_though_directions_differ(see
 
 @pytest.mark.slow
 @pytest.mark.parametrize('topology', ['gpu_nodes', 'leaf_spine', 'star'])
-def test_a_route_takes_as_much_searching_in_a_large_cluster_as_in_a_small_one(topology):
+def test_route_search_cost_is_independent_of_the_cluster_size(topology):
     def links_followed(workers):
         graph = TOPOLOGIES[topology](workers=workers)
         table = RouteTable(Network.of(graph, hosts=workers, bandwidth=1.0, latency=5e-5))
@@ -107,7 +107,7 @@ def test_latencies_of_years_do_not_overflow():
     assert network.target[table.links_of(table.of(0, 3))].tolist() == [4, 3]
 
 
-def test_many_pairs_are_found_at_once_and_known_from_then_on():
+def test_routes_are_found_in_batches_and_cached():
     graph = TOPOLOGIES['star'](workers=200)
     network = Network.of(graph, hosts=200, bandwidth=1.0, latency=0.5)
     table = RouteTable(network)
@@ -152,19 +152,19 @@ def test_links_are_laid_out_in_pairs():
         ({'loss': 1.5}, r'link 0-1: `loss` must be between 0 and 1, found 1\.5'),
     ],
 )
-def test_links_that_make_no_sense_are_refused(options, message):
+def test_invalid_links_are_rejected(options, message):
     with pytest.raises(TopologyError, match=message):
         Network.of(nx.path_graph(2), hosts=2, **{'bandwidth': 1.0, 'latency': 1.0} | options)
 
 
-def test_a_graph_in_parts_is_refused():
+def test_a_disconnected_graph_is_rejected():
     with pytest.raises(TopologyError, match=': it has 2 components'):
         Network.of(nx.empty_graph(2), hosts=2, bandwidth=1.0, latency=1.0)
 
 
 @settings(max_examples=15, deadline=None)
 @given(seed=seeds, routing=st.sampled_from(['shortest', 'ecmp']))
-def test_routes_that_are_expected_are_the_same_and_used_only_when_asked_for(seed, routing):
+def test_expected_routes_are_identical_and_count_as_used_only_on_request(seed, routing):
     rng = np.random.default_rng(seed)
     network = random_network(rng, nodes=24, extra=20)
     hosts = np.arange(network.hosts)

@@ -26,7 +26,7 @@ def slow(distances, keep):
     st.integers(1, 10), st.integers(0, 9), st.integers(1, 3), st.booleans(), st.integers(0, 2**32)
 )
 @settings(max_examples=80)
-def test_it_finds_what_trying_all_subsets_finds_ties_included(n, f, d, whole, seed):
+def test_brute_matches_exhaustive_search_including_ties(n, f, d, whole, seed):
     f = min(f, n - 1)
     rng = np.random.default_rng(seed)
     vectors = rng.integers(0, 3, (n, d)) if whole else rng.standard_normal((n, d))
@@ -47,13 +47,13 @@ TIES = {
 
 
 @pytest.mark.parametrize('kind', TIES)
-def test_ties_without_number_take_no_time_without_end(rng, kind):
+def test_brute_prunes_its_search_when_many_subsets_tie(rng, kind):
     begin = perf_counter()
     brute(TIES[kind](rng), f=10)
     assert perf_counter() - begin < 10
 
 
-def test_byzantine_nodes_far_out_do_not_blur_the_distances_of_the_honest(rng):
+def test_distant_byzantine_vectors_do_not_blur_honest_distances(rng):
     vectors = rng.standard_normal((9, 3))
     vectors[[2, 5]] *= 1e9
     distances = ((vectors[:, None] - vectors[None, :]) ** 2).sum(axis=-1)

@@ -52,7 +52,7 @@ def slow_bulyan(vectors, f, inner):
 @pytest.mark.parametrize('over', INNER)
 @given(f=st.integers(0, 2), more=st.integers(0, 3), seed=st.integers(0, 2**32))
 @settings(max_examples=12)
-def test_it_does_what_the_definition_says(over, f, more, seed):
+def test_bulyan_matches_its_definition(over, f, more, seed):
     vectors = np.random.default_rng(seed).standard_normal((4 * f + 3 + more, 6))
     picked, result = slow_bulyan(vectors, f, INNER[over])
     assert sorted(_select_vectors(vectors, f=f, over=over)) == sorted(picked)

@@ -34,7 +34,7 @@ def test_the_constants_are_those_of_the_papers():
     })  # fmt: skip
 
 
-def test_manifests_tell_the_constant_for_as_many_byzantine_nodes_as_told_or_else_there_are():
+def test_guarantees_use_the_assumed_f_or_else_the_actual_count():
     assert describe_guarantees(choice('krum', 2), 9, byzantine=1)['constant'] == krum_constant(
         9, f=2
     )
@@ -47,7 +47,7 @@ def test_manifests_tell_the_constant_for_as_many_byzantine_nodes_as_told_or_else
 
 
 @given(st.sampled_from(TOLD), st.integers(7, 40), st.data())
-def test_nothing_holds_for_more_byzantine_nodes_than_a_rule_is_told_of(name, n, data):
+def test_no_constant_holds_for_more_byzantine_nodes_than_f(name, n, data):
     f = data.draw(st.integers(0, RULES[name].tolerance(n)))
     assert constant(choice(name, f), n, f) >= 0
     assert constant(choice(name, f), n, f + 1) is None

@@ -24,14 +24,14 @@ def vectors_of(seed, n, whole):
 
 @given(st.integers(1, 30), seeds, st.booleans())
 @few
-def test_median(n, seed, whole):
+def test_median_matches_its_definition(n, seed, whole):
     vectors = vectors_of(seed, n, whole)
     assert median(vectors) == pytest.approx(np.median(vectors, axis=0), rel=1e-15)
 
 
 @given(st.integers(1, 30), st.integers(0, 14), seeds, st.booleans())
 @few
-def test_trimmed_mean(n, f, seed, whole):
+def test_trimmed_mean_matches_its_definition(n, f, seed, whole):
     f = min(f, (n - 1) // 2)
     vectors = vectors_of(seed, n, whole)
     middle = np.sort(vectors, axis=0)[f : n - f]
@@ -46,7 +46,7 @@ def slow_near_median(column, keep):
 
 @given(st.integers(1, 25), st.integers(1, 25), seeds, st.booleans())
 @few
-def test_mean_of_the_closest_to_the_median(n, keep, seed, whole):
+def test_mean_around_median_averages_the_closest_values(n, keep, seed, whole):
     vectors, keep = vectors_of(seed, n, whole), min(n, keep)
     expected = [slow_near_median(column, keep) for column in vectors.T]
     assert near_median(vectors, keep) == pytest.approx(expected, abs=1e-12)
@@ -58,7 +58,7 @@ def test_mean_around_median_keeps_all_but_f(rng):
     assert mean_around_median(vectors, f=2) == pytest.approx(expected)
 
 
-def test_of_two_equally_far_the_smaller_is_taken():
+def test_ties_in_distance_go_to_the_smaller_value():
     assert near_median(np.array([[1.0], [2.0], [3.0]]), keep=2) == [1.5]
 
 

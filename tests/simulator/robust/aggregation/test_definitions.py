@@ -62,7 +62,7 @@ def clipped_mean(vectors, radius):
 
 
 @seeds
-def test_fltrust(seed):
+def test_fltrust_matches_its_definition(seed):
     g0, vectors = updates(seed)
     scores = [max(0, cos(g, g0)) for g in vectors]
     total = sum(s * g * norm(g0) / norm(g) for s, g in zip(scores, vectors, strict=True))
@@ -70,7 +70,7 @@ def test_fltrust(seed):
 
 
 @seeds
-def test_aflguard(seed):
+def test_aflguard_matches_its_definition(seed):
     g0, vectors = updates(seed)
     kept = [i for i, g in enumerate(vectors) if norm(g - g0) <= 1.1 * norm(g0)]
     result = apply({'aflguard': {'threshold': 1.1}}, vectors, server_update=g0)
@@ -78,7 +78,7 @@ def test_aflguard(seed):
 
 
 @seeds
-def test_zeno_pp(seed):
+def test_zeno_pp_matches_its_definition(seed):
     v, vectors = updates(seed)
     gamma, rho, epsilon = 0.1, 0.08, 4.0
     rescaled = np.array([g * norm(v) / norm(g) for g in vectors])
@@ -99,7 +99,7 @@ def test_a_rejected_update_leaves_the_model_unchanged(name):
 @pytest.mark.slow
 @seeds
 @pytest.mark.parametrize('scale', [None, 1.0, -0.1])
-def test_flame(seed, scale):
+def test_flame_matches_its_definition(seed, scale):
     """With min_samples 1, HDBSCAN's majority cluster is single linkage's first such cluster."""
     _, vectors = updates(seed)
     n = len(vectors)
@@ -124,7 +124,7 @@ def test_flame_noise_is_relative_to_the_median_norm():
 
 
 @seeds
-def test_clipped_clustering(seed):
+def test_clipped_clustering_matches_its_definition(seed):
     state = {}
     norms = []
     for round_ in range(3):
@@ -145,7 +145,7 @@ def test_clipped_clustering(seed):
 
 
 @seeds
-def test_foolsgold(seed):
+def test_foolsgold_matches_its_definition(seed):
     rng = np.random.default_rng(seed)
     state = {}
     history = np.zeros((15, D))
@@ -183,7 +183,7 @@ def sklearn_cluster(points):
 
 @pytest.mark.slow
 @seeds
-def test_signguard(seed):
+def test_signguard_matches_its_definition(seed):
     _, vectors = updates(seed)
     vectors[0] /= 100
     vectors = np.tile(vectors, 10) + np.random.default_rng(seed).normal(0, 1e-3, (11, 10 * D))
@@ -204,7 +204,7 @@ def test_mean_shift_matches_scikit_learn(rng):
 
 
 @seeds
-def test_robust_lr(seed):
+def test_robust_lr_matches_its_definition(seed):
     _, vectors = updates(seed)
     vectors[:, ::3] = vectors[:, ::3].round()  # zeros do not vote
     expected = [np.mean(c) * (1 if abs(sum(np.sign(c))) >= 5 else -1) for c in vectors.T]
@@ -215,7 +215,7 @@ def test_robust_lr(seed):
 @seeds
 @pytest.mark.parametrize('dtype', [np.float32, np.float64])
 @pytest.mark.parametrize('published', [True, False])
-def test_lasa(seed, dtype, published):
+def test_lasa_matches_its_definition(seed, dtype, published):
     vectors = updates(seed)[1].astype(dtype)
     sparse = vectors.astype(float)
     radius = median(map(norm, sparse))
@@ -250,7 +250,7 @@ def test_a_decoy_does_not_hide_large_updates_from_lasa():
 
 
 @seeds
-def test_cge(seed):
+def test_cge_matches_its_definition(seed):
     _, vectors = updates(seed)
     kept = sorted(range(11), key=lambda i: norm(vectors[i]))[:8]
     check(apply({'cge': {'f': 3}}, vectors), vectors[kept].mean(axis=0), kept)
@@ -259,7 +259,7 @@ def test_cge(seed):
 @pytest.mark.slow
 @seeds
 @pytest.mark.parametrize('f', [1, 4])
-def test_smea(seed, f):
+def test_smea_matches_its_definition(seed, f):
     vectors = updates(seed)[1][:, :15]
     if seed % 2:  # without outliers, many subsets are nearly as good
         vectors = np.random.default_rng(seed).standard_normal(vectors.shape)
@@ -291,7 +291,7 @@ def test_broken_vectors_count_as_zeros(name, broken, count):
 
 
 @pytest.mark.parametrize('name', TOLERANCES)
-def test_declared_tolerance(name):
+def test_rules_declare_their_tolerance(name):
     rule = RULES.read({name: {'f': 1}} if name in ('cge', 'smea') else name)
     assert tolerance(rule, 11) == TOLERANCES[name]
 

@@ -21,7 +21,7 @@ def obvious(vectors):
     seed=st.integers(0, 2**32),
 )
 @settings(max_examples=30)
-def test_it_agrees_with_the_obvious_even_far_from_the_origin(n, d, offset, seed):
+def test_distances_match_the_direct_formula_far_from_the_origin(n, d, offset, seed):
     vectors = np.random.default_rng(seed).standard_normal((n, d)) + offset
     assert squared_distances(vectors) == pytest.approx(obvious(vectors), rel=1e-9, abs=1e-9)
     single = vectors.astype(np.float32)
@@ -58,7 +58,7 @@ def test_equal_vectors_have_no_distance(rng):
     assert (found.diagonal() == 0).all()
 
 
-def test_blocks_make_no_difference(rng, monkeypatch):
+def test_distances_are_independent_of_the_block_size(rng, monkeypatch):
     vectors = rng.standard_normal((7, 3000))
     whole = squared_distances(vectors), distances_to(vectors, vectors[2])
     monkeypatch.setattr(arrays, 'CACHE', 0)
@@ -75,7 +75,7 @@ def test_coordinates_have_the_same_distances_in_at_most_n_dimensions(rng, d):
     assert obvious(points) == pytest.approx(obvious(vectors), rel=1e-8)
 
 
-def test_coordinates_of_the_honest_are_not_drowned_by_a_far_byzantine_node(rng):
+def test_a_distant_byzantine_vector_does_not_blur_honest_coordinates(rng):
     vectors = rng.standard_normal((9, 400))
     vectors[3] *= 1e12
     near = np.delete(np.arange(9), 3)

@@ -26,7 +26,7 @@ def slow_caf(vectors, f):
 
 @given(st.integers(1, 4), st.integers(0, 6), st.sampled_from([3, 30]), st.integers(0, 2**32))
 @settings(max_examples=20)
-def test_caf_agrees_with_matrices_of_d_by_d(f, more, d, seed):
+def test_caf_agrees_with_explicit_covariance_matrices(f, more, d, seed):
     rng = np.random.default_rng(seed)
     vectors = rng.standard_normal((2 * f + 1 + more, d))
     vectors[:f] *= 10
@@ -41,7 +41,7 @@ def test_caf_needs_no_bound_on_the_spread(rng):
         assert np.linalg.norm(away) < 1
 
 
-def test_caf_of_equal_vectors_ends():
+def test_caf_terminates_on_equal_vectors():
     assert caf(np.ones((5, 3)), f=2).tolist() == [1, 1, 1]
 
 
@@ -58,7 +58,7 @@ def test_dnc_drops_the_largest_projections_on_the_top_singular_vector(rng):
     assert dnc(vectors, here(), f=2) == pytest.approx(vectors[kept].mean(axis=0))
 
 
-def test_dnc_averages_those_that_no_iteration_drops(rng):
+def test_dnc_averages_the_vectors_that_no_iteration_drops(rng):
     vectors = rng.standard_normal((12, 40))
     kept = dnc.selects(vectors, here(), f=2, iterations=3, sample=5)
     again = np.random.default_rng(0)
@@ -71,7 +71,7 @@ def test_dnc_averages_those_that_no_iteration_drops(rng):
     assert set(kept.tolist()) == expected
 
 
-def test_dnc_has_to_leave_somebody():
+def test_dnc_must_keep_at_least_one_vector():
     with pytest.raises(ScenarioError, match=r'n=7, f=3, iterations=2 and filtered=1.2'):
         dnc(np.ones((7, 2)), here(), f=3, iterations=2, filtered=1.2)
     assert dnc(np.ones((7, 2)), here(), f=2, iterations=2, filtered=1.5).tolist() == [1, 1]

@@ -37,12 +37,12 @@ def test_the_certificate_holds_and_no_point_nearby_is_better(n, d, far, seed):
 
 @given(st.sampled_from([3, 20, 200]), st.integers(0, 2**32))
 @settings(max_examples=20)
-def test_float32_in_many_dimensions(d, seed):
+def test_the_geometric_median_converges_in_float32_and_high_dimensions(d, seed):
     vectors = np.random.default_rng(seed).standard_normal((11, d)).astype(np.float32) + 5
     assert optimality_gap(vectors, geometric_median(vectors)) < 1e-4
 
 
-def test_in_one_dimension_it_is_the_median():
+def test_the_geometric_median_in_one_dimension_is_the_median():
     vectors = np.array([[5.0], [1.0], [2.0], [100.0], [3.0]])
     assert geometric_median(vectors).item() == 3.0
     assert geometric_median(vectors[:4]).item() == 3.5  # the middle of 2 and 5
@@ -51,7 +51,7 @@ def test_in_one_dimension_it_is_the_median():
 @pytest.mark.slow
 @pytest.mark.parametrize('factor', [0.3, 1.0, 1e5])
 @pytest.mark.parametrize('roundings', [-2, -1, 0, 1, 2])
-def test_the_middle_of_an_even_number_does_not_hang_on_rounding(roundings, factor):
+def test_the_median_of_an_even_count_is_stable_under_rounding(roundings, factor):
     """Clipping, for one, puts vectors beside each other that are equal but for rounding."""
     beside = -0.576 + roundings * np.spacing(0.576)
     vectors = factor * np.array([[0.18], [beside], [-0.576], [-0.402]])
@@ -59,20 +59,20 @@ def test_the_middle_of_an_even_number_does_not_hang_on_rounding(roundings, facto
         assert geometric_median(vectors[[*order]]) == pytest.approx(factor * -0.489)
 
 
-def test_a_vector_that_holds_against_all_others_is_returned_exactly(rng):
+def test_an_input_that_is_the_geometric_median_is_returned_exactly(rng):
     """Three corners at 120 degrees or more: the point of that corner is the Fermat point."""
     corner = rng.standard_normal(30)
     others = corner + np.outer([1.0, -1.2], np.eye(30)[0]) + 0.1 * np.eye(30)[1]
     assert (geometric_median(np.stack([others[0], corner, others[1]])) == corner).all()
 
 
-def test_fermat_point_of_an_equilateral_triangle():
+def test_the_median_of_an_equilateral_triangle_is_its_fermat_point():
     corners = np.array([[0.0, 0.0], [1.0, 0.0], [0.5, np.sqrt(3) / 2]])
     assert geometric_median(corners) == pytest.approx([0.5, np.sqrt(3) / 6], abs=1e-6)
 
 
 @pytest.mark.parametrize('beyond', [1e-3, 1e-6, 1e-9])
-def test_near_a_vector_that_only_just_does_not_hold(beyond):
+def test_the_iteration_converges_close_to_an_input_vector(beyond):
     """Where Weiszfeld's iteration alone crawls: the median is close to a vector, but not at it."""
     angle = np.pi / 3 - beyond
     arms = np.array([[np.cos(angle), np.sin(angle)], [-np.cos(angle), np.sin(angle)], [0.0, -1.0]])
@@ -80,19 +80,19 @@ def test_near_a_vector_that_only_just_does_not_hold(beyond):
     assert optimality_gap(vectors, geometric_median(vectors, gap=1e-9)) <= 3e-9
 
 
-def test_a_few_in_one_place_are_one_point(rng):
+def test_coincident_vectors_act_as_one_weighted_point(rng):
     vectors = rng.standard_normal((8, 50))
     vectors[:3] = 0.1 * vectors[0]
     assert optimality_gap(vectors, geometric_median(vectors, gap=1e-7)) <= 1e-7
 
 
-def test_a_majority_in_one_place_decides(rng):
+def test_a_coincident_majority_is_the_median(rng):
     vectors = rng.standard_normal((9, 100))
     vectors[:5] = vectors[0]
     assert (geometric_median(vectors) == vectors[0]).all()
 
 
-def test_samples_weigh(rng):
+def test_sample_weights_shift_the_median(rng):
     vectors = rng.standard_normal((3, 4))
     heavy = Context(samples=np.array([1, 5, 2]))
     assert (geometric_median(vectors, heavy) == vectors[1]).all()
@@ -103,7 +103,7 @@ def test_samples_weigh(rng):
     np.testing.assert_allclose(weighed, repeated, atol=1e-3)
 
 
-def test_the_bound_is_one(rng):
+def test_the_optimality_gap_bounds_the_excess_distance(rng):
     vectors = rng.standard_normal((9, 3))
     best = total(vectors, geometric_median(vectors, gap=1e-12))
     for point in [*vectors, *rng.standard_normal((30, 3))]:

@@ -45,7 +45,7 @@ def test_only_n_minus_f_minus_2_others_count():
     assert krum(vectors, f=2).item() == 9
 
 
-def test_as_many_are_kept_as_are_honest_at_most_and_two_fewer_by_default(rng):
+def test_multi_krum_keeps_n_minus_f_minus_2_by_default_and_at_most_n_minus_f(rng):
     vectors = rng.standard_normal((12, 7))
     assert (multi_krum(vectors, f=3) == multi_krum(vectors, f=3, keep=7)).all()
     vectors[[1, 5, 8]] += 100
@@ -55,7 +55,7 @@ def test_as_many_are_kept_as_are_honest_at_most_and_two_fewer_by_default(rng):
         multi_krum(vectors, f=3, keep=10)
 
 
-def test_of_two_with_one_score_the_one_nearer_to_all_wins():
+def test_tied_scores_go_to_the_vector_nearer_to_all():
     vectors = np.array([[0.0], [1.0], [5.0]])
     assert krum(vectors, f=0).item() == krum(vectors[::-1], f=0).item() == 1.0
 

@@ -12,7 +12,7 @@ from simulator.robust.aggregation.ordering import UNWANTED, by_rank, comparisons
 
 
 @pytest.mark.parametrize('n', range(1, 11))
-def test_a_network_that_sorts_all_zeros_and_ones_sorts_everything(n):
+def test_the_sorting_network_sorts_all_binary_inputs(n):
     columns = np.array(list(itertools.product([0.0, 1.0], repeat=n))).T
     assert by_rank(columns, lambda rows: np.array(rows[0])) == pytest.approx(columns.min(axis=0))
     for rank in range(n):
@@ -30,7 +30,7 @@ def test_groups_hold_the_right_values_in_any_order(n, trim, seed):
     assert (found == (np.sort(vectors, axis=0)[trim : n - trim] ** 3).sum(axis=0)).all()
 
 
-def test_what_is_not_asked_for_is_not_compared():
+def test_a_partial_sort_skips_unneeded_comparisons():
     n = 50
     median = (UNWANTED,) * 24 + (1, 1) + (UNWANTED,) * 24
     assert len(comparisons(n, median)) < 0.85 * len(comparisons(n, tuple(range(n))))
@@ -38,7 +38,7 @@ def test_what_is_not_asked_for_is_not_compared():
 
 
 @pytest.mark.parametrize('dtype', [np.float32, np.float64, np.longdouble])
-def test_blocks_make_no_difference_and_the_input_is_left_alone(rng, monkeypatch, dtype):
+def test_sorting_is_independent_of_blocks_and_keeps_its_input(rng, monkeypatch, dtype):
     vectors = rng.standard_normal((9, 2500)).astype(dtype)
     vectors.setflags(write=False)
     monkeypatch.setattr(arrays, 'CACHE', 0)

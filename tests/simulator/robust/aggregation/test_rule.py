@@ -31,12 +31,12 @@ def test_tolerances_are_the_published_ones(name, n):
     assert RULES[name].tolerance(n) == largest
 
 
-def test_the_mean_survives_nobody_and_shows_it():
+def test_the_mean_tolerates_no_attacker_and_shows_it():
     assert mean.tolerance(100) == 0
     assert np.isnan(mean(np.array([[np.nan], [1.0]]))).all()
 
 
-def test_a_refusal_names_the_numbers():
+def test_a_rejection_names_the_numbers():
     with pytest.raises(ScenarioError, match=r'krum requires n >= 2f \+ 3, found n=10 and f=4'):
         krum(np.ones((10, 2)), f=4)
     with pytest.raises(ScenarioError, match='f=-1'):
@@ -44,7 +44,7 @@ def test_a_refusal_names_the_numbers():
     assert list(krum.check(10, f=3)) == []
 
 
-def test_a_rule_of_ones_own():
+def test_a_custom_rule_can_aggregate():
     @rule(needs=Needs(3, 1), flops=lambda n, d, *, f: n * d * f, promises=Promises(False))
     def own(vectors, context, *, f: int):
         """Return the last aggregate."""
@@ -57,6 +57,6 @@ def test_a_rule_of_ones_own():
     assert not own.properties.promises.permutation_invariant
 
 
-def test_promises_combine():
+def test_combined_guarantees_are_those_that_both_rules_give():
     both = Promises(permutation_invariant=False) & Promises(scale_equivariant=False)
     assert both == Promises(permutation_invariant=False, scale_equivariant=False)

@@ -23,14 +23,14 @@ def wrapped(name, rule, **options):
     return RULES.read({name: {**options, 'rule': rule}})
 
 
-def test_mixing_replaces_each_by_the_mean_of_its_nearest(rng):
+def test_mixing_replaces_each_vector_by_the_mean_of_its_nearest_neighbors(rng):
     vectors = rng.standard_normal((9, 30))
     for vector, found in zip(vectors, mix_neighbors(vectors, 3), strict=True):
         nearest = np.argsort(np.linalg.norm(vectors - vector, axis=1))[:6]
         assert found == pytest.approx(vectors[nearest].mean(axis=0))
 
 
-def test_mixing_saves_the_median_where_workers_see_unlike_data():
+def test_mixing_helps_the_median_on_non_iid_data():
     """Each of ten coordinates is moved by a minority: the median sees none of them."""
     honest = np.repeat(np.eye(10), 2, axis=0)
     plain = aggregate(RULES.choice('median'), honest)
@@ -52,7 +52,7 @@ def test_buckets_hold_each_vector_once(rng):
     assert together == pytest.approx(vectors.mean(axis=0))
 
 
-def test_the_last_bucket_may_be_smaller_and_draws_differ_by_generator():
+def test_the_last_bucket_may_be_smaller_and_buckets_depend_on_the_generator():
     vectors = np.array([[0.0], [10.0], [20.0]])
     choice = wrapped('bucketing', 'mean', size=2)
     found = {
@@ -68,7 +68,7 @@ def test_all_buckets_but_the_last_are_full(rng):
     assert sorted(weights) == pytest.approx([1 / 9] * 6 + [1 / 3])
 
 
-def test_clipping_shortens_what_is_longer(rng):
+def test_clipping_shortens_vectors_above_the_radius(rng):
     vectors = rng.standard_normal((6, 10)) * np.array([0.1, 1, 1, 5, 50, 0])[:, None]
     norms = np.linalg.norm(vectors, axis=1)
     expected = [v if n <= 2 else 2 * v / n for v, n in zip(vectors, norms, strict=True)]
@@ -77,7 +77,7 @@ def test_clipping_shortens_what_is_longer(rng):
 
 
 @pytest.mark.parametrize(('n', 'f', 'clipped'), [(10, 2, 3), (11, 5, 5), (9, 0, 0), (7, 1, 1)])
-def test_adaptive_clipping_shortens_the_longest_to_the_next(rng, n, f, clipped):
+def test_adaptive_clipping_clips_the_longest_vectors_to_the_next_norm(rng, n, f, clipped):
     vectors = rng.standard_normal((n, 10)) * np.arange(1, n + 1)[:, None]
     norms = np.linalg.norm(vectors, axis=1)
     radius = np.sort(norms)[n - 1 - clipped]
@@ -86,13 +86,13 @@ def test_adaptive_clipping_shortens_the_longest_to_the_next(rng, n, f, clipped):
     assert found == pytest.approx(expected.mean(axis=0))
 
 
-def test_the_last_aggregate_reaches_the_rule_inside(rng):
+def test_the_last_aggregate_reaches_the_wrapped_rule(rng):
     vectors = rng.standard_normal((9, 5))
     choice = wrapped('adaptive_clipping', {'centered_clipping': {'radius': 1e-9}}, f=2)
     assert aggregate(choice, vectors, Context(previous=np.full(5, 3.0))) == pytest.approx(3)
 
 
-def test_what_does_not_fit_is_said_of_both(rng):
+def test_an_error_names_both_the_wrapper_and_the_wrapped_rule(rng):
     choice = wrapped('bucketing', {'krum': {'f': 2}}, size=3)
     assert list(problems(choice, 19)) == []
     assert list(problems(choice, 18)) == [
@@ -117,7 +117,7 @@ def test_what_does_not_fit_is_said_of_both(rng):
         aggregate(mixing, rng.standard_normal((11, 3)))
 
 
-def test_costs_add_up_and_promises_are_those_that_both_give():
+def test_wrappers_add_costs_and_intersect_guarantees():
     choice = wrapped('bucketing', {'krum': {'f': 2}}, size=2)
     assert flops(choice, 20, 1000) == 20 * 1000 + flops(RULES.choice('krum', f=2), 10, 1000)
     assert promises(choice) == Promises(permutation_invariant=False)
@@ -125,7 +125,7 @@ def test_costs_add_up_and_promises_are_those_that_both_give():
     assert promises(wrapped('clipping', 'mean', radius=1.0)).weighted_by_samples
 
 
-def test_a_plain_function_of_a_plug_in_is_given_clean_vectors_and_promises_nothing():
+def test_a_plain_plug_in_function_gets_clean_vectors_and_has_no_guarantees():
     def first(vectors, *, index: int = 0):
         return vectors[index]
 

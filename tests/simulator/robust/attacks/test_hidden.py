@@ -56,7 +56,7 @@ def test_the_default_shift_is_the_largest(rng):
     assert (quorum == little_is_enough(view, z=largest_shift(20, 5))).all()
 
 
-def test_inner_product_turns_the_mean_of_all_around(rng):
+def test_inner_product_manipulation_reverses_the_overall_mean(rng):
     view = view_of(rng)
     sent = inner_product(view, epsilon=5.0)
     assert sent[0] == pytest.approx(-5 * view.honest.mean(axis=0))
@@ -90,7 +90,7 @@ def test_an_optimized_attack_is_at_least_as_harmful(rng, rule, optimized, plain,
         assert found > 100
 
 
-def test_without_a_rule_there_is_nothing_to_try(rng):
+def test_an_optimized_attack_requires_a_rule(rng):
     with pytest.raises(ScenarioError, match='no rule is in use'):
         little_is_enough_optimized(view_of(rng))
 
@@ -114,7 +114,7 @@ def distances(view, sent):
 
 
 @pytest.mark.parametrize('direction', ['deviation', 'sign', 'unit'])
-def test_min_max_goes_as_far_as_two_honest_ones_are_apart(rng, direction):
+def test_min_max_reaches_the_largest_honest_distance(rng, direction):
     view = view_of(rng)
     sent = min_max(view, direction=direction)[0]
     to_honest, among = distances(view, sent)
@@ -129,7 +129,7 @@ def test_min_sum_has_the_largest_sum_of_an_honest_vector(rng, direction):
     assert to_honest.sum() == pytest.approx(among.sum(axis=1).max())
 
 
-def test_where_all_agree_there_is_nowhere_to_hide():
+def test_equal_honest_vectors_leave_no_room_for_a_hidden_attack():
     view = View(np.ones((5, 4)), np.ones((2, 4)))
     for hidden in (min_max, min_sum, little_is_enough):
         assert hidden(view) == pytest.approx(np.ones((2, 4)))

@@ -31,7 +31,7 @@ def copied(steps, **options):
     return found
 
 
-def test_after_the_warm_up_it_copies_the_node_that_stands_out_for_good(steps):
+def test_mimic_keeps_copying_the_outlier_after_its_warmup(steps):
     found = copied(steps, warm_up=20)
     assert set(found[19:]) == {5}
     assert found == copied(steps, warm_up=20)
@@ -50,7 +50,7 @@ def test_a_given_victim_is_copied_from_the_start(steps):
     assert copied(steps, victim=4) == [4] * STEPS
 
 
-def test_the_victim_is_known_by_its_number_and_copied_from_memory_while_silent(steps):
+def test_mimic_tracks_its_victim_by_id_and_repeats_it_while_silent(steps):
     memory, own = {}, np.zeros((1, DIMENSION))
 
     def sent(step, senders):
@@ -63,7 +63,7 @@ def test_the_victim_is_known_by_its_number_and_copied_from_memory_while_silent(s
     assert (sent(2, [0, 1, 2]) == steps[1][6]).all()
 
 
-def test_a_diverged_run_does_not_stop_it(steps):
+def test_mimic_survives_a_diverged_run(steps):
     steps[0, 2, 0], steps[1, 1, 0] = np.nan, np.inf
     memory, own = {}, np.zeros((1, DIMENSION))
     for step, honest in enumerate(steps):
@@ -71,7 +71,7 @@ def test_a_diverged_run_does_not_stop_it(steps):
     assert (sent[0] == steps[-1][5]).all()
 
 
-def test_an_adversary_remembers_for_each_receiver_what_it_has_seen(steps):
+def test_an_adversary_keeps_separate_state_per_receiver(steps):
     choice = ATTACKS.read({'mimic': {'warm_up': 1}})
     mind = Adversary([Attackers('workers', (9,), (choice,))], Seeds(7))
     own = np.zeros((1, DIMENSION))

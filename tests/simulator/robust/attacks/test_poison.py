@@ -26,12 +26,12 @@ def test_flipping_one_class_leaves_the_others(samples, rng):
     assert (flipped[samples.targets != 3] == samples.targets[samples.targets != 3]).all()
 
 
-def test_one_class_alone_is_refused():
+def test_flipping_labels_of_a_single_class_dataset_is_rejected():
     with pytest.raises(ValueError, match='`source` and `target` must be set together'):
         ATTACKS.read({'label_flip': {'source': 3}})
 
 
-def test_stamped_samples_carry_trigger_and_label_and_the_others_nothing(samples, rng):
+def test_only_stamped_samples_carry_the_trigger_and_label(samples, rng):
     poisoned = backdoor(samples, rng, target=7, share=0.3, features=3, value=2.0)
     stamped = (poisoned.inputs[:, 7, 5:] == 2).all(axis=1)
     assert stamped.sum() == 30

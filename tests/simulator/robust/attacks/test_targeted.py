@@ -31,7 +31,7 @@ def test_fang_moves_krum_to_a_byzantine_node_against_the_mean(rng):
 
 @pytest.mark.parametrize('sign', [1, -1])
 @pytest.mark.parametrize('mean', [0.3, 20.0])
-def test_fang_lies_beyond_the_honest_on_the_wrong_side(rng, sign, mean):
+def test_fang_sends_values_beyond_the_honest_range_against_the_mean(rng, sign, mean):
     view = view_of(rng, mean=sign * mean)
     sent = fang(view, spread=2.0)
     low, high = view.honest.min(axis=0), view.honest.max(axis=0)
@@ -60,7 +60,7 @@ def test_one_coordinate_gains_more_from_krum_the_more_dimensions_but_not_from_bu
     assert max(from_bulyan) < 2
 
 
-def test_one_coordinate_by_a_given_amount(rng):
+def test_one_coordinate_shifts_by_the_given_amount(rng):
     view = view_of(rng)
     sent = one_coordinate(view, coordinate=3, amount=-7.0)[0]
     assert sent - view.honest.mean(axis=0) == pytest.approx(-7 * np.eye(50)[3])

@@ -17,14 +17,14 @@ def test_a_full_grid_averages_exactly(make_experiment, train):
     np.testing.assert_allclose(one.model, other.model, rtol=1e-5, atol=1e-6)
 
 
-def test_where_all_meet_noloco_is_local_sgd(make_experiment, train):
+def test_noloco_with_one_group_is_local_sgd(make_experiment, train):
     plain = {'momentum': 0.0, 'rate': 1.0}
     one = train(make_experiment(workers=8), 'noloco', steps=3, group=8, **plain)
     other = train(make_experiment(workers=8), 'all_reduce', local_steps=3)
     np.testing.assert_allclose(one.model, other.model, rtol=1e-5, atol=1e-6)
 
 
-def test_a_grid_has_room_for_all():
+def test_a_grid_has_room_for_all_workers():
     assert [grid_side(16, None, 2), grid_side(17, None, 2), grid_side(8, None, 3)] == [4, 5, 2]
     members = tuple(range(8))
     assert row(members, 4, side=3, axis=0) == (3, 4, 5)
@@ -32,7 +32,7 @@ def test_a_grid_has_room_for_all():
 
 
 @pytest.mark.parametrize(('workers', 'side', 'axes'), [(9, 3, 2), (7, 3, 2), (27, 3, 3)])
-def test_rows_of_a_grid_are_groups(workers, side, axes):
+def test_grid_rows_partition_the_workers(workers, side, axes):
     members = tuple(range(10, 10 + workers))
     for axis in range(axes):
         rows = {row(members, member, side, axis) for member in members}
@@ -40,14 +40,14 @@ def test_rows_of_a_grid_are_groups(workers, side, axes):
         assert max(map(len, rows)) == side
 
 
-def test_groups_are_drawn_anew_and_nobody_is_left_out():
+def test_resampled_groups_include_every_worker():
     rng = np.random.default_rng(0)
     first, second = random_groups(range(9), 2, rng), random_groups(range(9), 2, rng)
     assert first != second
     assert all(each in group and len(group) in {2, 3} for each, group in first.items())
 
 
-def test_models_that_meet_in_pairs_stay_together(make_experiment, train):
+def test_pairwise_averaging_keeps_models_close(make_experiment, train):
     def spread(**options):
         trained = train(make_experiment(workers=8, stop={'rounds': 12}), 'noloco', **options)
         return trained.summary['consensus']
@@ -64,7 +64,7 @@ def test_models_that_meet_in_pairs_stay_together(make_experiment, train):
         ('diloco', {}, 12),
     ],
 )
-def test_a_rule_promises_something_to_those_who_meet(kind, options, count):
+def test_rule_guarantees_use_the_group_size(kind, options, count):
     choice = KINDS.read({kind: {**options, 'aggregation': 'median'}})
     promised = choice.properties.promises(RunInfo(workers=12, servers=1), **choice.options)
     assert promised['n'] == count
@@ -77,7 +77,7 @@ def own(node):
 
 
 @pytest.mark.parametrize(('workers', 'count'), [(12, 0), (4, 1)])
-def test_a_rule_that_needs_more_workers_is_refused_with_an_algorithm_of_ones_own(workers, count):
+def test_a_custom_algorithm_rejects_a_rule_that_needs_more_workers(workers, count):
     options = {'aggregation': RULES.read({'krum': {'f': 2}})}
     found = list(algorithm(own).properties.check(RunInfo(workers=workers), **options))
     remedy = 'Reduce `f` or add workers.'
@@ -86,9 +86,7 @@ def test_a_rule_that_needs_more_workers_is_refused_with_an_algorithm_of_ones_own
 
 @pytest.mark.slow
 @pytest.mark.parametrize('exchange', ['gather', 'merge', 'scatter'])
-def test_models_are_compressed_as_what_has_changed_since_the_last_average(
-    make_experiment, train, exchange
-):
+def test_models_are_compressed_as_changes_since_the_last_average(make_experiment, train, exchange):
     """In one row of all, that is what diloco does with plain averaging."""
     same = {'steps': 3, 'exchange': exchange}
     same['compression'] = [{'top_k': {'count': 2}}, 'error_feedback']
@@ -99,7 +97,7 @@ def test_models_are_compressed_as_what_has_changed_since_the_last_average(
 
 
 @pytest.mark.slow
-def test_a_group_that_is_new_does_not_fall_back(make_experiment, train):
+def test_a_rebuilt_group_keeps_its_progress_under_compression(make_experiment, train):
     """Its members have no average in common from which changes could be told."""
 
     def loss(crash):

@@ -51,17 +51,17 @@ def bans(make_experiment, train):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', 'label_flip', 'zero', 'nan'])
-def test_all_byzantine_nodes_are_banned_and_nobody_else(bans, attack):
+def test_exactly_the_byzantine_nodes_are_banned(bans, attack):
     assert bans(attack).keys() == {1, 4}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', 'infinite'])
-def test_who_aggregates_wrongly_is_told_on_at_once(bans, attack):
+def test_a_forging_aggregator_is_banned_at_once(bans, attack):
     assert bans(attack, about='centre', validators=0) == {1: 1, 4: 1}
 
 
-def test_without_validators_nobody_is(bans):
+def test_no_gradient_attacker_is_banned_without_validators(bans):
     assert not bans('sign_flip', validators=0)
 
 
@@ -79,7 +79,7 @@ def test_all_byzantine_nodes_are_banned_in_the_expected_number_of_steps(validato
     assert np.mean(steps) == pytest.approx(expected_steps(9, 7, validators), rel=0.1)
 
 
-def test_where_nothing_is_clipped_it_is_an_all_reduce(make_experiment, train):
+def test_btard_without_clipping_is_an_all_reduce(make_experiment, train):
     one = train(make_experiment(servers=0), 'btard', radius=1e3)
     other = train(make_experiment(servers=0), 'all_reduce')
     np.testing.assert_allclose(one.model, other.model, rtol=1e-4, atol=1e-5)

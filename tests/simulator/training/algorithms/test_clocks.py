@@ -38,7 +38,7 @@ def compute_spans(experiment):
     sigma=st.floats(0.1, 2.0),
     seed=st.integers(0, 99),
 )
-def test_nobody_is_more_than_s_iterations_ahead(
+def test_no_worker_is_more_than_s_iterations_ahead(
     make_experiment, train, workers, staleness, sigma, seed
 ):
     experiment = make_experiment(workers=workers, sigma=sigma, seed=seed, stop={'rounds': 8})
@@ -134,7 +134,7 @@ def _stragglers(experiment, law):
     return choice(Seeds(0), experiment.cluster.network.hosts)
 
 
-def test_more_backup_workers_than_workers_are_refused(make_experiment, train):
+def test_more_backup_workers_than_workers_are_rejected(make_experiment, train):
     with pytest.raises(ScenarioError, match=r'`wait_for` must be .* workers \(4\), found 5'):
         train(make_experiment(workers=4), 'parameter_server', clock={'backup': {'wait_for': 5}})
 
@@ -167,12 +167,12 @@ def test_local_steps_cost_their_time_and_save_traffic(make_experiment, train):
     ('steps', 'growth', 'expected'),
     [(1, 1.0, [1, 1, 1]), (2, 2.0, [2, 4, 8]), (8, 0.5, [8, 4, 2]), (3, 1.5, [3, 4, 7])],
 )
-def test_h_grows_and_decays(steps, growth, expected):
+def test_local_steps_grow_and_decay(steps, growth, expected):
     assert [
         Settings(local_steps=steps, local_growth=growth).steps(k) for k in (1, 2, 3)
     ] == expected
 
 
 @given(st.integers(1, 10_000), st.floats(0.01, 10.0), st.integers(1, 10**6))
-def test_h_stays_within_bounds(steps, growth, round_):
+def test_local_steps_stay_within_bounds(steps, growth, round_):
     assert 1 <= Settings(local_steps=steps, local_growth=growth).steps(round_) <= 10_000

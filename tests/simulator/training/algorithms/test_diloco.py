@@ -12,7 +12,7 @@ def sized(name, d):
     return compose_stages(KINDS.read(name).options['compression']).size(d)
 
 
-def test_with_one_worker_and_an_outer_rate_of_1_it_is_the_inner_optimizer(make_experiment, train):
+def test_diloco_with_one_worker_and_outer_lr_1_is_the_inner_optimizer(make_experiment, train):
     outer = {'sgd': {'rate': 1.0}}
     alone = train(make_experiment(workers=1), 'diloco', steps=1, server_optimizer=outer)
     plain = train(make_experiment(workers=1), 'all_reduce')
@@ -27,7 +27,7 @@ def test_diloco_is_local_sgd_with_an_outer_optimizer(make_experiment, train):
     assert one.summary['bytes'] == one.predicted['bytes']
 
 
-def test_one_fragment_that_nobody_waits_for_longer_is_diloco(make_experiment, train):
+def test_streaming_one_fragment_without_delay_is_diloco(make_experiment, train):
     same = {'server_optimizer': {'nesterov': {'rate': 0.7, 'beta': 0.9}}, 'steps': 6}
     now = {'fragments': 1, 'fragment_sync_delay': 0, 'fragment_update_alpha': 0.0}
     one = train(make_experiment(), 'streaming_diloco', compression=[], **now, **same)
@@ -35,7 +35,7 @@ def test_one_fragment_that_nobody_waits_for_longer_is_diloco(make_experiment, tr
     np.testing.assert_allclose(one.model, other.model, rtol=1e-5, atol=1e-7)
 
 
-def test_fragments_travel_while_training_goes_on(make_experiment, train):
+def test_fragments_are_sent_while_training_continues(make_experiment, train):
     options = {'steps': 8, 'fragments': 2, 'compression': []}
     hidden = train(make_experiment(), 'streaming_diloco', fragment_sync_delay=3, **options)
     waited = train(make_experiment(), 'streaming_diloco', fragment_sync_delay=0, **options)
@@ -45,7 +45,7 @@ def test_fragments_travel_while_training_goes_on(make_experiment, train):
     assert hidden.summary['epochs'] == pytest.approx(waited.summary['epochs'] * (40 - 3) / 40)
 
 
-def test_codes_are_added_up_in_two_steps(make_experiment, train):
+def test_scatter_exchange_of_codes_halves_the_traffic_of_gather(make_experiment, train):
     def bytes_of(exchange):
         options = {'steps': 8, 'fragments': 1, 'compression': [{'float4': {'chunk': 'whole'}}]}
         trained = train(
@@ -57,7 +57,7 @@ def test_codes_are_added_up_in_two_steps(make_experiment, train):
     assert bytes_of('gather') == bytes_of('scatter') * 4 / 2  # m - 1 packets, or 2 (m - 1) / m
 
 
-def test_fragments_that_are_added_up_on_the_way_stay_in_their_places(make_experiment, train):
+def test_fragments_summed_in_transit_keep_their_positions(make_experiment, train):
     options = {'steps': 8, 'fragments': 2, 'compression': ['float16']}
     one = train(make_experiment(), 'streaming_diloco', exchange='merge', **options)
     other = train(make_experiment(), 'streaming_diloco', exchange='gather', **options)
@@ -84,7 +84,7 @@ def test_a_step_of_demo_sends_32_frequencies_of_each_block(make_experiment, trai
     assert set(np.round(np.abs(moved), 6).tolist()) <= {0.0, 0.25}
 
 
-def test_nobody_waits_for_a_slow_learner(make_experiment, train):
+def test_no_learner_waits_for_a_slow_learner(make_experiment, train):
     def seconds(kind, **options):
         experiment = make_experiment(stop={'rounds': 4})
         experiment.cluster.devices.speed[1] /= 20
@@ -105,7 +105,7 @@ def test_learners_that_never_wait_follow_the_schedule(make_experiment, train):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('fragments', [1, 2, 4])
-def test_a_fragment_that_has_just_come_back_is_not_handed_in_unchanged(
+def test_decoupled_diloco_trains_a_returned_fragment_before_resending_it(
     make_experiment, train, fragments
 ):
     outer = {'sgd': {'rate': 1.0}}  # momentum would move the model even with a zero update
@@ -122,7 +122,7 @@ def test_a_fragment_that_has_just_come_back_is_not_handed_in_unchanged(
     assert losses[2] < losses[1] < losses[0] - 0.05
 
 
-def test_fragments_share_a_round_out_among_them_in_the_schedule(make_experiment, train):
+def test_the_schedule_advances_by_a_fraction_of_a_round_per_inner_step(make_experiment, train):
     experiment, done = make_experiment(stop={'rounds': 2}), []
     experiment.schedule = lambda rounds: done.append(rounds) or 1.0
     train(experiment, 'streaming_diloco', steps=8, fragments=2, compression=[])

@@ -51,7 +51,7 @@ def test_byzantine_nodes_do_not_count(validated, attack):
     assert validated(attack).summary['test_loss'] < 1.1 * validated().summary['test_loss']
 
 
-def test_who_copies_counts_less_than_who_works(validated):
+def test_a_copying_peer_counts_less_than_a_working_one(validated):
     run = validated('rush', 'mimic', rounds=40, memory=0.95)
     copiers = run.counted.index.isin(BYZANTINE)
     assert run.busy[list(BYZANTINE)].tolist() == [0, 0, 0]
@@ -68,13 +68,13 @@ def test_sybils_on_one_device_take_turns(validated):
     assert later == pytest.approx(2 * apart.busy[first], rel=0.05)  # each round waits for them
 
 
-def test_who_does_not_answer_in_time_is_not_waited_for(validated):
+def test_a_peer_that_misses_the_deadline_is_not_waited_for(validated):
     slow = {'delay': {'by': '10 s'}}
     patient, quick = validated(slow), validated(slow, timeout='100 ms')
     assert quick.summary['simulated_seconds'] < patient.summary['simulated_seconds'] / 5
 
 
-def test_where_nobody_is_ever_in_time_the_run_says_so(tmp_path):
+def test_a_run_in_which_no_peer_meets_the_deadline_is_reported(tmp_path):
     late, patient = (
         run(
             short_run(
@@ -96,7 +96,7 @@ def test_where_nobody_is_ever_in_time_the_run_says_so(tmp_path):
     assert 'doubts' not in patient
 
 
-def test_where_nobody_is_there_a_round_waits_for_somebody(make_experiment, train):
+def test_a_round_waits_while_all_peers_are_offline(make_experiment, train):
     """The validator asked again and again in the same instant, until no round was left."""
     away = {'churn': {'devices': '0..3', 'at': '30 ms', 'until': '2 s'}}
     experiment, whole = (make_experiment(stop={'rounds': 10}) for _ in range(2))
@@ -108,7 +108,7 @@ def test_where_nobody_is_there_a_round_waits_for_somebody(make_experiment, train
     assert trained.summary['test_loss'] < 1.1 * honest.summary['test_loss']
 
 
-def test_a_validator_whose_peers_have_all_gone_says_so(make_experiment, train):
+def test_a_validator_whose_peers_have_all_left_reports_it(make_experiment, train):
     experiment = make_experiment(stop={'rounds': 10})
     FAULTS.read({'churn': {'devices': '0..3', 'at': '30 ms'}})(experiment.cluster, Seeds(7))
     with pytest.raises(

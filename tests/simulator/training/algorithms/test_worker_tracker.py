@@ -24,7 +24,7 @@ def push(tracker, *workers, least=None):
     return [(push.source, push.version) for push in tracker.take_gradients(least)]
 
 
-def test_gradients_make_an_update_when_there_are_enough_and_are_gone_then():
+def test_enough_gradients_form_an_update_and_are_consumed():
     server = tracker(ClockRule(2), 4)
     assert push(server, 3) == []
     assert push(server, 1) == [(1, 0), (3, 0)]
@@ -32,14 +32,14 @@ def test_gradients_make_an_update_when_there_are_enough_and_are_gone_then():
     assert push(server, 0) == []
 
 
-def test_where_a_round_is_overdue_fewer_will_do():
+def test_an_overdue_round_accepts_fewer_gradients():
     server = tracker(bsp(9), 9)
     assert push(server, 0, least=2) == []
     assert push(server, 1) == []
     assert push(server, least=2) == [(0, 0), (1, 0)]
 
 
-def test_what_a_worker_has_pushed_is_forgotten_when_it_begins_anew():
+def test_a_restarted_workers_pushes_are_discarded():
     for server in (tracker(bsp(2), 2), tracker(asp(2), 2, 2)):
         assert push(server, 0) == []
         server.joined(0)
@@ -48,7 +48,7 @@ def test_what_a_worker_has_pushed_is_forgotten_when_it_begins_anew():
         assert push(server, 0) == [(0, 0), (1, 0)]
 
 
-def test_a_worker_counts_once_where_the_latest_are_kept():
+def test_a_worker_counts_once_if_only_the_latest_gradient_is_kept():
     server = tracker(asp(3), 3, 2)
     for _ in range(3):
         assert push(server, 0) == []
@@ -58,7 +58,7 @@ def test_a_worker_counts_once_where_the_latest_are_kept():
     assert push(server, 1) == [(0, 0), (1, 1)]
 
 
-def test_what_is_too_old_does_not_count():
+def test_gradients_that_are_too_stale_are_dropped():
     server = tracker(asp(3), 3, 2, 0)
     assert push(server, 0, 1) == [(0, 0), (1, 0)]
     assert push(server, 2) == []
@@ -67,7 +67,7 @@ def test_what_is_too_old_does_not_count():
     assert push(server, 1) == [(0, 1), (1, 1)]
 
 
-def test_a_model_goes_to_those_who_may_proceed():
+def test_the_model_is_sent_to_workers_that_may_proceed():
     server = tracker(bsp(3), 3)
     assert push(server, 1) == []
     assert server.released() == []
@@ -78,7 +78,7 @@ def test_a_model_goes_to_those_who_may_proceed():
     assert server.released() == [2]
 
 
-def test_nobody_gets_more_than_s_rounds_ahead_of_the_slowest():
+def test_no_worker_gets_more_than_s_rounds_ahead_of_the_slowest():
     server = tracker(ssp(2, staleness=1), 2)
     push(server, 0)
     assert server.released() == [0]
@@ -95,7 +95,7 @@ def test_staleness_is_the_updates_since_a_worker_has_fetched():
     assert server.pushed(Push(1)) == 1
 
 
-def test_who_has_lost_the_model_gets_it_again():
+def test_a_worker_that_lost_the_model_gets_it_again():
     server = tracker(bsp(2), 2)
     server.joined(1)
     assert server.released() == [1]

@@ -25,7 +25,7 @@ def assert_accuracies(result, expected):
     assert result.summary['worst_tenth_accuracy'] == pytest.approx(np.sort(expected)[:2].mean())
 
 
-def test_client_accuracy_on_own_test_splits(simulate):
+def test_client_accuracy_uses_the_clients_test_splits(simulate):
     learning = OVERLAPPING | {'client_test_fraction': 0.3}
     result = simulate('fedavg', clients=12, rounds=1, learning=learning)
     tests = result.setup.data.held_out.client_tests
@@ -33,7 +33,7 @@ def test_client_accuracy_on_own_test_splits(simulate):
     assert result.summary['client_accuracy_source'] == 'client_tests'
 
 
-def test_client_accuracy_from_the_label_mix(simulate):
+def test_client_accuracy_is_estimated_from_the_label_mix(simulate):
     result = simulate('fedavg', clients=12, rounds=1, learning=OVERLAPPING)
     data = result.setup.data
     correct = is_correct(result, data.test)
@@ -55,7 +55,7 @@ def test_personal_models_without_client_tests_warn(simulate):
     assert 'client_test_fraction' in simulate('ditto', rounds=1).warnings
 
 
-def test_participation_wasted_work_and_traffic(simulate):
+def test_participation_wasted_work_and_traffic_are_reported(simulate):
     options = {'deadline': '100 ms', 'compression': ['float16']}
     summary = simulate({'fedavg': options}, learning=EQUAL, cluster=SLOW, rounds=1).summary
     assert summary['participation_share'] == 6 / 8

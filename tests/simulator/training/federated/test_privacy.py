@@ -61,7 +61,7 @@ def test_local_batch_norm_layers_leak_no_statistics(simulate):
     assert simulate({'fedavg': options}, learning=BATCH_NORM, rounds=2).summary['epsilon'] > 0
 
 
-def test_without_the_extra_the_run_says_how_to_install_it(simulate, monkeypatch):
+def test_a_missing_privacy_extra_gives_installation_instructions(simulate, monkeypatch):
     monkeypatch.setattr(privacy, 'find_spec', lambda _: None)
     result = simulate({'fedavg': PRIVATE}, rounds=1)
     assert 'epsilon' not in result.summary

@@ -36,7 +36,7 @@ ALGORITHMS = {
         (poisson, 2, [0.4, 0.4, 0, 0.4, 0.4]),
     ],
 )
-def test_inclusion_probabilities(sampler, count, expected):
+def test_inclusion_probabilities_match_the_sampler(sampler, count, expected):
     clients = Clients(np.array([0, 1, 3, 4]), np.array([1, 2, 9, 3, 4]), None, None, 1)
     rng = np.random.default_rng(0)
     selected = np.concatenate([sampler(clients, count, rng) for _ in range(2000)])
@@ -253,7 +253,7 @@ def test_contradictory_options_are_rejected(training, problem):
         ('fednova', {'learning': {'optimizer': 'adam'}}, 'requires `sgd`'),
     ],
 )
-def test_what_does_not_fit_is_found_before_the_run(training, sections, problem):
+def test_invalid_federated_settings_are_rejected_before_the_run(training, sections, problem):
     [message] = messages(scenario(training, **sections))
     assert problem in message
 

@@ -45,7 +45,7 @@ def attacked(tools):
 
 
 @pytest.mark.parametrize('protocol', ['dpsgd', 'epidemic'])
-def test_an_attack_is_mixed_as_any_model(attacked, protocol):
+def test_an_attack_vector_is_mixed_like_any_model(attacked, protocol):
     """Without gradients, plain mixing of a constant model is linear algebra."""
     attack = {'constant': {'value': 5.0}}
     run = attacked(attack, protocol=protocol, rate=None, rounds=1, start='own')
@@ -63,14 +63,14 @@ def test_an_attack_is_mixed_as_any_model(attacked, protocol):
         np.testing.assert_allclose(run.models[peer], expected, atol=1e-5)
 
 
-def test_dissensus_takes_the_honest_pull_back(attacked):
+def test_dissensus_cancels_the_honest_pull(attacked):
     """At epsilon 1, plain gossip stays where it is: the paper's statement."""
     run = attacked('dissensus', rate=None, rounds=4, start='own')
     honest = [peer for peer in range(7) if peer != BYZANTINE]
     np.testing.assert_allclose(run.models[honest], run.starts[honest], atol=1e-4)
 
 
-def test_beyond_that_peers_run_apart_and_clipping_holds_them_together(attacked):
+def test_strong_dissensus_splits_peers_unless_they_clip(attacked):
     strong = {'dissensus': {'epsilon': 2.0}}
     plain = attacked(strong, rate=None, rounds=8, start='own')
     starts = attacked(rate=None, rounds=1, start='own')
@@ -108,7 +108,7 @@ def test_robust_mixes_learn_beside_a_byzantine_node_and_plain_mixing_does_not(at
     )
 
 
-def test_what_is_measured_is_measured_among_the_honest(attacked):
+def test_metrics_cover_only_honest_peers(attacked):
     run = attacked({'constant': {'value': 1e6}}, aggregation='median')
     assert {row[3] for row in run.metrics if row[4] == 'test_accuracy'} == {-1, 0, 1, 3, 4, 5, 6}
     honest = [peer for peer in range(7) if peer != BYZANTINE]
@@ -136,7 +136,7 @@ def test_every_protocol_that_mixes_takes_byzantine_nodes(attacked, protocol):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', ATTACKS)
-def test_every_attack_can_be_carried_out(attacked, name):
+def test_every_attack_runs_against_gossip(attacked, name):
     if name == 'withhold':
         return  # the others would wait for ever
     attack = {'delay': {'by': '5 ms'}} if name == 'delay' else name
@@ -145,7 +145,7 @@ def test_every_attack_can_be_carried_out(attacked, name):
     assert np.isfinite(run.average).all()
 
 
-def test_they_attack_in_their_period_only(attacked):
+def test_attacks_act_only_in_their_period(attacked):
     honest, later = (
         attacked(rounds=3),
         attacked('sign_flip', rounds=3, period=AttackPeriod(AttackTime(3))),
@@ -153,7 +153,7 @@ def test_they_attack_in_their_period_only(attacked):
     np.testing.assert_array_equal(honest.models, later.models)
 
 
-def test_knowledge_of_ones_own_is_less(attacked):
+def test_local_knowledge_changes_the_attack(attacked):
     attack = {'scaled': {'factor': -3.0}}
     runs = [
         attacked(attack, knowledge=knowledge, start='own', rounds=2) for knowledge in ('all', 'own')
@@ -161,13 +161,13 @@ def test_knowledge_of_ones_own_is_less(attacked):
     assert not np.allclose(runs[0].average, runs[1].average)
 
 
-def test_who_is_silent_is_done_without_after_the_timeout(attacked):
+def test_a_silent_peer_is_skipped_after_the_timeout(attacked):
     silent = attacked('withhold', protocol={'dpsgd': {'timeout': '20 ms'}}, rounds=20)
     assert silent.summary['rounds'] == 20
     assert not (silent.table('messages').source == BYZANTINE).any()
 
 
-def test_who_delays_makes_its_neighbours_wait(attacked):
+def test_a_delaying_peer_makes_its_neighbors_wait(attacked):
     honest, late = attacked(), attacked({'delay': {'by': '30 ms'}})
     assert late.experiment.clock.now > honest.experiment.clock.now + 2 * 0.025
     rows = late.table('messages').query('kind == "model"')
@@ -176,7 +176,7 @@ def test_who_delays_makes_its_neighbours_wait(attacked):
     assert (others.source == BYZANTINE).mean() > 0.6
 
 
-def test_a_flood_counts_once_a_round(attacked):
+def test_a_flood_counts_once_per_round(attacked):
     attack = {'constant': {'value': 5.0}}
     once, often = (
         attacked(attack, *more, rate=None, rounds=2, start='own') for more in ((), ({'flood': {}},))
@@ -185,14 +185,14 @@ def test_a_flood_counts_once_a_round(attacked):
     assert (often.table('messages').kind == 'flood').sum() == 2 * 6 * 10
 
 
-def test_who_rushes_computes_nothing(attacked):
+def test_a_rushing_peer_computes_nothing(attacked):
     run = attacked('rush')
     busy = run.experiment.cluster.fabric.devices['busy']
     assert busy[BYZANTINE] < busy[0] / 2
 
 
 @pytest.mark.slow
-def test_peers_at_the_bottleneck_part_the_two_sides(attacked):
+def test_byzantine_peers_at_a_bottleneck_separate_the_two_sides(attacked):
     """A bridge of Byzantine peers: what one side learns never reaches the other."""
     world = {'topology': 'dumbbell', 'workers': 8, 'ends': 'hosts', 'rate': None, 'rounds': 40}
     honest = attacked(**world, start='own')
@@ -207,7 +207,7 @@ def test_peers_at_the_bottleneck_part_the_two_sides(attacked):
     assert np.isfinite(cut.models).all()
 
 
-def test_peers_that_crash_beside_a_byzantine_node(tools, attacked):
+def test_gossip_survives_crashes_next_to_a_byzantine_node(tools, attacked):
     experiment = tools.make('star', workers=7, rounds=30, rate=0.3)
     tools.faulted(experiment, {'churn': {'devices': 5, 'at': '10 ms', 'until': '60 ms'}})
     party = [Attackers('peers', (BYZANTINE,), (ATTACKS.read({'gaussian': {'deviation': 20.0}}),))]
@@ -219,7 +219,7 @@ def test_peers_that_crash_beside_a_byzantine_node(tools, attacked):
     assert run.summary['test_accuracy'] > honest.summary['test_accuracy'] - 0.15
 
 
-def test_an_attack_is_compressed_as_any_model(attacked):
+def test_an_attack_vector_is_compressed_like_any_model(attacked):
     attack = {'constant': {'value': 5.0}}
     plain, packed = (attacked(attack, rounds=3, compression=some) for some in ([], ['int8']))
     assert packed.summary['bytes'] < plain.summary['bytes']
@@ -229,7 +229,7 @@ def test_an_attack_is_compressed_as_any_model(attacked):
 @pytest.mark.slow
 @pytest.mark.parametrize('attack', [None, 'sign_flip', 'little_is_enough', 'equivocate'])
 @pytest.mark.parametrize('protocol', ['dpsgd', 'pairwise', {'push': {'period': '5 ms'}}, 'pull'])
-def test_compression_that_loses_nothing_changes_nothing(attacked, protocol, attack):
+def test_lossless_compression_changes_nothing(attacked, protocol, attack):
     attacks, some = [attack] if attack else [], {'protocol': protocol, 'start': 'own'}
     plain, packed = (
         attacked(*attacks, compression=stages, **some) for stages in ([], ['identity'])
@@ -239,6 +239,6 @@ def test_compression_that_loses_nothing_changes_nothing(attacked, protocol, atta
     assert packed.summary['bytes'] == pytest.approx(plain.summary['bytes'], rel=0.03)
 
 
-def test_who_tells_each_something_else_sends_each_a_packet(attacked):
+def test_an_equivocating_peer_sends_one_packet_per_receiver(attacked):
     runs = [attacked(*attack, compression=['int8']) for attack in ([], ['little_is_enough'])]
     assert runs[0].summary['bytes'] == runs[1].summary['bytes']

@@ -13,7 +13,7 @@ def choco(step, **options):
     return {'choco': {'consensus_step': step, **options}}
 
 
-def test_nothing_left_out_is_plain_mixing(tools):
+def test_choco_without_compression_is_plain_mixing(tools):
     run = tools.gossip(
         tools.make('ring', workers=6, rounds=4), choco(1.0), compression=['identity'], start='own'
     )
@@ -24,7 +24,7 @@ def test_nothing_left_out_is_plain_mixing(tools):
 
 
 @pytest.mark.parametrize('sigma', [None, 1.0])
-def test_it_is_the_algorithm_of_the_paper(tools, sigma):
+def test_choco_matches_the_algorithm_of_its_paper(tools, sigma):
     options = {'workers': 5, 'rate': 0.2}
     experiment = tools.make('ring', **options, rounds=5, sigma=sigma)
     run = tools.gossip(experiment, choco(0.3), compression=TOP, start='own')
@@ -54,7 +54,7 @@ def test_it_is_the_algorithm_of_the_paper(tools, sigma):
         [{'threshold': {'value': 0.01}}],
     ],
 )
-def test_peers_agree_on_the_average_whatever_is_left_out(tools, compression):
+def test_peers_converge_to_the_average_under_any_compressor(tools, compression):
     experiment = tools.make('ring', workers=5, rounds=100)
     step = 0.2 if 'threshold' in compression[0] or compression == ['sign'] else None
     run = tools.gossip(experiment, choco(step), compression=compression, start='own')
@@ -66,7 +66,7 @@ def test_peers_agree_on_the_average_whatever_is_left_out(tools, compression):
 
 
 @pytest.mark.slow
-def test_who_misses_a_difference_is_sent_the_whole_model(tools):
+def test_a_peer_that_misses_a_difference_gets_the_whole_model(tools):
     experiment = tools.make(
         'ring', workers=5, rounds=120, loss=0.2, link_settings=LinkSettings(resend=0.01, attempts=1)
     )
@@ -94,7 +94,7 @@ def test_traffic_is_predicted_and_counted(tools):
     )
 
 
-def test_what_is_left_out_of_models_is_sent_later_with_or_without_error_feedback(tools):
+def test_the_residual_of_a_model_is_sent_later_with_or_without_error_feedback(tools):
     packers = [TOP, [*TOP, 'error_feedback']]
     runs = [tools.gossip(tools.make('ring', rate=0.1), compression=stages) for stages in packers]
     np.testing.assert_array_equal(runs[0].models, runs[1].models)
@@ -102,7 +102,7 @@ def test_what_is_left_out_of_models_is_sent_later_with_or_without_error_feedback
 
 @pytest.mark.slow
 @pytest.mark.parametrize('protocol', ['dpsgd', 'epidemic', 'push', 'pull', 'push_pull'])
-def test_others_send_compressed_models_too(tools, protocol):
+def test_other_protocols_send_compressed_models_too(tools, protocol):
     rates = {}
     for compression in ([], ['int8']):
         experiment = tools.make('star', workers=5, rounds=10, rate=0.1)

@@ -65,7 +65,7 @@ def test_the_mode_of_the_second_eigenvalue_shrinks_by_it_each_round(tools):
 
 
 @pytest.mark.parametrize('sigma', [None, 1.0])
-def test_a_round_is_the_mixed_models_minus_the_gradient(tools, sigma):
+def test_a_round_gives_the_mixed_models_minus_the_gradient_step(tools, sigma):
     options = {'workers': 5, 'rate': 0.2}
     run = tools.gossip(tools.make('ring', **options, rounds=4, sigma=sigma), start='own')
     matrix = mixing(run, 'metropolis')
@@ -80,7 +80,7 @@ def test_a_round_is_the_mixed_models_minus_the_gradient(tools, sigma):
 @pytest.mark.slow
 @pytest.mark.parametrize('overlap', [None, False, True])
 @pytest.mark.parametrize('steps', [1, 3])
-def test_local_steps_come_first_or_beside(tools, steps, overlap):
+def test_local_steps_run_before_or_during_mixing(tools, steps, overlap):
     options = {'workers': 4, 'rate': 0.2}
     experiment = tools.make('ring', **options, rounds=3)
     run = tools.gossip(experiment, {'dpsgd': {'overlap': overlap}}, local_steps=steps)
@@ -97,7 +97,7 @@ def test_local_steps_come_first_or_beside(tools, steps, overlap):
     assert run.summary['epochs'] == pytest.approx(3 * 4 * 8 * steps / learning.samples_per_epoch)
 
 
-def test_a_peer_waits_for_its_neighbours_alone(tools):
+def test_a_peer_waits_only_for_its_neighbors(tools):
     experiment = tools.make('line', workers=9, rounds=3, sigma=1.0, rate=0.1)
     finished = {}
     run = tools.gossip(experiment)
@@ -109,7 +109,7 @@ def test_a_peer_waits_for_its_neighbours_alone(tools):
     assert experiment.clock.now < slowest + 3 * 4e-3  # rounds of neighbours overlap
 
 
-def test_who_dies_is_waited_for_once(tools):
+def test_a_crashed_peer_is_waited_for_once(tools):
     experiment = tools.make('ring', workers=6, rounds=30, rate=0.1)
     tools.faulted(experiment, {'device_down': {'devices': 2, 'at': '5 ms'}})
     run = tools.gossip(experiment, {'dpsgd': {'timeout': '50 ms'}})
@@ -131,7 +131,7 @@ def test_the_others_keep_their_average_when_a_peer_is_gone(tools):
     np.testing.assert_allclose(run.average, expected, atol=1e-5)
 
 
-def test_who_comes_back_catches_up(tools):
+def test_a_recovered_peer_catches_up(tools):
     experiment = tools.make('ring', workers=6, rounds=100, rate=0.1)
     fault = {'devices': 2, 'at': '20 ms', 'until': '60 ms'}
     tools.faulted(experiment, {'device_down': fault})

@@ -12,7 +12,7 @@ def sent(run, round_):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(('receivers', 'most'), [(None, 3), (1, 1), (2, 2), (50, 6)])
-def test_each_peer_sends_to_s_others_and_averages_what_comes(tools, receivers, most):
+def test_each_peer_sends_to_s_others_and_averages_what_it_receives(tools, receivers, most):
     experiment = tools.make('star', workers=7, rounds=3)
     run = tools.gossip(experiment, {'epidemic': {'receivers': receivers}}, start='own')
     assert run.summary['messages'] == 3 * 7 * most
@@ -27,7 +27,7 @@ def test_each_peer_sends_to_s_others_and_averages_what_comes(tools, receivers, m
         assert sent(run, 1) != sent(run, 2)
 
 
-def test_receivers_are_neighbours(tools):
+def test_receivers_are_neighbors(tools):
     run = tools.gossip(tools.make('ring', workers=9, rounds=2), {'epidemic': {'receivers': 1}})
     rows = run.table('messages')
     assert set((rows.target - rows.source) % 9) == {1, 8}

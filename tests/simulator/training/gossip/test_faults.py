@@ -43,7 +43,7 @@ def test_every_fault_is_under_test():
 @pytest.mark.slow
 @pytest.mark.parametrize('fault', FOR_A_WHILE)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
-def test_what_passes_is_survived(tools, protocol, fault):
+def test_gossip_survives_temporary_faults(tools, protocol, fault):
     rounds = 40 * (MAX_BACKLOG if protocol == 'pairwise' else 1)  # for as many exchanges
     experiment = tools.make('ring', workers=4, rounds=rounds, rate=0.1)
     tools.faulted(experiment, {fault: FOR_A_WHILE[fault]})
@@ -56,7 +56,7 @@ def test_what_passes_is_survived(tools, protocol, fault):
 @pytest.mark.slow
 @pytest.mark.parametrize('fault', FOR_GOOD)
 @pytest.mark.parametrize('protocol', PROTOCOLS)
-def test_what_never_heals_is_survived_too(tools, protocol, fault):
+def test_gossip_survives_permanent_faults(tools, protocol, fault):
     experiment = tools.make('ring', workers=5, rounds=40, rate=0.1)
     tools.faulted(experiment, {fault: FOR_GOOD[fault]})
     run = tools.gossip(experiment, with_timeout(protocol), **options_of(protocol))
@@ -67,7 +67,7 @@ def test_what_never_heals_is_survived_too(tools, protocol, fault):
 @pytest.mark.slow
 @pytest.mark.parametrize('fault', ['device_down', 'partition', 'churn'])
 @pytest.mark.parametrize('protocol', SYNCHRONOUS)
-def test_without_a_timeout_it_ends_with_a_diagnosis(tools, protocol, fault):
+def test_a_permanent_fault_without_a_timeout_ends_with_a_diagnosis(tools, protocol, fault):
     experiment = tools.make('ring', workers=5, stop={'rounds': 1000, 'time': 1e9})
     tools.faulted(experiment, {fault: FOR_GOOD[fault]})
     with pytest.raises(StalledError, match=r'stalled at .* waiting for (model|share) since .* s'):
@@ -76,7 +76,7 @@ def test_without_a_timeout_it_ends_with_a_diagnosis(tools, protocol, fault):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('protocol', [*PROTOCOLS, {'push_sum': {'staleness': 2}}], ids=str)
-def test_peers_that_come_and_go_by_chance(tools, protocol):
+def test_gossip_survives_random_churn(tools, protocol):
     experiment = tools.make('torus', workers=9, stop={'rounds': 30}, rate=0.1)
     tools.faulted(experiment, {'churn': {'devices': '*', 'up': '60 ms', 'down': '10 ms'}})
     run = tools.gossip(experiment, protocol, **options_of(protocol))

@@ -48,7 +48,7 @@ def test_every_protocol_runs_on_every_topology(tools, protocol, topology):
 @pytest.mark.slow
 @pytest.mark.parametrize('workers', [1, 2])
 @pytest.mark.parametrize('protocol', PROTOCOLS)
-def test_one_and_two_peers(tools, protocol, workers):
+def test_gossip_runs_with_one_or_two_peers(tools, protocol, workers):
     experiment = tools.make('ring', workers=workers, rounds=6, rate=0.1)
     run = tools.gossip(experiment, protocol, **options_of(protocol))
     assert run.summary['rounds'] == 6  # AD-PSGD takes up to three steps before a reply arrives
@@ -78,7 +78,7 @@ def test_the_same_seed_leaves_the_same_traces(tools, protocol):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('protocol', PROTOCOLS)
-def test_looking_more_often_changes_nothing(tools, protocol):
+def test_more_frequent_evaluation_changes_nothing(tools, protocol):
     models = []
     for every in (1, 5):
         experiment = tools.make(
@@ -88,7 +88,7 @@ def test_looking_more_often_changes_nothing(tools, protocol):
     np.testing.assert_array_equal(*models)
 
 
-def test_headline_and_metrics(tools):
+def test_summary_and_metrics_match_the_peer_models(tools):
     experiment = tools.make('ring', workers=6, rounds=3, rate=0.2)
     run = tools.gossip(experiment, start='own', measured_peers=3)
     np.testing.assert_array_equal(run.average, average(list(run.models)))
@@ -112,7 +112,7 @@ def test_headline_and_metrics(tools):
     np.testing.assert_allclose(own, apart[[0, 2, 4]], rtol=1e-5)
 
 
-def test_a_redrawn_overlay_is_another_graph_each_period(tools):
+def test_a_resampled_overlay_changes_each_period(tools):
     experiment = tools.make('star', workers=10, rounds=6)
     run = tools.gossip(experiment, overlay={'random_regular': {'degree': 3}}, redraw_every=2)
     graphs = [sorted(run.runtime.neighbors.graph(round_).graph.edges) for round_ in range(1, 7)]
@@ -121,7 +121,7 @@ def test_a_redrawn_overlay_is_another_graph_each_period(tools):
     assert run.predicted['spectral_gap'] == run.summary['spectral_gap']
 
 
-def test_a_redrawn_ring_has_its_peers_in_another_order(tools):
+def test_a_resampled_ring_reorders_its_peers(tools):
     experiment = tools.make('star', workers=9, rounds=40)
     still = tools.gossip(experiment, overlay='ring', start='own')
     experiment = tools.make('star', workers=9, rounds=40)
@@ -140,7 +140,7 @@ def test_every_overlay_carries_gossip_over_one_switch(tools, overlay):
     assert run.runtime.neighbors.graph(1).connected
 
 
-def test_how_a_peer_combines_can_be_replaced(tools):
+def test_the_mixing_rule_can_be_replaced(tools):
     def halfway(own, received, weights):
         return (own + np.median([own, *received], axis=0)) / 2
 
@@ -175,14 +175,14 @@ def test_how_a_peer_combines_can_be_replaced(tools):
         ({'overlay': 'hypercube'}, 'power of two'),
     ],
 )
-def test_what_does_not_fit_is_refused(options, message):
+def test_invalid_gossip_settings_are_rejected(options, message):
     choice = KINDS.read({'gossip': options})
     info = RunInfo(workers=6, parameters=10)
     problems = list(choice.properties.check(info, **choice.options))
     assert any(message in problem for problem in problems), problems
 
 
-def test_workers_that_servers_keep_apart_are_refused(tools):
+def test_workers_connected_only_through_servers_are_rejected(tools):
     graph = TOPOLOGIES['ring'](workers=4, servers=1)
     graph.remove_edge(1, 2)
     info = RunInfo(workers=4, servers=1, parameters=10, graph=graph)

@@ -40,7 +40,7 @@ def test_every_robust_mix_is_under_test():
 @few
 @given(models)
 @pytest.mark.parametrize('name', ROBUST)
-def test_peers_that_agree_stay_where_they_are(name, vectors):
+def test_mixing_equal_models_changes_nothing(name, vectors):
     own = vectors[0]
     mixed = mix(name, own, [own.copy()] * 4 + [vectors[5] * 1e3, vectors[6] - 50])
     np.testing.assert_allclose(mixed, own, atol=1e-9)
@@ -50,7 +50,7 @@ def test_peers_that_agree_stay_where_they_are(name, vectors):
 @few
 @given(models)
 @pytest.mark.parametrize('name', [name for name in ROBUST if name not in BY_DISTANCE])
-def test_two_byzantine_nodes_of_seven_pull_nobody_out_of_the_honest_range(name, vectors):
+def test_two_byzantine_nodes_of_seven_pull_no_peer_out_of_the_honest_range(name, vectors):
     honest = vectors[:5]
     for attack in (1e6, -1e6):
         mixed = mix(name, honest[0], [*honest[1:], np.full(3, attack), np.full(3, attack)])
@@ -60,7 +60,7 @@ def test_two_byzantine_nodes_of_seven_pull_nobody_out_of_the_honest_range(name, 
 
 @pytest.mark.parametrize('broken', BROKEN, ids=str)
 @pytest.mark.parametrize('name', ROBUST)
-def test_what_is_no_vector_does_no_harm(name, broken):
+def test_invalid_vectors_do_not_affect_a_robust_mix(name, broken):
     honest = np.random.default_rng(1).normal(size=(5, 3))
     mixed = mix(name, honest[0], [*honest[1:], broken, broken])
     assert np.isfinite(mixed).all()
@@ -69,7 +69,7 @@ def test_what_is_no_vector_does_no_harm(name, broken):
 
 @few
 @given(models, st.floats(0.1, 5))
-def test_clipping_against_its_definition(vectors, radius):
+def test_clipping_matches_its_definition(vectors, radius):
     own, received = vectors[0], vectors[1:]
     weights = np.linspace(0.05, 0.2, 6)
     expected = own.copy()
@@ -109,7 +109,7 @@ def test_a_radius_lets_an_honest_peer_across_the_bottleneck_count():
 
 @few
 @given(models)
-def test_nearest_neighbors_against_a_sort(vectors):
+def test_nearest_neighbors_match_a_sort(vectors):
     away = np.linalg.norm(vectors - vectors[0], axis=1)
     kept = sorted(range(7), key=lambda k: (k != 0, away[k], k))[:5]
     mixed = mix('nearest_neighbor_averaging', vectors[0], list(vectors[1:]))
@@ -120,7 +120,7 @@ def test_nearest_neighbors_against_a_sort(vectors):
 
 
 @pytest.mark.parametrize('name', ROBUST)
-def test_nobody_to_mix_with(name):
+def test_a_peer_without_neighbors_keeps_its_model(name):
     own = np.array([1.0, 2.0])
     np.testing.assert_array_equal(mix(name, own, []), own)
 
@@ -177,7 +177,7 @@ def problems(topology_facts, protocol, aggregation, overlay=None):
         ('push_sum', {'trimmed_mean': {'f': 1}}, 'sums shares instead of aggregating models'),
     ],
 )
-def test_too_few_neighbors_are_told_of(tools, protocol, aggregation, words):
+def test_too_few_neighbors_are_reported(tools, protocol, aggregation, words):
     cluster = tools.make('ring', workers=6).cluster
     info = RunInfo.of(cluster.graph, cluster.network, cluster.devices, parameters=5, rounds=1)
     found = problems(info, protocol, aggregation)
@@ -192,7 +192,7 @@ def test_too_few_neighbors_are_told_of(tools, protocol, aggregation, words):
         ('directed_ring', 'from only 1 neighbor. Reduce `f` or use a denser `overlay`'),
     ],
 )
-def test_it_is_told_whether_the_protocol_or_the_overlay_brings_too_few(tools, overlay, words):
+def test_the_error_names_the_protocol_or_overlay_that_gives_too_few_models(tools, overlay, words):
     cluster = tools.make('star', workers=8).cluster
     info = RunInfo.of(cluster.graph, cluster.network, cluster.devices, parameters=5, rounds=1)
     rule, protocol = {'trimmed_mean': {'f': 2}}, {'epidemic': {'receivers': 2}}
@@ -207,6 +207,6 @@ def test_clipping_takes_a_radius_or_f():
         MIXES.read({'self_centered_clipping': {'radius': 2.0, 'f': 1}})
 
 
-def test_all_others_go_by_a_rule_that_says_what_it_needs():
+def test_mixes_that_use_a_rule_declare_it():
     rules = {name: MIXES.entry(name).properties.rule(**OPTIONS.get(name, {})) for name in MIXES}
     assert {name for name in rules if rules[name] is None} == {'weighted', *BY_DISTANCE}

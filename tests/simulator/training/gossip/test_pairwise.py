@@ -58,7 +58,7 @@ def test_a_peer_waits_no_longer_than_the_timeout_for_an_answer(tools):
     assert tools.gossip(experiment, 'pairwise', timeout='20 ms').summary['rounds'] == 20
 
 
-def test_a_busy_peer_lets_lower_numbers_wait_and_refuses_higher_ones(tools):
+def test_a_busy_peer_lets_lower_numbers_wait_and_rejects_higher_ones(tools):
     experiment = tools.make('ring', workers=2, rounds=3 * MAX_BACKLOG)
     run = tools.gossip(experiment, 'pairwise', start='own')
     # both offer at once: 0 refuses 1 with 8 bytes, then 1 answers 0
@@ -69,7 +69,7 @@ def test_a_busy_peer_lets_lower_numbers_wait_and_refuses_higher_ones(tools):
     np.testing.assert_allclose(run.models, run.starts.mean(axis=0)[None].repeat(2, 0), atol=1e-6)
 
 
-def test_a_round_is_an_update_of_each_on_average(tools):
+def test_a_round_averages_one_update_per_peer(tools):
     experiment = tools.make('ring', workers=5, rounds=8, rate=0.1, sigma=1.0)
     run = tools.gossip(experiment, 'pairwise')
     learning = experiment.learning
@@ -86,7 +86,7 @@ def test_a_lone_peer_descends_as_plain_sgd(tools):
     np.testing.assert_allclose(run.models[0], model, atol=1e-5)
 
 
-def test_the_others_go_on_when_one_dies(tools):
+def test_the_other_peers_continue_after_a_crash(tools):
     experiment = tools.make('ring', workers=6, rounds=60)
     tools.faulted(experiment, {'device_down': {'devices': 2, 'at': '5 ms'}})
     run = tools.gossip(experiment, 'pairwise', start='own')
@@ -95,7 +95,7 @@ def test_the_others_go_on_when_one_dies(tools):
     assert np.ptp(run.models[others], axis=0).max() < 0.1
 
 
-def test_who_comes_back_from_a_crash_takes_over_a_model(tools):
+def test_a_recovered_peer_copies_a_model(tools):
     experiment = tools.make('ring', workers=4, rounds=80)
     tools.faulted(experiment, {'churn': {'devices': 2, 'at': '10 ms', 'until': '50 ms'}})
     run = tools.gossip(experiment, 'pairwise', start='own')

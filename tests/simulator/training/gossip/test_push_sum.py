@@ -16,14 +16,14 @@ DIRECTED = [
 
 @pytest.mark.slow
 @pytest.mark.parametrize('overlay', DIRECTED)
-def test_it_converges_to_the_average_over_links_one_way(tools, overlay):
+def test_push_sum_converges_to_the_average_over_directed_links(tools, overlay):
     experiment = tools.make('star', workers=6, rounds=80)
     run = tools.gossip(experiment, 'push_sum', overlay=overlay, start='own')
     np.testing.assert_allclose(run.models, run.starts.mean(axis=0)[None].repeat(6, 0), atol=1e-4)
     assert run.summary['consensus'] < 1e-4
 
 
-def test_one_peer_at_a_time_agrees_exactly_after_log_n_rounds(tools):
+def test_a_one_peer_overlay_agrees_exactly_after_log_n_rounds(tools):
     experiment = tools.make('star', workers=8, rounds=3)
     overlay = {'exponential': {'one_peer': True}}
     run = tools.gossip(experiment, 'push_sum', overlay=overlay, redraw_every=1, start='own')
@@ -34,7 +34,7 @@ def test_one_peer_at_a_time_agrees_exactly_after_log_n_rounds(tools):
 @pytest.mark.slow
 @pytest.mark.parametrize('overlay', [*DIRECTED, None])
 @pytest.mark.parametrize('staleness', [pytest.param(0, marks=pytest.mark.slow), 2])
-def test_no_share_is_lost_however_late_it_is(tools, staleness, overlay):
+def test_late_shares_are_never_lost(tools, staleness, overlay):
     """Else the peers would agree on something else than the mean of their starts."""
     experiment = tools.make(
         'star',
@@ -51,7 +51,7 @@ def test_no_share_is_lost_however_late_it_is(tools, staleness, overlay):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('attempts', [1, 16])
-def test_it_finds_the_average_though_messages_are_lost(tools, attempts):
+def test_push_sum_finds_the_average_despite_message_loss(tools, attempts):
     experiment = tools.make(
         'star',
         workers=5,
@@ -65,7 +65,7 @@ def test_it_finds_the_average_though_messages_are_lost(tools, attempts):
     np.testing.assert_allclose(run.models, run.starts.mean(axis=0)[None].repeat(5, 0), atol=1e-3)
 
 
-def test_staleness_hides_the_way_of_the_shares(tools):
+def test_staleness_hides_the_latency_of_the_shares(tools):
     times = []
     for staleness in (0, 2):
         experiment = tools.make('star', workers=4, rounds=20, latency=5e-3)
@@ -74,7 +74,7 @@ def test_staleness_hides_the_way_of_the_shares(tools):
     assert times[1] < 0.6 * times[0]
 
 
-def test_a_crash_takes_sum_and_weight_alike(tools):
+def test_a_crash_loses_both_sum_and_weight(tools):
     """Where all agree, nothing but the weight can move them: it has gone with the sum."""
     fault = {'devices': 2, 'at': '200 ms', 'until': '250 ms'}
     protocol, overlay = {'push_sum': {'timeout': '10 ms'}}, {'random_out': {'degree': 2}}

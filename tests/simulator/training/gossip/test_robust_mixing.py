@@ -13,7 +13,7 @@ from simulator.training.gossip.mixing import balance, cs_plus
 
 @pytest.mark.parametrize('f', [0, 1, 2, 4])
 @pytest.mark.parametrize('equal_weights', [True, False])
-def test_cs_plus(f, equal_weights):
+def test_cs_plus_matches_its_definition(f, equal_weights):
     rng = np.random.default_rng(f)
     own, *received = rng.standard_normal((8, 5)) * rng.uniform(0.2, 5, (8, 1))
     weights = [0.125] * 7 if equal_weights else rng.uniform(0.08, 0.14, 7).tolist()
@@ -27,7 +27,7 @@ def test_cs_plus(f, equal_weights):
 
 
 @pytest.mark.parametrize(('round_', 'accepted'), [(1, 4), (6, 2), (10, 1), (30, 0)])
-def test_balance(round_, accepted):
+def test_balance_matches_its_definition(round_, accepted):
     own = np.array([6.0, 8.0])
     received = [own + np.array([0, distance]) for distance in (0.5, -1.5, 2.5, 3.9, 4.1)]
     radius = 0.4 * math.exp(-1.5 * (round_ - 1) / 10) * norm(own)

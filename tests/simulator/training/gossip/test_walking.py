@@ -28,7 +28,7 @@ def test_every_update_is_a_message_with_a_model(tools, name):
 
 
 @pytest.mark.parametrize('merge', ['age', 'average', 'never'])
-def test_it_is_the_recursion_of_the_paper(tools, merge):
+def test_gossip_learning_matches_the_recursion_of_its_paper(tools, merge):
     """Each model merges by age with one's own, and takes a step on local data."""
     experiment = tools.make('ring', workers=3, rounds=4, rate=0.2)
     run = tools.gossip(experiment, slow('push', merge=merge), start='own')
@@ -49,7 +49,7 @@ def test_it_is_the_recursion_of_the_paper(tools, merge):
     assert ages(run) == older
 
 
-def test_what_arrives_while_a_peer_trains_is_merged_when_it_has_finished(tools):
+def test_models_that_arrive_during_training_are_merged_afterward(tools):
     experiment = tools.make('star', workers=10, rounds=4, rate=0.1)
     run = tools.gossip(experiment, {'push': {'period': '0.2 ms'}})
     # many more messages than updates, and yet no queue grows
@@ -59,7 +59,7 @@ def test_what_arrives_while_a_peer_trains_is_merged_when_it_has_finished(tools):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', WALKS)
-def test_who_is_asked_while_it_trains_gives_what_it_has_learned(tools, name):
+def test_a_peer_pulled_during_training_sends_what_it_has_learned(tools, name):
     """It gave the model that it had just begun with: on fast links, none ever got on."""
     experiment = tools.make('star', workers=4, rounds=40, rate=0.1, latency=1e-7)
     experiment.cluster.devices.speed[:] /= 100
@@ -79,7 +79,7 @@ def test_by_default_a_period_is_about_a_round_of_synchronous_gossip(tools):
 
 
 @pytest.mark.parametrize('name', WALKS)
-def test_a_lone_peer_trains_once_a_period(tools, name):
+def test_a_lone_peer_trains_once_per_period(tools, name):
     experiment = tools.make('ring', workers=1, rounds=5, rate=0.2)
     run = tools.gossip(experiment, slow(name))
     learning = tools.make('ring', workers=1).learning
@@ -92,7 +92,7 @@ def test_a_lone_peer_trains_once_a_period(tools, name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', WALKS)
-def test_when_nothing_arrives_any_more_the_run_ends_with_a_diagnosis(tools, name, monkeypatch):
+def test_a_run_without_arriving_models_ends_with_a_diagnosis(tools, name, monkeypatch):
     monkeypatch.setattr('simulator.training.experiment.MANY_EVENTS', 5000)
     experiment = tools.make('ring', workers=3, rounds=50)
     for link in ('0-1', '1-2', '0-2'):
@@ -103,7 +103,7 @@ def test_when_nothing_arrives_any_more_the_run_ends_with_a_diagnosis(tools, name
         tools.gossip(experiment, name)
 
 
-def test_a_fault_that_ends_is_waited_for(tools):
+def test_a_temporary_fault_is_waited_out(tools):
     experiment = tools.make('ring', workers=2, rounds=4)
     tools.faulted(experiment, {'link_down': {'links': '0-1', 'at': '20 ms', 'until': '50 s'}})
     run = tools.gossip(experiment, slow('push'))
@@ -111,7 +111,7 @@ def test_a_fault_that_ends_is_waited_for(tools):
     assert experiment.clock.now > 50
 
 
-def test_who_comes_back_from_a_crash_takes_over_a_model_and_its_age(tools):
+def test_a_recovered_peer_copies_a_model_and_its_age(tools):
     experiment = tools.make('ring', workers=4, rounds=40, rate=0.1)
     tools.faulted(experiment, {'churn': {'devices': 2, 'at': '0.2 s', 'until': '0.5 s'}})
     run = tools.gossip(experiment, slow('push'))

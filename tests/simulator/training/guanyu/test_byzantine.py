@@ -63,7 +63,7 @@ def test_at_the_largest_f_of_both_roles_training_reaches_the_honest_run(agree, a
 
 @pytest.mark.slow
 @pytest.mark.parametrize('attack', ['sign_flip', {'gaussian': {'deviation': 50}}], ids=str)
-def test_a_plain_parameter_server_that_attacks_trains_nothing(
+def test_a_byzantine_parameter_server_prevents_plain_training(
     make_experiment, train, agree, attack
 ):
     honest = agree(**BOTH)
@@ -76,7 +76,7 @@ def test_a_plain_parameter_server_that_attacks_trains_nothing(
 @pytest.mark.slow
 @pytest.mark.parametrize('seed', range(1))
 @pytest.mark.parametrize('attack', [{'constant': {'value': 9.0}}, 'sign_flip', 'nan'], ids=str)
-def test_honest_servers_stay_together_whatever_a_server_sends_to_whom(agree, attack, seed):
+def test_honest_servers_stay_close_under_any_server_attack(agree, attack, seed):
     run = agree(
         seed=seed, stop={'rounds': 12}, attackers=[attackers('servers', attack, 'equivocate')]
     )
@@ -86,7 +86,7 @@ def test_honest_servers_stay_together_whatever_a_server_sends_to_whom(agree, att
 
 @pytest.mark.slow
 @pytest.mark.parametrize('attack', [{'constant': {'value': 9.0}}, 'random'], ids=str)
-def test_meetings_bring_honest_servers_together_beside_a_byzantine_node(agree, attack):
+def test_gather_steps_contract_honest_servers_despite_a_byzantine_node(agree, attack):
     run = agree(
         stop={'rounds': 20},
         options={'gather_every': 5},
@@ -98,7 +98,7 @@ def test_meetings_bring_honest_servers_together_beside_a_byzantine_node(agree, a
     assert np.mean(after) < np.mean(before)
 
 
-def test_a_server_that_equivocates_tells_odd_workers_the_opposite(agree):
+def test_an_equivocating_server_sends_odd_workers_the_opposite(agree):
     told = {}
     attack = {'constant': {'value': 5.0}}
 
@@ -119,7 +119,7 @@ def test_a_server_that_equivocates_tells_odd_workers_the_opposite(agree):
     assert all((vector < 0).all() for vector in odd)  # 2 mean - 5
 
 
-def test_who_rushes_is_in_every_quorum(agree):
+def test_a_rushing_worker_is_in_every_quorum(agree):
     attacked, rushing = (
         agree(attackers=[attackers('workers', 'sign_flip', *more)], sigma=0.5)
         for more in ((), ('rush',))
@@ -140,7 +140,7 @@ def test_a_server_that_rushes_is_in_every_quorum(agree):
     assert run.summary['rounds'] == 6
 
 
-def test_who_withholds_is_in_no_quorum_and_sends_nothing(agree):
+def test_a_withholding_node_sends_nothing_and_is_in_no_quorum(agree):
     run = agree(attackers=[attackers('workers', 'withhold'), attackers('servers', 'withhold')])
     assert share_in_quorums(run, 'gradient', BYZANTINE) == 0
     assert share_in_quorums(run, 'exchange', FALSE_SERVER) == 0
@@ -148,7 +148,7 @@ def test_who_withholds_is_in_no_quorum_and_sends_nothing(agree):
     assert run.summary['rounds'] == 6
 
 
-def test_a_share_may_be_withheld(agree):
+def test_a_fraction_of_messages_may_be_withheld(agree):
     honest, run = agree(), agree(attackers=[attackers('workers', {'withhold': {'share': 0.5}})])
     sent = [
         (messages(result).query('kind == "gradient"').source == BYZANTINE).sum()
@@ -157,7 +157,7 @@ def test_a_share_may_be_withheld(agree):
     assert 0.2 * sent[0] < sent[1] < 0.8 * sent[0]
 
 
-def test_who_delays_arrives_last(agree):
+def test_a_delaying_node_arrives_last(agree):
     run = agree(attackers=[attackers('workers', {'delay': {'by': '20 ms'}})])
     honest = agree()
     rows = messages(run).query('kind == "gradient" and step < 6')
@@ -201,7 +201,7 @@ def test_a_flood_loads_links_and_counts_once(agree):
             assert len(sources) == len(set(sources)) == 5
 
 
-def test_a_flood_may_be_of_another_size(agree):
+def test_flood_messages_may_have_a_different_size(agree):
     size = {'copies': 2, 'bytes': '500 B'}
     run = agree(attackers=[attackers('workers', {'flood': size})])
     assert set(messages(run).query('kind == "flood"').bytes) == {500.0}
@@ -215,7 +215,7 @@ def test_attacks_act_in_their_period(agree):
     assert {3, 4}.isdisjoint(set(rows.step))
 
 
-def test_knowledge_of_ones_own_is_less(agree):
+def test_local_knowledge_changes_the_attack(agree):
     attack = {'scaled': {'factor': -3.0}}
     runs = [agree(attackers=[attackers('workers', attack, knowledge=k)]) for k in ('all', 'own')]
     assert not np.allclose(runs[0].model, runs[1].model)
@@ -225,7 +225,7 @@ def test_knowledge_of_ones_own_is_less(agree):
 @pytest.mark.parametrize(
     'name', [n for n in ATTACKS if not ATTACKS.entry(n).properties.needs_receiver]
 )
-def test_every_attack_can_be_carried_out(agree, name):
+def test_every_attack_runs_against_guanyu(agree, name):
     attack = {'delay': {'by': '10 ms'}} if name == 'delay' else name
     parties = [attackers('workers', attack)]
     if ATTACKS.entry(name).properties.acts_on != 'data':
@@ -271,7 +271,7 @@ def test_silent_byzantine_nodes_and_crashes_beyond_f_stall(agree):
         agree(faults=strike, attackers=[attackers('workers', 'withhold')])
 
 
-def test_roles_are_declared():
+def test_guanyu_declares_its_roles():
     roles = KINDS.read('guanyu').properties.roles()
     assert roles['workers'].hosts == 'worker'
     assert roles['servers'].acts_on == ('values', 'time')

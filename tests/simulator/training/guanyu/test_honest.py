@@ -54,7 +54,7 @@ def replayed(run, learning, rounds, gather_every=1, rate=0.1, meetings=None):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('gather_every', [1, 3])
-def test_models_are_what_the_quorums_make_of_them(agree, make_experiment, gather_every):
+def test_server_models_match_a_replay_of_the_quorums(agree, make_experiment, gather_every):
     run = agree(options={'gather_every': gather_every}, sigma=0.5)
     learning = make_experiment(workers=6, servers=6).learning  # the same draws once more
     models = replayed(run, learning, 6, gather_every)
@@ -80,7 +80,7 @@ def test_two_honest_servers_use_different_quorums_in_one_step(agree):
         assert sizes == {size}  # every quorum has n - f members
 
 
-def test_on_an_even_network_all_do_what_one_server_would(agree, make_experiment, train):
+def test_guanyu_on_a_uniform_network_equals_a_single_server(agree, make_experiment, train):
     options = {'aggregation': 'mean', 'byzantine': {'servers': 0, 'workers': 0}}
     run = agree(jitter=False, options=options)
     alone = train(make_experiment(workers=6, stop={'rounds': 6}), 'parameter_server')
@@ -89,7 +89,7 @@ def test_on_an_even_network_all_do_what_one_server_would(agree, make_experiment,
 
 
 @pytest.mark.parametrize('f', [1, 2])
-def test_f_silent_nodes_of_each_role_deadlock_nobody(agree, f):
+def test_f_silent_nodes_of_each_role_cause_no_deadlock(agree, f):
     n = 3 * f + 3
     devices = [*range(f), *range(n, n + f)]
     run = agree(workers=n, servers=n, faults=silent(*devices), stop={'rounds': 4})
@@ -106,7 +106,7 @@ def test_more_silent_nodes_than_f_end_with_a_diagnosis(agree, first):
         agree(faults=silent(first, first + 1))
 
 
-def test_a_slow_worker_goes_on_with_the_latest_step(agree):
+def test_a_slow_worker_continues_with_the_latest_step(agree):
     def slow(experiment):
         experiment.cluster.devices.speed[2] /= 40
 
@@ -118,14 +118,14 @@ def test_a_slow_worker_goes_on_with_the_latest_step(agree):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('at', ['2 ms', '5 ms', '31 ms'])
-def test_more_workers_than_f_may_be_away_for_a_while(agree, at):
+def test_more_than_f_workers_may_be_offline_temporarily(agree, at):
     """Servers wait for their gradients, and they for models that were sent meanwhile."""
     run = agree(faults=crashing(0, 1, 2, at=at, until='60 ms'), stop={'rounds': 20})
     assert run.summary['rounds'] == 20
     assert all(len(sources) == 5 for sources in run.quorums['gradient', 20].values())
 
 
-def test_a_server_that_comes_back_takes_over_the_others_models(agree):
+def test_a_returning_server_adopts_the_models_of_the_others(agree):
     run = agree(faults=crashing(7, at='60 ms', until='200 ms'), stop={'rounds': 40})
     mine = {
         kind: [s for s in range(1, 41) if 7 in run.quorums[kind, s]]
@@ -141,7 +141,7 @@ def test_a_server_that_comes_back_takes_over_the_others_models(agree):
     assert run.summary['test_accuracy'] == pytest.approx(healthy.summary['test_accuracy'], abs=0.1)
 
 
-def test_workers_and_servers_that_come_and_go_train_on(agree):
+def test_training_continues_under_churn_of_workers_and_servers(agree):
     def strike(experiment):
         for device in (1, 8):
             churn = {'devices': device, 'up': '80 ms', 'down': '40 ms'}
@@ -155,7 +155,7 @@ def test_workers_and_servers_that_come_and_go_train_on(agree):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('seed', range(4))
-def test_meeting_brings_servers_together(agree, make_experiment, seed):
+def test_a_gather_step_contracts_the_server_models(agree, make_experiment, seed):
     options = {'gather_every': 2}
     run = agree(seed=seed, options=options, stop={'rounds': 8}, sigma=1.0)
     meetings = []
@@ -169,7 +169,7 @@ def test_meeting_brings_servers_together(agree, make_experiment, seed):
     assert np.mean(np.ptp(after, axis=1)) < 0.7 * np.mean(np.ptp(before, axis=1))
 
 
-def test_local_steps_bring_servers_how_far_workers_have_come(agree, make_experiment):
+def test_local_steps_send_model_changes_to_the_servers(agree, make_experiment):
     options = {'local_steps': 3, 'byzantine': {'servers': 0, 'workers': 0}, 'aggregation': 'mean'}
     run = agree(jitter=False, options=options, stop={'rounds': 2})
     experiment = make_experiment(workers=6, servers=6)
@@ -181,14 +181,14 @@ def test_local_steps_bring_servers_how_far_workers_have_come(agree, make_experim
 
 
 @pytest.mark.parametrize('gather_every', [1, 2])
-def test_traffic_is_as_predicted_where_everybody_is_waited_for(agree, gather_every):
+def test_traffic_is_as_predicted_when_quorums_include_all_nodes(agree, gather_every):
     options = {'byzantine': {'servers': 0, 'workers': 0}, 'gather_every': gather_every}
     run = agree(options=options)
     assert run.predicted['messages'] == run.summary['messages']
     assert run.predicted['bytes'] == pytest.approx(run.summary['bytes'], rel=1e-12)
 
 
-def test_a_run_repeats_itself_to_the_byte(agree):
+def test_a_run_is_reproducible_bytewise(agree):
     def traces(run):
         folder = next(iter(run.experiment.recorder._writers.values()))._folder.parent
         return {

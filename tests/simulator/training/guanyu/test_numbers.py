@@ -24,7 +24,7 @@ def of_servers(nodes, f, quorum=None):
 
 @settings(max_examples=30)
 @given(st.integers(3, 200))
-def test_by_default_as_many_may_be_byzantine_as_can_be_borne(nodes):
+def test_the_default_f_is_the_largest_tolerated(nodes):
     f, quorum = numbers_of(nodes, 'servers')
     assert of_servers(nodes, f, quorum) == problems({}, servers=nodes) == []
     assert 'n >= 3f + 3' in of_servers(nodes, f + 1)[0]
@@ -32,14 +32,14 @@ def test_by_default_as_many_may_be_byzantine_as_can_be_borne(nodes):
 
 @settings(max_examples=30)
 @given(st.integers(3, 60), st.integers(0, 20), st.integers(1, 70))
-def test_conditions_are_the_papers(nodes, f, quorum):
+def test_quorum_conditions_match_the_paper(nodes, f, quorum):
     hold = nodes >= 3 * f + 3 and 2 * f + 3 <= quorum <= nodes - f
     assert (of_servers(nodes, f, quorum) == []) == hold
 
 
 @settings(max_examples=30)
 @given(st.integers(3, 60), st.integers(0, 20), st.integers(1, 70))
-def test_the_remedy_helps(nodes, f, quorum):
+def test_the_suggested_remedy_satisfies_the_conditions(nodes, f, quorum):
     for problem in of_servers(nodes, f, quorum):
         number = int(problem.rpartition('servers: ')[2].rstrip('}`.'))
         of_quorum = problem.startswith('guanyu requires 2f')
@@ -63,7 +63,7 @@ def test_the_remedy_helps(nodes, f, quorum):
         ({'quorum': {'workers': 13, 'servers': 5}}, None),
     ],
 )
-def test_what_does_not_hold_is_told_with_its_numbers(options, words):
+def test_a_violated_condition_is_reported_with_its_numbers(options, words):
     found = problems(options)
     assert found == [] if words is None else words in '; '.join(found)
 
@@ -72,7 +72,7 @@ def test_one_server_is_too_few():
     assert '3f + 3 servers, found n=1 and f=0.' in problems({}, servers=1)[0]
 
 
-def test_numbers_stand_in_the_resolved_scenario():
+def test_quorum_sizes_appear_in_the_resolved_scenario():
     choice = KINDS.read({'guanyu': {'byzantine': {'servers': 1}}})
     assert choice.options['byzantine'] == PerRole(servers=1)
     assert (

@@ -54,7 +54,7 @@ def test_a_quorum_is_the_first_message_of_each_of_the_first_senders(found, round
 
 @settings(max_examples=30)
 @given(arrivals, st.integers(1, 4), st.integers(1, 6))
-def test_later_rounds_count_where_asked_for_the_latest_first(found, round_, count):
+def test_a_quorum_accepts_later_rounds_on_request_latest_first(found, round_, count):
     enough = [
         when
         for when in range(round_, 5)
@@ -64,14 +64,14 @@ def test_later_rounds_count_where_asked_for_the_latest_first(found, round_, coun
     assert (quorum.round if quorum else None) == max(enough, default=None)
 
 
-def test_what_is_over_is_not_kept():
+def test_messages_of_finished_rounds_are_discarded():
     inbox = inbox_with([(1, 3), (2, 3)])
     inbox.node.round = 2
     assert collect(inbox, 1, 2).done
     assert not collect(inbox, 1, 1).done
 
 
-def test_who_looks_ahead_keeps_what_the_present_round_needs():
+def test_looking_ahead_keeps_the_messages_of_the_current_round():
     inbox = inbox_with([(1, 3)])
     collect(inbox, 2, 2, later=True)
     late = SimpleNamespace(kind='model', round=1, source=4, remarks={})
@@ -79,12 +79,12 @@ def test_who_looks_ahead_keeps_what_the_present_round_needs():
     assert [message.source for message in collect(inbox, 2, 1).result] == [3, 4]
 
 
-def test_a_flood_counts_once():
+def test_a_flooding_sender_counts_once():
     flood = [(1, 3)] * 1000 + [(1, 4)]
     assert reached(flood, 1, 3) is None
     assert [message.source for message in reached(flood, 1, 2)] == [3, 4]
 
 
-def test_who_is_back_in_the_first_round_waits_for_a_quorum_too():
+def test_a_node_that_returns_in_the_first_round_waits_for_a_quorum():
     """It asks for the models of the round before: 0."""
     assert reached([(1, 3)], 0, 2, later=True) is None

@@ -34,7 +34,7 @@ def scenario(*, kind=None, workers=4, cluster=None, **options):
 @pytest.mark.slow
 @pytest.mark.parametrize('placement', ['single', 'hash', 'critical_path', 'min_cut'])
 @pytest.mark.parametrize('detail', ['layer', 'operation'])
-def test_it_learns_as_one_device_does(tmp_path, placement, detail):
+def test_model_parallel_training_matches_one_device(tmp_path, placement, detail):
     split = run(scenario(placement=placement, detail=detail), tmp_path / 'split')
     alone = run(scenario(kind={'all_reduce': {}}, workers=1), tmp_path / 'alone')
     np.testing.assert_allclose(model(tmp_path / 'split'), model(tmp_path / 'alone'), rtol=1e-5)
@@ -46,7 +46,7 @@ def test_it_learns_as_one_device_does(tmp_path, placement, detail):
     assert (split['bytes'] > 0) == (placement == 'hash' or figures['devices'] > 1)
 
 
-def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
+def test_a_crash_aborts_the_step_and_changes_no_value(tmp_path):
     quiet = run(scenario(), tmp_path / 'a')
     at = quiet['placement']['makespan'] * 1.5
     when = {'devices': [0, 1, 2, 3], 'at': f'{at:.9f} s', 'until': f'{2 * at:.9f} s'}
@@ -56,21 +56,21 @@ def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
     np.testing.assert_array_equal(model(tmp_path / 'a'), model(tmp_path / 'b'))
 
 
-def test_memory_that_no_placement_fits():
+def test_a_model_that_fits_no_placement_is_rejected():
     tiny = {'device': {'speed': SPEED, 'memory': '1 kB'}}
     [message] = messages(scenario(placement='critical_path', cluster=tiny))
     assert message.startswith("Not enough memory: the largest device's share requires ")
     assert 'but device 0 has 1 kB. Use more devices, smaller mini-batches,' in message
 
 
-def test_a_single_device_holds_all():
+def test_a_single_device_holds_the_whole_graph():
     tiny = {'device': {'speed': SPEED, 'memory': '1 kB'}}
     [message] = messages(scenario(placement='single', cluster=tiny))
     assert 'of memory, but the largest device has only 1 kB' in message
 
 
 @pytest.mark.parametrize(('detail', 'needed'), [('layer', 76_408), ('operation', 84_128)])
-def test_what_the_check_lets_pass_fits_in_the_run(tmp_path, detail, needed):
+def test_a_placement_that_passes_the_check_fits_in_the_run(tmp_path, detail, needed):
     def single(memory):
         cluster = {'device': {'speed': SPEED, 'memory': f'{memory} B'}}
         return scenario(placement='single', detail=detail, cluster=cluster)
@@ -81,6 +81,6 @@ def test_what_the_check_lets_pass_fits_in_the_run(tmp_path, detail, needed):
     assert run(single(needed), tmp_path)['placement']['peak_memory'] <= needed
 
 
-def test_memory_is_foretold_only_where_the_placement_is_known():
+def test_memory_is_predicted_only_if_the_placement_is_known():
     assert 'peak_memory' in predict_metrics(scenario(placement='single'))
     assert 'peak_memory' not in predict_metrics(scenario(placement='critical_path'))

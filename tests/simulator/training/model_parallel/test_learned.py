@@ -42,7 +42,7 @@ def noise(rng, count):
     return rng.gumbel(size=(count, 5, 3))
 
 
-def test_its_gradient_is_that_of_likelihood_and_entropy(policy):
+def test_the_policy_gradient_matches_likelihood_and_entropy(policy):
     rng = np.random.default_rng(1)
     parameters = 3 * policy.network.init(rng).astype(float)
     devices = policy.sample(parameters, noise(rng, 2))
@@ -59,7 +59,7 @@ def test_its_gradient_is_that_of_likelihood_and_entropy(policy):
         assert gradient[k] == pytest.approx(slope, rel=1e-4, abs=1e-7)
 
 
-def test_drawing_all_at_once_is_drawing_one_by_one(policy):
+def test_batched_sampling_equals_sequential_sampling(policy):
     rng = np.random.default_rng(2)
     parameters, luck = policy.network.init(rng) * 10.0, noise(rng, 500)
     devices, one_by_one = policy.sample(parameters, luck), np.zeros((500, 5), int)
@@ -69,14 +69,14 @@ def test_drawing_all_at_once_is_drawing_one_by_one(policy):
     np.testing.assert_array_equal(devices, one_by_one)
 
 
-def test_at_first_devices_are_drawn_in_proportion_to_their_speed(policy):
+def test_the_initial_policy_samples_devices_in_proportion_to_speed(policy):
     rng = np.random.default_rng(2)
     devices = policy.sample(policy.network.init(rng), noise(rng, 500))
     assert not (devices[:, 2] == 0).any()
     assert np.mean(devices[:, 0] == 2) == pytest.approx(0.5, abs=0.12)
 
 
-def test_groups_are_few_and_keep_kinds_apart():
+def test_operations_form_few_groups_with_finite_features():
     graph = layered(np.random.default_rng(0), levels=6, width=6, colocated=0.3)
     problem, _ = problem_of(graph)
     group = group_operations(problem, 8)
@@ -103,7 +103,7 @@ def test_operations_without_work_are_grouped_too():
     assert group_operations(problem, 2).max() + 1 == 2
 
 
-def test_where_tensors_are_large_it_learns_what_search_at_random_does_not_find():
+def test_learned_placement_beats_random_search_with_large_tensors():
     curve = []
     graph = layered(np.random.default_rng(3), levels=6, width=5, output=1e10)
     problem, executor = problem_of(graph, watch=lambda count, told: curve.append((count, told)))
@@ -117,7 +117,7 @@ def test_where_tensors_are_large_it_learns_what_search_at_random_does_not_find()
     assert problem.seconds(place) < problem.seconds(other)
 
 
-def test_the_same_seed_learns_the_same():
+def test_the_same_seed_learns_the_same_placement():
     graph = layered(np.random.default_rng(0), levels=3, width=3)
     problem, _ = problem_of(graph)
     places = [learned(problem, np.random.default_rng(5), executions=25, units=4) for _ in range(2)]
@@ -125,7 +125,7 @@ def test_the_same_seed_learns_the_same():
 
 
 @pytest.mark.parametrize('place', [learned, random_search])
-def test_nothing_fits(place):
+def test_learned_placement_reports_when_no_placement_fits(place):
     graph = OperationGraph(list('abcd'), 1e9, 10.0, 0.0, [], [])
     problem, _ = problem_of(graph, hosts=2, memory=19.0)
     with pytest.raises(PlacementError, match='None of the 20 sampled placements fits into memory'):

@@ -49,25 +49,25 @@ def figures(shape, seeds):
 
 
 @shapes
-def test_it_beats_hash_and_its_own_random_start_each_time(shape, seeds):
+def test_learned_placement_beats_hash_and_its_random_start(shape, seeds):
     found = figures(shape, seeds)
     assert (found['learned'] < 0.6 * found['hash']).all()
     assert (found['learned'] < 0.8 * found['first']).all()
 
 
 @shapes
-def test_what_it_tries_becomes_better(shape, seeds):
+def test_sampled_placements_improve_during_learning(shape, seeds):
     found = figures(shape, seeds)
     assert (found['last'] < 0.95 * found['first']).all()
 
 
 @shapes
-def test_it_beats_search_at_random_with_the_same_budget(shape, seeds):
+def test_learned_placement_beats_random_search_with_the_same_budget(shape, seeds):
     found = figures(shape, seeds)
     assert np.mean(found['random'] / found['learned']) > 1.02
 
 
 @shapes
-def test_it_does_not_beat_heft(shape, seeds):
+def test_learned_placement_does_not_beat_heft(shape, seeds):
     found = figures(shape, seeds)
     assert (found['learned'] > found['heft']).all()

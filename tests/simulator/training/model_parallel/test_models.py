@@ -44,7 +44,7 @@ def test_a_gradient_costs_three_times_the_forward_pass(name, detail):
 
 
 @pytest.mark.parametrize('name', sorted(IMAGES))
-def test_bytes_are_those_of_the_model(name):
+def test_graph_bytes_match_the_model(name):
     model, made = graph(name, 'layer')
     # the weights with what layers keep within, and the gradients
     within = [layer.kept - layer.outputs for layer in profile_of(model, (8, 8)).layers]
@@ -60,7 +60,7 @@ def test_bytes_are_those_of_the_model(name):
     assert total(apart, 'outputs', 'weights', 'backward_weights') == 2 * model.bytes
 
 
-def test_backward_needs_activations_and_what_comes_from_above():
+def test_backward_depends_on_activations_and_the_upstream_gradient():
     _, made = graph('mlp', 'layer')
     needs = {
         name: sorted(made.names[u] for u in made.predecessors.of(k))
@@ -76,7 +76,7 @@ def test_backward_needs_activations_and_what_comes_from_above():
     }
 
 
-def test_apart_weights_go_where_they_are_needed():
+def test_separate_weight_operations_feed_the_operations_that_need_them():
     _, made = graph('mlp', 'operation')
     needs = {
         name: sorted(made.names[u] for u in made.predecessors.of(k))
@@ -102,7 +102,7 @@ def test_on_one_device_a_step_takes_as_long_as_its_work():
 
 
 @pytest.mark.parametrize('name', ['resnet50', 'bert_base', 'gpt2'])
-def test_one_device_holds_what_a_replica_does(name):
+def test_peak_memory_on_one_device_matches_a_replica(name):
     """It was a fifth: what layers keep within for their backward pass was left out."""
     large = PROFILES.choice(name)()
     made = graph_of(large, 2)
@@ -114,7 +114,7 @@ def test_one_device_holds_what_a_replica_does(name):
     assert peak == pytest.approx(sum(held.values()), rel=0.1)
 
 
-def test_a_layer_that_does_not_know_its_output_is_refused():
+def test_a_layer_without_an_output_shape_is_rejected():
     model, _ = graph('linear', 'layer')
     blind = [layer._replace(outputs=None) for layer in model.layers]
     model.layers = tuple(blind)

@@ -25,7 +25,9 @@ def bubble_share(stages, micro_batches):
 @pytest.mark.slow
 @pytest.mark.parametrize('schedule', SCHEDULES)
 @pytest.mark.parametrize(('stages', 'micro_batches'), [(3, 1), (3, 8), (1, 4)])
-def test_the_bubble_of_equal_stages_on_free_links(tmp_path, schedule, stages, micro_batches):
+def test_the_bubble_of_equal_stages_on_free_links_matches_its_formula(
+    tmp_path, schedule, stages, micro_batches
+):
     # three layers of 10 x 10; the last one has no activation, so its device may be slower
     slower = {'overrides': {'devices': {'2': {'speed': f'{1e9 * 200 / 210:.3f} flop/s'}}}}
     options = {'stages': stages, 'micro_batches': micro_batches, 'schedule': schedule}
@@ -57,7 +59,7 @@ def test_the_bubble_is_as_predicted_where_replicas_share_links(tmp_path, schedul
 @pytest.mark.slow
 @pytest.mark.parametrize('schedule', SCHEDULES)
 @pytest.mark.parametrize('data', ['blobs', 'digits'])
-def test_it_learns_as_one_device_does(tmp_path, schedule, data):
+def test_pipeline_training_matches_one_device(tmp_path, schedule, data):
     learning = {
         'data': data,
         'model': {'cnn': {}} if data == 'digits' else {'mlp': {'hidden': [10, 10]}},
@@ -86,7 +88,7 @@ def test_replicas_learn_as_an_all_reduce_does(tmp_path):
     assert one['bytes'] == pytest.approx(other['bytes'] + through)
 
 
-def test_replicas_or_stages_are_neighbours(tmp_path):
+def test_either_replicas_or_stages_are_placed_on_neighboring_devices(tmp_path):
     gpu_nodes = {
         'topology': {'gpu_nodes': {'workers': 4, 'per_box': 2}},
         'link': {'latency': '5 us'},
@@ -101,14 +103,14 @@ def test_replicas_or_stages_are_neighbours(tmp_path):
         assert same_box.any() == (neighbours == 'stages')
 
 
-def test_devices_by_option(tmp_path):
+def test_the_devices_option_orders_the_stages(tmp_path):
     run(scenario(workers=3, stages=3, devices=[2, 0, 1]), tmp_path)
     sent = table(tmp_path, 'messages')
     ways = sent[sent['kind'] == 'activation'][['source', 'target']].to_numpy()
     assert {tuple(way) for way in ways.tolist()} == {(2, 0), (0, 1)}
 
 
-def test_one_by_one_holds_fewer_micro_batches_in_less_memory(tmp_path):
+def test_1f1b_holds_fewer_micro_batches_in_less_memory(tmp_path):
     split = {'stages': 3, 'micro_batches': 8}
     first, second = (
         run(scenario(workers=3, schedule=schedule, **split), tmp_path / schedule)
@@ -147,7 +149,7 @@ def test_micro_batches_are_not_clipped_one_by_one(key):
     assert messages(scenario(stages=2, micro_batches=1, learning=learning)) == []
 
 
-def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
+def test_a_crash_aborts_the_step_and_changes_no_value(tmp_path):
     split = {'stages': 2, 'micro_batches': 4}
     quiet = run(scenario(**split), tmp_path / 'a')
     when = {'devices': 1, 'at': '20 us', 'until': '100 us'}
@@ -166,10 +168,10 @@ def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
         ({'stages': 2, 'devices': [0, 1]}, 'each of the 4 workers exactly once'),
     ],
 )
-def test_what_does_not_fit_is_told_before(options, wrong):
+def test_an_invalid_pipeline_is_rejected_before_the_run(options, wrong):
     (message,) = messages(scenario(**options))
     assert re.search(wrong, message)
 
 
-def test_more_stages_than_layers():
+def test_more_stages_than_layers_are_rejected():
     assert any('layers (6)' in message for message in messages(scenario(workers=8, stages=8)))

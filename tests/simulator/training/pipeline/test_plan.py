@@ -14,7 +14,7 @@ from simulator.training.parallel.pipeline import order_of, stages_of
 
 @given(micro_batches=st.integers(1, 9), data=st.data())
 @settings(max_examples=30)
-def test_every_pass_is_taken_once_forward_before_backward(micro_batches, data):
+def test_every_pass_runs_once_with_forward_before_backward(micro_batches, data):
     held = data.draw(st.integers(1, micro_batches))
     orders = [
         (micro_batches, order_of('fill_drain', micro_batches, micro_batches)),
@@ -29,7 +29,7 @@ def test_every_pass_is_taken_once_forward_before_backward(micro_batches, data):
 
 @given(flops=st.lists(st.integers(0, 9), min_size=1, max_size=7), data=st.data())
 @settings(max_examples=50)
-def test_no_other_cut_has_a_quicker_slowest_stage(flops, data):
+def test_the_partition_minimizes_the_slowest_stage(flops, data):
     stages = data.draw(st.integers(1, len(flops)))
     made = stages_of(profile(*flops), stages)
     assert [layer.flops for stage in made for layer in stage.layers] == flops
@@ -43,7 +43,7 @@ def test_no_other_cut_has_a_quicker_slowest_stage(flops, data):
     assert max(stage.flops for stage in made) == min(map(slowest, others))
 
 
-def test_of_cuts_that_are_as_good_the_latest_is_taken():
+def test_ties_between_partitions_go_to_the_latest_cut():
     assert [len(stage.layers) for stage in stages_of(profile(0, 4, 1, 1, 2), 2)] == [2, 3]
 
 
@@ -56,14 +56,14 @@ def profile(*flops, inputs=10, outputs=None):
     return Profile(tuple(layers), inputs)
 
 
-def test_stages_tell_what_they_hold_send_and_keep():
+def test_stages_report_their_parameters_outputs_and_activations():
     first, second = stages_of(profile(1, 1, 5), 2)
     assert (first.parameters, first.flops, first.kept) == (2, 2, 10 + 1)
     assert (second.inputs, second.kept) == (2, 2)
     assert [stage.parameters for stage in stages_of(profile(1, 1, 5), 2, [1, 2])] == [1, 2]
 
 
-def test_what_can_not_be_cut():
+def test_a_model_that_cannot_be_partitioned_is_rejected():
     with pytest.raises(PlacementError, match=r'`stages` must be at most .* \(2\), found 3'):
         stages_of(profile(1, 1), 3)
     with pytest.raises(PlacementError, match=r'must sum to the number of model layers \(2\)'):

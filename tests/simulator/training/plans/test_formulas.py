@@ -116,7 +116,7 @@ SPARSE = 2 * L * (ATTENTION + 16 * H + 2 * EXPERT)
         ),
     ],
 )
-def test_compute_time(model, settings, flops):
+def test_compute_time_matches_its_formula(model, settings, flops):
     assert step(model, **settings).breakdown.compute == pytest.approx(S * flops / PEAK, rel=1e-9)
 
 
@@ -185,7 +185,7 @@ def test_the_layer_profile_agrees_with_the_architecture():
         ),
     ],
 )
-def test_traffic(model, settings, dimension, expected):
+def test_traffic_matches_its_formula(model, settings, dimension, expected):
     assert step(model, **settings).bytes[dimension] == pytest.approx(expected, rel=1e-9)
 
 
@@ -282,7 +282,7 @@ SQUARE = 5 * 16 * S / H
         ({'pipeline': 2, 'global_batch_size': 64, 'schedule': 'gpipe'}, 64 * 2 * 34),
     ],
 )
-def test_activations(settings, units):
+def test_activation_memory_matches_its_formula(settings, units):
     assert memory(GPT, **settings).activations == pytest.approx(units * S * H)
 
 

@@ -298,7 +298,7 @@ def test_attack_and_robust_rule_apply_to_groups(run):
 
 
 @pytest.mark.slow
-def test_a_crash_of_any_gpu_takes_its_worker_out(run):
+def test_a_crash_of_any_gpu_stops_its_worker(run):
     def with_crash(gpu):
         churn = {'churn': {'devices': gpu, 'at': '40 s', 'until': '100 s'}}
         return run(SITES, {**SMALL_MODEL, 'stop.steps': 8, 'cluster.faults': [churn]})

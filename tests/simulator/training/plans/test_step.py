@@ -48,7 +48,7 @@ def test_bubble_matches_narayanan(schedule, virtual_stages):
     assert parts.bubble / parts.compute == pytest.approx(3 / 8 / virtual_stages, rel=0.02)
 
 
-def test_interleaved_order_is_megatrons():
+def test_interleaved_order_matches_megatron():
     plan = ParallelPlan(pipeline=2, virtual_stages=2, global_batch_size=4)
     passes = zip(*stage_order(plan, 1), strict=True)
     order = ' '.join(f'{"FB"[way]}{batch}c{chunk}' for way, chunk, batch in passes)
@@ -88,7 +88,7 @@ def test_gradient_ring_uses_the_links_of_all_gpus_of_a_node(gpus_per_node, rate)
     assert step.bytes['data'] == pytest.approx(16 * sent)
 
 
-def test_zero_3_sends_half_as_much_again_and_tensor_traffic_is_four_all_reduces_per_layer():
+def test_zero_3_adds_half_the_traffic_and_tensor_parallelism_has_four_all_reduces_per_layer():
     network = network_of(gpu_nodes(workers=8))
     plan = ParallelPlan(tensor=2, data=4, global_batch_size=4)
     plain, zero_1, zero_3 = (

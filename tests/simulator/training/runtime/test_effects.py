@@ -32,7 +32,7 @@ def of_its_own(node, *, outer=OUTER):
         ('compression', [COMPRESSORS.choice('sign')]),
     ],
 )
-def test_options_that_programs_go_past_are_told(play, name, value):
+def test_an_option_that_the_program_bypasses_gets_a_warning(play, name, value):
     def told(program):
         return play(program, settings={name: value}).warnings()
 
@@ -41,7 +41,7 @@ def test_options_that_programs_go_past_are_told(play, name, value):
     assert text.startswith(f'`{name}` had no effect, because ')
 
 
-def test_a_rule_for_mixing_is_none_for_all_reduces(play):
+def test_a_mixing_rule_warns_that_it_does_not_apply_to_all_reduces(play):
     def now_and_then(node):
         for number in node.rounds():
             node.send(node.neighbours, model=node.model)
@@ -55,7 +55,7 @@ def test_a_rule_for_mixing_is_none_for_all_reduces(play):
     assert text.startswith('`aggregation` had no effect outside `node.mix`. `node.aggregate` and')
 
 
-def test_nodes_that_agree_in_the_end_are_at_distance_0(play):
+def test_nodes_that_end_with_equal_models_have_distance_0(play):
     def hierarchical(node):
         half = node.workers[:2] if node.number < 2 else node.workers[2:]
         for number in node.rounds():
@@ -69,7 +69,7 @@ def test_nodes_that_agree_in_the_end_are_at_distance_0(play):
 
 
 @pytest.mark.parametrize('inner', [True, False])
-def test_an_optimizer_that_is_made_again_and_again_is_told(play, inner):
+def test_recreating_an_optimizer_repeatedly_gets_a_warning(play, inner):
     def step(node, optimizer):
         trained = yield node.train(node.model, 1, optimizer if inner else None)
         node.apply(trained - node.model, None if inner else optimizer)

@@ -46,7 +46,7 @@ def run(make_experiment, train):
 
 
 @pytest.mark.parametrize('name', ALGORITHMS)
-def test_they_train_alike_again_and_again(run, name):
+def test_trial_algorithms_learn_reproducibly(run, name):
     one, other = run(name), run(name)
     assert one.summary['rounds'] == 12
     assert one.summary['test_loss'] < one.start
@@ -55,13 +55,13 @@ def test_they_train_alike_again_and_again(run, name):
 
 
 @pytest.mark.parametrize('name', ALGORITHMS)
-def test_stragglers_make_them_late(run, name):
+def test_stragglers_slow_down_trial_algorithms(run, name):
     late = run(name, sigma=1.0).summary['simulated_seconds']
     assert late > 1.05 * run(name).summary['simulated_seconds']
 
 
 @pytest.mark.parametrize('name', ALGORITHMS)
-def test_compression_makes_what_they_send_shorter(run, name):
+def test_compression_shortens_the_messages_of_trial_algorithms(run, name):
     large = partial(mlp, hidden=[30])
     options = {'compression': [{'top_k': {'share': 0.2}}, 'error_feedback']}
     packed, plain = run(name, model=large, **options), run(name, model=large)
@@ -71,7 +71,7 @@ def test_compression_makes_what_they_send_shorter(run, name):
 
 
 @pytest.mark.parametrize('name', ALGORITHMS)
-def test_a_crash_costs_time_and_not_the_run(run, name):
+def test_a_crash_delays_a_run_without_ending_it(run, name):
     end = run(name).summary['simulated_seconds']
     fault = {'churn': {'devices': 2, 'at': f'{0.3 * end} s', 'until': f'{0.6 * end} s'}}
     patience = {'timeout': f'{0.2 * end} s'} if name in SERVED - {'fedbuff'} else {}
@@ -81,6 +81,6 @@ def test_a_crash_costs_time_and_not_the_run(run, name):
 
 
 @pytest.mark.parametrize('name', ALGORITHMS)
-def test_an_adversary_has_a_say(run, name):
+def test_an_adversary_changes_the_result(run, name):
     attacked, honest = run(name, attack={'sign_flip': {'factor': 3.0}}), run(name)
     assert not np.array_equal(attacked.model, honest.model)

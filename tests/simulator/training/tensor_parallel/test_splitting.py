@@ -29,7 +29,7 @@ def sums(count):
     return Call('all_reduce', (count,))
 
 
-def test_a_pair_of_layers_says_what_its_arithmetic_needs():
+def test_a_pair_of_layers_declares_the_collectives_it_needs():
     """Columns, then rows, by hand: what each device lacks are the others' shares of two sums."""
     rng, devices = np.random.default_rng(0), 3
     samples, upstream = rng.normal(size=(7, 5)), rng.normal(size=(7, 4))
@@ -56,7 +56,7 @@ def test_a_pair_of_layers_says_what_its_arithmetic_needs():
     st.integers(1, 5),
     st.sampled_from(['mlp', 'transformer', 'linear', 'window_mlp']),
 )
-def test_all_is_held_and_computed_and_what_is_split_only_once(way, devices, name):
+def test_split_layers_are_held_and_computed_exactly_once(way, devices, name):
     task = TEXT if name in ('transformer', 'window_mlp') else Task((5,), 3)
     model = MODELS[name](task)
     found = split(name, task, devices, way)
@@ -73,7 +73,7 @@ def test_all_is_held_and_computed_and_what_is_split_only_once(way, devices, name
 
 
 @pytest.mark.parametrize('name', ['cnn', 'rnn', 'lstm', 'gru', 'ngram'])
-def test_other_products_are_refused(name):
+def test_unsupported_matrix_products_are_rejected(name):
     with pytest.raises(PlacementError, match=r'convolutional or recurrent.*Use a dense model'):
         split(name, TEXT if name == 'ngram' else Task((8, 8), 3), 2, 'columns')
 
@@ -95,14 +95,14 @@ def test_a_first_layer_left_over_is_split_by_columns(inputs, units):
 @pytest.mark.parametrize(
     ('last', 'kinds'), [(3, ['all_reduce', 'all_gather']), (30, ['all_gather', 'all_reduce'])]
 )
-def test_a_later_layer_left_over_goes_the_way_on_which_less_is_calls(last, kinds):
+def test_an_unpaired_later_layer_takes_the_split_with_less_traffic(last, kinds):
     found = split('mlp', Task((6,), last), 2, hidden=[8, 8])
     forward, backward = kinds
     assert [call.kind for call in calls(found, 'forward')] == ['all_reduce', forward]
     assert [call.kind for call in calls(found, 'backward')] == [backward]
 
 
-def test_what_is_kept_shrinks_with_the_blocks():
+def test_activation_memory_shrinks_with_the_degree():
     alone, pair = (split('mlp', Task((4,), 4), p, hidden=[12]) for p in (1, 2))
     # inputs, and once more flattened; hidden units before and after the activation
     assert alone.kept.tolist() == [4 + 4 + 12 + 12]

@@ -46,7 +46,7 @@ def forward(*widths):
 
 
 @pytest.mark.parametrize('algorithm', ['ring', 'halving_doubling', 'tree'])
-def test_a_step_of_columns_is_that_of_its_closed_form(tmp_path, algorithm):
+def test_a_column_split_step_matches_its_closed_form(tmp_path, algorithm):
     summary = run(scenario(split='columns', algorithm=algorithm), tmp_path)
     talk = 2 * gathering(4) + gathering(2) + 2 * adding(algorithm, 16)
     work = 3 * BATCH * forward(8, 16, 16, 8) / 4 / SPEED
@@ -57,7 +57,7 @@ def test_a_step_of_columns_is_that_of_its_closed_form(tmp_path, algorithm):
     )
 
 
-def test_a_step_of_rows_is_that_of_its_closed_form(tmp_path):
+def test_a_row_split_step_matches_its_closed_form(tmp_path):
     summary = run(scenario(split='rows'), tmp_path)
     talk = 2 * adding('ring', 16) + adding('ring', 8) + 2 * gathering(4)
     # everybody applies the activation to the sums
@@ -66,7 +66,7 @@ def test_a_step_of_rows_is_that_of_its_closed_form(tmp_path):
     assert summary['predicted']['step_seconds'] == pytest.approx(work + talk, rel=1e-6)
 
 
-def test_a_step_of_pairs_is_that_of_its_closed_form(tmp_path):
+def test_a_paired_split_step_matches_its_closed_form(tmp_path):
     made = scenario(hidden=(64, 8, 64), split='alternating')
     summary = run(made, tmp_path)
     talk = 3 * adding('ring', 8)  # two forward, one backward: the inputs need no gradient
@@ -109,7 +109,7 @@ def test_traffic_is_as_predicted(
 @pytest.mark.slow
 @pytest.mark.parametrize('neighbours', ['blocks', 'replicas'])
 @pytest.mark.parametrize('algorithm', ['ring', 'halving_doubling', 'tree', 'all_to_all'])
-def test_who_shares_a_network_card_waits_for_it_as_predicted(tmp_path, algorithm, neighbours):
+def test_devices_that_share_a_network_card_wait_as_predicted(tmp_path, algorithm, neighbours):
     gpu_nodes = {'gpu_nodes': {'workers': 16, 'per_box': 4, 'nic': 'per_box'}}
     cluster = {'topology': gpu_nodes, 'link': {'bandwidth': '10 Mb/s', 'latency': '5 us'}}
     how = {'degree': 8, 'algorithm': algorithm, 'neighbours': neighbours}
@@ -134,7 +134,7 @@ SETUPS = {
 @pytest.mark.slow
 @pytest.mark.parametrize('split', ['columns', 'rows', 'alternating'])
 @pytest.mark.parametrize('setup', SETUPS)
-def test_it_learns_as_one_device_does(tmp_path, setup, split):
+def test_tensor_parallel_training_matches_one_device(tmp_path, setup, split):
     learning = SETUPS[setup]
     one = run(scenario(workers=3, learning=learning, split=split), tmp_path / 'split')
     alone = scenario(workers=1, learning=learning, kind={'all_reduce': {}})
@@ -145,7 +145,7 @@ def test_it_learns_as_one_device_does(tmp_path, setup, split):
     assert one['test_loss'] == pytest.approx(other['test_loss'], rel=1e-4)
 
 
-def test_a_team_of_one_is_one_device_to_the_bit(tmp_path):
+def test_a_team_of_one_equals_one_device_bitwise(tmp_path):
     learning = {'optimizer': {'momentum': {'rate': 0.1}}}
     kinds = [{'tensor_parallel': {}}, {'all_reduce': {}}]
     one, other = (
@@ -171,7 +171,7 @@ def test_replicas_learn_as_an_all_reduce_does(tmp_path):
     assert one['bytes'] == pytest.approx(sent.sum())
 
 
-def test_what_is_near_in_the_topology(tmp_path):
+def test_either_blocks_or_replicas_are_placed_on_one_node(tmp_path):
     gpu_nodes = {'topology': {'gpu_nodes': {'workers': 4, 'per_box': 2}}}
     for neighbours in ('blocks', 'replicas'):
         folder = tmp_path / neighbours
@@ -183,7 +183,7 @@ def test_what_is_near_in_the_topology(tmp_path):
         assert (same_box != within).all() == (neighbours == 'replicas')
 
 
-def test_devices_by_option(tmp_path):
+def test_the_devices_option_orders_the_team(tmp_path):
     run(scenario(degree=2, devices=[3, 0, 1, 2]), tmp_path)
     sent = table(tmp_path, 'messages')
     ways = sent[sent['kind'] != 'gradient_all_reduce'][['source', 'target']].to_numpy()
@@ -206,7 +206,7 @@ def test_stragglers_change_the_time_and_no_value(tmp_path):
     np.testing.assert_array_equal(model(tmp_path / 'a'), model(tmp_path / 'b'))
 
 
-def test_memory_is_shared_out_and_enforced(tmp_path):
+def test_memory_is_divided_and_enforced(tmp_path):
     made = {p: run(scenario(workers=p, hidden=[16]), tmp_path / str(p)) for p in (1, 2)}
     # parameters and their gradients; inputs, flattened; hidden units before and after activation
     alone = FLOAT * (2 * (8 * 16 + 16 + 16 * 8 + 8) + BATCH * (8 + 8 + 16 + 16))
@@ -223,7 +223,7 @@ def test_memory_is_shared_out_and_enforced(tmp_path):
     )
 
 
-def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
+def test_a_crash_aborts_the_step_and_changes_no_value(tmp_path):
     quiet = run(scenario(degree=2), tmp_path / 'a')
     when = {'devices': 1, 'at': '20 us', 'until': '100 us'}
     broken = run(scenario(degree=2, cluster={'faults': [{'churn': when}]}), tmp_path / 'b')
@@ -241,13 +241,13 @@ def test_a_crash_breaks_the_step_off_and_changes_no_value(tmp_path):
         ({'degree': 2, 'learning': {'batch': [8, 16]}}, 'requires the same mini-batch size'),
     ],
 )
-def test_what_does_not_fit_is_told_before(options, wrong):
+def test_an_invalid_split_is_rejected_before_the_run(options, wrong):
     (message,) = messages(scenario(**options))
     assert re.search(wrong, message)
 
 
 @pytest.mark.parametrize('name', ['mlp', 'transformer'])
-def test_alone_a_device_holds_what_a_pipeline_of_one_stage_holds(tmp_path, name):
+def test_a_lone_device_holds_as_much_as_a_pipeline_of_one_stage(tmp_path, name):
     learning = {'model': name, 'data': 'digits'}
     kinds = [{'tensor_parallel': {}}, {'pipeline': {'stages': 1}}]
     one, other = (
@@ -299,7 +299,7 @@ def test_bytes_time_and_memory_are_those_of_the_large_model(stand_ins):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(('name', 'element'), [('narrow', 2), ('mlp', 4)])
-def test_the_bytes_of_a_step_of_llama_by_hand(stand_ins, name, element):
+def test_the_bytes_of_a_llama_step_match_the_closed_form(stand_ins, name, element):
     """What Megatron's operators send, over the 8 teams of 8 devices.
 
     The activations of a team are 128 sequences of 2048 tokens of 4096 numbers: 2^30. Each of the 32
@@ -318,7 +318,7 @@ def test_the_bytes_of_a_step_of_llama_by_hand(stand_ins, name, element):
     assert stand_ins[name]['bytes'] == pytest.approx(wanted, rel=1e-9)
 
 
-def test_the_time_of_a_step_of_llama_by_hand(stand_ins):
+def test_the_time_of_a_llama_step_matches_the_closed_form(stand_ins):
     """Three forward passes of 128 sequences over 8 devices, and 131 sums over NVLink."""
     computing = 3 * 128 * 29.26e12 / 8 / 500e12
     talking = 130 * 14 / 8 * 2 * 2**30 / 450e9
@@ -326,7 +326,7 @@ def test_the_time_of_a_step_of_llama_by_hand(stand_ins):
     assert found == pytest.approx(computing + talking, rel=0.02)
 
 
-def test_figures_alone_do_not_tell_how_a_model_is_split():
+def test_splitting_a_model_given_only_by_size_warns():
     learning = {'stands_for': {'parameters': '7G', 'flops': '60 Tflop'}}
     for kind in ({'tensor_parallel': {}}, {'pipeline': {'stages': 4}}):
         with collect_warnings() as warnings:

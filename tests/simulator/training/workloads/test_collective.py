@@ -59,7 +59,7 @@ def test_a_ring_by_topology_pays_for_one_hop(tmp_path):
     assert run(scenario(torus, 'ring'), tmp_path / 'b')['collective']['seconds'] > 0.05
 
 
-def test_a_crash_at_the_very_end_of_a_call_breaks_it(tmp_path):
+def test_a_crash_at_the_very_end_of_a_call_aborts_it(tmp_path):
     crash = {'churn': {'devices': 0, 'at': '20 ms', 'until': '33 ms'}}
     cluster = {'device': {'speed': '1 Gflop/s'}, 'faults': [crash]}
     made = scenario(
@@ -105,7 +105,7 @@ def test_time_is_as_predicted_where_messages_share_links(tmp_path, topology, alg
         ({'sharing': 'fifo'}, 0.25),  # links serve one message while others still come
     ],
 )
-def test_time_is_as_predicted_however_messages_travel(tmp_path, link_settings, rel):
+def test_time_is_as_predicted_for_every_transport_setting(tmp_path, link_settings, rel):
     made = scenario({'fat_tree': {'workers': 16}}, 'halving_doubling', **link_settings)
     measured = run(made, tmp_path)['collective']['seconds']
     assert predict_metrics(made)['collective_seconds'] == pytest.approx(measured, rel=rel)
@@ -153,7 +153,7 @@ CARDS = {'bandwidth': '200 Gb/s', 'latency': '2 us'}
 
 @pytest.mark.slow
 @pytest.mark.parametrize('algorithm', ['ring', 'all_gather', 'reduce_scatter'])
-def test_as_many_rings_at_once_as_a_box_has_network_cards(algorithm, tmp_path):
+def test_a_node_runs_one_ring_per_network_card(algorithm, tmp_path):
     cards = study({'gpu_nodes': BOXES}, algorithm, '8 GB', tmp_path / 'a', **CARDS)
     # DGX A100 reach 192 GB/s; eight cards of 25 GB/s are the bound
     assert 185e9 < cards['bus_bandwidth'] < 200e9

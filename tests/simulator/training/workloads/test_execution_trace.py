@@ -58,7 +58,7 @@ def test_a_run_that_ends_before_the_first_execution_has_no_mean(replay):
     assert replay(stop={'time': 1e-6}).summary['execution_trace']['seconds'] is None
 
 
-def test_collectives_run_beside_what_does_not_wait_for_them(replay):
+def test_collectives_overlap_with_independent_operations(replay):
     first, long = compute(0, 1000), compute(2, 90_000, 0)
     seconds = replay(first, collective(1, 0, 10_000, 0), long).summary['execution_trace']['seconds']
     assert seconds == pytest.approx(91e-3)
@@ -89,7 +89,7 @@ def test_another_all_reduce_and_stragglers_change_the_time(replay):
     assert replay(sigma=1).summary['execution_trace']['seconds'] != usual
 
 
-def test_nodes_may_stand_one_after_another_and_leave_out_zeros(tmp_path):
+def test_trace_nodes_may_be_concatenated_and_omit_zeros(tmp_path):
     metadata = {'version': '0.0.4'}
     nodes = [metadata, {'type': 'METADATA_NODE'}, compute(4, 5, 0), collective(5, 1, 8, 4)]
     (tmp_path / 'a.json').write_text(''.join(json.dumps(node, indent=1) for node in nodes))
@@ -127,7 +127,7 @@ def test_attributes_may_have_the_names_of_the_schema(tmp_path):
         ([], 'No node has a duration'),
     ],
 )
-def test_traces_that_can_not_be_replayed_say_why(tmp_path, nodes, said):
+def test_a_trace_that_cannot_be_replayed_is_rejected_with_the_reason(tmp_path, nodes, said):
     (tmp_path / 'a.json').write_text('\n'.join(map(json.dumps, nodes)))
     with pytest.raises(PlacementError, match=said):
         read_trace(str(tmp_path / 'a.json'))

@@ -22,7 +22,7 @@ def scenario(*, graph=GRAPH, method='critical_path', cluster=None, **options):
     return Scenario.model_validate({'name': 'a', 'cluster': world, 'training': training})
 
 
-def test_figures_and_traces_agree(tmp_path):
+def test_summary_and_traces_agree(tmp_path):
     made = scenario(repeat=2)
     assert not messages(made)
     summary = run(made, tmp_path)
@@ -48,7 +48,7 @@ def test_figures_and_traces_agree(tmp_path):
     assert metrics['peak_memory'].max() == figures['peak_memory']
 
 
-def test_the_same_again_to_the_byte(tmp_path):
+def test_a_placement_run_is_reproducible_bytewise(tmp_path):
     for folder in ('a', 'b'):
         run(scenario(method={'simulated_annealing': {'executions': 20}}), tmp_path / folder)
     for path in sorted((tmp_path / 'a').rglob('*.parquet')):
@@ -78,7 +78,7 @@ def test_contention_takes_longer(tmp_path):
     assert all(makespan > 1.05 * free for makespan in shared)
 
 
-def test_a_crash_breaks_the_execution_and_it_begins_anew(tmp_path):
+def test_a_crash_restarts_the_execution(tmp_path):
     quiet = run(scenario(), tmp_path / 'a')['placement']['makespan']
     when = {'devices': 0, 'at': f'{quiet / 2:.6f} s', 'until': f'{quiet:.6f} s'}
     crashed = run(scenario(cluster={'faults': [{'churn': when}]}), tmp_path / 'b')
@@ -105,7 +105,7 @@ def test_memory_forces_a_split(tmp_path):
     assert summary['placement']['peak_memory'] <= 100e6
 
 
-def test_kinds_come_by_law_and_by_override(tmp_path):
+def test_device_kinds_come_from_a_distribution_and_overrides(tmp_path):
     kinds = {'choice': {'values': ['cpu', 'gpu'], 'weights': [1, 0]}}
     needs_gpu = {'layered': {'levels': 2, 'width': 2, 'kinds': {'gpu': 1.0}}}
     device = {'device': {'kind': kinds}}
@@ -118,7 +118,7 @@ def test_kinds_come_by_law_and_by_override(tmp_path):
     assert set(table(tmp_path, 'spans')['device']) == {2}
 
 
-def test_what_no_device_can_hold_is_told_before_the_run():
+def test_an_operation_that_fits_no_device_is_rejected_before_the_run():
     graph = {'layered': {'output': '10 MB'}}
     [told] = messages(scenario(graph=graph, cluster={'device': {'memory': '9 MB'}}))
     assert "Operation '0.0' requires 10 MB of memory, but the largest device has only 9 MB" in told
@@ -126,7 +126,7 @@ def test_what_no_device_can_hold_is_told_before_the_run():
     assert 'nowhere.json: No such file' in told
 
 
-def test_a_model_of_the_catalogue(tmp_path):
+def test_a_registered_model_can_be_placed(tmp_path):
     graph = {
         'model': {'model': {'mlp': {'hidden': [32, 32]}}, 'inputs': [64], 'detail': 'operation'}
     }

@@ -30,7 +30,7 @@ def test_honest_steps_are_those_of_synchronous_training(make_experiment, train):
     np.testing.assert_allclose(studied.model, trained.model, rtol=1e-4, atol=1e-6)
 
 
-def test_without_byzantine_nodes_the_mean_has_nothing_to_hide(make_experiment, train):
+def test_the_mean_is_unbiased_without_byzantine_nodes(make_experiment, train):
     found = study(make_experiment, train, aggregation='mean', draws=200).summary['resilience']
     assert found['distance'] < 4 * found['distance_error']
     assert found['angle'] < 0.2
@@ -38,7 +38,7 @@ def test_without_byzantine_nodes_the_mean_has_nothing_to_hide(make_experiment, t
     assert np.isnan(found['bound'])
 
 
-def test_what_is_published_stands_beside_what_is_measured(make_experiment, train):
+def test_the_published_bound_is_reported_next_to_the_measurement(make_experiment, train):
     told = study(
         make_experiment,
         train,
@@ -54,7 +54,7 @@ def test_what_is_published_stands_beside_what_is_measured(make_experiment, train
     assert (found['liars'], found['draws']) == (3, 50)
 
 
-def test_byzantine_nodes_turn_the_mean_and_not_the_median(make_experiment, train):
+def test_byzantine_nodes_reverse_the_mean_but_not_the_median(make_experiment, train):
     byzantine = {'attack': {'scaled': {'factor': -1.0}}, 'byzantine': 1, 'draws': 30}
     mean, median = (
         study(make_experiment, train, aggregation=rule, **byzantine).summary['resilience']
@@ -63,7 +63,7 @@ def test_byzantine_nodes_turn_the_mean_and_not_the_median(make_experiment, train
     assert mean['angle'] > np.pi / 2 > median['angle']
 
 
-def test_draws_are_counted_and_estimates_recorded(make_experiment, train):
+def test_samples_are_counted_and_estimates_recorded(make_experiment, train):
     one, same = (study(make_experiment, train, aggregation='median', draws=11) for _ in range(2))
     assert repr(one.summary) == repr(same.summary)  # a nan is not equal to itself
     assert one.summary['rounds'] == 11
@@ -71,7 +71,7 @@ def test_draws_are_counted_and_estimates_recorded(make_experiment, train):
     assert one.summary['bytes'] == 0
 
 
-def test_workers_draw_independently(make_experiment):
+def test_workers_sample_independently(make_experiment):
     learning = make_experiment(workers=4).learning
     first, second = (gradients(learning, learning.initial, 4) for _ in range(2))
     assert len(np.unique(np.concatenate([first, second]), axis=0)) == 8
@@ -93,7 +93,7 @@ def test_workers_draw_independently(make_experiment):
         ({'attack': 'equivocate', 'byzantine': 1}, 'equivocate requires several receivers, but'),
     ],
 )
-def test_what_does_not_fit_is_said_with_the_numbers(options, message):
+def test_an_invalid_study_is_rejected_with_the_numbers(options, message):
     from simulator.registry import KINDS
 
     choice = KINDS.read({'resilience': {'aggregation': 'mean', **options}})
@@ -101,7 +101,7 @@ def test_what_does_not_fit_is_said_with_the_numbers(options, message):
     assert told.startswith(message)
 
 
-def test_no_constant_is_told_where_there_is_none():
+def test_a_constant_is_predicted_only_for_rules_that_have_one():
     from simulator.registry import KINDS
 
     for name, expected in (('mean', {}), ('median', {'constant': np.sqrt(5)})):
@@ -116,7 +116,7 @@ def test_the_published_constant_is_predicted():
     assert found['constant'] == pytest.approx(11.27, abs=0.005)
 
 
-def test_who_studies_gradients_is_not_told_that_none_counted(tmp_path):
+def test_a_resilience_study_does_not_warn_of_unused_gradients(tmp_path):
     study = {'aggregation': 'median', 'draws': 10, 'steps': 3}
     cluster = {'topology': {'star': {'workers': 8}}}
     scenario = {**SMALL, 'cluster': cluster, 'training': {'resilience': study}}

@@ -18,25 +18,25 @@ def gathering(node):
         node.apply(gradient)
 
 
-def test_who_rushes_makes_do_with_fewer(play):
+def test_a_rushing_node_aggregates_fewer_vectors(play):
     runtime = play(gathering, workers=4, attack='rush', settings=TRIMMED)
     assert runtime.experiment.scoreboard.rounds == 3
 
 
-def test_an_honest_node_with_too_few_ends_the_run_and_says_why(play):
+def test_an_honest_node_with_too_few_vectors_ends_the_run_with_the_reason(play):
     faults = {'churn': {'devices': '2..3', 'at': '0 s'}}
     with pytest.raises(StalledError, match=r'only 2 vectors.*n >= 2f \+ 1, found n=2.*timeout'):
         play(gathering, workers=4, faults=faults, settings={**TRIMMED, 'timeout': 0.1})
 
 
 @pytest.mark.parametrize('attack', [None, 'sign_flip'])
-def test_rules_that_draw_take_models_too(play, attack):
+def test_randomized_rules_also_aggregate_models(play, attack):
     settings = {'aggregation': RULES.read({'bucketing': {'rule': 'median'}})}
     runtime = play(gathering, workers=4, attack=attack, settings=settings)
     assert runtime.experiment.scoreboard.rounds == 3
 
 
-def test_rules_that_draw_are_measured_against_honest_vectors(play):
+def test_randomized_rules_are_measured_against_honest_vectors(play):
     def program(node):
         for _ in node.rounds():
             node.apply((yield node.all_reduce((yield node.gradient(node.model)))))
@@ -46,7 +46,7 @@ def test_rules_that_draw_are_measured_against_honest_vectors(play):
     assert runtime.summary.values['lie_error'] > 0
 
 
-def test_nothing_can_not_be_aggregated(play):
+def test_aggregating_no_vectors_is_rejected(play):
     def program(node):
         for _ in node.rounds():
             node.model = yield node.aggregate((yield node.collect('model', 1, timeout=1.0)))
@@ -64,7 +64,7 @@ def some_steps(node):
 
 
 @pytest.mark.parametrize('name', ['model', 'change'])
-def test_models_count_as_often_as_samples_were_used_as_changes_do(play, name):
+def test_models_are_weighted_by_their_sample_counts(play, name):
     found = []
 
     def server(node):
@@ -94,12 +94,12 @@ def together(node):
         node.apply((yield node.aggregate((yield node.all_gather(change=change)))))
 
 
-def test_ones_own_vector_counts_as_often_as_samples_were_used(play):
+def test_the_local_vector_is_weighted_by_its_sample_count(play):
     runs = [play(program, settings={'weighted': True}) for program in (apart, together)]
     np.testing.assert_array_equal(*[runtime.experiment.scoreboard.parameters for runtime in runs])
 
 
-def test_ones_own_vector_is_not_taken_for_that_of_a_byzantine_node(play):
+def test_the_local_vector_is_not_counted_as_byzantine(play):
     settings = {'aggregation': RULES.read({'krum': {'f': 1}})}
     runs = [play(e, workers=6, attack='sign_flip', settings=settings) for e in (apart, together)]
     one, other = (tuple(runtime.summary.sums['aggregate_distance']) for runtime in runs)
@@ -120,7 +120,7 @@ def sent_and_aggregated(node, one, other):
 
 
 @pytest.mark.parametrize('exchange', [all_reduced, sent_and_aggregated])
-def test_a_rule_remembers_each_of_two_vectors_by_itself(play, exchange):
+def test_a_rule_keeps_separate_state_for_each_of_two_vectors(play, exchange):
     found = []
 
     def program(node):
@@ -136,7 +136,7 @@ def test_a_rule_remembers_each_of_two_vectors_by_itself(play, exchange):
         np.testing.assert_allclose(other.value, 100)
 
 
-def test_gradients_are_applied_as_such_whatever_rule_has_aggregated_them(play):
+def test_aggregated_gradients_are_applied_as_gradients_under_any_rule(play):
     found = []
 
     def program(node):

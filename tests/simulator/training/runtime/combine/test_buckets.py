@@ -25,7 +25,7 @@ def test_a_vector_is_cut_into_even_parts(length, parts):
     buckets=st.one_of(st.integers(1, 6), st.just('layers')),
     sizes=st.lists(st.tuples(st.integers(1, 10**6), st.floats(1.0, 1e9)), max_size=9),
 )
-def test_the_last_parameters_leave_first_and_nothing_is_left_out(hidden, buckets, sizes):
+def test_buckets_cover_all_parameters_starting_with_the_last(hidden, buckets, sizes):
     model = mlp(Task((4,), 2), hidden=hidden)
     large = [
         LayerProfile('', (Operator('whole', ((count,),), flops=flops),), 1)
@@ -60,7 +60,7 @@ def overlapped(play, brought, buckets=3):
     return means, times, runtime
 
 
-def test_the_mean_is_the_same_and_the_first_part_is_ready_sooner(play):
+def test_buckets_keep_the_mean_and_finish_the_first_part_sooner(play):
     (whole, at_once, runtime), (parted, sooner, _) = (
         overlapped(play, lambda vector: vector, buckets) for buckets in (1, 3)
     )
@@ -71,6 +71,6 @@ def test_the_mean_is_the_same_and_the_first_part_is_ready_sooner(play):
     assert sooner[-1] > compute
 
 
-def test_what_is_not_the_gradient_itself_has_no_buckets(play):
+def test_only_the_gradient_itself_is_split_into_buckets(play):
     with pytest.raises(AlgorithmError, match=r'the unmodified result of `node\.contribution`'):
         overlapped(play, lambda vector: vector * 2)

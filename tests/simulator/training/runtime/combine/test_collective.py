@@ -51,7 +51,7 @@ def test_an_all_reduce_is_the_mean_over_all(play):
 
 
 @pytest.mark.parametrize('options', [{}, {'settings': {'compression': ()}}, {'sigma': 0.5}])
-def test_groups_reduce_side_by_side(play, options):
+def test_groups_reduce_concurrently(play, options):
     vectors, got, sent = collected(
         play, lambda node, own: node.all_reduce(own, groups_of_two(node)), **options
     )
@@ -62,7 +62,7 @@ def test_groups_reduce_side_by_side(play, options):
     assert sent == 3 * 2 * 4 * D
 
 
-def test_rows_then_columns_of_a_grid_make_the_mean_of_all(play):
+def test_reducing_rows_then_columns_of_a_grid_gives_the_global_mean(play):
     def both(node, own):
         row, column = divmod(node.number, 3)
         mean = yield node.all_reduce(own, node.workers[3 * row : 3 * row + 3])
@@ -73,7 +73,7 @@ def test_rows_then_columns_of_a_grid_make_the_mean_of_all(play):
         np.testing.assert_allclose(found.value, vectors.mean(axis=0), atol=1e-6)
 
 
-def test_a_member_may_bring_nothing_or_several(play):
+def test_a_member_may_contribute_no_vector_or_a_sum_of_several(play):
     def some(node, own):
         brought = {1: 1, 2: 1, 3: 1, 4: 1, 5: 3}
         return node.all_reduce(None if node.id == 0 else own, brought=brought)
@@ -84,7 +84,7 @@ def test_a_member_may_bring_nothing_or_several(play):
 
 
 @pytest.mark.parametrize(('group', 'size'), [(everybody, 6), (groups_of_two, 2)])
-def test_all_gather_brings_the_messages_of_all_members(play, group, size):
+def test_all_gather_returns_the_messages_of_all_members(play, group, size):
     def gather(node, own):
         return node.all_gather(group(node), gradient=own, age=node.id)
 
@@ -103,7 +103,7 @@ def group_members(node, size):
 
 
 @pytest.mark.parametrize(('group', 'size'), [(everybody, 6), (groups_of_two, 2)])
-def test_reduce_scatter_gives_each_its_part_of_the_mean(play, group, size):
+def test_reduce_scatter_gives_each_member_its_part_of_the_mean(play, group, size):
     vectors, got, sent = collected(play, lambda node, own: node.reduce_scatter(own, group(node)))
     for node, found in got.items():
         members = group_members(node, size)
@@ -113,7 +113,7 @@ def test_reduce_scatter_gives_each_its_part_of_the_mean(play, group, size):
     assert sent == 6 / size * (size - 1) * 4 * D
 
 
-def test_what_is_added_up_on_its_way_is_not_compressed(play):
+def test_vectors_that_are_summed_in_transit_are_not_compressed(play):
     compression = [COMPRESSORS.read({'top_k': {'count': 1}})]
     vectors, got, sent = collected(
         play, lambda node, own: node.reduce_scatter(own), settings={'compression': compression}
@@ -124,7 +124,7 @@ def test_what_is_added_up_on_its_way_is_not_compressed(play):
 
 
 @pytest.mark.parametrize('source', [None, 1, 4])
-def test_a_broadcast_is_the_vector_of_its_source(play, source):
+def test_a_broadcast_returns_the_vector_of_its_source(play, source):
     root = source or 0
     vectors, got, sent = collected(
         play, lambda node, own: node.broadcast(own if node.id == root else None, source=source)
@@ -133,19 +133,19 @@ def test_a_broadcast_is_the_vector_of_its_source(play, source):
     assert sent == 5 * 4 * D
 
 
-def test_broadcasts_in_groups(play):
+def test_each_group_broadcasts_separately(play):
     vectors, got, _ = collected(
         play, lambda node, own: node.broadcast(own, groups_of_two(node), source=node.id | 1)
     )
     assert all((each.value == vectors[node | 1]).all() for node, each in got.items())
 
 
-def test_a_broadcast_of_nothing_is_refused(play):
+def test_a_broadcast_without_a_vector_is_rejected(play):
     with pytest.raises(AlgorithmError, match=r'The source \(node 0\) must pass a vector'):
         collected(play, lambda node, own: node.broadcast(None))
 
 
-def test_who_comes_late_is_waited_for(play):
+def test_a_collective_waits_for_a_late_member(play):
     times = {}
 
     def program(node):
@@ -158,7 +158,7 @@ def test_who_comes_late_is_waited_for(play):
     assert min(times.values()) > 2
 
 
-def test_two_calls_may_be_under_way_at_once(play):
+def test_two_collectives_may_run_concurrently(play):
     got = {}
 
     def program(node):
@@ -179,7 +179,7 @@ def test_two_calls_may_be_under_way_at_once(play):
     ('name', 'compressor'),
     [('all_gather', None), ('all_reduce', None), ('all_reduce', {'threshold': {'value': 0.1}})],
 )
-def test_who_waits_for_a_member_that_never_comes_is_told(play, name, compressor):
+def test_waiting_for_a_member_that_never_calls_is_reported(play, name, compressor):
     def program(node):
         for _ in node.rounds():
             if node.number == 1:
@@ -198,7 +198,7 @@ def test_who_waits_for_a_member_that_never_comes_is_told(play, name, compressor)
         assert found.match(rf'device {device}\)? has been waiting in {name} ')
 
 
-def test_a_rule_takes_the_place_of_the_mean(play):
+def test_a_robust_rule_replaces_the_mean(play):
     settings = {'aggregation': RULES.choice('median')}
     vectors, got, _ = collected(
         play, lambda node, own: node.all_reduce(own, groups_of_three(node)), settings=settings
@@ -214,7 +214,7 @@ def groups_of_three(node):
     return range(first, first + 3)
 
 
-def test_all_have_to_know_who_brings_nothing(play):
+def test_a_member_without_a_vector_must_be_declared_to_all(play):
     with pytest.raises(AlgorithmError, match=r'node\.all_reduce: `brought` must list'):
         collected(play, lambda node, own: node.all_reduce(own if node.id else None))
 
@@ -225,7 +225,7 @@ LOSSY = [{'top_k': {'count': 2}}, {'low_rank': {'rank': 1}}]
 @pytest.mark.slow
 @pytest.mark.parametrize('exchange', ['gather', 'merge'])
 @pytest.mark.parametrize('lossy', LOSSY, ids=['top_k', 'low_rank'])
-def test_what_compression_leaves_out_comes_later(play, lossy, exchange):
+def test_an_all_reduce_sends_the_compression_residual_later(play, lossy, exchange):
     """Six rounds of gradients, some from fewer nodes; then the rest is sent with zeros."""
     brought, got = [], []
 
@@ -247,7 +247,7 @@ def test_what_compression_leaves_out_comes_later(play, lossy, exchange):
     np.testing.assert_allclose(sum(got).value, sum(brought).value, atol=1e-4)
 
 
-def test_low_rank_factors_are_added_up_in_two_phases(play):
+def test_low_rank_factors_are_summed_in_two_phases(play):
     def program(node):
         for _ in node.rounds():
             yield node.all_reduce((yield node.gradient(node.model)))
@@ -259,6 +259,6 @@ def test_low_rank_factors_are_added_up_in_two_phases(play):
     assert totals['messages'] == 2 * (2 * 3 * 4)
 
 
-def test_members_that_bring_vectors_of_unlike_lengths_are_told_so(play):
+def test_vectors_of_different_lengths_are_rejected(play):
     with pytest.raises(StalledError, match=r'vectors of different lengths, \[2, 3, 4\]'):
         collected(play, lambda node, own: node.all_reduce(own[: 2 + node.id]), workers=3)

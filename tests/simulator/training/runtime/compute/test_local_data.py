@@ -212,7 +212,7 @@ def test_a_server_with_root_data_withstands_a_byzantine_majority(simulate):
     assert summary['test_accuracy'] > 0.8
 
 
-def test_a_server_without_data_is_told_how_to_get_some(simulate):
+def test_a_server_without_data_gets_an_error_with_the_remedy(simulate):
     with pytest.raises(AlgorithmError, match=r'Set `learning\.server_samples'):
         simulate(fltrust, servers=1)
 

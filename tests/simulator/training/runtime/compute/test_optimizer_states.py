@@ -40,7 +40,7 @@ def assert_crashes_change_nothing(tmp_path, training, optimizer='sgd'):
 @pytest.mark.slow
 @pytest.mark.filterwarnings('error::bosphorus.BosphorusWarning')
 @pytest.mark.parametrize('make', [nesterov, adam])
-def test_outer_optimizer_that_the_program_creates(tmp_path, make):
+def test_an_outer_optimizer_created_by_the_program_keeps_its_state(tmp_path, make):
     @algorithm
     def outer_momentum(node):
         """Apply the mean change with an outer optimizer."""
@@ -56,7 +56,7 @@ def test_outer_optimizer_that_the_program_creates(tmp_path, make):
 @pytest.mark.slow
 @pytest.mark.filterwarnings('error::bosphorus.BosphorusWarning')
 @pytest.mark.parametrize('is_own', [False, True])
-def test_inner_optimizer_of_a_surviving_worker(tmp_path, is_own):
+def test_the_inner_optimizer_of_a_surviving_worker_keeps_its_state(tmp_path, is_own):
     @algorithm
     def first_worker_trains(node):
         """Apply the change of worker 0, which never crashes."""

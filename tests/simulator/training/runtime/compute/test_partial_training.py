@@ -12,7 +12,9 @@ from simulator.learning.models.mlp import mlp
     ('trained', 'backward_passes'),
     [([2], (0, 0, 1)), ([1], (0, 1, 1)), ([0, 2], (1, 1, 2)), ([0, 1, 2], (2, 2, 2))],
 )
-def test_time_of_training_some_layers(make_experiment, trained, backward_passes):
+def test_training_some_layers_is_charged_for_those_layers(
+    make_experiment, trained, backward_passes
+):
     @algorithm
     def some_layers(node):
         """Train the layers with the given indices."""

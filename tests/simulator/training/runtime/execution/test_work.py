@@ -13,7 +13,7 @@ from simulator.training.algorithm import algorithm
 from simulator.training.runtime.lazy import vectors
 
 
-def test_a_program_waits_for_what_it_yields_and_gets_what_comes_of_it(play):
+def test_yield_waits_for_an_operation_and_returns_its_result(play):
     log = []
 
     def helper(node, seconds):
@@ -29,7 +29,7 @@ def test_a_program_waits_for_what_it_yields_and_gets_what_comes_of_it(play):
     assert log == [1.0, 0.5, 1.0, 1.0]
 
 
-def test_what_is_started_goes_on_in_the_background(play):
+def test_a_started_operation_continues_in_the_background(play):
     log = []
 
     def beside(node):
@@ -48,7 +48,7 @@ def test_what_is_started_goes_on_in_the_background(play):
     assert log == [(1.0, False), ('done', 3.0, True), 'model']
 
 
-def test_the_first_of_several_is_enough(play):
+def test_first_returns_when_any_operation_finishes(play):
     found = []
 
     def program(node):
@@ -382,14 +382,14 @@ def evaluates_by_a_number(node):
         ),
     ],
 )
-def test_authors_are_told_what_to_write_and_where(play, program, said):
+def test_api_misuse_reports_the_remedy_and_the_line(play, program, said):
     with pytest.raises(AlgorithmError) as refused:
         play(program)
     assert str(refused.value).startswith(f'{line_of(program, "# wrong")}: ')
     assert said in str(refused.value)
 
 
-def test_any_other_exception_surfaces_as_itself_and_notes_what_was_handed_in(play):
+def test_other_exceptions_propagate_with_a_note_of_the_arguments(play):
     def program(node, *, steps=5):
         yield node.sleep(1)
         raise RuntimeError('of my own')
@@ -400,7 +400,7 @@ def test_any_other_exception_surfaces_as_itself_and_notes_what_was_handed_in(pla
     assert raised.value.__notes__ == ['(called with node = worker 0 in round 1, steps = 5)']
 
 
-def test_what_numpy_calls_true_is_a_number_to_measure(play):
+def test_a_numpy_boolean_can_be_recorded_as_a_metric(play):
     def program(node):
         for _ in node.rounds():
             yield node.sleep(1)
@@ -409,7 +409,7 @@ def test_what_numpy_calls_true_is_a_number_to_measure(play):
     assert play(program).summary.sums['mean_agrees'] == (12.0, 12)
 
 
-def test_a_model_may_be_worked_out_on_arrays(play):
+def test_a_model_may_be_computed_from_arrays(play):
     def program(node):
         for _ in node.rounds():
             gradient = yield node.gradient(node.model)
@@ -426,7 +426,7 @@ def receives_what_nobody_sends(node):
         yield node.receive('change')  # waits
 
 
-def test_a_stalled_program_is_told_its_line_and_what_it_has_not_read(play):
+def test_a_stall_reports_the_line_and_the_unread_messages(play):
     with pytest.raises(StalledError) as stalled:
         play(receives_what_nobody_sends, workers=1)
     line = line_of(receives_what_nobody_sends, '# waits')
@@ -434,7 +434,7 @@ def test_a_stalled_program_is_told_its_line_and_what_it_has_not_read(play):
     assert f'{waiting}, and has received unexpected messages (hello)' in str(stalled.value)
 
 
-def test_what_a_server_makes_of_messages_by_itself_is_scored(play):
+def test_a_model_that_a_server_computes_from_messages_is_scored(play):
     def worker(node):
         while node.running:
             node.send(node.servers, model=(yield node.train(node.model)))
@@ -478,7 +478,7 @@ def test_an_option_that_the_declared_calls_cannot_use_is_rejected(alone):
             KINDS.read({'alone': {name: 2}})
 
 
-def test_who_returns_early_leaves_and_the_others_go_on(play):
+def test_a_node_that_returns_early_leaves_and_the_others_continue(play):
     members = []
 
     def program(node):
@@ -493,7 +493,7 @@ def test_who_returns_early_leaves_and_the_others_go_on(play):
     assert members[-3:] == [(5, 3)] * 3
 
 
-def test_when_all_have_returned_the_run_is_stalled_and_says_so(play):
+def test_a_run_whose_programs_have_all_returned_reports_a_stall(play):
     def program(node):
         node.model = yield node.train(node.model)
         node.finish()
@@ -509,12 +509,12 @@ def trains_for_ever(node):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('stop', [{'rounds': 3}, {'time': 30.0}])
-def test_a_program_whose_rounds_never_end_is_told_so(play, stop):
+def test_a_program_whose_rounds_never_end_is_reported(play, stop):
     with pytest.raises(StalledError, match=r'no round was completed.*`for _ in node.rounds'):
         play(trains_for_ever, workers=1, stop=stop)
 
 
-def test_a_round_of_endless_training_is_told_too(play, monkeypatch):
+def test_a_round_of_endless_training_is_reported(play, monkeypatch):
     monkeypatch.setattr('simulator.training.runtime.compute.computing.MAX_UNSENT', 100)
 
     def program(node):
@@ -526,7 +526,7 @@ def test_a_round_of_endless_training_is_told_too(play, monkeypatch):
         play(program, workers=1)
 
 
-def test_who_trains_on_while_others_stand_still_is_told_who_waits_for_what(play, monkeypatch):
+def test_endless_training_beside_stalled_nodes_reports_what_each_waits_for(play, monkeypatch):
     monkeypatch.setattr('simulator.training.runtime.compute.computing.MAX_UNSENT', 100)
 
     def server(node):
@@ -544,7 +544,7 @@ def test_who_trains_on_while_others_stand_still_is_told_who_waits_for_what(play,
         play(server, worker=worker, workers=1)
 
 
-def test_training_step_by_step_costs_the_same_each_time(play, monkeypatch):
+def test_training_step_by_step_has_constant_overhead_per_step(play, monkeypatch):
     def program(node):
         for _ in node.rounds():
             model, lists = node.model, set()
@@ -561,7 +561,7 @@ def test_training_step_by_step_costs_the_same_each_time(play, monkeypatch):
     assert play(program, workers=1).board.samples == 3 * 5 * 32
 
 
-def test_a_byzantine_member_holds_back_the_all_reduce_it_has_begun_and_no_later_one(play):
+def test_a_byzantine_member_delays_only_the_all_reduce_it_has_started(play):
     def program(node):
         before = None
         for _ in node.rounds():
@@ -575,7 +575,7 @@ def test_a_byzantine_member_holds_back_the_all_reduce_it_has_begun_and_no_later_
     assert runtime.experiment.scoreboard.rounds == 6
 
 
-def test_who_rushes_computes_after_all_where_its_program_waits_for_nothing_else(play):
+def test_a_rushing_node_computes_if_its_program_waits_for_nothing_else(play):
     def program(node):
         for _ in node.rounds():
             sent = node.send(node.others, model=node.model)

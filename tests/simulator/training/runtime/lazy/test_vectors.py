@@ -59,13 +59,13 @@ def model(graph, learning):
         ('gradient', lambda model, change, gradient: joined([gradient[:3], gradient[3:]])),
     ],
 )
-def test_arithmetic_keeps_what_vectors_are(graph, model, kind, made):
+def test_arithmetic_preserves_the_kind_of_a_vector(graph, model, kind, made):
     change = graph.local_steps(0, model, *drawn().next_batches(0, 2), SGD)[0] - model
     gradient = graph.gradient(1, model, *drawn().next_batches(1, 1))
     assert made(model, change, gradient).kind == kind
 
 
-def test_arithmetic_is_that_of_arrays(graph):
+def test_vector_arithmetic_matches_numpy(graph):
     one, other = (np.random.default_rng(k).standard_normal(9).astype(np.float32) for k in (0, 1))
     a, b = graph.constant(one), graph.constant(other)
     pairs = [
@@ -88,7 +88,7 @@ def test_arithmetic_is_that_of_arrays(graph):
 
 
 @given(length=st.integers(1, 30), parts=st.integers(1, 9), which=st.integers(0, 8))
-def test_parts_make_the_whole_and_can_be_put(length, parts, which):
+def test_slices_tile_a_vector_and_can_be_replaced(length, parts, which):
     graph, places = Graph(drawn()), cut(length, parts)
     whole = np.arange(length, dtype=np.float32)
     vector, place = graph.constant(whole), places[which % parts]
@@ -120,7 +120,7 @@ def test_parts_make_the_whole_and_can_be_put(length, parts, which):
         (list, 'vector is not iterable. Use `vector.value`'),
     ],
 )
-def test_what_makes_no_sense_is_refused_in_its_line(model, wrong, said):
+def test_invalid_vector_operations_are_rejected_at_their_line(model, wrong, said):
     with pytest.raises(AlgorithmError) as refused:
         wrong(model)
     assert said in str(refused.value)
@@ -136,7 +136,7 @@ acts = st.lists(
 @pytest.mark.parametrize('name', ['sgd', 'momentum'])
 @settings(max_examples=25)
 @given(acts=acts)
-def test_what_is_put_off_comes_out_bitwise_the_same(name, acts):
+def test_lazy_evaluation_is_bitwise_equal_to_eager_evaluation(name, acts):
     optimizer, late, soon = OPTIMIZERS[name](rate=0.3), drawn(), drawn()
     graph, half = Graph(late), np.float32(0.5)
     promised = [graph.constant(late.initial, weight=1.0)] * WORKERS
@@ -158,14 +158,14 @@ def test_what_is_put_off_comes_out_bitwise_the_same(name, acts):
         assert (vector.value == model).all()
 
 
-def test_a_long_chain_takes_no_stack(graph):
+def test_a_long_chain_does_not_overflow_the_stack(graph):
     vector = graph.constant(np.zeros(1, np.float32))
     for _ in range(5000):
         vector = vector + 1
     assert vector.value == 5000
 
 
-def test_all_of_a_level_is_computed_at_once(graph, model, monkeypatch):
+def test_vectors_of_one_level_are_computed_in_one_batch(graph, model, monkeypatch):
     calls, compute_batch = [], pools.compute_batch
     monkeypatch.setattr(
         pools,
@@ -185,7 +185,7 @@ def test_all_of_a_level_is_computed_at_once(graph, model, monkeypatch):
     assert calls == [WORKERS, WORKERS]
 
 
-def test_what_nobody_looks_at_is_never_computed(graph, model):
+def test_an_unread_vector_is_never_computed(graph, model):
     def never(_):
         raise AssertionError('it was computed')
 
@@ -193,7 +193,7 @@ def test_what_nobody_looks_at_is_never_computed(graph, model):
     assert (model + 1).value.shape == (len(model),)
 
 
-def test_what_all_hold_is_computed_once(graph, model):
+def test_a_shared_vector_is_computed_once(graph, model):
     calls = []
 
     def halved(vector):
@@ -207,7 +207,7 @@ def test_what_all_hold_is_computed_once(graph, model):
     assert len(calls) == 1 + 2
 
 
-def test_values_can_not_be_written_to(graph, model):
+def test_vector_values_are_read_only(graph, model):
     for vector in (
         model,
         graph.local_steps(0, model, *drawn().next_batches(0, 1), SGD)[0],
@@ -217,7 +217,7 @@ def test_values_can_not_be_written_to(graph, model):
         assert not vector.value.flags.writeable
 
 
-def test_running_means_that_nobody_looks_at_do_not_pile_up(play):
+def test_unread_running_means_do_not_accumulate(play):
     open_ = []
 
     def program(node):

@@ -47,13 +47,13 @@ def weighed(play):
         ({'model': lambda node: node.model, 'age': 3, 'size': 100, 'words': 'hello'}, 4 * D + 108),
     ],
 )
-def test_vectors_cost_their_length_numbers_8_bytes_and_other_data_what_is_said(
+def test_message_size_counts_vectors_8_bytes_per_number_and_declared_sizes(
     weighed, content, expected
 ):
     assert weighed(**content) == expected
 
 
-def test_a_vector_may_bring_an_encoding_of_its_own(play):
+def test_a_computed_vector_may_declare_its_encoded_size(play):
     found = []
 
     def program(node):
@@ -67,7 +67,7 @@ def test_a_vector_may_bring_an_encoding_of_its_own(play):
     assert (found[0] == np.sign(runtime.initial.value)).all()
 
 
-def test_other_data_without_a_size_are_refused(weighed):
+def test_other_data_without_a_size_is_rejected(weighed):
     with pytest.raises(AlgorithmError, match="The size of 'words' is unknown"):
         weighed(words='hello')
 
@@ -90,7 +90,7 @@ def exchanged(play, vectors, rounds=8, **settings):
     return sent, got
 
 
-def test_what_error_feedback_keeps_of_a_gradient_is_sent_later(play):
+def test_error_feedback_sends_the_residual_of_a_gradient_later(play):
     def gradients(node):
         return {'one': (yield node.gradient(node.model)), 'other': node.model * 0.0}
 
@@ -103,7 +103,7 @@ def test_what_error_feedback_keeps_of_a_gradient_is_sent_later(play):
         assert not after['other'].any()  # each vector has a memory of its own
 
 
-def test_of_a_model_the_difference_to_what_is_known_is_compressed(play):
+def test_a_model_is_compressed_as_a_difference_from_the_known_copy(play):
     def models(node):
         node.model = yield node.train(node.model)
         return {'model': node.model}
@@ -132,7 +132,7 @@ def test_a_vector_to_several_receivers_is_compressed_once(play):
     assert all(len(copies) == 3 and copies[0] is copies[1] is copies[2] for copies in got.values())
 
 
-def test_what_is_sent_in_parts_is_attacked_as_a_whole(play):
+def test_a_vector_sent_in_parts_is_attacked_as_a_whole(play):
     """The attack draws once for a vector, however it is cut."""
     found = {}
 

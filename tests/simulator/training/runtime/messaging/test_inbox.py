@@ -49,7 +49,7 @@ def test_messages_are_received_in_the_order_of_arrival_by_kind_and_sender(play):
     assert told(play, sends, read) == [(2, 'a'), (3, 'a'), (1, 'b'), None, 8]
 
 
-def test_the_latest_and_all_that_are_there_are_had_without_waiting(play):
+def test_latest_and_arrived_return_messages_without_waiting(play):
     def read(node, log):
         yield node.sleep(5)
         log.append(node.latest('a').source)
@@ -72,7 +72,9 @@ def test_the_latest_and_all_that_are_there_are_had_without_waiting(play):
         ({'count': 1, 'timeout': 0.5}, [], 0.5),
     ],
 )
-def test_a_quorum_is_the_first_of_each_sender_in_the_round(play, options, senders, second):
+def test_a_quorum_takes_the_first_message_of_each_sender_in_the_round(
+    play, options, senders, second
+):
     def read(node, log):
         log.append(of((yield node.collect('a', **options))))
         log.append(node.now)
@@ -83,7 +85,7 @@ def test_a_quorum_is_the_first_of_each_sender_in_the_round(play, options, sender
     assert when == pytest.approx(second, abs=0.01)
 
 
-def test_nobody_is_collected_who_was_not_asked_for(play):
+def test_collect_ignores_senders_that_were_not_requested(play):
     """Else how many there are would depend on who happened to be early."""
 
     def read(node, log):
@@ -94,7 +96,7 @@ def test_nobody_is_collected_who_was_not_asked_for(play):
     assert told(play, sends, read) == [[3], [1, 2]]
 
 
-def test_who_was_waited_for_in_vain_is_not_until_it_is_heard_of(play):
+def test_a_sender_that_timed_out_is_skipped_until_its_next_message(play):
     def read(node, log):
         for round_ in (1, 2, 3):
             found = yield node.collect('a', senders=[1, 2], since=round_, timeout=5)
@@ -105,7 +107,7 @@ def test_who_was_waited_for_in_vain_is_not_until_it_is_heard_of(play):
 
 
 @pytest.mark.parametrize('whom', [{'count': 2}, {'senders': [1, 2]}])
-def test_nobody_is_waited_for_in_rounds_before_the_first(play, whom):
+def test_collect_does_not_wait_in_rounds_before_the_first(play, whom):
     def read(node, log):
         log.append(of((yield node.collect('a', since=node.round - 1, **whom))))
         log.append(node.now)
@@ -113,7 +115,7 @@ def test_nobody_is_waited_for_in_rounds_before_the_first(play, whom):
     assert told(play, [(1, 1, 'a', 1)], read) == [[], 0]
 
 
-def test_a_later_round_will_do_if_that_is_said(play):
+def test_collect_accepts_a_later_round_on_request(play):
     def read(node, log):
         found = yield node.collect('a', 2, later=True)
         log.append((found.round, of(found), round(node.now)))
@@ -122,7 +124,7 @@ def test_a_later_round_will_do_if_that_is_said(play):
     assert told(play, sends, read) == [(3, [1, 3], 3)]
 
 
-def test_who_looks_ahead_loses_nothing_of_its_own_round(play):
+def test_collecting_ahead_keeps_the_messages_of_the_current_round(play):
     def read(node, log):
         yield node.sleep(2.5)
         ahead = node.collect('a', 2, later=True, since=2)
@@ -134,7 +136,7 @@ def test_who_looks_ahead_loses_nothing_of_its_own_round(play):
     assert told(play, sends, read) == ['b', [1, 2, 3]]
 
 
-def test_what_comes_late_is_dropped_unless_it_is_asked_for(play):
+def test_late_messages_are_dropped_unless_requested(play):
     def read(node, log, **options):
         yield node.sleep(5)
         found = yield node.collect('a', senders=[2], since=2, **options)
@@ -146,7 +148,7 @@ def test_what_comes_late_is_dropped_unless_it_is_asked_for(play):
     assert late == [[(1, 1), (2, 2)]]
 
 
-def test_who_is_excluded_is_neither_read_nor_waited_for(play):
+def test_an_excluded_sender_is_neither_read_nor_waited_for(play):
     def read(node, log):
         node.exclude(2)
         log.append(node.members)
@@ -157,7 +159,7 @@ def test_who_is_excluded_is_neither_read_nor_waited_for(play):
     assert told(play, sends, read) == [(0, 1, 3), [1], None]
 
 
-def test_nobody_waits_for_who_has_left(play):
+def test_no_node_waits_for_a_sender_that_has_left(play):
     log = []
 
     def program(node):
@@ -173,7 +175,7 @@ def test_nobody_waits_for_who_has_left(play):
     assert (2, 0, [1, 2]) in log  # its last word counts
 
 
-def test_messages_do_not_change(play):
+def test_messages_are_immutable(play):
     log = []
 
     def read(node, _):
@@ -187,7 +189,7 @@ def test_messages_do_not_change(play):
     assert log == [('a', 'b', 3, 2)]
 
 
-def test_what_a_message_brings_does_not_hide_what_it_says_of_itself(play):
+def test_reserved_message_fields_are_rejected(play):
     def program(node):
         for _ in node.rounds():
             yield node.send(node.others[0], 'a', number=7)
@@ -196,7 +198,7 @@ def test_what_a_message_brings_does_not_hide_what_it_says_of_itself(play):
         play(program, workers=2)
 
 
-def test_questions_are_answered_or_given_up(play):
+def test_requests_are_answered_or_abandoned(play):
     log = []
 
     def program(node):
@@ -215,7 +217,7 @@ def test_questions_are_answered_or_given_up(play):
     assert log == [(4, 1, 1), None]
 
 
-def test_who_collects_a_round_is_told_of_messages_of_the_one_before(play):
+def test_a_stalled_collect_reports_messages_of_the_previous_round(play):
     def worker(node):
         while node.running:
             task = yield node.receive('model')

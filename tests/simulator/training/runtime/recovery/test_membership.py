@@ -26,7 +26,7 @@ def nothing(_):
     yield from ()
 
 
-def test_a_peer_takes_over_the_state_and_the_round_of_a_living_one(play):
+def test_a_recovered_peer_copies_the_state_and_round_of_a_live_peer(play):
     log = []
 
     def program(node):
@@ -39,7 +39,7 @@ def test_a_peer_takes_over_the_state_and_the_round_of_a_living_one(play):
     assert mine[2:] == [(5, 1, 5, 3), (6, 1, 6, 4)]
 
 
-def test_who_begins_with_nothing_has_no_model_and_an_empty_memory(play):
+def test_a_node_restarted_without_state_has_no_model_and_an_empty_memory(play):
     log = []
 
     def program(node):
@@ -54,7 +54,7 @@ def test_who_begins_with_nothing_has_no_model_and_an_empty_memory(play):
     assert log[3:] == [(1, 1, True, {}, {'a': 1})]
 
 
-def test_a_server_waits_for_no_answer_of_a_client_that_has_forgotten_the_question(play):
+def test_a_server_does_not_wait_for_a_client_that_lost_its_request(play):
     heard = []
 
     def client(node):
@@ -75,7 +75,7 @@ def test_a_server_waits_for_no_answer_of_a_client_that_has_forgotten_the_questio
 
 
 @pytest.mark.parametrize(('timeout', 'alone'), [(None, []), (0.5, [3, 4])])
-def test_members_of_an_all_reduce_repeat_the_round_with_or_without_it(play, timeout, alone):
+def test_an_all_reduce_repeats_the_round_with_or_without_a_crashed_member(play, timeout, alone):
     log, members = [], {}
 
     def program(node):
@@ -145,7 +145,7 @@ def test_a_readmitted_node_repeats_a_round_with_the_others(play, away):
     assert members[1] == {(0, 2, 3), (0, 1, 2)}  # node 0 had done it before
 
 
-def test_a_round_ends_without_who_takes_part_from_a_later_one_on(play, away):
+def test_a_round_does_not_wait_for_a_node_that_rejoins_later(play, away):
     """It is back in round 1, and let in with round 2; until 3.75 s it downloads what is needed."""
 
     def program(node):
@@ -161,7 +161,7 @@ def test_a_round_ends_without_who_takes_part_from_a_later_one_on(play, away):
     assert runtime.experiment.clock.now == pytest.approx(1.75, abs=0.1)
 
 
-def test_a_background_task_ends_with_the_life_of_its_node(play):
+def test_a_background_task_ends_when_its_node_crashes(play):
     log = []
 
     def beside(node):
@@ -180,7 +180,7 @@ def test_a_background_task_ends_with_the_life_of_its_node(play):
     assert all(life == 1 and now > 5 for life, now in mine[2:])
 
 
-def test_messages_to_who_is_away_wait_for_it(play):
+def test_messages_to_an_offline_node_wait_for_its_return(play):
     """A peer that comes back in a round finds what its neighbours have sent it for that."""
     log = []
 
@@ -196,7 +196,7 @@ def test_messages_to_who_is_away_wait_for_it(play):
     assert all(len(sources) == 2 for _, _, sources in log)
 
 
-def test_who_repeats_a_round_gets_again_what_it_had_collected(play):
+def test_a_repeated_round_redelivers_the_collected_messages(play):
     """Its neighbours have sent it that before, and wait for its own message of the round."""
     log = []
 
@@ -229,7 +229,7 @@ def test_a_crashed_node_does_not_send_its_delayed_messages(play):
     assert sorted(set(log)) == [(1, 0), (2, 1), (3, 1), (4, 1)]
 
 
-def test_the_dead_wait_for_no_answer(play):
+def test_a_crashed_node_waits_for_no_reply(play):
     """It asks at 2 s, crashes at 2.5 s, and is answered at 3 s: nothing that it waits for."""
     waits = []
 
@@ -252,7 +252,7 @@ def test_the_dead_wait_for_no_answer(play):
     assert 3 not in mine
 
 
-def test_a_round_may_end_when_the_only_honest_node_that_is_up_has_just_got_its_model(play, away):
+def test_a_round_may_end_when_the_only_live_honest_node_has_just_recovered(play, away):
     def program(node):
         for _ in node.rounds():
             yield node.sleep(1)
@@ -311,7 +311,9 @@ def test_no_node_waits_for_an_excluded_member_that_crashes(play, away):
 
 
 @pytest.mark.parametrize(('timeout', 'alone'), [(None, False), (0.5, True)])
-def test_workers_that_all_reduce_for_a_server_repeat_its_round(play, away, timeout, alone):
+def test_workers_that_all_reduce_for_a_server_repeat_its_round_after_a_crash(
+    play, away, timeout, alone
+):
     """Who is back has nothing: the server sends all of them its model again."""
     log = []
 
@@ -337,7 +339,7 @@ def test_workers_that_all_reduce_for_a_server_repeat_its_round(play, away, timeo
     assert ((0, 2) in {members for *_, members, _ in log}) is alone
 
 
-def test_the_leader_of_a_group_that_was_away_is_heard_again(play):
+def test_a_group_leader_reaches_the_server_again_after_an_outage(play):
     heard = []
 
     def worker(node):
@@ -361,7 +363,7 @@ def test_the_leader_of_a_group_that_was_away_is_heard_again(play):
     assert heard[-3:] == [[0, 2]] * 3
 
 
-def test_a_server_waits_as_long_as_the_workers_wait_for_one_of_them(play):
+def test_a_server_outlasts_the_timeout_of_its_workers(play):
     """Its own timeout would end first: it has waited since the round began."""
 
     def worker(node):
@@ -384,7 +386,7 @@ def test_a_server_waits_as_long_as_the_workers_wait_for_one_of_them(play):
     assert runtime.experiment.scoreboard.rounds == 6
 
 
-def test_a_server_that_lets_members_go_on_begins_the_round_anew_with_them(play):
+def test_a_coordinating_server_restarts_the_round_with_the_members(play):
     def referee(node):
         while node.running:
             ready = yield node.collect('ready', senders=node.workers)
@@ -403,7 +405,7 @@ def test_a_server_that_lets_members_go_on_begins_the_round_anew_with_them(play):
 
 
 @pytest.mark.parametrize('faults', [None, CRASH])
-def test_members_that_count_updates_are_in_one_round(play, faults):
+def test_members_that_count_updates_stay_in_the_same_round(play, faults):
     rounds = []
 
     def program(node):
@@ -420,7 +422,7 @@ def test_members_that_count_updates_are_in_one_round(play, faults):
 
 
 @pytest.mark.parametrize('attack', [None, 'sign_flip'])
-def test_nothing_is_evaluated_once_nobody_holds_a_model(play, away, attack):
+def test_evaluation_stops_once_no_node_holds_a_model(play, away, attack):
     """Node 0 has finished the last round, the others never will."""
 
     def program(node):
@@ -434,7 +436,7 @@ def test_nothing_is_evaluated_once_nobody_holds_a_model(play, away, attack):
         play(program, workers=3, faults=faults, attack=attack, stop={'rounds': 1})
 
 
-def test_workers_all_reduce_without_whom_the_server_has_excluded(play):
+def test_an_all_reduce_omits_workers_that_the_server_excluded(play):
     members = {}
 
     def worker(node):
@@ -459,7 +461,7 @@ def test_workers_all_reduce_without_whom_the_server_has_excluded(play):
     assert members[5] == (1, 2, 3)
 
 
-def test_whoever_attacks_each_receiver_apart_tells_a_crashed_one_nothing_new(play):
+def test_a_per_receiver_attack_tolerates_a_crashed_receiver(play):
     def gossip(node):
         for _ in node.rounds():
             node.send(node.others, model=node.model)
@@ -471,7 +473,7 @@ def test_whoever_attacks_each_receiver_apart_tells_a_crashed_one_nothing_new(pla
     assert summary.experiment.scoreboard.rounds == 6
 
 
-def test_where_no_algorithm_has_replicas_nobody_is_told_to_keep_some(play):
+def test_a_lost_model_error_suggests_replicas_only_if_they_are_supported(play):
     def worker(node):
         while node.running:
             task = yield node.receive('model')
@@ -494,7 +496,7 @@ def averaging(node):
         yield node.all_reduce(node.model)
 
 
-def test_who_is_back_after_a_byzantine_member_has_finished_alone_gets_its_model(play, away):
+def test_a_returning_node_gets_the_model_of_a_byzantine_member_that_finished_alone(play, away):
     faults, settings = away((0, 0.5, 9), (2, 0.5, 9)), {'timeout': 0.25}
     runtime = play(
         averaging, workers=3, faults=faults, attack='sign_flip', settings=settings, uses=REDUCES
@@ -503,7 +505,7 @@ def test_who_is_back_after_a_byzantine_member_has_finished_alone_gets_its_model(
     assert runtime.board.now == pytest.approx(9, abs=0.1)
 
 
-def test_a_state_that_is_on_its_way_is_not_sent_again_when_the_round_is_repeated(play, away):
+def test_a_state_in_transit_is_not_sent_again_when_the_round_is_repeated(play, away):
     """Two are away, and back within the 2 s that a state takes."""
 
     def program(node):
@@ -528,7 +530,7 @@ def test_updates_that_are_repeated_after_a_crash_count_once(play, away):
     assert runtime.board.samples == 6 * 3 * 32
 
 
-def test_a_group_that_is_far_ahead_goes_back_to_its_own_state(play):
+def test_a_group_that_is_far_ahead_rolls_back_to_its_own_state(play):
     def program(node):
         group = node.memory.setdefault('group', (0, 1) if node.id < 2 else (2, 3))
         seen.add((node.id, group))
@@ -543,7 +545,7 @@ def test_a_group_that_is_far_ahead_goes_back_to_its_own_state(play):
 
 
 @pytest.mark.parametrize('outage', [(0, 0.8), (2.5, 3.1), (2.5, 9)])
-def test_who_is_back_joins_its_own_slow_group_when_that_has_come_so_far(play, away, outage):
+def test_a_returning_node_rejoins_its_slow_group_at_the_groups_round(play, away, outage):
     def program(node):
         group = (0, 1) if node.id < 2 else (2, 3)
         for round_ in node.rounds():
@@ -557,7 +559,7 @@ def test_who_is_back_joins_its_own_slow_group_when_that_has_come_so_far(play, aw
     assert runtime.board.rounds == 20
 
 
-def test_a_group_that_goes_on_while_another_waits_keeps_the_round_to_repeat(play, away):
+def test_a_group_that_runs_ahead_of_a_waiting_group_keeps_the_round_to_repeat(play, away):
     """Node 2 is back in round 3 of the slow group, which does ten more until node 3 is."""
 
     def program(node):

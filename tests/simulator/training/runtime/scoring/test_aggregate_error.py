@@ -27,7 +27,7 @@ def measured(vectors, byzantine, result, shards=1):
 
 
 @given(seed=st.integers(0, 2**32), shards=st.integers(1, 4), byzantine=st.sets(st.integers(0, 7)))
-def test_it_says_what_the_measures_say_however_the_vector_is_cut(seed, shards, byzantine):
+def test_aggregate_error_matches_the_measures_for_any_sharding(seed, shards, byzantine):
     vectors = 1 + np.random.default_rng(seed).standard_normal((10, 12))
     result = outcome(RULES.read({'multi_krum': {'f': 2}}), vectors)
     found, figures = measured(vectors, byzantine, result, shards)
@@ -49,24 +49,24 @@ def test_it_says_what_the_measures_say_however_the_vector_is_cut(seed, shards, b
     assert {name: tuple(each) for name, each in figures.items()} == finite
 
 
-def test_detection_precision_and_recall():
+def test_detection_reports_precision_and_recall():
     _, sums = measured(np.ones((6, 2)), {0, 1, 2, 3}, Outcome(np.ones(2), np.array([1, 2, 3, 4])))
     assert (sums['detection_precision'], sums['detection_recall']) == ((1, 2), (1, 4))
 
 
-def test_a_rule_that_does_not_select_says_nothing_of_a_share():
+def test_a_rule_that_does_not_select_reports_no_byzantine_fraction():
     vectors = np.ones((5, 3))
     found, _ = measured(vectors, {4}, outcome(RULES.read('median'), vectors))
     assert 'byzantine_share' not in found
     assert found['aggregate_distance'] == 0.0
 
 
-def test_without_an_honest_vector_there_is_nothing_to_compare_with():
+def test_no_aggregate_error_is_reported_without_an_honest_vector():
     found, figures = measured(np.ones((1, 3)), {0}, Outcome(np.ones(3)))
     assert found == figures == {}
 
 
-def test_what_is_not_finite_is_shown_and_not_averaged():
+def test_non_finite_errors_are_shown_and_not_averaged():
     vectors = np.array([[1.0, 0.0], [-1.0, 0.0]])
     found, figures = measured(vectors, set(), Outcome(np.array([np.inf, 0.0])))
     assert found['variance_to_norm'] == found['aggregate_distance'] == np.inf

@@ -6,7 +6,7 @@ import pytest
 from simulator.training.runtime.scoring.evaluation import average
 
 
-def test_where_models_differ_the_mean_over_nodes_counts(play):
+def test_differing_models_are_scored_by_the_mean_over_nodes(play):
     def alone(node):
         for _ in node.rounds():
             node.model = yield node.train(node.model, 1)
@@ -37,7 +37,7 @@ def test_an_equal_copy_counts_as_the_same_model(play):
 
 
 @pytest.mark.parametrize('aggregates', [False, True])
-def test_samples_count_that_are_behind_a_mean_which_a_worker_sends_on(play, aggregates):
+def test_samples_behind_a_forwarded_mean_are_counted(play, aggregates):
     def worker(node):
         while node.running:
             task = yield node.receive('model')
@@ -65,7 +65,9 @@ def test_samples_count_that_are_behind_a_mean_which_a_worker_sends_on(play, aggr
 @pytest.mark.parametrize(
     ('steps_before', 'steps_after', 'batches'), [(0, 0, 4), (0, 2, 12), (2, 0, 12)]
 )
-def test_all_counts_that_is_behind_what_workers_send(play, steps_before, steps_after, batches):
+def test_samples_behind_forwarded_vectors_are_counted_once(
+    play, steps_before, steps_after, batches
+):
     """Twenty rounds: what is counted is not sent on for ever."""
 
     def worker(node):
