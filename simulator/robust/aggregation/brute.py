@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge
@@ -10,22 +10,14 @@ from annotated_types import Ge
 from simulator.robust.aggregation.constants import brute_constant
 from simulator.robust.aggregation.diameter import least_diameter
 from simulator.robust.aggregation.distances import squared_distances
+from simulator.robust.aggregation.flops import brute_flops
 from simulator.robust.aggregation.mean import average
-from simulator.robust.aggregation.rule import Needs, rule
-from simulator.robust.arrays import Indices, Vector, Vectors
+from simulator.robust.aggregation.rule import Needs, Outcome, rule
+from simulator.robust.arrays import Vectors
 
 
-def _min_diameter_subset(vectors: Vectors, *, f: int) -> Indices:
-    return np.array(least_diameter(squared_distances(vectors), len(vectors) - f))
-
-
-def _flops(n: int, d: int, *, f: int, **_: Any) -> float:
-    """Return the FLOP count of the pairwise distances, the subset search and the final mean."""
-    return float(n * n * d + n * d + 1.47**f * n * 2 * np.log2(max(n, 2)))
-
-
-@rule(needs=Needs(2, 1), flops=_flops, constant=brute_constant, selects=_min_diameter_subset)
-def brute(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
+@rule(needs=Needs(2, 1), flops=brute_flops, constant=brute_constant)
+def brute(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Outcome:
     """Average the n - f vectors with the smallest diameter (minimum diameter averaging, MDA).
 
     The search is exact, but does not enumerate subsets; see `diameter`. Ties go to the subset with
@@ -34,8 +26,6 @@ def brute(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vec
     Parameters
     ----------
     vectors : array, shape (n, d)
-    chosen : array of int
-        The selected rows.
     f : int
         Number of Byzantine vectors to tolerate. Requires n >= 2f + 1. The search takes about 1.47^f
         steps.
@@ -56,4 +46,7 @@ def brute(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vec
     >>> brute(np.array([[0.0], [1.0], [2.0], [9.0]]), f=1)
     array([1.])
     """
-    return average(vectors, chosen)
+    n = len(vectors)
+    distances = squared_distances(vectors)
+    subset = np.array(least_diameter(distances, n - f))
+    return Outcome(average(vectors, subset), selected=subset)

@@ -9,93 +9,22 @@ import numpy as np
 from annotated_types import Ge
 
 from simulator.robust.aggregation.constants import bulyan_constant
-from simulator.robust.aggregation.coordinatewise import median, near_median, sorting_flops
+from simulator.robust.aggregation.coordinatewise import median, near_median
 from simulator.robust.aggregation.diameter import least_diameter
-from simulator.robust.aggregation.distances import (
-    coordinates,
-    distances_to,
-    squared_distances,
-)
+from simulator.robust.aggregation.distances import coordinates, distances_to, squared_distances
+from simulator.robust.aggregation.flops import bulyan_flops
 from simulator.robust.aggregation.geometric_median import median_weights
-from simulator.robust.aggregation.krum import krum_order, order_of, pair_flops
-from simulator.robust.aggregation.rule import Needs, rule
-from simulator.robust.arrays import Indices, Vector, Vectors
+from simulator.robust.aggregation.krum import krum_order, order_of
+from simulator.robust.aggregation.rule import Needs, Outcome, rule
+from simulator.robust.arrays import Indices, Vectors
 
 Inner = Literal['krum', 'median', 'geometric_median', 'brute']
 Nearest = Callable[[Indices], int]
-"""Function that finds which of the remaining rows is closest to their aggregate."""
+"""``remaining rows -> position`` of the one that is closest to their aggregate."""
 
 
-def _select_vectors(vectors: Vectors, *, f: int, over: Inner = 'krum') -> Indices:
-    """Select n - 2f vectors by applying the inner rule repeatedly to the remaining vectors."""
-    nearest_of = _NEAREST[over](vectors, f)
-    remaining = np.arange(len(vectors))
-    picked = []
-    for _ in range(len(vectors) - 2 * f):
-        nearest = nearest_of(remaining)
-        picked.append(remaining[nearest])
-        remaining = np.delete(remaining, nearest)
-    return np.array(picked)
-
-
-def _from_krum(vectors: Vectors, f: int) -> Nearest:
-    # Krum's result is one of the vectors.
-    distances = squared_distances(vectors)
-
-    def nearest(left: Indices) -> int:
-        return int(krum_order(distances[np.ix_(left, left)], max(1, len(left) - f - 2))[0])
-
-    return nearest
-
-
-def _from_median(vectors: Vectors, f: int) -> Nearest:
-    return lambda left: int(np.argmin(distances_to(vectors, median(vectors[left]))[left]))
-
-
-def _from_geometric_median(vectors: Vectors, f: int) -> Nearest:
-    points = coordinates(vectors)
-
-    def nearest(left: Indices) -> int:
-        weights = median_weights(points[left], np.ones(len(left)))
-        return int(np.argmin(distances_to(points[left], weights @ points[left])))
-
-    return nearest
-
-
-def _from_brute(vectors: Vectors, f: int) -> Nearest:
-    distances = squared_distances(vectors)
-
-    def nearest(left: Indices) -> int:
-        remaining_distances = distances[np.ix_(left, left)]
-        # |v - subset mean|^2 is the mean of |v - member|^2, minus a term that is the same for all
-        # v.
-        scores = remaining_distances[:, least_diameter(remaining_distances, len(left) - f)].mean(
-            axis=1
-        )
-        return int(order_of(scores, remaining_distances)[0])
-
-    return nearest
-
-
-_NEAREST: dict[str, Callable[[Vectors, int], Nearest]] = {
-    'krum': _from_krum,
-    'median': _from_median,
-    'geometric_median': _from_geometric_median,
-    'brute': _from_brute,
-}
-
-
-def _flops(n: int, d: int, *, f: int, over: Inner = 'krum') -> float:
-    """Return the FLOP count of the selection and the final coordinate-wise mean."""
-    picks = n - 2 * f
-    inner = sorting_flops(n, d) + 3.0 * n * d if over == 'median' else float(n * n)
-    return pair_flops(n, d) + picks * inner + sorting_flops(picks, d)
-
-
-@rule(needs=Needs(4, 3), flops=_flops, constant=bulyan_constant, selects=_select_vectors)
-def bulyan(
-    vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)], over: Inner = 'krum'
-) -> Vector:
+@rule(needs=Needs(4, 3), flops=bulyan_flops, constant=bulyan_constant)
+def bulyan(vectors: Vectors, *, f: Annotated[int, Ge(0)], over: Inner = 'krum') -> Outcome:
     """Bulyan: select n - 2f vectors, then average each coordinate around its median.
 
     The vectors are selected one at a time: each is the closest to the inner rule's aggregate of
@@ -109,8 +38,6 @@ def bulyan(
     Parameters
     ----------
     vectors : array, shape (n, d)
-    chosen : array of int
-        The selected rows.
     f : int
         Number of Byzantine vectors to tolerate. Requires n >= 4f + 3.
     over : {'krum', 'median', 'geometric_median', 'brute'}
@@ -130,4 +57,64 @@ def bulyan(
     >>> bulyan(np.array([[2.0], [2.0], [2.0], [2.0], [2.0], [2.0], [99.0]]), f=1)
     array([2.])
     """
-    return near_median(vectors[chosen], len(vectors) - 4 * f)
+    n = len(vectors)
+    find_nearest = _INNER_RULES[over](vectors, f)
+    remaining = np.arange(n)
+    selected = np.empty(n - 2 * f, np.intp)
+    for step in range(n - 2 * f):
+        nearest = find_nearest(remaining)
+        selected[step] = remaining[nearest]
+        remaining = np.delete(remaining, nearest)
+    aggregate = near_median(vectors[selected], keep=n - 4 * f)
+    return Outcome(aggregate, selected)
+
+
+def _nearest_to_krum(vectors: Vectors, f: int) -> Nearest:
+    all_distances = squared_distances(vectors)
+
+    def find_nearest(remaining: Indices) -> int:
+        distances = all_distances[np.ix_(remaining, remaining)]
+        neighbors = max(1, len(remaining) - f - 2)
+        return int(krum_order(distances, neighbors)[0])  # Krum's result is one of the vectors
+
+    return find_nearest
+
+
+def _nearest_to_median(vectors: Vectors, f: int) -> Nearest:
+    def find_nearest(remaining: Indices) -> int:
+        center = median(vectors[remaining])
+        return int(np.argmin(distances_to(vectors, center)[remaining]))
+
+    return find_nearest
+
+
+def _nearest_to_geometric_median(vectors: Vectors, f: int) -> Nearest:
+    all_points = coordinates(vectors)
+
+    def find_nearest(remaining: Indices) -> int:
+        points = all_points[remaining]
+        center = median_weights(points, np.ones(len(points))) @ points
+        return int(np.argmin(distances_to(points, center)))
+
+    return find_nearest
+
+
+def _nearest_to_brute(vectors: Vectors, f: int) -> Nearest:
+    all_distances = squared_distances(vectors)
+
+    def find_nearest(remaining: Indices) -> int:
+        distances = all_distances[np.ix_(remaining, remaining)]
+        subset = least_diameter(distances, len(remaining) - f)
+        # Up to a constant, |v - subset mean|^2 is the mean of |v - member|^2.
+        scores = distances[:, subset].mean(axis=1)
+        return int(order_of(scores, distances)[0])
+
+    return find_nearest
+
+
+_INNER_RULES: dict[str, Callable[[Vectors, int], Nearest]] = {
+    'krum': _nearest_to_krum,
+    'median': _nearest_to_median,
+    'geometric_median': _nearest_to_geometric_median,
+    'brute': _nearest_to_brute,
+}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge
@@ -13,16 +13,12 @@ from simulator.robust.aggregation.constants import (
     median_constant,
     trimmed_mean_constant,
 )
+from simulator.robust.aggregation.flops import sorting_flops
 from simulator.robust.aggregation.ordering import Rows, by_rank, mean_of_rows, middle_mean
 from simulator.robust.aggregation.rule import Needs, rule
 from simulator.robust.arrays import Vector, Vectors
 
 MAJORITY = Needs(2, 1)
-
-
-def sorting_flops(n: int, d: int, **_: Any) -> float:
-    """Return the cost of sorting n values in each of d coordinates: n log2 n comparisons."""
-    return float(n * d * max(1.0, np.log2(n)))
 
 
 @rule(needs=MAJORITY, flops=sorting_flops, constant=median_constant, equals_mean_below=3)
@@ -51,7 +47,8 @@ def median(vectors: Vectors) -> Vector:
     >>> median(np.array([[1.0, 9.0], [2.0, -9.0], [99.0, 5.0]]))
     array([2., 5.])
     """
-    return middle_mean(vectors, (len(vectors) - 1) // 2)
+    n = len(vectors)
+    return middle_mean(vectors, trim=(n - 1) // 2)  # leaves one value, or two for even n
 
 
 @rule(needs=MAJORITY, flops=sorting_flops, constant=trimmed_mean_constant)
@@ -80,7 +77,7 @@ def trimmed_mean(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
     >>> trimmed_mean(np.array([[1.0], [2.0], [4.0], [99.0]]), f=1)
     array([3.])
     """
-    return middle_mean(vectors, f)
+    return middle_mean(vectors, trim=f)
 
 
 @rule(needs=MAJORITY, flops=sorting_flops, constant=mean_around_median_constant)
@@ -108,7 +105,7 @@ def mean_around_median(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
     >>> mean_around_median(np.array([[1.0], [3.0], [4.0], [99.0], [5.0]]), f=2)
     array([4.])
     """
-    return near_median(vectors, len(vectors) - f)
+    return near_median(vectors, keep=len(vectors) - f)
 
 
 @rule(
@@ -159,8 +156,8 @@ def near_median(vectors: Vectors, keep: int) -> Vector:
 def _closest_mean(rows: Rows, keep: int) -> Vector:
     n = len(rows)
     middle = (rows[(n - 1) // 2] + rows[n // 2]) / 2
-    # The closest values have consecutive ranks, so they include exactly one of r, r + keep, r + 2
-    # keep, ...
+    # The closest values have consecutive ranks, so they include exactly one rank of each
+    # remainder modulo `keep`.
     closest = rows[:keep]
     for rank in range(keep, n):
         lower, upper = closest[rank % keep], rows[rank]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import numpy as np
 from annotated_types import Gt, Lt
@@ -10,6 +10,7 @@ from annotated_types import Gt, Lt
 from simulator.registry import Promises
 from simulator.robust.aggregation.constants import geometric_median_constant
 from simulator.robust.aggregation.distances import coordinates, distances_to
+from simulator.robust.aggregation.flops import geometric_median_flops
 from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
@@ -20,14 +21,9 @@ STEPS = 500
 GAP = 1e-6
 
 
-def _flops(n: int, d: int, **_: Any) -> float:
-    """Return the FLOP count of the pairwise distances, ten solver iterations and a mean."""
-    return float(n * n * d + 10 * n**3 + 2 * n * d)
-
-
 @rule(
     needs=Needs(2, 1),
-    flops=_flops,
+    flops=geometric_median_flops,
     constant=geometric_median_constant,
     promises=Promises(weighted_by_samples=True),
 )
@@ -68,35 +64,11 @@ def geometric_median(
     array([1., 1.])
     """
     mass = np.ones(len(vectors)) if context.samples is None else np.asarray(context.samples, float)
-    weights = median_weights(coordinates(vectors), mass, gap)
-    if weights.max() == 1:
+    points = coordinates(vectors)  # the same distances in at most n dimensions
+    weights = median_weights(points, mass, gap)
+    if weights.max() == 1:  # the median is one of the vectors
         return np.array(vectors[np.argmax(weights)])
     return weighted_sum(weights, vectors)
-
-
-def optimality_gap(vectors: Vectors, point: Vector, mass: Vector | None = None) -> float:
-    r"""Return an upper bound on the relative suboptimality of *point* as a geometric median.
-
-    The sum of distances at the point is at most (1 + gap) times the minimum. Let r be the sum of
-    the unit vectors from the point to the other vectors, and F the sum of distances. By convexity,
-    the excess over the minimum is at most \|r\| \|x* - x\|, and \|x* - x\| is at most 2 F / n. If
-    the point coincides with some of the vectors, their count is subtracted from the norm of r.
-
-    Parameters
-    ----------
-    vectors : array, shape (n, d)
-    point : array, shape (d,)
-    mass : array, shape (n,), optional
-        Weights of the distances.
-
-    Examples
-    --------
-    >>> corners = np.array([[1.0, 1.0], [1.0, -1.0], [-1.0, 1.0], [-1.0, -1.0]])
-    >>> optimality_gap(corners, np.zeros(2)), round(optimality_gap(corners, corners[0]), 6)
-    (0.0, 2.414214)
-    """
-    mass = np.ones(len(vectors)) if mass is None else mass
-    return _bound(*_pull(np.asarray(vectors, np.float64), mass, np.asarray(point, np.float64)))
 
 
 def median_weights(points: Matrix, mass: Vector, gap: float = GAP) -> Vector:
@@ -115,15 +87,36 @@ def median_weights(points: Matrix, mass: Vector, gap: float = GAP) -> Vector:
         A single 1 if the median is one of the points.
     """
     sums = np.array([mass @ distances_to(points, point) for point in points])
-    equal = np.flatnonzero(sums <= sums.min() * (1 + 1e-12))  # up to rounding
-    bounds = [_bound(*_pull(points, mass, points[i])) for i in equal]
+    best = np.flatnonzero(sums <= sums.min() * (1 + 1e-12))  # equal up to rounding
+    gaps = [_gap_at(points, mass, points[index]) for index in best]
+    if min(gaps) <= gap:
+        return _weights_at_point(points, best, int(best[np.argmin(gaps)]))
     # If the best point is not the median, no point is. The search then never ends at a point, where
     # the objective has no gradient.
-    if min(bounds) <= gap:
-        return _weights_at_point(points, equal, int(equal[np.argmin(bounds)]))
-    distances = distances_to(points, _minimize(points, mass, points[equal[0]], gap))
+    median = _minimize(points, mass, points[best[0]], gap)
+    distances = distances_to(points, median)
     weights = mass / np.maximum(distances, 1e-15 * distances.max())
     return np.asarray(weights / weights.sum())
+
+
+def _minimize(points: Matrix, mass: Vector, start: Vector, gap: float) -> Vector:
+    """Iterate from *start* toward the geometric median with Newton and Weiszfeld steps."""
+    point = start
+    for _ in range(STEPS):
+        units, weights, mass_at_point = _local_terms(points, mass, point)
+        descent = mass @ units  # the negative gradient
+        gradient_norm = float(np.linalg.norm(descent))
+        if _gap_bound(gradient_norm, mass_at_point, mass.sum()) <= gap:
+            break
+        # Subtract the weight located at the point, so that Weiszfeld's step always descends.
+        weiszfeld = descent * (1 - mass_at_point / gradient_norm) / weights.sum()
+        newton = np.linalg.solve(_hessian(units, weights), descent)
+        steps = [newton, newton / 4, weiszfeld]
+        changes = [_objective_change(points - point, mass, step) for step in steps]
+        if min(changes) >= 0:  # only rounding error remains
+            break
+        point = point + steps[changes.index(min(changes))]
+    return point
 
 
 def _weights_at_point(points: Matrix, equal: Indices, best: int) -> Vector:
@@ -138,26 +131,6 @@ def _weights_at_point(points: Matrix, equal: Indices, best: int) -> Vector:
     if distances.max() > 1e-9 * distances_to(points, points[best]).mean():
         weights[[best, equal[np.argmax(distances)]]] = 0.5
     return weights
-
-
-def _minimize(points: Matrix, mass: Vector, start: Vector, gap: float) -> Vector:
-    """Iterate from *start* toward the geometric median with Newton and Weiszfeld steps."""
-    point = start
-    for _ in range(STEPS):
-        units, nearness, held = _local_terms(points, mass, point)
-        pull = mass @ units
-        length = float(np.linalg.norm(pull))
-        if _bound(length, held, mass.sum()) <= gap:
-            break
-        # Subtract the weight located at the point, so that Weiszfeld's step always descends.
-        weiszfeld = pull * (1 - held / length) / nearness.sum()
-        newton = np.linalg.solve(_hessian(units, nearness), pull)
-        steps = [newton, newton / 4, weiszfeld]
-        changes = [_objective_change(points - point, mass, step) for step in steps]
-        if min(changes) >= 0:  # only rounding error remains
-            break
-        point = point + steps[changes.index(min(changes))]
-    return point
 
 
 def _objective_change(offsets: Matrix, mass: Vector, step: Vector) -> float:
@@ -183,19 +156,44 @@ def _local_terms(points: Matrix, mass: Vector, point: Vector) -> tuple[Matrix, V
     return offsets / distances[:, None], mass / distances, float(mass[coincides].sum())
 
 
-def _pull(points: Matrix, mass: Vector, point: Vector) -> tuple[float, float, float]:
-    units, _, held = _local_terms(points, mass, point)
-    return float(np.linalg.norm(mass @ units)), held, float(mass.sum())
-
-
-def _bound(pull: float, held: float, total: float) -> float:
-    fraction = 2 * max(0.0, pull - held) / total
-    return fraction / (1 - fraction) if fraction < 1 else np.inf
-
-
-def _hessian(units: Matrix, nearness: Vector) -> Matrix:
-    total = nearness.sum()
-    hessian = -(units.T * nearness) @ units
+def _hessian(units: Matrix, weights: Vector) -> Matrix:
+    total = weights.sum()
+    hessian = -(units.T * weights) @ units
     # Add slightly more to the diagonal, so that collinear points do not make it singular.
     hessian[np.diag_indices_from(hessian)] += total * (1 + 1e-10)
     return np.asarray(hessian)
+
+
+def optimality_gap(vectors: Vectors, point: Vector, mass: Vector | None = None) -> float:
+    r"""Return an upper bound on the relative suboptimality of *point* as a geometric median.
+
+    The sum of distances at the point is at most (1 + gap) times the minimum. Let r be the sum of
+    the unit vectors from the point to the other vectors, and F the sum of distances. By convexity,
+    the excess over the minimum is at most \|r\| \|x* - x\|, and \|x* - x\| is at most 2 F / n. If
+    the point coincides with some of the vectors, their count is subtracted from the norm of r.
+
+    Parameters
+    ----------
+    vectors : array, shape (n, d)
+    point : array, shape (d,)
+    mass : array, shape (n,), optional
+        Weights of the distances.
+
+    Examples
+    --------
+    >>> corners = np.array([[1.0, 1.0], [1.0, -1.0], [-1.0, 1.0], [-1.0, -1.0]])
+    >>> optimality_gap(corners, np.zeros(2)), round(optimality_gap(corners, corners[0]), 6)
+    (0.0, 2.414214)
+    """
+    mass = np.ones(len(vectors)) if mass is None else mass
+    return _gap_at(np.asarray(vectors, np.float64), mass, np.asarray(point, np.float64))
+
+
+def _gap_at(points: Matrix, mass: Vector, point: Vector) -> float:
+    units, _, mass_at_point = _local_terms(points, mass, point)
+    return _gap_bound(float(np.linalg.norm(mass @ units)), mass_at_point, float(mass.sum()))
+
+
+def _gap_bound(gradient_norm: float, mass_at_point: float, total_mass: float) -> float:
+    fraction = 2 * max(0.0, gradient_norm - mass_at_point) / total_mass
+    return fraction / (1 - fraction) if fraction < 1 else np.inf

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, Any
+from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge
@@ -11,19 +11,48 @@ from annotated_types import Ge
 from simulator.diagnostics.messages import too_few_vectors
 from simulator.robust.aggregation.constants import krum_constant
 from simulator.robust.aggregation.distances import squared_distances
+from simulator.robust.aggregation.flops import pair_flops
 from simulator.robust.aggregation.mean import average
-from simulator.robust.aggregation.rule import Needs, rule
+from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
 
 KRUM = Needs(2, 3)
 
 
-def pair_flops(n: int, d: int, **_: Any) -> float:
-    """Return the FLOP count of computing all pairwise distances between n vectors.
+@rule(needs=KRUM, flops=pair_flops, constant=krum_constant)
+def krum(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Outcome:
+    """Krum: select the vector with the smallest sum of squared distances to its neighbors.
 
-    This is half the cost of a full n by n matrix product.
+    Each vector is scored by its n - f - 2 nearest other vectors, so f colluding vectors cannot
+    support each other alone. Ties go to the vector that is nearer to all others, and then to the
+    first. ByzFL scores by n - f - 1 neighbors, so it can select another vector.
+
+    Parameters
+    ----------
+    vectors : array, shape (n, d)
+    f : int
+        Number of Byzantine vectors to tolerate. Requires n >= 2f + 3.
+
+    Returns
+    -------
+    array, shape (d,)
+        One of the vectors.
+
+    References
+    ----------
+    .. [1] Blanchard et al., "Machine Learning with Adversaries: Byzantine Tolerant Gradient
+       Descent", NeurIPS 2017.
+
+    Examples
+    --------
+    >>> krum(np.array([[1.0, 0.0], [1.1, 0.0], [0.8, 0.0], [1.4, 0.0], [9.0, -9.0]]), f=1)
+    array([1., 0.])
     """
-    return float(n * n * d)
+    n = len(vectors)
+    distances = squared_distances(vectors)
+    scores = krum_scores(distances, n - f - 2)
+    best = order_of(scores, distances)[0]
+    return Outcome(vectors[best].copy(), selected=np.array([best]))
 
 
 def krum_scores(distances: Matrix, neighbours: int) -> Vector:
@@ -69,13 +98,6 @@ def krum_order(distances: Matrix, neighbours: int) -> Indices:
     return order_of(krum_scores(distances, neighbours), distances)
 
 
-def select_by_krum_score(vectors: Vectors, *, f: int, keep: int | None = None) -> Indices:
-    """Return the indices of the *keep* vectors with the lowest Krum scores, lowest first."""
-    neighbors = len(vectors) - f - 2
-    order = krum_order(squared_distances(vectors), neighbors)
-    return order[: neighbors if keep is None else keep]
-
-
 def _keep_fits(n: int, *, f: int, keep: int | None = None) -> Iterator[str]:
     if keep is not None and keep > n - f:
         yield too_few_vectors(
@@ -90,59 +112,10 @@ def _multi_krum_constant(n: int, *, f: int, keep: int | None = None) -> float | 
     return krum_constant(n, f=f) if keep is None or keep <= n - f - 2 else None
 
 
-@rule(
-    needs=KRUM,
-    flops=pair_flops,
-    constant=krum_constant,
-    selects=lambda vectors, *, f: select_by_krum_score(vectors, f=f, keep=1),
-)
-def krum(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
-    """Krum: select the vector with the smallest sum of squared distances to its neighbors.
-
-    Each vector is scored by its n - f - 2 nearest other vectors, so f colluding vectors cannot
-    support each other alone. Ties go to the vector that is nearer to all others, and then to the
-    first. ByzFL scores by n - f - 1 neighbors, so it can select another vector.
-
-    Parameters
-    ----------
-    vectors : array, shape (n, d)
-    chosen : array of int
-        The selected row.
-    f : int
-        Number of Byzantine vectors to tolerate. Requires n >= 2f + 3.
-
-    Returns
-    -------
-    array, shape (d,)
-        One of the vectors.
-
-    References
-    ----------
-    .. [1] Blanchard et al., "Machine Learning with Adversaries: Byzantine Tolerant Gradient
-       Descent", NeurIPS 2017.
-
-    Examples
-    --------
-    >>> krum(np.array([[1.0, 0.0], [1.1, 0.0], [0.8, 0.0], [1.4, 0.0], [9.0, -9.0]]), f=1)
-    array([1., 0.])
-    """
-    return np.array(vectors[chosen[0]])
-
-
-@rule(
-    needs=KRUM,
-    flops=pair_flops,
-    constant=_multi_krum_constant,
-    problems=_keep_fits,
-    selects=select_by_krum_score,
-)
+@rule(needs=KRUM, flops=pair_flops, constant=_multi_krum_constant, problems=_keep_fits)
 def multi_krum(
-    vectors: Vectors,
-    chosen: Indices,
-    *,
-    f: Annotated[int, Ge(0)],
-    keep: Annotated[int, Ge(1)] | None = None,
-) -> Vector:
+    vectors: Vectors, *, f: Annotated[int, Ge(0)], keep: Annotated[int, Ge(1)] | None = None
+) -> Outcome:
     """Multi-Krum: average the vectors with the lowest Krum scores.
 
     By default it averages n - f - 2 vectors, where other tools, such as ByzFL, average n - f. Set
@@ -151,8 +124,6 @@ def multi_krum(
     Parameters
     ----------
     vectors : array, shape (n, d)
-    chosen : array of int
-        The selected rows.
     f : int
         Number of Byzantine vectors to tolerate. Requires n >= 2f + 3.
     keep : int
@@ -173,4 +144,7 @@ def multi_krum(
     >>> multi_krum(np.array([[1.0], [2.0], [3.0], [4.0], [99.0]]), f=1)
     array([2.5])
     """
-    return average(vectors, chosen)
+    neighbors = len(vectors) - f - 2
+    order = krum_order(squared_distances(vectors), neighbors)
+    selected = order[: neighbors if keep is None else keep]
+    return Outcome(average(vectors, selected), selected)

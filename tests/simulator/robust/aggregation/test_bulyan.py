@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from simulator.robust.aggregation.brute import brute
-from simulator.robust.aggregation.bulyan import _select_vectors, bulyan
+from simulator.robust.aggregation.bulyan import bulyan
 from simulator.robust.aggregation.coordinatewise import median
 from simulator.robust.aggregation.geometric_median import geometric_median
 
@@ -55,7 +55,7 @@ def slow_bulyan(vectors, f, inner):
 def test_bulyan_matches_its_definition(over, f, more, seed):
     vectors = np.random.default_rng(seed).standard_normal((4 * f + 3 + more, 6))
     picked, result = slow_bulyan(vectors, f, INNER[over])
-    assert sorted(_select_vectors(vectors, f=f, over=over)) == sorted(picked)
+    assert sorted(bulyan.selects(vectors, f=f, over=over)) == sorted(picked)
     assert bulyan(vectors, f=f, over=over) == pytest.approx(result)
 
 
