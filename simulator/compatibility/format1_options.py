@@ -5,7 +5,7 @@ The value is the one that gives the old behavior, written as in a resolved scena
 ``{'ring': {'order': 'as_given'}}``). It is filled in wherever a stored scenario lacks the option.
 None means that leaving the option out gives the old behavior. New components need no entry.
 
-This table ends with 0.2.0. Later changes are in `format2_options` and `format3_options`.
+This table ends with 0.2.0. Later changes are in the tables of `added_options`.
 """
 
 from typing import Any

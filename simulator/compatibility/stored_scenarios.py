@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from simulator.compatibility.added_options import TABLES, fill_old_behavior
+from simulator.compatibility.added_options import fill_old_behavior
 from simulator.compatibility.format1_runs import from_format1
+from simulator.results.traces import FORMAT
 
 __all__ = ['current_scenario']
 
@@ -23,7 +24,7 @@ def current_scenario(
     to_run : bool
         Whether the scenario is about to be run, rather than compared with others.
     """
-    if manifest.get('format') not in (1, *TABLES):
+    if manifest.get('format') not in range(1, FORMAT):
         return scenario
     if manifest['format'] == 1:
         scenario = from_format1(scenario, manifest, to_run=to_run)

@@ -1,23 +1,31 @@
 """The frozen releases, unpacked once per session."""
 
+import sys
 import tarfile
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
+from simulator.compatibility.added_options import TABLES
+from simulator.results.traces import FORMAT
+
 FORMAT1_RELEASES = ('5acbe13', '871748b')
 FORMAT2_RELEASE = '342a059d'
-LAST_RELEASE = '077a498c'
-LATER_RELEASES = (FORMAT2_RELEASE, LAST_RELEASE)
+FORMAT3_RELEASE = '077a498c'
+FORMAT4_RELEASE = '56327405'
+LATER_RELEASES = (FORMAT2_RELEASE, FORMAT3_RELEASE, FORMAT4_RELEASE)
 RELEASES = (*FORMAT1_RELEASES, *LATER_RELEASES)
 ARCHIVES = Path(__file__).with_name('releases')
-TORCH_RUN = 'torch_buffers'
-"""The stored run that needs PyTorch to be repeated. Its plug-in is `inputs/module.py`."""
+TORCH_RUNS = ('torch_buffers', 'own_step', 'torch_optimizer')
+"""The stored runs that need PyTorch to be repeated."""
+TORCH_INPUTS = ('module', 'torch_optimizer')
 
 
 def input_plugins(release):
-    """Return the plug-ins of a release's stored runs, except the one that needs PyTorch."""
-    return [file for file in sorted((release / 'inputs').glob('*.py')) if file.stem != 'module']
+    """Return the plug-ins of a release's stored runs, except those that need PyTorch."""
+    files = sorted((release / 'inputs').glob('*.py'))
+    return [file for file in files if file.stem not in TORCH_INPUTS]
 
 
 def stored_studies(release):
@@ -51,3 +59,12 @@ def later_release(request, releases):
 def format1_release(request, releases):
     """The folder of one release that wrote run format 1."""
     return releases / request.param
+
+
+@pytest.fixture
+def next_format(monkeypatch):
+    """Write runs as the next release would, so that the runs of every release are migrated."""
+    import_module('simulator.recording.folder')  # a later import would keep the patched value
+    for name, module in list(sys.modules.items()):
+        if name.startswith(('simulator.', 'analysis.')) and vars(module).get('FORMAT') == FORMAT:
+            monkeypatch.setattr(module, 'FORMAT', max(TABLES) + 1)

@@ -1,21 +1,21 @@
-"""A line in `format3_options` keeps the old behavior wherever a stored run is used."""
+"""A line in `format4_options` keeps the old behavior wherever a stored run is used."""
 
 import json
 
 import pytest
-from simulator.traces import FORMAT
 
 import simulator
 from analysis.groups import group, split_superseded
 from analysis.load import at, load
 from simulator.compatibility.added_options import TABLES, fill_old_behavior
 from simulator.compatibility.effects import effective_settings, lookup
-from simulator.compatibility.format3_options import OLD_BEHAVIOR
+from simulator.compatibility.format4_options import OLD_BEHAVIOR
 from simulator.compatibility.stored_layout import category_of
 from simulator.compatibility.stored_scenarios import current_scenario
+from simulator.results.traces import FORMAT
 from simulator.scenario import load as load_scenario
 from simulator.scenario.load import load_text
-from tests.compatibility.conftest import FORMAT2_RELEASE, LAST_RELEASE
+from tests.compatibility.conftest import FORMAT2_RELEASE, FORMAT3_RELEASE
 from tests.compatibility.options import categories
 
 
@@ -34,6 +34,7 @@ def stored_without(run, line, folder):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures('next_format')
 @pytest.mark.parametrize(('old_value', 'variants'), [(0.0, 1), (0.25, 2)])
 def test_an_added_option_is_filled_in(later_release, tmp_path, monkeypatch, old_value, variants):
     """A neutral default leaves one variant, and a default that differs from the old value two."""
@@ -51,7 +52,7 @@ def test_an_added_option_is_filled_in(later_release, tmp_path, monkeypatch, old_
 
 def test_runs_of_this_version_are_not_migrated(releases, tmp_path, monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
-    fresh = rerun(releases / LAST_RELEASE / 'outputs' / 'all_reduce.yaml', tmp_path)
+    fresh = rerun(releases / FORMAT3_RELEASE / 'outputs' / 'all_reduce.yaml', tmp_path)
     assert at(fresh.scenario, 'cluster.link.upload') is None
     [spec] = load_scenario(fresh.folder / 'scenario.yaml')
     assert 'upload' not in spec.resolved['cluster']['link']
@@ -94,7 +95,11 @@ def test_the_table_also_applies_to_format_1(monkeypatch, to_run):
 
 
 def test_every_earlier_format_has_a_table():
-    assert list(TABLES) == list(range(2, FORMAT))
+    in_use = [run_format for run_format, table in TABLES.items() if table]
+    assert in_use == list(range(2, FORMAT)), (
+        'An added option changes the stored scenario. Set FORMAT in simulator/results/traces.py '
+        f'to {in_use[-1] + 1}, and describe that format in docs/reference/run-folder.md.'
+    )
 
 
 @pytest.mark.parametrize(('run_format', 'expected'), [(1, 'older'), (2, 'older'), (3, 'old')])
@@ -122,20 +127,20 @@ def test_a_default_that_changed_twice_has_the_value_of_its_release(
 )
 def test_a_run_of_0_3_0_gets_an_added_option(releases, monkeypatch, study, key, path):
     monkeypatch.setitem(OLD_BEHAVIOR, key, 'old')
-    [run] = load(releases / LAST_RELEASE / 'runs' / study).runs
+    [run] = load(releases / FORMAT3_RELEASE / 'runs' / study).runs
     assert at(run.scenario, path) == 'old'
 
 
 def test_the_override_of_a_host_gets_an_added_option(releases, monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'cluster.overrides.devices.transport.tcp.added', 'old')
-    [run] = load(releases / LAST_RELEASE / 'runs' / 'tcp').runs
+    [run] = load(releases / FORMAT3_RELEASE / 'runs' / 'tcp').runs
     [host] = run.scenario['cluster']['overrides']['devices'].values()
     assert host['transport']['tcp'] == {'congestion': 'bbr', 'added': 'old'}
 
 
 def test_a_timing_only_run_gets_no_option_of_learning(releases, monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'learning.added', 'old')
-    [run] = load(releases / LAST_RELEASE / 'runs' / 'experts').runs
+    [run] = load(releases / FORMAT3_RELEASE / 'runs' / 'experts').runs
     assert list(run.scenario['learning']) == ['simulate_as']
 
 

@@ -1,7 +1,7 @@
 """Every Python name of a release still imports, and accepts the same calls.
 
-For the releases before 0.2.0, only the calls of public names are checked. The names that 0.3.0
-added outside `PUBLIC` are internal, and are not checked.
+For the releases before 0.2.0, only the calls of public names are checked. The names that later
+releases added outside `PUBLIC` are internal, and are not checked.
 """
 
 import inspect
@@ -12,7 +12,12 @@ from pathlib import Path
 
 from simulator import aliases
 from simulator.compatibility.moved_names import MOVED
-from tests.compatibility.conftest import FORMAT1_RELEASES, FORMAT2_RELEASE, LAST_RELEASE, RELEASES
+from tests.compatibility.conftest import (
+    FORMAT1_RELEASES,
+    FORMAT2_RELEASE,
+    FORMAT3_RELEASE,
+    RELEASES,
+)
 
 REMOVED = tomllib.loads(Path(__file__).with_name('removed.toml').read_text('utf-8'))
 PUBLIC = {'bosphorus', 'bosphorus.plugin', 'simulator', 'simulator.plugin'}
@@ -30,7 +35,7 @@ ADVICE = 'Add what moved or was renamed to simulator/compatibility/moved_names.j
 def modules_of(release):
     """Return the names of a release that must keep working, by module."""
     modules = json.loads((release / 'api.json').read_text('utf-8'))['python']
-    if release.name == LAST_RELEASE:
+    if release.name in RELEASES[RELEASES.index(FORMAT3_RELEASE) :]:
         earlier = modules_of(release.with_name(FORMAT2_RELEASE))
         for module in modules.keys() - PUBLIC:
             promised = earlier.get(module, {}).get('names', ())
@@ -162,7 +167,7 @@ def test_functions_and_classes_accept_the_same_calls(release):
 
 
 def test_only_the_promised_names_of_0_3_0_are_checked(releases):
-    modules = modules_of(releases / LAST_RELEASE)
+    modules = modules_of(releases / FORMAT3_RELEASE)
     assert 'run' in modules['bosphorus']['names']
     assert 'federated' in modules['bosphorus.plugin']['names']
     assert 'compare' in modules['analysis.compare']['names']  # exported by 0.2.0

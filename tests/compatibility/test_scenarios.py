@@ -13,7 +13,12 @@ from simulator.registry import ATTACKS, RULES
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
 from simulator.shipped import home, locate_scenario
-from tests.compatibility.conftest import FORMAT1_RELEASES, LAST_RELEASE, TORCH_RUN, input_plugins
+from tests.compatibility.conftest import (
+    FORMAT1_RELEASES,
+    FORMAT3_RELEASE,
+    TORCH_RUNS,
+    input_plugins,
+)
 
 BASE = {
     'name': 'old',
@@ -89,7 +94,7 @@ def variant_names(file):
 
 @pytest.mark.slow
 def test_variants_of_shipped_scenarios_can_be_dropped_by_their_released_names(releases):
-    folder = releases / LAST_RELEASE / 'scenarios'
+    folder = releases / FORMAT3_RELEASE / 'scenarios'
     for file in folder.rglob('*.yaml'):
         current = locate_scenario(file.relative_to(folder).with_suffix(''))
         names = variant_names(current)
@@ -114,7 +119,7 @@ def test_overrides_accept_the_released_name_of_a_variant(sets):
 
 
 def test_copy_of_a_released_scenario_keeps_its_variant_names(releases):
-    file = releases / LAST_RELEASE / 'scenarios/models/overfitting.yaml'
+    file = releases / FORMAT3_RELEASE / 'scenarios/models/overfitting.yaml'
     specs = load(file, sets=['variants.no cure.stop.rounds=7'], seed=1, checks=no_checks)
     assert (specs[0].variant, specs[0].scenario.stop.rounds, len(specs)) == ('no cure', 7, 6)
 
@@ -123,7 +128,7 @@ def test_copy_of_a_released_scenario_keeps_its_variant_names(releases):
 def test_inputs_of_the_stored_runs_pass_all_checks(release):
     with use_plugins(input_plugins(release)):
         for file in sorted((release / 'inputs').glob('*.yaml')):
-            if file.stem not in ('profile', TORCH_RUN):  # `profile.yaml` is a device profile
+            if file.stem not in ('profile', *TORCH_RUNS):  # `profile.yaml` is a device profile
                 assert load(file, runs=release / 'runs'), file
 
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+import runpy
 import shutil
 from hashlib import sha256
 
@@ -17,7 +18,7 @@ from analysis.load import load, read_run
 from analysis.metrics import bus_bandwidth, curve
 from analysis.report import write
 from simulator.cli import main
-from simulator.compatibility import format3_options
+from simulator.compatibility import format4_options
 from simulator.compatibility.effects import effective_settings
 from simulator.diagnostics.errors import RunFolderError, ScenarioError
 from simulator.host.processor import describe_processor
@@ -29,44 +30,15 @@ from simulator.scenario import load as load_scenario
 from simulator.scenario.build.model_files import find_model_file
 from tests.compatibility.conftest import (
     FORMAT1_RELEASES,
-    LAST_RELEASE,
+    FORMAT3_RELEASE,
+    FORMAT4_RELEASE,
     RELEASES,
-    TORCH_RUN,
+    TORCH_RUNS,
     input_plugins,
     stored_studies,
 )
+from tests.compatibility.corrections import ADVICE, has_new_default, is_corrected
 
-PLAN_DEFAULTS = {'cluster.device.nvls_tree', 'parallelism.ddp_buckets'}
-CHANGED_RESULTS: dict[str, set[str]] = {
-    name: {f'training.{name}.sparse_average'} for name in ('demo', 'sparse_loco')
-} | {
-    'gauntlet': {'training.gauntlet.sparse_average', 'training.gauntlet.normalize'},
-    'checkpoint': {*PLAN_DEFAULTS, 'cluster.device.stack'},
-    'calibrated': PLAN_DEFAULTS,
-    'experts': {*PLAN_DEFAULTS, 'parallelism.low_precision_memory'},
-    'decoupled_diloco': {'cluster.sharing_spread'},
-    'fedbuff': {'cluster.sharing_spread'},
-    'parameter_server': {'cluster.sharing_spread'},
-    'parallelism': {*PLAN_DEFAULTS, 'cluster.device.stack', 'cluster.transport'},
-    'fedavg': {'cluster.link.latency', 'cluster.transport'},  # on `phones`
-    'hierarchical': {'adversary.workers.attack.model_replacement.features'},
-}
-"""By stored run, the keys whose new default changes its result."""
-FLOAT32_STEP = {
-    *('step_seconds', 'predicted.step_seconds', 'simulated_seconds', 'tokens_per_second', 'mfu'),
-    'parallelism.step.compute',
-}
-CORRECTED_RESULTS: dict[str, set[str]] = {
-    'calibrated': FLOAT32_STEP,
-    'checkpoint': FLOAT32_STEP - {'simulated_seconds'},
-    'parallelism': FLOAT32_STEP | {'parallelism.step.bubble', 'parallelism.step.data'},
-    'fedavg': {'bytes'},
-    'fedbuff': {'bytes_up', 'bytes_down'},
-    'hierarchical': {'train_loss', 'aggregate_distance', 'aggregate_angle', 'variance_to_norm'},
-    'lasa': {'train_loss'},
-    'worst_case_search': {'train_loss'},
-}
-"""By stored run of 0.2.0 or later, the keys of its summary that were wrong."""
 ROUNDING_ERRORS = {'plugin_properties': {'aggregate_distance', 'aggregate_angle'}}
 """By stored run, the keys that are 0 in exact arithmetic, because its rule gives the honest mean.
 
@@ -215,20 +187,23 @@ def test_a_scenario_run_by_both_releases_counts_once(releases):
 @pytest.mark.slow
 def test_a_scenario_file_resolves_to_the_variants_that_it_stored(release):
     for folder in stored_studies(release):
-        if folder.name == TORCH_RUN:
+        if folder.name in TORCH_RUNS:
             continue
-        stored = [settings_of(run.scenario) for run in load(folder).runs]
+        runs = load(folder).runs
         with use_plugins(input_plugins(release)):
             specs = load_scenario(release / 'inputs' / f'{folder.name}.yaml', runs=folder.parent)
         for spec in specs:
-            fresh = settings_of(spec.resolved)
-            changed = CHANGED_RESULTS.get(folder.name, set())
-            closest = min((differences([fresh, old]).keys() - changed for old in stored), key=len)
+            closest = min((unlisted_differences(spec, run) for run in runs), key=len)
             assert spec.search or not closest, (
                 f'{folder.name}: a rerun would count as another variant because of {closest}. If '
-                'the result is the same, add a rule to simulator/compatibility/effects.py; '
-                'otherwise list the key in CHANGED_RESULTS and in docs/upgrading.md'
+                'the result is the same, add a rule to simulator/compatibility/effects.py. '
+                f'{ADVICE}'
             )
+
+
+def unlisted_differences(spec, run):
+    keys = differences([settings_of(spec.resolved), settings_of(run.scenario)])
+    return [key for key in keys if not has_new_default(run, key)]
 
 
 def assert_rerun_matches(run, out):
@@ -249,8 +224,9 @@ def test_a_resolved_scenario_reruns_with_the_same_result(release, tmp_path):
     for name in ('all_reduce', 'gossip', 'parameter_server', 'stands_for'):
         run = first_run(release, name)
         again = assert_rerun_matches(run, tmp_path)
-        for key in ('test_accuracy', 'train_loss', 'simulated_seconds', 'bytes'):
-            assert again.summary[key] == pytest.approx(run.summary[key], rel=1e-4), (name, key)
+        assert_same_results(
+            run, again, ('test_accuracy', 'train_loss', 'simulated_seconds', 'bytes')
+        )
 
 
 @pytest.mark.slow
@@ -263,35 +239,49 @@ def processor_of(run):
     return describe_processor(run.manifest['platform'])
 
 
-def assert_same_results(run, again):
-    results = flatten(again.summary)
-    for key, value in flatten(run.summary).items():
-        is_result = isinstance(value, int | float) and key not in NOT_RESULTS
+def assert_same_results(run, again, keys=None):
+    """Assert that the numbers of the summary, or those under *keys*, are equal or corrected."""
+    stored, results = flatten(run.summary), flatten(again.summary)
+    changed = {}
+    for key in keys or stored.keys() - NOT_RESULTS:
+        if not isinstance(stored[key], int | float) or is_corrected(run, key):
+            continue
         if key in ROUNDING_ERRORS.get(run.name, ()) and processor_of(run) != processor_of(again):
             assert 0 <= results[key] < np.finfo(np.float32).eps, key
-        elif is_result and key not in CORRECTED_RESULTS.get(run.name, ()):
-            assert results[key] == pytest.approx(value, rel=1e-4, nan_ok=True), (
-                f'{run.name}: {key} changed. If it was wrong, list it in CORRECTED_RESULTS '
-                'and in docs/upgrading.md'
-            )
+        elif results[key] != pytest.approx(stored[key], rel=1e-4, nan_ok=True):
+            changed[key] = stored[key], results[key]
+    assert not changed, f'{run.name}/{run.variant} changed: {changed}. {ADVICE}'
 
 
 @pytest.mark.filterwarnings('ignore:Some rounds received too few updates')
 def test_every_finished_run_reruns_with_the_same_results(later_release, tmp_path):
     for run in load([later_release / 'runs', later_release / 'outputs' / 'runs' / 'lasa']).runs:
-        if run.name not in (TORCH_RUN, 'interrupted'):
+        if run.name not in (*TORCH_RUNS, 'interrupted'):
             assert_same_results(run, assert_rerun_matches(run, tmp_path / run.id))
 
 
 @pytest.mark.torch
-def test_the_run_of_a_pytorch_module_reruns_with_the_same_results(releases, tmp_path):
+@pytest.mark.parametrize(
+    ('commit', 'name'), [(FORMAT3_RELEASE, 'torch_buffers'), (FORMAT4_RELEASE, 'own_step')]
+)
+def test_the_run_of_a_pytorch_module_reruns_with_the_same_results(releases, tmp_path, commit, name):
     pytest.importorskip('torch')
-    [run] = load(releases / LAST_RELEASE / 'runs' / TORCH_RUN).runs
+    [run] = load(releases / commit / 'runs' / name).runs
     assert_same_results(run, assert_rerun_matches(run, tmp_path))
 
 
+@pytest.mark.torch
+def test_the_script_with_pytorch_optimizers_gives_its_stored_results(releases, tmp_path):
+    pytest.importorskip('torch')
+    release = releases / FORMAT4_RELEASE
+    [run] = load(release / 'runs' / 'torch_optimizer').runs
+    script = runpy.run_path(str(release / 'inputs' / 'torch_optimizer.py'))
+    [again] = simulator.run(script['SCENARIO'], out=tmp_path, progress=False).runs
+    assert_same_results(run, again)
+
+
 def test_stored_warnings_load_under_both_names(releases):
-    [run] = load(releases / LAST_RELEASE / 'runs' / 'plugin_properties').runs
+    [run] = load(releases / FORMAT3_RELEASE / 'runs' / 'plugin_properties').runs
     summary = run.summary
     assert 'The server step is shortened.' in summary['warnings']
     assert summary['warnings'] == summary['doubts']
@@ -299,15 +289,15 @@ def test_stored_warnings_load_under_both_names(releases):
 
 
 def test_a_run_that_was_written_as_ddp_reruns_as_all_reduce(releases, tmp_path):
-    run = first_run(releases / LAST_RELEASE, 'ddp')
-    plain = first_run(releases / LAST_RELEASE, 'all_reduce')
+    run = first_run(releases / FORMAT3_RELEASE, 'ddp')
+    plain = first_run(releases / FORMAT3_RELEASE, 'all_reduce')
     again = assert_rerun_matches(run, tmp_path)
     assert again.scenario['training'] == plain.scenario['training']
     assert_same_results(run, again)
 
 
 def test_a_rerun_of_0_3_0_does_not_warn_about_the_stored_name_of_message_loss(releases):
-    [run] = load(releases / LAST_RELEASE / 'runs' / 'tcp').runs
+    [run] = load(releases / FORMAT3_RELEASE / 'runs' / 'tcp').runs
     [spec] = load_scenario(run.folder / 'scenario.yaml')
     assert run.scenario['cluster']['link']['loss'] == 0.01
     assert 'message_loss' not in ' '.join(spec.warnings)
@@ -316,7 +306,7 @@ def test_a_rerun_of_0_3_0_does_not_warn_about_the_stored_name_of_message_loss(re
 @pytest.mark.parametrize(('name', 'rounds'), [('interrupted', 12), ('extended', 8)])
 def test_a_run_beside_snapshots_of_0_3_0_starts_again(releases, tmp_path, name, rounds):
     """A snapshot belongs to the code that wrote it, so it is neither used nor modified."""
-    stored = shutil.copytree(releases / LAST_RELEASE / 'runs' / name, tmp_path / name)
+    stored = shutil.copytree(releases / FORMAT3_RELEASE / 'runs' / name, tmp_path / name)
     before = {run.folder: digests(run.folder) for run in load(stored).runs}
     file = min(before) / 'scenario.yaml'
     sets = [f'stop.rounds={rounds}']
@@ -326,17 +316,21 @@ def test_a_run_beside_snapshots_of_0_3_0_starts_again(releases, tmp_path, name, 
     assert {folder: digests(folder) for folder in before} == before
 
 
-def test_the_interrupted_run_opens_and_its_rerun_has_the_same_curve(releases, tmp_path):
-    [run] = load(releases / LAST_RELEASE / 'runs' / 'interrupted').runs
+@pytest.mark.parametrize('commit', [FORMAT3_RELEASE, FORMAT4_RELEASE])
+def test_the_interrupted_run_opens_and_its_rerun_has_the_same_curve(releases, tmp_path, commit):
+    [run] = load(releases / commit / 'runs' / 'interrupted').runs
     assert run.manifest['status'] == 'interrupted'
     stored = curve(run)['test_loss']
     assert len(stored) >= 5
     again = rerun(run, tmp_path)
-    np.testing.assert_allclose(curve(again)['test_loss'][: len(stored)], stored, rtol=1e-4)
+    repeated = curve(again)['test_loss'][: len(stored)]
+    assert is_corrected(run, 'test_loss') or np.allclose(repeated, stored, rtol=1e-4, atol=0), (
+        ADVICE
+    )
 
 
 def test_the_shard_plan_of_0_3_0_finds_a_missing_run(releases, tmp_path):
-    stored = shutil.copytree(releases / LAST_RELEASE / 'runs' / 'sharded', tmp_path / 'sharded')
+    stored = shutil.copytree(releases / FORMAT3_RELEASE / 'runs' / 'sharded', tmp_path / 'sharded')
     assert sorted(len(variant.runs) for variant in compare([stored]).groups) == [2, 2]
     assert not missing_runs([stored])
     shutil.rmtree(stored / 'sync' / 'b5f0762a04ce')
@@ -346,7 +340,7 @@ def test_the_shard_plan_of_0_3_0_finds_a_missing_run(releases, tmp_path):
 
 
 def test_new_shards_replace_the_shards_of_0_3_0(releases, tmp_path):
-    release = releases / LAST_RELEASE
+    release = releases / FORMAT3_RELEASE
     stored = shutil.copytree(release / 'runs' / 'sharded', tmp_path / 'sharded')
     for shard in ('1/2', '2/2'):
         result = cli('run', release / 'inputs/sharded.yaml', '--shard', shard, '--out', tmp_path)
@@ -356,8 +350,9 @@ def test_new_shards_replace_the_shards_of_0_3_0(releases, tmp_path):
     assert sum(run.manifest['format'] == FORMAT for run in kept) == 4
 
 
+@pytest.mark.usefixtures('next_format')
 def test_a_rerun_keeps_the_old_behavior_of_a_changed_default(release, tmp_path, monkeypatch):
-    monkeypatch.setitem(format3_options.OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
+    monkeypatch.setitem(format4_options.OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
     run = first_run(release, 'all_reduce')
     [spec] = load_scenario(run.folder / 'scenario.yaml')
     assert spec.resolved['cluster']['link']['upload'] == '1 Gb/s'
@@ -381,8 +376,8 @@ def test_varied_keys_keep_their_spelling_and_match_new_runs(release, tmp_path):
 
 @pytest.mark.slow
 def test_the_csv_files_of_a_sweep_keep_their_columns(release, tmp_path):
-    pattern = 'privacy.yaml' if release.name == LAST_RELEASE else '*search.yaml'
-    [file] = (release / 'inputs').glob(pattern)
+    patterns = {FORMAT3_RELEASE: 'privacy.yaml', FORMAT4_RELEASE: 'new_metrics.yaml'}
+    [file] = (release / 'inputs').glob(patterns.get(release.name, '*search.yaml'))
     simulator.run(file, out=tmp_path, progress=False)
     tables = sorted((release / 'runs' / file.stem).glob('*.csv'))
     assert tables
