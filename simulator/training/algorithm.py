@@ -381,8 +381,9 @@ def algorithm(
     ... def local_sgd(node, *, steps: int = 10):
     ...     '''Average the models after some local steps (Stich 2019).'''
     ...     for _ in node.rounds():
-    ...         change = (yield node.train(node.model, steps)) - node.model
-    ...         node.apply((yield node.all_reduce(change)))
+    ...         trained = yield node.train(node.model, steps)
+    ...         mean_change = yield node.all_reduce(trained - node.model)
+    ...         node.apply(mean_change)
     >>> options = local_sgd.__signature__.parameters
     >>> 'algorithm' in options, 'shards' in options
     (True, False)

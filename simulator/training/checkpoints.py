@@ -93,7 +93,8 @@ class Checkpoints:
         saved = self._cluster.clock.timeout(self._settings.save)
         saved.callbacks.append(partial(_end_save, saving))
         began = self._cluster.clock.now
-        if (yield saving):
+        is_saved = yield saving
+        if is_saved:
             self._saved, self._saved_seconds = self._state(), self._seconds['kept']
             self._count += 1
             self._futile_failures = 0

@@ -66,8 +66,9 @@ def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
        2023, arXiv:2311.08105.
     """
     for _ in node.rounds():
-        change = (yield node.train(node.model, inner_steps)) - node.model
-        node.apply((yield node.all_reduce(change)))
+        trained = yield node.train(node.model, inner_steps)
+        mean_change = yield node.all_reduce(trained - node.model)
+        node.apply(mean_change)
 
 
 @algorithm(
@@ -105,8 +106,9 @@ def sparse_loco(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
        arXiv:2508.15706.
     """
     for _ in node.rounds():
-        change = (yield node.train(node.model, inner_steps)) - node.model
-        node.apply((yield node.all_reduce(change)))
+        trained = yield node.train(node.model, inner_steps)
+        mean_change = yield node.all_reduce(trained - node.model)
+        node.apply(mean_change)
 
 
 def validate_fragments(*, inner_steps: int, fragments: int, **options: Any) -> None:
@@ -203,7 +205,8 @@ def streaming_diloco(
             exchange = node.start(node.all_reduce(own[part] - node.model[part]))
             if delay:
                 own = yield node.train(own, delay, round_steps=inner_steps)
-            node.apply((yield exchange))
+            mean_change = yield exchange
+            node.apply(mean_change)
             own = own.put(part, own[part] * alpha + node.model[part] * (1 - alpha))
         node.memory['own'] = own
 
@@ -265,7 +268,8 @@ def noloco(
     for _ in node.rounds():
         groups = node.common('groups', partial(random_groups, node.workers, group))
         partners = [worker for worker in groups[node.id] if worker != node.id]
-        change = (yield node.train(node.model, inner_steps)) - node.model
+        trained = yield node.train(node.model, inner_steps)
+        change = trained - node.model
         node.send(partners, 'meeting', change=change, model=node.model)
         messages = yield node.collect('meeting', senders=partners)
         mean_change = yield node.aggregate(messages, 'change', own=change)
@@ -304,7 +308,8 @@ def learner(
     synced = node.initial  # the latest version of each fragment received from the server
     if node.life:  # the model was lost in a crash
         node.send(server, 'join')
-        synced = (yield node.receive('model')).model
+        reply = yield node.receive('model')
+        synced = reply.model
     model = synced
     parts = node.parts(fragments)
     interval = inner_steps // fragments
@@ -356,14 +361,16 @@ def learner(
 def welcome(node: Node) -> Steps:
     """Send the current model to learners that rejoin after a crash."""
     while node.running:
-        node.reply((yield node.receive('join')), model=node.model)
+        request = yield node.receive('join')
+        node.reply(request, model=node.model)
 
 
 def collect_fragment(node: Node, kind: str, quorum: int, margin: float) -> Steps:
     """Return the updates of a quorum, and of the learners that submit within the grace window."""
     changes: list[Message] = []
     while len({message.source for message in changes}) < quorum:
-        changes.append((yield node.receive(kind)))
+        change = yield node.receive(kind)
+        changes.append(change)
     transit = node.now - changes[-1].sent  # the reply takes about as long
     slack = min(message.due for message in changes) - node.now - transit
     deadline = node.now + margin * max(0.0, slack)
@@ -513,5 +520,7 @@ def demo(node: Node) -> Steps:
        arXiv:2411.19870.
     """
     for _ in node.rounds():
-        mean = yield node.all_reduce((yield node.gradient(node.model)))
-        node.apply((yield node.compute(np.sign, mean)))
+        gradient = yield node.gradient(node.model)
+        mean = yield node.all_reduce(gradient)
+        signs = yield node.compute(np.sign, mean)
+        node.apply(signs)

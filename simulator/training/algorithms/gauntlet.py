@@ -71,7 +71,8 @@ def contributor(node: Node, *, inner_steps: InnerSteps = 30) -> Steps:
         node.send(node.servers, 'join')  # recovered from a crash
     while node.running:
         task = yield node.receive('model')
-        node.reply(task, change=(yield node.train(task.model, inner_steps)) - task.model)
+        trained = yield node.train(task.model, inner_steps)
+        node.reply(task, change=trained - task.model)
 
 
 class Downloads:
@@ -120,12 +121,14 @@ def collect_updates(node: Node, downloads: Downloads, timeout: float | None) -> 
             for peer in node.workers
         ]
         for answer in asked:
-            if (change := (yield answer)) is not None:
+            change = yield answer
+            if change is not None:
                 changes.append(change)
                 downloads.confirm(change.source)
         if changes or node.now > start:
             return changes
-        downloads.forget((yield node.receive('join')).source)
+        request = yield node.receive('join')
+        downloads.forget(request.source)
 
 
 def evaluate(
@@ -330,5 +333,6 @@ def gauntlet(
                 kind='empty_rounds',
             )
         elif best:
-            node.apply((yield node.aggregate(normalized(node, best))))
+            update = yield node.aggregate(normalized(node, best))
+            node.apply(update)
             downloads.publish(best)

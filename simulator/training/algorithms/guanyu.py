@@ -111,14 +111,16 @@ def worker(node: Node, *, byzantine: PerRole | None = None, quorum: PerRole | No
     while node.running:
         models = yield node.collect('model', servers, later=True)
         model = yield node.aggregate(models, rule='median')
-        node.send(node.servers, gradient=(yield node.contribution(model)))
+        gradient = yield node.contribution(model)
+        node.send(node.servers, gradient=gradient)
         node.round += 1
 
 
 def welcome(node: Node) -> Steps:
     """Send the current model to workers that rejoin, since servers may be waiting for them."""
     while node.running:
-        node.send((yield node.receive('join')).source, model=node.model)
+        request = yield node.receive('join')
+        node.send(request.source, model=node.model)
 
 
 @algorithm(
@@ -218,7 +220,8 @@ def guanyu(
         ahead = node.collect('exchange', servers, later=True, since=number + 1)
         messages = yield node.first(node.collect('gradient', workers), ahead)
         if messages.kind == 'gradient':
-            node.apply((yield node.aggregate(messages)))
+            gradient = yield node.aggregate(messages)
+            node.apply(gradient)
             if number % gather_every:
                 continue
             node.send(node.others, 'exchange', model=node.model)

@@ -179,7 +179,8 @@ def federated(
     ...     for _ in node.rounds():
     ...         updates = yield server.collect(model=node.model)
     ...         if updates:
-    ...             node.apply((yield server.average(updates)))
+    ...             change = yield server.average(updates)
+    ...             node.apply(change)
     """
     if isinstance(sends, str):
         raise TypeError(f'sends: Expected a tuple of names, found a string. Use `({sends!r},)`.')

@@ -134,7 +134,8 @@ def scaffold(node: Node, options: ScaffoldOptions) -> Steps:
         )
         if not updates:
             continue
-        node.apply((yield server.average(updates)))
+        mean_change = yield server.average(updates)
+        node.apply(mean_change)
         weights = server.weights(updates) if options.weighting == 'samples' else None
         fraction = (
             sum(weights) / server.pool.sizes.sum() if weights else len(updates) / len(node.workers)
@@ -200,7 +201,8 @@ def fednova(node: Node, options: SgdOptions) -> Steps:
     server = Server(node, options)
     warn_of_cohort_bias(node, options)
     for _ in node.rounds():
-        if updates := (yield server.collect(model=node.model)):
+        updates = yield server.collect(model=node.model)
+        if updates:
             steps = np.average(
                 [update.steps for update in updates], weights=server.weights(updates)
             )

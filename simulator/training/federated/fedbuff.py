@@ -107,4 +107,5 @@ def fedbuff(node: Node, options: FedBuffOptions) -> Steps:
             change = update.change / (1 + staleness) ** options.staleness_exponent
             scaled.append(update.replace(change=change))
         pool.record('used', [update.source for update in buffer])
-        node.apply((yield node.aggregate(scaled, 'change')))
+        mean_change = yield node.aggregate(scaled, 'change')
+        node.apply(mean_change)

@@ -82,7 +82,8 @@ class EdgeServer(Server):
             if not self._has_enough_clients():
                 self._fail_round()
                 return total, done > 0
-            if updates := (yield self.collect(model=node.model)):
+            updates = yield self.collect(model=node.model)
+            if updates:
                 average = yield self.average(updates)
                 total = ((total or model * 0.0) + average).with_statistics(average)
                 node.model = model + total
@@ -119,7 +120,8 @@ def _collect_from_edges(node: Node, edges: Sequence[int]) -> Steps:
     While no edge server has available clients, the cloud waits, as the server of FedAvg does.
     """
     while True:
-        pending = set((yield node.wait_online(edges)))
+        online = yield node.wait_online(edges)
+        pending = set(online)
         node.arrived('ready')  # outdated by the new tasks
         node.assign(sorted(pending), 'task', model=node.model)
         results = []
@@ -184,4 +186,5 @@ def hierarchical_fedavg(node: Node, options: HierarchicalOptions) -> Steps:
         updates.sort(key=attrgetter('source'))
         absent_clients.check_round([update.source for update in updates])
         weights = [weight_of[update.source] for update in updates] if supports_weights else None
-        node.apply((yield node.aggregate(updates, 'change', rule=rule, weights=weights)))
+        change = yield node.aggregate(updates, 'change', rule=rule, weights=weights)
+        node.apply(change)

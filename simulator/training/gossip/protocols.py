@@ -83,7 +83,8 @@ def dpsgd(
         start = node.model
         if early:
             node.send(node.neighbors, model=start)
-        change = (yield node.train(start)) - start
+        trained = yield node.train(start)
+        change = trained - start
         if not early:
             node.apply(change)
             node.send(node.neighbors, model=node.model)
@@ -136,7 +137,8 @@ def choco(
     """
     step = consensus_step or node.kept_fraction
     for _ in node.rounds():
-        node.apply((yield node.train(node.model)) - node.model)
+        trained = yield node.train(node.model)
+        node.apply(trained - node.model)
         node.send(node.neighbors, model=node.model)
         models = yield node.collect('model', senders=node.in_neighbors)
         node.model = yield node.mix(models, step=step)
@@ -206,7 +208,8 @@ def epidemic(
     draw = partial(sample_receivers, node, receiver_count(len(node.workers), receivers=receivers))
     for _ in node.rounds():
         targets, sources = node.common('receivers', draw)
-        node.apply((yield node.train(node.model)) - node.model)
+        trained = yield node.train(node.model)
+        node.apply(trained - node.model)
         node.send(targets[node.id], model=node.model)
         models = yield node.collect('model', senders=sources[node.id])
         share = 1 / (1 + len(models))
@@ -268,7 +271,8 @@ def push_sum(
     sent: Any = None  # the result of the last `send` of shares
     for _ in node.rounds():
         start = node.model
-        node.apply((yield node.train(start)) - start)
+        trained = yield node.train(start)
+        node.apply(trained - start)
         total = total + (node.model - start)
         in_transit = staleness > 1 and sent is not None and not sent.done
         if in_transit:  # splitting again would shrink w geometrically
@@ -280,7 +284,8 @@ def push_sum(
             total, weight = total / (1 + len(reached)), weight / (1 + len(reached))
             sent = node.send(reached, share=total, weight=weight, lost=lost.append)
             node.send(others, share=total * 0.0, weight=0.0)
-        shares = [message for message in (yield inbox.take()) if message.share is not None]
+        messages = yield inbox.take()
+        shares = [message for message in messages if message.share is not None]
         is_alone = bool(node.gone) and not any(message.weight for message in shares)
         min_weight = MIN_WEIGHT_ALONE if is_alone else MIN_WEIGHT
         shares += lost
@@ -307,7 +312,8 @@ def active(node: Node) -> Steps:
     backlog = Backlog()
     while node.running:
         start = node.model
-        node.apply((yield node.train(start)) - start)
+        trained = yield node.train(start)
+        node.apply(trained - start)
         node.updated()
         backlog.updates += 1
         if not backlog.is_averaging:
@@ -463,7 +469,8 @@ def merge_and_train(node: Node, *, merge: Merge) -> Steps:
     warn_if_lagging(node.kept_fraction)
     memory = node.memory
     while node.running:
-        messages = [(yield node.receive('model')), *node.arrived('model')]
+        first = yield node.receive('model')
+        messages = [first, *node.arrived('model')]
         model, age = node.model, memory.get('age', 0)
         for message in messages:
             total = age + message.age
@@ -471,11 +478,10 @@ def merge_and_train(node: Node, *, merge: Merge) -> Steps:
                 model, age = message.model, message.age
                 continue
             weight = message.age / total if total and merge == 'age' else 0.5
-            model, age = (
-                (yield node.mix([message], own=model, weights=[weight], step=1.0)),
-                max(age, message.age),
-            )
-        steps, trained = node.steps, (yield node.train(model))
+            model = yield node.mix([message], own=model, weights=[weight], step=1.0)
+            age = max(age, message.age)
+        steps = node.steps
+        trained = yield node.train(model)
         node.model = model  # until now, replies carried the previous trained model and its age
         node.apply(trained - model)
         memory['age'] = age + steps

@@ -66,7 +66,8 @@ def gradient_tracking(
     inherited = zero  # the part of the correction from earlier overlays
     for number in node.rounds():
         start = node.model
-        change = (yield node.train(start, drift=correction)) - start
+        trained = yield node.train(start, drift=correction)
+        change = trained - start
         node.apply(change)
         scheduled_steps = float(node.lr_factors(node.steps).sum())
         mean_step = change.with_statistics(None) / scheduled_steps if scheduled_steps else zero
@@ -75,8 +76,9 @@ def gradient_tracking(
         node.send(node.neighbors, model=node.model, tracker=total)
         messages = yield node.collect('model', senders=node.in_neighbors)
         node.model = yield node.mix(messages, 'model')
+        mixed_total = yield node.mix(messages, 'tracker', own=total)
         # These differences sum to zero over the peers that are present, whatever their totals are.
-        correction = inherited + ((yield node.mix(messages, 'tracker', own=total)) - total)
+        correction = inherited + (mixed_total - total)
 
         if period and number % period == 0:
             inherited = correction

@@ -216,7 +216,8 @@ def _check_cluster(scenario: Scenario) -> Generator[Violation, None, RunSetup | 
     stragglers = ('cluster', 'stragglers', cluster.stragglers.name)
     seeds = Seeds(scenario.seed)
     yield from _try_build(stragglers, lambda: build_straggler(cluster, hardware.graph, seeds))
-    if (yield from _try_build(('cluster', 'link', 'jitter'), lambda: setup.link_settings)) is None:
+    links = yield from _try_build(('cluster', 'link', 'jitter'), lambda: setup.link_settings)
+    if links is None:
         return None
     if scenario.parallelism is not None:
         problems = [
