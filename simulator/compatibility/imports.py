@@ -118,14 +118,14 @@ def _add_old_names(module: ModuleType) -> None:
         vars(module).setdefault('__path__', [])  # a former package that is now one file
     if name in _CALLABLE_MODULES:
         module.__class__ = _CallableModule
+    if name in _FORWARDING or name in _PACKAGES:
+        vars(module)['__getattr__'] = _forwarder(name, vars(module).get('__getattr__'))
     for target, renamed in _entries(RENAMED_ARGUMENTS, name).items():
         _accept_old_arguments(module, target, renamed)
     for target, renamed in _entries(RENAMED_MEMBERS, name).items():
         for old, new in renamed.items():
             member = _RenamedMember if new.isidentifier() else _DerivedMember
             setattr(getattr(module, target), old, member(new))
-    if name in _FORWARDING or name in _PACKAGES:
-        vars(module)['__getattr__'] = _forwarder(name, vars(module).get('__getattr__'))
 
 
 def _forwarder(module: str, fallback: Callable[[str], Any] | None) -> Callable[[str], Any]:

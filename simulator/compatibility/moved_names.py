@@ -19,7 +19,10 @@ MOVED: dict[str, str] = _TABLE['moved']
 
 RENAMED_ARGUMENTS: dict[str, dict[str, str]] = _TABLE['arguments']
 """Old to new keyword arguments, by ``"module:function"``, ``"module:Class"`` or
-``"module:Class.method"``. The module is the one that defines the function today."""
+``"module:Class.method"``. The function is wrapped when that module is imported.
+
+Name the module that defines the function today. For a function that runs in every round, name its
+former module instead, so that only programs that import it pay for the wrapper."""
 
 RENAMED_MEMBERS: dict[str, dict[str, str]] = _TABLE['members']
 """Old to new attributes and methods, by ``"module:Class"`` where the class is defined today.

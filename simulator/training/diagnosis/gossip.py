@@ -74,7 +74,7 @@ class MixMonitor:
             )
 
     def _outvoted(self) -> list[tuple[int, int]]:
-        """Return the counts at which attackers won only because a peer heard few honest peers.
+        """Return the counts at which attackers won only because few honest models arrived.
 
         This affects rules without `f`, whose tolerance depends on the number of models.
         """

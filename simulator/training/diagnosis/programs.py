@@ -72,7 +72,7 @@ def _why_unused(option: str, settings: Settings, usage: Usage, roster: Roster) -
         return BYPASSED[option]
     if usage.is_declared:  # options that it cannot use were rejected before the run
         return ''
-    keepers = {node.host for node in roster.nodes.values() if node.is_keeper}
+    model_hosts = {node.host for node in roster.nodes.values() if node.owns_model}
     if option in ('compression', 'compression_down'):
         return f'{"workers" if option == "compression" else "servers"} sent no vector to compress'
     if option in BUCKET_OPTIONS:
@@ -81,9 +81,9 @@ def _why_unused(option: str, settings: Settings, usage: Usage, roster: Roster) -
         return '' if settings.sharded else 'the algorithm does not declare `sharded=True`'
     if option in ('replicas', 'failover'):
         copies = any(node.returns == 'copy' for node in roster.nodes.values())
-        return '' if 'server' in keepers and copies else 'no server has a model to replicate'
+        return '' if 'server' in model_hosts and copies else 'no server has a model to replicate'
     if option in ('start', 'measured_peers'):
-        return '' if 'worker' in keepers else 'the workers do not keep local models'
+        return '' if 'worker' in model_hosts else 'the workers do not keep local models'
     if any(calls.intersection(NEEDS[option]) for calls in usage.calls.values()):
         return ''
     calls = ' or '.join(f'`node.{call}`' for call in NEEDS[option])

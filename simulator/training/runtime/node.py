@@ -41,7 +41,7 @@ from simulator.training.runtime.lazy.graph import Graph
 from simulator.training.runtime.lazy.vectors import Contribution, Vector, check_vector, cut
 from simulator.training.runtime.messaging.channel import Channel
 from simulator.training.runtime.messaging.inbox import Reception
-from simulator.training.runtime.messaging.messages import NO_REMARKS, Message, Sent, first_vector
+from simulator.training.runtime.messaging.messages import NO_METADATA, Message, Sent, first_vector
 from simulator.training.runtime.messaging.neighbors import Neighbors
 from simulator.training.runtime.messaging.quorum import Quorum, QuorumLog
 from simulator.training.runtime.messaging.sender import Sender, as_ids
@@ -734,8 +734,8 @@ class Node:
         """
         state = self._state
         state.calls.add('apply')
-        if state.heard and 'aggregate' not in state.calls:  # it uses the messages that it reads
-            self._services.rounds.detect_staleness(state, state.heard[-1])
+        if state.received and 'aggregate' not in state.calls:  # it uses the messages that it reads
+            self._services.rounds.detect_staleness(state, state.received[-1])
         self._services.updates.apply(state, vector, optimizer, factor)
 
     def loss(self, model: Vector | Sequence[Vector], samples: Batch | Indices) -> Work:
@@ -845,13 +845,13 @@ class Node:
         """
         state = self._state
         state.calls.add('send')
-        remarks = NO_REMARKS
-        if 'asked' in message.remarks:
-            remarks = {'answers': message.remarks['asked']}
-        elif 'task' in message.remarks:
-            remarks = {'completes': message.remarks['task']}
+        metadata = NO_METADATA
+        if 'asked' in message.runtime_info:
+            metadata = {'answers': message.runtime_info['asked']}
+        elif 'task' in message.runtime_info:
+            metadata = {'completes': message.runtime_info['task']}
         return self._services.sender.send(
-            state, message.source, kind, content, message.round, None, lost, remarks
+            state, message.source, kind, content, message.round, None, lost, metadata
         )
 
     def compress_increment(self, kind: str, name: str, increment: Vector) -> Vector:
@@ -866,7 +866,7 @@ class Node:
 
     def relay_bytes(self, message: Message) -> float:
         """Return the bytes needed to forward a received update, or infinity if they are unknown."""
-        return float(message.remarks.get('bytes', inf))
+        return float(message.runtime_info.get('bytes', inf))
 
     def relayed_model(self, size: float) -> Vector:
         """Return `model` for a receiver that can compute it from *size* bytes of relayed updates.
@@ -914,7 +914,7 @@ class Node:
         state.calls.add('ask')
         answer = Reception(self._inbox, 'ask', (f'reply to {kind}',), int(to))
         answer.register(services.settings.timeout if timeout is None else timeout)
-        services.sender.send(state, to, kind, content, remarks={'asked': answer})
+        services.sender.send(state, to, kind, content, metadata={'asked': answer})
         return state.claim(answer)
 
     def receive(self, *kinds: str, source: int | None = None, timeout: float | None = None) -> Work:
@@ -1032,6 +1032,7 @@ class Node:
         vector: Vector | None,
         group: Group = None,
         *,
+        counts: Mapping[int, int] | None = None,
         brought: Mapping[int, int] | None = None,
     ) -> Work:
         """Aggregate a vector across all members using the configured rule (the mean by default).
@@ -1042,14 +1043,17 @@ class Node:
             This node's input. With None, the node only forwards the data of other members.
         group : iterable of int, optional
             The members that take part. The default is all of them.
-        brought : mapping of int to int, optional
+        counts : mapping of int to int, optional
             The number of vectors summed in each member's input; 0 for members not listed.
             Required if any member passes None.
+        brought : mapping of int to int, optional
+            The former name of `counts`.
         """
         if vector is not None:
             check_vector('all_reduce', vector)
         self._services.usage.observe('collectives', 'all_reduce')
-        steps = self._services.collectives.all_reduce(self._state, vector, group, brought)
+        counts = brought if counts is None else counts
+        steps = self._services.collectives.all_reduce(self._state, vector, group, counts)
         return self._collective('all_reduce', steps)
 
     def all_gather(self, group: Group = None, /, **content: Any) -> Work:

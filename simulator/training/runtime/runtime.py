@@ -246,7 +246,7 @@ class Runtime:
         cluster.causes.append(self._stall_causes)
         clients = [roster.nodes[worker] for worker in self.workers]
         idle = IdleClients(clients, lifecycle.generators_of, experiment.parameters)
-        if idle.is_needed and not clients[0].is_keeper:
+        if idle.is_needed and not clients[0].owns_model:
             self.rounds.after_scoring.append(idle.round_done)
 
     def _services(self) -> Services:

@@ -85,7 +85,7 @@ class Observed:
         """
         seen = self._seen[slot.key]
         senders = sorted(seen)
-        neighbors = None if slot.target is None else self._neighbors.heard_by(slot.target)
+        neighbors = None if slot.target is None else self._neighbors.mixed_by(slot.target)
         if neighbors is not None:
             senders = [sender for sender in senders if sender in neighbors]
         elif receivers:

@@ -170,8 +170,8 @@ class ValueAttacks:
         It is taken from the receiver if that holds a model, and otherwise from a server or the
         sender.
         """
-        keepers = [self._nodes[server] for server in self._aggregation.keeping_servers]
-        holders = [target] if target is not None and target.is_keeper else [*keepers, node]
+        owners = [self._nodes[server] for server in self._aggregation.model_servers]
+        holders = [target] if target is not None and target.owns_model else [*owners, node]
         parts = (matching_part(holder.model, vector) for holder in holders)
         return next((part for part in parts if part is not None), None)
 
@@ -227,7 +227,7 @@ class ValueAttacks:
         if current is not None and _enters(current, node, slot):
             sources = current.sources
             known = lambda: current
-        elif receivers and (slot.target is None or self._neighbors.heard_by(slot.target) is None):
+        elif receivers and (slot.target is None or self._neighbors.mixed_by(slot.target) is None):
             # The program works on the vector before it aggregates it.
             receiver = min(receivers)
             upcoming = intakes.upcoming(receiver, kind)
@@ -331,7 +331,7 @@ class ValueAttacks:
         if target is None:
             reject_receiver_attacks(party)
         weights = None
-        if kind == 'model' and target is not None and self._neighbors.heard_by(target) is not None:
+        if kind == 'model' and target is not None and self._neighbors.mixed_by(target) is not None:
             by_sender = self._neighbors.weights(target)
             weights = np.array([by_sender.get(sender, 0.0) for sender in senders])
         is_negated = kind == 'change'  # attacks are defined on gradients
@@ -393,7 +393,7 @@ def _enters(intake: Intake, node: NodeState, slot: Slot) -> bool:
 
 def _read_by(node: NodeState, kind: str) -> list[Source]:
     """Return the sources of the messages of one kind that a node has read in its current round."""
-    messages = chain(*(item if isinstance(item, list) else [item] for item in node.heard))
+    messages = chain(*(item if isinstance(item, list) else [item] for item in node.received))
     return [Source(message.source, message.round) for message in messages if message.kind == kind]
 
 

@@ -63,7 +63,7 @@ class Aggregation:
     intakes : Intakes
     is_attacked : bool
         Whether the run has Byzantine nodes.
-    keeping_servers : list of int
+    model_servers : list of int
         The servers that keep the model.
     server_lr : float
         The learning rate of the server optimizer, or 1 without one.
@@ -92,8 +92,8 @@ class Aggregation:
         self.inputs = RuleInputs(experiment, graph)
         self.intakes = Intakes(graph)
         nodes = roster.nodes
-        self.keeping_servers = [
-            id_ for id_ in roster.servers if id_ in nodes and nodes[id_].is_keeper
+        self.model_servers = [
+            id_ for id_ in roster.servers if id_ in nodes and nodes[id_].owns_model
         ]
         optimizer = settings.server_optimizer
         self.server_lr = float(optimizer.options.get('lr', 1.0)) if optimizer else 1.0

@@ -28,7 +28,7 @@ from simulator.training.runtime.combine.groups import enter
 from simulator.training.runtime.execution.state import NodeState
 from simulator.training.runtime.execution.work import Steps, Work, finished_work
 from simulator.training.runtime.lazy.vectors import Vector, cut, joined, mean
-from simulator.training.runtime.messaging.messages import NO_REMARKS, Messages, message_from
+from simulator.training.runtime.messaging.messages import NO_METADATA, Messages, message_from
 from simulator.training.runtime.messaging.sender import Sender
 from simulator.training.usage import Usage
 
@@ -51,7 +51,7 @@ class Collectives:
         node: NodeState,
         vector: Vector | None,
         group: Peers,
-        brought: Mapping[int, int] | None,
+        counts: Mapping[int, int] | None,
     ) -> Steps:
         """Return a generator that performs one all-reduce on *node*.
 
@@ -59,13 +59,13 @@ class Collectives:
         background.
         """
         members = self._members(node, group)
-        is_active = brought is None or brought.get(node.id, 0) > 0
+        is_active = counts is None or counts.get(node.id, 0) > 0
         if is_active is not (vector is not None):
             passed = 'None' if vector is None else 'a vector'
             raise AlgorithmError(
-                'node.all_reduce: `brought` must list exactly the members that pass a vector, but '
-                f'node {node.id} passed {passed} with `brought={brought}`. If any member passes '
-                'None, every member must pass `brought`, which maps each contributing member to '
+                'node.all_reduce: `counts` must list exactly the members that pass a vector, but '
+                f'node {node.id} passed {passed} with `counts={counts}`. If any member passes '
+                'None, every member must pass `counts`, which maps each contributing member to '
                 'the number of vectors summed in its input.'
             )
         if vector is not None and vector.is_model():
@@ -73,8 +73,8 @@ class Collectives:
         name = _next_call_name(node, members, node.initial if vector is None else vector)
         if group is not None:  # each group has its own compressor state
             name = f'{name} among {members}'
-        counts = None if brought is None else [brought.get(member, 0) for member in members]
-        return self._run_all_reduce(node, vector, members, counts, name)
+        per_rank = None if counts is None else [counts.get(member, 0) for member in members]
+        return self._run_all_reduce(node, vector, members, per_rank, name)
 
     def _check_model_compression(self) -> None:
         """Warn if the result of all-reducing models omits training that is never sent later."""
@@ -145,7 +145,7 @@ class Collectives:
     def all_gather(self, node: NodeState, group: Peers, content: dict[str, Any]) -> Steps:
         """Run an all-gather on *node*, and return the messages of all members."""
         members = self._members(node, group)
-        original = message_from(node, next(iter(content)), content, None, NO_REMARKS)
+        original = message_from(node, next(iter(content)), content, None, NO_METADATA)
         message, size = self._sender.encoded(node, original, None, None)
         flops = self._context.channel.flops(node, content)
         yield self._context.costs.vector_operations(node, flops, 'compress', 'compute')

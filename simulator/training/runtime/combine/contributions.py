@@ -16,7 +16,7 @@ def record_use(
 
     *result* is the vector that the node computed from them.
     """
-    if node.is_keeper:
+    if node.owns_model:
         node.used += contributions
         return
     # A relay may run several rounds with its clients before it reports to the next level.

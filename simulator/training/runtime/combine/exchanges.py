@@ -137,7 +137,7 @@ class Exchange:
                 vector = vector - reference * counts[rank]
             entry = self._encoded(Entry(node, vector, counts[rank], contributions, reference), name)
             entry = entry._replace(statistics=statistics) if statistics else entry
-            node.handed_out |= node.is_keeper  # other nodes may still forward the result
+            node.handed_out |= node.owns_model  # other nodes may still forward the result
         return entry
 
     def enter(

@@ -45,7 +45,7 @@ def public_copy(
     if own.is_model() and node.host in channel.contractions:
         public = channel.public_copy(node, message.kind, name, own)
         contraction = channel.contractions[node.host]
-        if public is own and 'places' in message.remarks and not node.byzantine:
+        if public is own and 'places' in message.runtime_info and not node.byzantine:
             warn_if_lagging(contraction)
         elif public is not own and step is None:
             step = consensus_step(contraction)
@@ -56,7 +56,7 @@ def warn_of_copies(
     channel: Channel, message: Message, name: str | None, workers: Container[int]
 ) -> None:
     """Warn if the vector *name*, which is aggregated uncorrected, is a worker's public copy."""
-    if 'places' not in message.remarks or message.source not in workers:
+    if 'places' not in message.runtime_info or message.source not in workers:
         return
     if getattr(message, name or first_vector(message)).is_model():
         warn_if_lagging(channel.contractions['worker'])

@@ -102,7 +102,7 @@ class Inspection:
 
     def recompute(self, node: NodeState, message: Message) -> Work:
         """Start recomputing a message's vector for verification (see `Node.recompute`)."""
-        honest = message.remarks.get('truth') or getattr(message, first_vector(message))
+        honest = message.runtime_info.get('truth') or getattr(message, first_vector(message))
         passes = 3 * samples_of(message.contributions)
         return self._costs.forward_passes(node, passes, 'recompute', honest)
 

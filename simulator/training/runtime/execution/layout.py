@@ -88,8 +88,8 @@ def _configure(
     if node.host == 'server':
         node.data_owner = len(experiment.learning.shards) + node.number
     node.calls = usage.calls[node.host]
-    node.is_keeper = role == programs.keeper and node.id not in usage.relays
+    node.owns_model = role == programs.model_role and node.id not in usage.relays
     has_tiers = bool(programs.roles or usage.relays)
-    node.is_relay = has_tiers and node.host == 'server' and not node.is_keeper
-    node.keeps_model = node.is_keeper and bool(programs.scored)
-    node.returns = programs.returns if node.is_keeper else 'nothing'
+    node.is_relay = has_tiers and node.host == 'server' and not node.owns_model
+    node.keeps_model = node.owns_model and bool(programs.scored)
+    node.returns = programs.returns if node.owns_model else 'nothing'

@@ -33,7 +33,7 @@ class Programs:
         The programs of each role, with their options bound.
     hosts : dict of str to {'worker', 'server'}
         The kind of host on which each role runs.
-    keeper : str
+    model_role : str
         The role whose nodes keep the model.
     """
 
@@ -61,7 +61,7 @@ class Programs:
             names = ', '.join(role for role, *_ in declared)
             raise TypeError(f'Role names must be unique, found {names}.')
         self.by_role = {role: self._with_options(programs) for role, _, programs in declared}
-        self.keeper = self._keeper(main_role)
+        self.model_role = self._model_role(main_role)
         self.calls = calls_by_host(self.uses, dict.fromkeys(self.hosts.values()))
         for role, count in self.counts.items():
             if self.hosts.get(role) != 'server' or not isinstance(count, int) or count < 1:
@@ -70,7 +70,7 @@ class Programs:
                     f'value, found `{role!r}: {count!r}`.'
                 )
 
-    def _keeper(self, main_role: str) -> str:
+    def _model_role(self, main_role: str) -> str:
         if not isinstance(self.scored, str) or self.scored == 'personal':
             return main_role
         if self.scored not in self.hosts:

@@ -30,11 +30,11 @@ class NodeState:
     __slots__ = (
         *('id', 'device', 'number', 'host', 'role', 'clock', 'byzantine', 'calls'),
         'data_owner',
-        *('is_keeper', 'is_relay', 'keeps_model', 'returns'),
+        *('owns_model', 'is_relay', 'keeps_model', 'returns'),
         *('initial', 'model', 'personal_model', 'memory', 'disk', 'outgoing', 'streams'),
         *('round', 'done', 'life', 'counts_rounds', 'members', 'excluded', 'last_group'),
         *('is_running', 'in_main', 'spins', 'unclaimed', 'uniform_draws'),
-        *('contributions', 'handed_out', 'used', 'heard'),
+        *('contributions', 'handed_out', 'used', 'received'),
         *('round_steps', 'optimizer_states', 'optimizers_in_use'),
         *('collective_calls', 'backward_pass', 'subround'),
     )  # fmt: skip
@@ -50,7 +50,7 @@ class NodeState:
         self.byzantine: Attackers | None = None
         self.calls: set[str] = set()  # shared by all nodes on this kind of host
 
-        self.is_keeper = False  # whether its role holds the model
+        self.owns_model = False  # whether its role holds the model
         self.is_relay = False  # whether it is an intermediate server
         self.keeps_model = False  # whether it holds the model and is evaluated
         self.returns: Literal['copy', 'nothing'] = 'nothing'
@@ -84,7 +84,7 @@ class NodeState:
         self.contributions: list[Contribution] = []  # included in its next message
         self.handed_out = False  # whether these contributions have been sent
         self.used: list[Sequence[Contribution]] = []  # aggregated since its last round
-        self.heard: list[Any] = []  # messages that a server has read since its last round
+        self.received: list[Any] = []  # messages that a server has read since its last round
         self.round_steps = (0, 0)  # a round, and the local steps taken in it
         self.subround = WHOLE_ROUND
         self.optimizers_in_use: set[Any] = set()  # keys of the states that its programs have read

@@ -85,7 +85,7 @@ class Waiting(Work):
                 inbox.context.follow(node, result)
                 self.step = node.round
             elif node.host == 'server':
-                node.heard.append(result)
+                node.received.append(result)
         if self.blocks_node and (now := node.clock.now) > self.since:
             recorder = inbox.context.recorder
             recorder.span(node.device, 'wait', self.kinds[0], self.step, self.since, now)
@@ -163,7 +163,8 @@ class Inbox:
     def put(self, envelope: Any) -> None:
         """Deliver a message from the transport to the matching receive operations, or queue it."""
         message = envelope.payload
-        if (message.remarks or self.gone or self._log is not None) and self._intercept(envelope):
+        may_intercept = message.runtime_info or self.gone or self._log is not None
+        if may_intercept and self._intercept(envelope):
             return
         kind = message.kind
         is_taken = False
@@ -186,9 +187,9 @@ class Inbox:
         Returns True if the message was consumed and must not be dispatched.
         """
         message = envelope.payload
-        if 'notice' in message.remarks:  # it comes from the runtime, not from its source
+        if 'notice' in message.runtime_info:  # it comes from the runtime, not from its source
             return False
-        if (request := message.remarks.get('answers')) is not None:
+        if (request := message.runtime_info.get('answers')) is not None:
             if request.callbacks is not None:
                 request.finish(message)
             else:
@@ -196,7 +197,7 @@ class Inbox:
             return True
         if message.source in self.node.excluded:
             return True
-        task = message.remarks.get('completes')
+        task = message.runtime_info.get('completes')
         if task is not None and not task.accept_reply():
             return True
         if message.source not in self.context.roster.departed:

@@ -10,8 +10,10 @@ from simulator.training.runtime.execution.state import NodeState
 from simulator.training.runtime.lazy.vectors import Contribution, Vector
 
 Content: TypeAlias = dict[str, Any]
-NO_REMARKS: Content = {}
-HEADER = frozenset({'source', 'number', 'kind', 'round', 'contributions', 'remarks'})
+NO_METADATA: Content = {}
+HEADER = frozenset(
+    {'source', 'number', 'kind', 'round', 'contributions', 'runtime_info', 'remarks'}
+)
 
 
 class Message:
@@ -29,8 +31,8 @@ class Message:
         The sender's round; for a reply, the round of the request.
     contributions : sequence of Contribution
         The computations that contributed to the message.
-    remarks : mapping
-        Metadata for the runtime.
+    runtime_info : mapping
+        Metadata for the runtime. Its former name, `remarks`, still works.
     """
 
     source: int
@@ -38,7 +40,7 @@ class Message:
     kind: str
     round: int
     contributions: Sequence[Contribution]
-    remarks: Content
+    runtime_info: Content
 
     def __init__(self, fields: Content):
         object.__setattr__(self, '__dict__', fields)
@@ -68,7 +70,7 @@ class Message:
 
 
 def message_from(
-    node: NodeState, kind: str, content: Mapping[str, Any], round_: int | None, remarks: Content
+    node: NodeState, kind: str, content: Mapping[str, Any], round_: int | None, metadata: Content
 ) -> Message:
     """Create a message from *node*, and attach the node's recent training contributions."""
     if not HEADER.isdisjoint(content):
@@ -84,7 +86,7 @@ def message_from(
             'kind': kind,
             'round': node.round if round_ is None else round_,
             'contributions': node.contributions,
-            'remarks': remarks,
+            'runtime_info': metadata,
             **content,
         }
     )

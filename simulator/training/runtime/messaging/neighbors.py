@@ -54,7 +54,7 @@ class Neighbors:
         weights = self.graph(node.round).weights(node.number, self._settings.weights)
         return {self._workers[number]: weight for number, weight in weights.items()}
 
-    def heard_by(self, node: NodeState) -> set[int] | None:
+    def mixed_by(self, node: NodeState) -> set[int] | None:
         """Return the ids of *node* and its in-neighbors.
 
         Returns None for servers, and if the algorithm does not use neighbors.

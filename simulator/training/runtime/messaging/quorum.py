@@ -130,9 +130,9 @@ class Quorum(Waiting):
         if self.callbacks is None or (self._yields_to_restart and self._restart_is_pending):
             return
         if not self._awaited <= self._held.get(self._round, {}).keys():
-            heard = [senders for round_, senders in self._held.items() if round_ >= self._round]
+            arrived = [senders for round_, senders in self._held.items() if round_ >= self._round]
             self.inbox.latest_round_seen = max(self._held, default=0)
-            self.inbox.gone |= self._awaited.difference(*heard)
+            self.inbox.gone |= self._awaited.difference(*arrived)
         self._end(self._round)
 
     def would_be_satisfied_by(self, senders: Collection[int]) -> bool:

@@ -19,7 +19,7 @@ from simulator.training.runtime.lazy.graph import Graph
 from simulator.training.runtime.lazy.vectors import Vector, wire_size
 from simulator.training.runtime.messaging.channel import Channel
 from simulator.training.runtime.messaging.messages import (
-    NO_REMARKS,
+    NO_METADATA,
     Content,
     Message,
     Sent,
@@ -65,7 +65,7 @@ class Sender:
         self._usage = usage
         self._value_attacks = value_attacks
         self._timing_attacks = timing_attacks
-        # Messages with these remarks are not retransmitted: the sender handles their loss.
+        # Messages with these metadata keys are not retransmitted: the sender handles their loss.
         self._sent_once = {'asked', 'answers', *(['lost'] if has_timeout else [])}
 
     def send(
@@ -77,11 +77,11 @@ class Sender:
         round_: int | None = None,
         size: float | None = None,
         lost: Callable[[Message], None] | None = None,
-        remarks: Content = NO_REMARKS,
+        metadata: Content = NO_METADATA,
     ) -> Sent:
         """Send a message as described in `Node.send`.
 
-        *remarks* holds runtime metadata, which does not count toward the message size.
+        *metadata* is for the runtime, and does not count toward the message size.
         """
         if not isinstance(kind, str):
             raise AlgorithmError(
@@ -94,12 +94,12 @@ class Sender:
         if not targets:
             return Sent()
         if lost is not None:
-            remarks = {**remarks, 'lost': (node.life, lost)}
+            metadata = {**metadata, 'lost': (node.life, lost)}
         if node.subround is not WHOLE_ROUND:
-            remarks = {**remarks, 'subround': node.subround}
-        if remarks and not self._sent_once.isdisjoint(remarks):
-            remarks = {**remarks, 'once': True}
-        message = message_from(node, kind, content, round_, remarks)
+            metadata = {**metadata, 'subround': node.subround}
+        if metadata and not self._sent_once.isdisjoint(metadata):
+            metadata = {**metadata, 'once': True}
+        message = message_from(node, kind, content, round_, metadata)
         if self._value_attacks is not None:
             self._value_attacks.observed.add_receivers(node, kind, targets)
         if node.byzantine or self._channel.compresses:
@@ -131,15 +131,15 @@ class Sender:
                 places.append((place, vector_size))
             elif value.statistics is None:
                 total -= self._scale.statistics_bytes(value.length)
-        remarks = message.remarks
+        metadata = message.runtime_info
         if self._channel.compresses:
-            remarks = {**remarks, 'bytes': total}
+            metadata = {**metadata, 'bytes': total}
         if places:
-            remarks = {**remarks, 'places': places}
+            metadata = {**metadata, 'places': places}
         may_recompute = 'recompute' in self._usage.features or not self._usage.is_declared
         if self._value_attacks is not None and may_recompute:
-            remarks = {**remarks, 'truth': self._honest_vector(node, content)}
-        return message_from(node, message.kind, decoded, message.round, remarks), total
+            metadata = {**metadata, 'truth': self._honest_vector(node, content)}
+        return message_from(node, message.kind, decoded, message.round, metadata), total
 
     def _honest_vector(self, node: NodeState, content: Content) -> Vector | None:
         """Return the value that `Node.recompute` should produce for a message with this *content*.
@@ -163,7 +163,7 @@ class Sender:
                 receiver = target if per_receiver else None
                 message, common_size = self.encoded(node, original, size, receiver)
             total = common_size
-            for place, packet_size in message.remarks.get('places', ()):
+            for place, packet_size in message.runtime_info.get('places', ()):
                 total += self._channel.catch_up_size(node, target, place) - packet_size
             deliveries.append((target, message, total or CONTROL_BYTES))
         carry = self._wire.carry

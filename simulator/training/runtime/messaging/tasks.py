@@ -10,7 +10,7 @@ from typing import Any
 from simulator.cluster.cluster import Cluster
 from simulator.training.runtime.execution.state import NodeState, Roster
 from simulator.training.runtime.execution.work import Work, finished_work
-from simulator.training.runtime.messaging.messages import NO_REMARKS, Content, Message, Sent
+from simulator.training.runtime.messaging.messages import NO_METADATA, Content, Message, Sent
 from simulator.training.runtime.messaging.sender import Sender, as_ids
 from simulator.training.runtime.messaging.wire import Wire
 
@@ -94,9 +94,9 @@ class Tasks:
             notify = partial(self._notify, node, node.life, node.round, assignee, kind, content)
             task = Task(self._open[assignee.id], notify)
             if self.is_online(assignee.id):
-                remarks = {'task': task}
+                metadata = {'task': task}
                 sent += self._sender.send(
-                    node, target, kind, content, None, size, task.lose, remarks
+                    node, target, kind, content, None, size, task.lose, metadata
                 )
             else:
                 task.lose()
@@ -136,8 +136,9 @@ class Tasks:
     ) -> None:
         if node.life != life or not node.is_running:
             return
-        header = {'round': round_, 'contributions': (), 'remarks': NO_REMARKS}
+        header = {'round': round_, 'contributions': (), 'runtime_info': NO_METADATA}
         kind = kind or next(iter(content), '')
         task = Message({'source': node.id, 'number': node.number, 'kind': kind} | header | content)
         notice = {'source': assignee.id, 'number': assignee.number, 'kind': 'lost', 'task': task}
-        self._wire.deliver_locally(node, Message(notice | header | {'remarks': {'notice': True}}))
+        notice['runtime_info'] = {'notice': True}
+        self._wire.deliver_locally(node, Message(header | notice))

@@ -37,7 +37,7 @@ class Wire:
             message,
             message.kind,
             message.round,
-            'once' not in message.remarks,
+            'once' not in message.runtime_info,
             self.inboxes[target.id],
         )
 
@@ -55,7 +55,7 @@ class Wire:
         source = node.device
         kind = message.kind
         round_ = message.round
-        is_reliable = 'once' not in message.remarks
+        is_reliable = 'once' not in message.runtime_info
         sent = Sent()
         for target in targets:
             inbox = self.inboxes[target]
@@ -81,11 +81,11 @@ def report_loss(
 ) -> None:
     """Notify a message's sender that the message will never reach *target*."""
     sender = nodes[message.source]
-    remarks = message.remarks
-    for place, _ in remarks.get('places', ()):
+    metadata = message.runtime_info
+    for place, _ in metadata.get('places', ()):
         channel.missed(sender, target, place)
-    life, callback = remarks.get('lost', (None, None))
+    life, callback = metadata.get('lost', (None, None))
     if life == sender.life and sender.is_running:
         callback(message)
-    if (task := remarks.get('completes')) is not None:
+    if (task := metadata.get('completes')) is not None:
         task.lose()

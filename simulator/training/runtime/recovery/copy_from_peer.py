@@ -33,7 +33,7 @@ class CopyFromPeer:
         peers = [
             peer
             for peer in self._roster.nodes.values()
-            if peer.role == node.role and peer.is_keeper and peer.model is not None
+            if peer.role == node.role and peer.owns_model and peer.model is not None
         ]
         if not peers:
             raise StalledError('The model is lost, because all nodes that held it have crashed.')

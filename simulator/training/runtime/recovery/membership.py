@@ -51,21 +51,21 @@ class Reload:
         self._roster, self._rounds, self._lifecycle = roster, rounds, lifecycle
         self._restart_round = restart_round
         self._groups = {group.leader: group for group in experiment.groups}
-        keepers = [node for node in roster.nodes.values() if node.is_keeper]
-        on_workers = all(node.device in self._groups for node in keepers)
-        self._keepers = keepers if on_workers and self._cluster.checkpointing else []
+        owners = [node for node in roster.nodes.values() if node.owns_model]
+        on_workers = all(node.device in self._groups for node in owners)
+        self._owners = owners if on_workers and self._cluster.checkpointing else []
         self.is_pending = False
         self._futile_failures = 0
         # Both are keyed by the round that follows the checkpoint.
-        self._saved = {1: {node: Snapshot.of(node) for node in self._keepers}}
+        self._saved = {1: {node: Snapshot.of(node) for node in self._owners}}
         self._tallies = {1: rounds.tally()}
-        if self._keepers and self._cluster.crashable:
+        if self._owners and self._cluster.crashable:
             rounds.after_scoring.append(self._round_scored)
 
     def entered_round(self, node: NodeState) -> None:
         """Store a node's state if it saved a checkpoint during the round that it has finished."""
         group = self._groups.get(node.device)
-        if group is None or not (self._keepers and node.is_keeper and self._cluster.crashable):
+        if group is None or not (self._owners and node.owns_model and self._cluster.crashable):
             return
         if group.has_saved and node.round >= min(self._saved):
             self._saved.setdefault(node.round, {})[node] = Snapshot.of(node)
@@ -74,12 +74,12 @@ class Reload:
 
     def crashed(self) -> None:
         """Roll the run back to the last checkpoint if a crash has erased the last model."""
-        if not self._keepers or self._board.ended:
+        if not self._owners or self._board.ended:
             return
         if self._board.stop.time is not None:  # the run ends even if no round does
             self._cluster.clock.progress()
-        keepers = [node for node in self._keepers if node.id not in self._roster.excluded]
-        if self.is_pending or any(node.model is not None for node in keepers):
+        owners = [node for node in self._owners if node.id not in self._roster.excluded]
+        if self.is_pending or any(node.model is not None for node in owners):
             return
         round_ = max(number for number in self._saved if number in self._tallies)
         self._futile_failures += 1
@@ -90,7 +90,7 @@ class Reload:
         self._lifecycle.interrupt(list(self._roster.nodes.values()))
         self._restart_round.forget(round_)
         self._roster.receiving_state.clear()
-        for node in keepers:  # the run may end, and be evaluated, before they return
+        for node in owners:  # the run may end, and be evaluated, before they return
             node.model = self._snapshot_for(node).model
         self._rounds.roll_back(self._tallies[round_])
 
@@ -100,8 +100,8 @@ class Reload:
         nodes = [node for node in roster.nodes.values() if node.id not in roster.excluded]
         down = [node for node in nodes if self._cluster.has_crashed(node.device)]
         waits_for_all = has_collectives and not self._restart_round.has_timeout
-        has_keeper = any(node.is_keeper and node not in down for node in nodes)
-        if not self.is_pending or not has_keeper or (down and waits_for_all):
+        has_owner = any(node.owns_model and node not in down for node in nodes)
+        if not self.is_pending or not has_owner or (down and waits_for_all):
             return
         self.is_pending = False
         (round_,) = self._saved
@@ -110,7 +110,7 @@ class Reload:
             node.round, node.done = round_, round_ - 1
             if node in down:
                 node.lose_memory()
-            elif node.is_keeper:
+            elif node.owns_model:
                 self._snapshot_for(node).restore(node, is_own=node in self._saved[round_])
         for group in self._groups.values():
             group.restart_checkpoint_interval()

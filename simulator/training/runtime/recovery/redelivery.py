@@ -55,10 +55,10 @@ class Redelivery:
         target = envelope.box.node
         device = envelope.target
         has_crashed = cluster.has_crashed(device) or envelope.sent < cluster.born[device]
-        request = message.remarks.get('asked') or message.remarks.get('answers')
+        request = message.runtime_info.get('asked') or message.runtime_info.get('answers')
         if request is not None:
             request.give_up()
-        is_task = 'task' in message.remarks
+        is_task = 'task' in message.runtime_info
         if request is None and not is_task and has_crashed and target.returns == 'copy':
             self._keep(target, envelope, had_arrived=False)
             if target.is_running:

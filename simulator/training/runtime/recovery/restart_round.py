@@ -154,7 +154,7 @@ class RestartRound:
     def _round_to_repeat(self, nodes: Sequence[NodeState]) -> tuple[list[NodeState], int]:
         """Return the nodes that can be rolled back after a crash and the round to roll back to."""
         saved = [node for node in nodes if node.id in self._snapshots]
-        rounds = [node.round for node in saved if node.is_keeper]
+        rounds = [node.round for node in saved if node.owns_model]
         if not rounds:
             raise StalledError(
                 'The model is lost, because all members of the all-reduce had crashed by '

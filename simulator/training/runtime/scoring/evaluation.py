@@ -63,10 +63,10 @@ class Evaluator:
         self._initial = initial
         self._attacks = attacks
         self._usage = usage
-        keepers = [node for node in roster.nodes.values() if node.keeps_model]
-        self.is_sharded = len({node.initial.start for node in keepers}) > 1
-        honest = [node for node in keepers if not node.byzantine]
-        self.scored = dict.fromkeys(keepers if self.is_sharded else honest or keepers, 0)
+        owners = [node for node in roster.nodes.values() if node.keeps_model]
+        self.is_sharded = len({node.initial.start for node in owners}) > 1
+        honest = [node for node in owners if not node.byzantine]
+        self.scored = dict.fromkeys(owners if self.is_sharded else honest or owners, 0)
         self.center_of = settings.center or average
         center = settings.center
         self._center_is_builtin = center is None or (

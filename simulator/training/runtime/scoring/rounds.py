@@ -118,7 +118,7 @@ class Rounds:
         node.round = message.round
         node.done = message.round - 1
         if node.host == 'worker' and isinstance(message, Message):
-            node.subround = message.remarks.get('subround', WHOLE_ROUND)
+            node.subround = message.runtime_info.get('subround', WHOLE_ROUND)
         if is_later:
             self.on_node_round(node)
 
@@ -213,7 +213,7 @@ class Rounds:
             self._used[pending][id(node.contributions)] = node.contributions
         if not node.used:
             node.used = [node.contributions]
-            for item in node.heard:
+            for item in node.received:
                 messages = item if isinstance(item, list) else [item]
                 node.used += [message.contributions for message in messages]
             node.handed_out = True
@@ -224,7 +224,7 @@ class Rounds:
             for contributions in node.used:  # many nodes share the same lists
                 used[id(contributions)] = contributions
         node.used = []
-        node.heard = []
+        node.received = []
 
     def _score(self, round_: int) -> None:
         used = dict.fromkeys(chain.from_iterable(self._used.pop(round_, {}).values()))

@@ -21,7 +21,7 @@ def inbox_with(found):
     inbox = Inbox(node, context, can_crash=False)
     for place, (round_, source) in enumerate(found):
         message = SimpleNamespace(
-            kind='model', round=round_, source=source, place=place, remarks={}
+            kind='model', round=round_, source=source, place=place, runtime_info={}
         )
         inbox.put(SimpleNamespace(payload=message))
     return inbox
@@ -74,7 +74,7 @@ def test_messages_of_finished_rounds_are_discarded():
 def test_looking_ahead_keeps_the_messages_of_the_current_round():
     inbox = inbox_with([(1, 3)])
     collect(inbox, 2, 2, later=True)
-    late = SimpleNamespace(kind='model', round=1, source=4, remarks={})
+    late = SimpleNamespace(kind='model', round=1, source=4, runtime_info={})
     inbox.put(SimpleNamespace(payload=late))
     assert [message.source for message in collect(inbox, 2, 1).result] == [3, 4]
 

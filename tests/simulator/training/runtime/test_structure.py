@@ -64,7 +64,7 @@ def test_shipped_algorithms_use_only_the_public_api(path):
         assert owner != 'node' or attribute.attr in MEMBERS
         is_private = attribute.attr.startswith('_') and not attribute.attr.endswith('__')
         assert owner == 'self' or not is_private
-        assert attribute.attr not in {'remarks', 'settle', 'derive', 'operands', 'callbacks'}
+        assert attribute.attr not in {'runtime_info', 'settle', 'derive', 'operands', 'callbacks'}
 
 
 def test_a_cost_model_decides_the_time_of_every_step(make_experiment):

@@ -215,7 +215,7 @@ def groups_of_three(node):
 
 
 def test_a_member_without_a_vector_must_be_declared_to_all(play):
-    with pytest.raises(AlgorithmError, match=r'node\.all_reduce: `brought` must list'):
+    with pytest.raises(AlgorithmError, match=r'node\.all_reduce: `counts` must list'):
         collected(play, lambda node, own: node.all_reduce(own if node.id else None))
 
 
