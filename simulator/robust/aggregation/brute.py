@@ -8,9 +8,9 @@ import numpy as np
 from annotated_types import Ge
 
 from simulator.robust.aggregation.constants import brute_constant
+from simulator.robust.aggregation.costs import brute_flops
 from simulator.robust.aggregation.diameter import least_diameter
 from simulator.robust.aggregation.distances import squared_distances
-from simulator.robust.aggregation.flops import brute_flops
 from simulator.robust.aggregation.mean import average
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.arrays import Vectors

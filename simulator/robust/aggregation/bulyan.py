@@ -10,9 +10,9 @@ from annotated_types import Ge
 
 from simulator.robust.aggregation.constants import bulyan_constant
 from simulator.robust.aggregation.coordinatewise import median, near_median
+from simulator.robust.aggregation.costs import bulyan_flops
 from simulator.robust.aggregation.diameter import least_diameter
 from simulator.robust.aggregation.distances import coordinates, distances_to, squared_distances
-from simulator.robust.aggregation.flops import bulyan_flops
 from simulator.robust.aggregation.geometric_median import median_weights
 from simulator.robust.aggregation.krum import krum_order, order_of
 from simulator.robust.aggregation.rule import Needs, Outcome, rule

@@ -12,7 +12,7 @@ from annotated_types import Ge
 
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
-from simulator.robust.aggregation.flops import pair_flops
+from simulator.robust.aggregation.costs import pair_flops
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.aggregation.similarity import clipped_mean, cosines, norms_of
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors, column_blocks

@@ -13,7 +13,7 @@ from simulator.robust.aggregation.constants import (
     median_constant,
     trimmed_mean_constant,
 )
-from simulator.robust.aggregation.flops import sorting_flops
+from simulator.robust.aggregation.costs import sorting_flops
 from simulator.robust.aggregation.ordering import Rows, by_rank, mean_of_rows, middle_mean
 from simulator.robust.aggregation.rule import Needs, rule
 from simulator.robust.arrays import Vector, Vectors

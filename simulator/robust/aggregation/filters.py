@@ -10,8 +10,8 @@ from annotated_types import Ge, Gt
 
 from simulator.diagnostics.messages import too_few_vectors
 from simulator.registry import Promises
+from simulator.robust.aggregation.costs import pair_flops
 from simulator.robust.aggregation.distances import coordinates
-from simulator.robust.aggregation.flops import pair_flops
 from simulator.robust.aggregation.mean import average, weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors

@@ -7,7 +7,7 @@ import numpy as np
 from simulator.diagnostics.notices import warn
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
-from simulator.robust.aggregation.flops import pair_flops
+from simulator.robust.aggregation.costs import pair_flops
 from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Outcome, rule
 from simulator.robust.aggregation.similarity import cosines

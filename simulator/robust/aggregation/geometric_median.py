@@ -9,8 +9,8 @@ from annotated_types import Gt, Lt
 
 from simulator.registry import Promises
 from simulator.robust.aggregation.constants import geometric_median_constant
+from simulator.robust.aggregation.costs import geometric_median_flops
 from simulator.robust.aggregation.distances import coordinates, distances_to
-from simulator.robust.aggregation.flops import geometric_median_flops
 from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors

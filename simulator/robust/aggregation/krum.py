@@ -10,8 +10,8 @@ from annotated_types import Ge
 
 from simulator.diagnostics.messages import too_few_vectors
 from simulator.robust.aggregation.constants import krum_constant
+from simulator.robust.aggregation.costs import pair_flops
 from simulator.robust.aggregation.distances import squared_distances
-from simulator.robust.aggregation.flops import pair_flops
 from simulator.robust.aggregation.mean import average
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors

@@ -12,8 +12,8 @@ import numpy as np
 from annotated_types import Ge
 from numpy.typing import NDArray
 
+from simulator.robust.aggregation.costs import pair_flops
 from simulator.robust.aggregation.distances import coordinates
-from simulator.robust.aggregation.flops import pair_flops
 from simulator.robust.aggregation.mean import average
 from simulator.robust.aggregation.rule import Needs, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
