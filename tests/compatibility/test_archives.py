@@ -11,7 +11,7 @@ DIGESTS = {
     '077a498c.tar.xz': '81e9d3b233ed338a',
     '342a059d-outputs.tar.xz': 'ff94dd0e0ddd4e57',
     '342a059d.tar.xz': '5f8938d1fca40a9c',
-    '56327405-outputs.tar.xz': '136ee576bd8cba57',
+    '56327405-outputs.tar.xz': '11700719f05803b6',
     '56327405.tar.xz': 'bc52857280cc3200',
     '5acbe13-outputs.tar.xz': 'fac85e02d2069797',
     '5acbe13.tar.xz': 'f104e9941c9f4ab7',
