@@ -102,9 +102,10 @@ def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Ite
                 'generator. Use a deterministic rule.'
             )
     cause, remedy = _cause_and_remedy(near, protocol, n)
-    explanation = f"Here n includes the peer's own model, and {cause}."
-    if 'rule' not in aggregation.options:
-        explanation = f'The gossip `aggregation` applies this rule. {explanation}'
+    explanation = (
+        "The gossip `aggregation` applies this rule. Here n includes the peer's own model, "
+        f'and {cause}.'
+    )
     yield from rule_errors(rule, n, remedy, explanation)
     if n < (least := rule.properties.equals_mean_below):
         yield (
