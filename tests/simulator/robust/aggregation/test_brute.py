@@ -1,7 +1,6 @@
 """Minimum diameter averaging, against all subsets."""
 
 import itertools
-from time import perf_counter
 
 import numpy as np
 import pytest
@@ -9,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from simulator.robust.aggregation.brute import brute
-from simulator.robust.aggregation.diameter import least_diameter
+from simulator.robust.aggregation.diameter import _SubsetSearch, least_diameter
 
 
 def slow(distances, keep):
@@ -47,10 +46,16 @@ TIES = {
 
 
 @pytest.mark.parametrize('kind', TIES)
-def test_brute_prunes_its_search_when_many_subsets_tie(rng, kind):
-    begin = perf_counter()
+def test_brute_prunes_its_search_when_many_subsets_tie(rng, kind, monkeypatch):
+    search, visits = _SubsetSearch._search, itertools.count(1)
+
+    def counted_search(*arguments):
+        assert next(visits) <= 2_000  # there are 10^10 subsets
+        search(*arguments)
+
+    monkeypatch.setattr(_SubsetSearch, '_search', counted_search)
     brute(TIES[kind](rng), f=10)
-    assert perf_counter() - begin < 10
+    assert next(visits) > 1
 
 
 def test_distant_byzantine_vectors_do_not_blur_honest_distances(rng):

@@ -26,7 +26,7 @@ def test_flipping_one_class_leaves_the_others(samples, rng):
     assert (flipped[samples.targets != 3] == samples.targets[samples.targets != 3]).all()
 
 
-def test_flipping_labels_of_a_single_class_dataset_is_rejected():
+def test_a_source_class_without_a_target_is_rejected():
     with pytest.raises(ValueError, match='`source` and `target` must be set together'):
         ATTACKS.read({'label_flip': {'source': 3}})
 
