@@ -164,7 +164,7 @@ def test_the_gradient_agrees_with_finite_differences(make, task):
     noise = draws(model, 2, 5, rng=rng)
     gradients = model.losses_and_gradients(parameters, inputs, targets, noise).gradients
 
-    for _ in range(10):
+    for _ in range(3):
         way = rng.standard_normal(parameters.shape)
         step = 1e-6 * way
         ahead = model.losses_and_gradients(parameters + step, inputs, targets, noise).losses

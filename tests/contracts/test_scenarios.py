@@ -54,34 +54,26 @@ def test_names_are_unique():
 
 
 @pytest.mark.slow
-def test_a_scenario_is_short_asks_a_question_and_starts_its_first_run(file, tmp_path):
-    """All in one, as it takes a while to look at all runs of a large one."""
+def test_a_scenario_is_short_asks_a_question_and_reruns_to_the_same_bytes(file, tmp_path):
+    """The assertions share one test, because loading and running a scenario is expensive."""
     lines = file.read_text().splitlines()
     assert lines[0].startswith('# ') and lines[1].startswith('#')
     assert len(lines) <= 50
     with use_plugins(own(file)) as plugins:
         spec, *_ = load(file, seed=1)  # other seeds are checked when they run
         assert '?' in spec.scenario.question
-        _two_rounds(spec, tmp_path)
 
-        # what a run keeps of it is a scenario that is right, and the same run
+        # The resolved scenario is valid, and identifies the same run.
         [job] = plan([spec], Path('runs'), plugins)
         [again] = plan(load_text(job.identity.resolved), Path('runs'), plugins)
         assert again.identity.id == job.identity.id
 
-
-@pytest.mark.slow
-def test_a_stored_scenario_reruns_to_the_same_bytes(file, tmp_path):
-    with use_plugins(own(file)):
-        spec, *_ = load(file)
         _two_rounds(spec, tmp_path / 'first')
-        [again] = load(tmp_path / 'first' / 'run' / 'scenario.yaml')
-        _two_rounds(again, tmp_path / 'second')
+        [stored] = load(tmp_path / 'first' / 'run' / 'scenario.yaml')
+        _two_rounds(stored, tmp_path / 'second')
     first, second = (checksums(tmp_path / name / 'run') for name in ('first', 'second'))
-    timed = {'summary.json'}
-    assert {k: v for k, v in first.items() if k not in timed} == {
-        k: v for k, v in second.items() if k not in timed
-    }
+    del first['summary.json'], second['summary.json']  # it holds the wall time
+    assert first == second
 
 
 def _two_rounds(spec, tmp_path):

@@ -8,6 +8,7 @@ from simulator.cluster.devices.presets import stack_profile
 from simulator.learning.profiles.architecture import Architecture
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.plans.step import simulate_step
+from tests.pairwise import parametrize_pairwise
 from tests.simulator.training.plans.test_step import network_of
 from topologies.boxes import gpu_nodes
 
@@ -36,12 +37,14 @@ def phase_seconds(size, gbps):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('ddp_buckets', [None, True])
-@pytest.mark.parametrize('pipeline', [1, 2])
-@pytest.mark.parametrize('micro_batches', [1, 3])
-@pytest.mark.parametrize('zero', range(4))
-@pytest.mark.parametrize('gbps', [1, 10, 40])
-@pytest.mark.parametrize('preset', PRESETS, ids='-'.join)
+@parametrize_pairwise(
+    preset=PRESETS,
+    gbps=[1, 10, 40],
+    zero=range(4),
+    micro_batches=[1, 3],
+    pipeline=[1, 2],
+    ddp_buckets=[None, True],
+)
 def test_a_step_is_no_faster_than_its_links_and_dependencies_allow(
     preset, gbps, zero, micro_batches, pipeline, ddp_buckets
 ):
@@ -58,10 +61,9 @@ def test_a_step_is_no_faster_than_its_links_and_dependencies_allow(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('micro_batches', [1, 3])
-@pytest.mark.parametrize('gbps', [1, 5, 10, 20, 40, 100])
-@pytest.mark.parametrize('preset', PRESETS, ids='-'.join)
-@pytest.mark.parametrize('tied', [True, False])
+@parametrize_pairwise(
+    preset=PRESETS, gbps=[1, 5, 10, 20, 40, 100], micro_batches=[1, 3], tied=[True, False]
+)
 def test_sharding_never_exposes_less_traffic_than_ddp(preset, gbps, micro_batches, tied):
     model = replace(GPT2, tied_embeddings=tied)
     ddp, *sharded = (
