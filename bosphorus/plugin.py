@@ -53,12 +53,12 @@ if TYPE_CHECKING:
     from simulator.robust.attacks.attack import Shard, View
     from simulator.signatures import Properties
     from simulator.training.algorithm import algorithm
-    from simulator.training.algorithms.parameter_server import ClockRule
     from simulator.training.federated.declaration import federated
     from simulator.training.federated.options import RoundOptions
     from simulator.training.federated.sampling import Clients
     from simulator.training.federated.server import Server
     from simulator.training.runtime import Message, Node, Steps, Vector, joined
+    from simulator.training.server.policies import ClockRule
     from simulator.units import Bytes, BytesPerSecond, InputFile, Seconds
     from topologies.graphs import on_circle, on_line, with_hosts
 

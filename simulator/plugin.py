@@ -47,7 +47,7 @@ _HOMES = {
     'Steps': 'simulator.training.runtime.execution.work:Steps',
     'Vector': 'simulator.training.runtime.lazy.vectors:Vector',
     'joined': 'simulator.training.runtime.lazy.vectors:joined',
-    'ClockRule': 'simulator.training.algorithms.parameter_server:ClockRule',
+    'ClockRule': 'simulator.training.server.policies:ClockRule',
     # federated algorithms and client samplers
     'federated': 'simulator.training.federated.declaration:federated',
     'RoundOptions': 'simulator.training.federated.options:RoundOptions',

@@ -271,13 +271,13 @@ class ClockProperties(Properties):
 CLOCKS = Catalogue(
     'clock',
     {
-        'bsp': 'simulator.training.algorithms.parameter_server:bsp',
-        'ssp': 'simulator.training.algorithms.parameter_server:ssp',
-        'asp': ('simulator.training.algorithms.parameter_server:asp', Alias('async')),
-        'backup': 'simulator.training.algorithms.parameter_server:backup',
+        'bsp': 'simulator.training.server.policies:bsp',
+        'ssp': 'simulator.training.server.policies:ssp',
+        'asp': ('simulator.training.server.policies:asp', Alias('async')),
+        'backup': 'simulator.training.server.policies:backup',
     },
     ClockProperties,
-    returns='simulator.training.algorithms.parameter_server:ClockRule',
+    returns='simulator.training.server.policies:ClockRule',
 )
 """``(workers, **options) -> ClockRule``: the synchronization rule of a parameter server."""
 

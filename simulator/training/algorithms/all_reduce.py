@@ -10,16 +10,14 @@ from typing import Annotated, Any, Literal
 from annotated_types import Ge
 
 from simulator.aliases import Alias
-from simulator.collectives import chunk_sizes, traffic
-from simulator.collectives.auto import AutoSchedule
 from simulator.collectives.formulas import traffic_formulas
-from simulator.signatures import Choice
 from simulator.training.algorithm import algorithm, choose_programs
-from simulator.training.algorithm_checks import uses_low_rank
-from simulator.training.exchange_rules import fits_exchange, gathering
-from simulator.training.prediction.buckets import sums_tensors, timed_buckets
-from simulator.training.prediction.collective_plan import Collective
-from simulator.training.run_info import ELEMENT, RunInfo
+from simulator.training.algorithms.all_reduce_checks import (
+    check_worker_counts,
+    predict_traffic,
+    validate_options,
+)
+from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Programs, Steps
 
 Count = Annotated[int, Ge(1)]
@@ -36,149 +34,17 @@ def synchronous_sgd(node: Node) -> Steps:
     If the scenario sets `local_steps`, this is local SGD (Stich 2019).
     """
     for _ in node.rounds():
-        node.apply((yield node.all_reduce((yield node.contribution(node.model)))))
-
-
-def compute(node: Node, *, late: Late) -> Steps:
-    """Compute gradients in a loop, and notify the coordinator whenever a gradient is ready."""
-    while node.running:
-        started_in = node.round
-        contribution = yield node.contribution(node.model)
-        if late == 'apply' or node.memory.get('called', 0) < started_in:
-            node.memory.setdefault('pending', {})[started_in] = contribution
-            node.send(node.members[0], 'ready', round=started_in)
-        else:
-            node.metric('dropped_staleness', node.memory['called'] + 1 - started_in)
-        while node.round <= max(started_in, node.memory.get('called', 0)):
-            # wait until this worker's pending all-reduces finish
-            done: Any = node.receive('all_reduce')
-            done.step = started_in  # traces attribute the wait to this round
-            yield done
-
-
-def take_part(node: Node, *, divide_by: Divisor) -> Steps:
-    """Participate in each all-reduce that the coordinator starts.
-
-    The worker contributes only those of its gradients that the coordinator has selected.
-    """
-    while node.running:
-        call = yield node.receive('go')
-        node.memory['called'] = node.round
-        rounds = [started_in for source, started_in in call.heard if source == node.id]
-        own: Any = sum(node.memory['pending'].pop(round_) for round_ in rounds) if rounds else None
-        brought = Counter(source for source, _ in call.heard)
-        update = yield node.all_reduce(own, brought=brought)
-        if divide_by == 'workers':  # as in eager-SGD, each gradient counts 1 / n
-            update = update * (len(call.heard) / len(node.members))
-        node.apply(update)
-        node.finish()
-        node.send(node.id, 'all_reduce')
-
-
-def coordinate(node: Node, *, wait_for: int, late: Late) -> Steps:
-    """Start the next all-reduce as soon as *wait_for* workers are ready.
-
-    Only the first member of the group acts as the coordinator.
-    """
-    round_ = node.round
-    reports: list[Message] = []
-    while node.running and node.id == node.members[0]:
-        ready = yield node.receive('ready')
-        if ready.round < round_ and late == 'drop':
-            node.metric('dropped_staleness', round_ - ready.round, of=ready.source)
-            continue
-        reports.append(ready)
-        if sum(report.round == round_ for report in reports) >= min(wait_for, len(node.members)):
-            for report in reports:
-                node.metric('staleness', round_ - report.round, of=report.source)
-            heard = [(report.source, report.round) for report in reports]
-            node.send(node.members, 'go', size=8, heard=heard)
-            round_ += 1
-            reports = []
-
-
-def valid(*, wait_for: int | None, late: Late, buckets: int | str, **options: Any) -> None:
-    """Raise a `ValueError` if the all-reduce options conflict."""
-    if late == 'apply' and wait_for is None:
-        raise ValueError('`late: apply` requires `wait_for`. Set `wait_for` or remove `late`.')
-    if options.get('divide_by') and late != 'apply':
-        raise ValueError('`divide_by` requires `late: apply`. Set `late` or remove `divide_by`.')
-    fits_exchange(**options)
-    one_step = (options['local_steps'], options['local_growth']) == (1, 1.0)
-    low_rank = uses_low_rank(options)
-    conflicts = {
-        f'`{low_rank}` requires the whole gradient unless its factors are summed in transit': (
-            bool(low_rank) and not sums_tensors(**options)
-        ),
-        '`wait_for` selects workers by when their gradient is complete': wait_for is not None,
-        (
-            'this requires a single backward pass per round (`local_steps: 1` and no '
-            '`local_growth`)'
-        ): not one_step,
-    }
-    setting, remedy = f'`buckets: {buckets}`', 'Set `buckets: 1`.'
-    if options.get('bucket_cap_mb') is not None:
-        setting, remedy = '`bucket_cap_mb`', 'Remove `bucket_cap_mb`.'
-    elif buckets in (1, 'auto'):
-        return
-    for reason, applies in conflicts.items():
-        if applies:
-            raise ValueError(
-                f'{setting} sends parts of the gradient before it is complete, but {reason}. '
-                f'{remedy}'
-            )
-
-
-def enough(info: RunInfo, **options: Any) -> Iterator[str]:
-    """Yield an error if `wait_for`, `group` or `quorum` exceeds the number of workers."""
-    for name in ('wait_for', 'group', 'quorum'):
-        count = options.get(name) or 0
-        if count > info.workers:
-            yield (
-                f'`{name}` must be at most the number of workers ({info.workers}), found {count}.'
-            )
-
-
-def predict(
-    info: RunInfo, *, algorithm: Choice, aggregation: Choice, **options: Any
-) -> dict[str, float]:
-    """Predict the total bytes and messages of an all-reduce run.
-
-    The result is empty unless the number of rounds is known and every round waits for all workers.
-    """
-    if options.get('wait_for') not in {None, info.workers} or options['compression']:
-        return {}
-    buckets = options.get('fragments') or options.get('buckets', 1)
-    if info.rounds is None or info.parameters is None or buckets == 'layers':
-        return {}
-    timed = []
-    if info.model is not None and options.get('wait_for') is None:
-        timed = timed_buckets(info.model, info.scale.large, aggregation=aggregation, **options)
-    if options.get('bucket_cap_mb') is not None and not timed:
-        return {}
-    parts = chunk_sizes(info.parameters, 1 if buckets == 'auto' else buckets, whole=True).tolist()
-    size = info.parameters / len(parts) * ELEMENT * info.scale.bytes
-    group = Collective(info, algorithm, size=size)
-    schedule = group.schedule
-    chunks_are_vectors = False
-    if not aggregation.properties.is_mean:
-        schedule, from_owners = gathering(schedule, group.ranks)
-        chunks_are_vectors = not from_owners
-    if not chunks_are_vectors:
-        parts = [chunk_sizes(part, schedule.chunks, whole=True) for part in parts]
-    elements = sum(traffic(schedule, sizes).total for sizes in parts)
-    predicted = {'bytes': info.rounds * elements * ELEMENT * info.scale.bytes}
-    if not isinstance(schedule, AutoSchedule):  # `auto` is simulated as flows, not messages
-        predicted['messages'] = float(info.rounds * len(schedule) * len(timed or parts))
-    return predicted
+        gradient = yield node.contribution(node.model)
+        mean = yield node.all_reduce(gradient)
+        node.apply(mean)
 
 
 @choose_programs(
     uses=USES,
     vector_names={'worker': ()},
-    valid=valid,
-    check=enough,
-    predict=predict,
+    valid=validate_options,
+    check=check_worker_counts,
+    predict=predict_traffic,
     aggregated=lambda info, *, wait_for, **_: wait_for or info.workers,
     too_few='Increase `wait_for`.',
     departures={
@@ -241,8 +107,71 @@ def all_reduce(
         return Programs(synchronous_sgd, settings=settings, uses=USES)
     options = {'wait_for': wait_for, 'late': late}
     divisor: Divisor = divide_by or ('workers' if late == 'apply' else 'gradients')
-    programs = compute, partial(take_part, divide_by=divisor), coordinate
+    programs = compute_gradients, partial(reduce_selected, divide_by=divisor), coordinate
     return Programs(programs, options=options, settings=settings, uses=USES)
+
+
+# Partial all-reduce (`wait_for`): every worker runs the next three programs concurrently.
+
+
+def compute_gradients(node: Node, *, late: Late) -> Steps:
+    """Compute gradients in a loop, and notify the coordinator whenever a gradient is ready."""
+    while node.running:
+        started_in = node.round
+        gradient = yield node.contribution(node.model)
+        last_selection = node.memory.get('last_selection', 0)
+        if late == 'apply' or last_selection < started_in:
+            node.memory.setdefault('pending', {})[started_in] = gradient
+            node.send(node.members[0], 'ready', round=started_in)
+        else:
+            node.metric('dropped_staleness', last_selection + 1 - started_in)
+        while node.round <= max(started_in, node.memory.get('last_selection', 0)):
+            # wait until this worker's pending all-reduces finish
+            done: Any = node.receive('all_reduce')
+            done.step = started_in  # traces attribute the wait to this round
+            yield done
+
+
+def coordinate(node: Node, *, wait_for: int, late: Late) -> Steps:
+    """Start the next all-reduce as soon as *wait_for* workers are ready.
+
+    Only the first member of the group acts as the coordinator.
+    """
+    round_ = node.round
+    reports: list[Message] = []
+    while node.running and node.id == node.members[0]:
+        ready = yield node.receive('ready')
+        if ready.round < round_ and late == 'drop':
+            node.metric('dropped_staleness', round_ - ready.round, of=ready.source)
+            continue
+        reports.append(ready)
+        if sum(report.round == round_ for report in reports) >= min(wait_for, len(node.members)):
+            for report in reports:
+                node.metric('staleness', round_ - report.round, of=report.source)
+            selected = [(report.source, report.round) for report in reports]
+            node.send(node.members, 'go', size=8, selected=selected)
+            round_ += 1
+            reports = []
+
+
+def reduce_selected(node: Node, *, divide_by: Divisor) -> Steps:
+    """Join each all-reduce that the coordinator starts, with the gradients that it has selected."""
+    while node.running:
+        go = yield node.receive('go')
+        node.memory['last_selection'] = node.round
+        rounds = [started_in for worker, started_in in go.selected if worker == node.id]
+        gradients = [node.memory['pending'].pop(round_) for round_ in rounds]
+        own_sum: Any = sum(gradients) if gradients else None
+        counts = Counter(worker for worker, _ in go.selected)
+        mean = yield node.all_reduce(own_sum, counts=counts)
+        if divide_by == 'workers':  # as in eager-SGD, each gradient counts 1 / n
+            mean = mean * (len(go.selected) / len(node.members))
+        node.apply(mean)
+        node.finish()
+        node.send(node.id, 'all_reduce')
+
+
+# Moshpit SGD: all-reduce within the rows of a grid.
 
 
 def grid_side(workers: int, side: int | None, axes: int) -> int:

@@ -14,7 +14,8 @@ from simulator.diagnostics.notices import warn
 from simulator.registry import COMPRESSORS, OPTIMIZERS
 from simulator.training.algorithm import algorithm
 from simulator.training.algorithm_checks import uses_low_rank
-from simulator.training.algorithms.all_reduce import InnerSteps, enough, predict
+from simulator.training.algorithms.all_reduce import InnerSteps
+from simulator.training.algorithms.all_reduce_checks import check_worker_counts, predict_traffic
 from simulator.training.exchange_rules import fits_exchange
 from simulator.training.memory import algorithm_state
 from simulator.training.run_info import RunInfo
@@ -42,7 +43,7 @@ ALL_REDUCES_CHANGES: dict[str, Any] = FAMILY | {
 
 @algorithm(
     **ALL_REDUCES_CHANGES,
-    predict=predict,
+    predict=predict_traffic,
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
     model_copies='same',
     objective='uniform',
@@ -150,7 +151,7 @@ def validate_streaming(*, fragment_sync_delay: int, **options: Any) -> None:
 @algorithm(
     **ALL_REDUCES_CHANGES,
     valid=validate_streaming,
-    predict=predict,
+    predict=predict_traffic,
     defaults={
         'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.4, momentum=0.9),
         'compression': [COMPRESSORS.choice('float4')],
@@ -223,7 +224,7 @@ def random_groups(
     **FAMILY,
     uses=('train', 'send', 'collect', 'aggregate', 'apply'),
     vector_names={'worker': ('meeting', 'change')},
-    check=enough,
+    check=check_worker_counts,
     aggregated=lambda _, *, group, **__: group,
     too_few='Increase `group`.',
     memory=algorithm_state(worker=1),  # the outer momentum
@@ -414,7 +415,7 @@ def check(info: RunInfo, **options: Any) -> Iterator[str]:
             'decoupled_diloco requires exactly one server (the synchronizer), but the '
             f'topology has {info.servers} servers.'
         )
-    yield from enough(info, **options)
+    yield from check_worker_counts(info, **options)
 
 
 @algorithm(

@@ -1,293 +1,33 @@
-"""Gossip: each peer keeps its own model and mixes it with its neighbors' models."""
+"""Gossip: each peer keeps its own model and mixes it with its neighbors' models.
+
+The algorithms are in `simulator/training/gossip/protocols.py`, one function per paper. Start with
+`dpsgd`, the default: send the model, compute a gradient, mix the received models, take the step.
+This module only runs the protocol that the scenario selects.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated
 
-from simulator.compression import CompressionError, Compressor, compose_stages
-from simulator.compression.compressor import contraction
-from simulator.diagnostics.errors import BosphorusError
-from simulator.diagnostics.notices import plural, warn
-from simulator.registry import PROTOCOLS, TrainingProperties
+from simulator.registry import PROTOCOLS
 from simulator.registry.formula import Formula
-from simulator.robust.aggregation import describe_guarantees, tolerance
-from simulator.robust.aggregation.application import largest_f
 from simulator.signatures import Choice
-from simulator.training.adversary import Role
-from simulator.training.algorithm import choose_programs, rule_errors
-from simulator.training.attack_roles import attack_roles
-from simulator.training.gossip.mixing import gossip_problems
-from simulator.training.gossip.neighbors import Neighborhood, first_round
-from simulator.training.options import NEEDS, is_set
-from simulator.training.run_info import ELEMENT, RunInfo
+from simulator.training.algorithm import choose_programs
+from simulator.training.gossip import checks
 from simulator.training.runtime import Programs
-from simulator.training.usage import calls_by_host
-
-USES = ('apply', 'ask', 'collect', 'mix', 'neighbors', 'send', 'train')
-VECTORS = ('share', 'offer', 'exchange', 'tracker')  # sent by built-in protocols, besides `model`
-
-
-def check(info: RunInfo, **options: Any) -> Iterator[str]:
-    """Yield an error for each conflict between the protocol, overlay and aggregation rule."""
-    protocol, overlay, redraws = (options[name] for name in ('protocol', 'overlay', 'redraw_every'))
-    yield from _check_protocol(info, **options)
-    if overlay is None and redraws:
-        yield '`redraw_every` requires an overlay. Set `overlay` or remove `redraw_every`.'
-    if overlay is not None and overlay.options.get('one_peer') and not redraws:
-        yield (
-            'The `one_peer` option of the exponential overlay requires `redraw_every`. Set '
-            'it, for example `redraw_every: 1`.'
-        )
-    try:
-        near = first_round(info, overlay)
-    except BosphorusError as error:
-        yield f'overlay {error}'
-        return
-    if near.graph.is_directed() and not protocol.properties.directed:
-        yield (
-            f'{protocol.name} requires bidirectional links, but the overlay {overlay.name} is '
-            'directed. Use an undirected overlay or another protocol.'
-        )
-    if overlay is None and not near.connected:
-        yield (
-            'The workers do not form a connected graph, because servers do not forward '
-            'gossip messages. Set `overlay`.'
-        )
-    elif overlay is not None or info.graph is not None:
-        yield from _check_mix(near, protocol, options['aggregation'])
-
-
-def _check_protocol(info: RunInfo, *, protocol: Choice, **options: Any) -> Iterator[str]:
-    """Yield an error for each unsupported or missing option of the gossip protocol."""
-    name, compression = protocol.name, options['compression']
-    for option, why in protocol.properties.without.items():
-        if is_set(option, options[option]):
-            yield f'{name} does not support `{option}`, because it {why}. Remove `{option}`.'
-    if protocol.is_custom and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
-        worker_calls = calls['worker']
-        for option, value in options.items():
-            functions = NEEDS.get(option, ())
-            if functions and worker_calls.isdisjoint(functions) and is_set(option, value):
-                yield (
-                    f'`{option}` has no effect on {name}, which never calls '
-                    f'`node.{functions[0]}`. Remove `{option}`.'
-                )
-    if protocol.options.get('consensus_step', 1) is None:
-        compressor = _compressor(info, compression, shapes=[(1, 1)])
-        if contraction(compressor, info.parameters or 1)[1] is None:
-            names = ', '.join(stage.name for stage in compression)
-            yield (
-                f'{name} cannot derive a default step size, because the compression ({names}) '
-                'has no known contraction factor. Set `consensus_step`.'
-            )
-
-
-def _check_mix(near: Neighborhood, protocol: Choice, aggregation: Choice) -> Iterator[str]:
-    """Yield an error if a peer may receive too few models for the aggregation rule."""
-    rule, n = aggregation.properties.rule(**aggregation.options), _fewest_models(near, protocol)
-    if rule is not None and (misfits := [*gossip_problems(rule)]):
-        yield from misfits
-        return
-    if n is not None:
-        yield from aggregation.properties.check(n, **aggregation.options)
-    if rule is None or n is None:
-        return
-    for candidate in (rule, rule.options.get('rule')):
-        if isinstance(candidate, Choice) and candidate.properties.randomized:
-            yield (
-                f'{candidate.name} is randomized, but gossip peers do not share a random '
-                'generator. Use a deterministic rule.'
-            )
-    cause, remedy = _cause_and_remedy(near, protocol, n)
-    explanation = (
-        "The gossip `aggregation` applies this rule. Here n includes the peer's own model, "
-        f'and {cause}.'
-    )
-    yield from rule_errors(rule, n, remedy, explanation)
-    if n < (least := rule.properties.equals_mean_below):
-        yield (
-            f'{rule.name} requires n >= {least} to differ from the mean, found n={n}. '
-            f'{explanation} {remedy}'
-        )
-
-
-def _cause_and_remedy(near: Neighborhood, protocol: Choice, n: int) -> tuple[str, str]:
-    """Explain why a peer mixes only *n* models, and how to increase that number."""
-    peers = len(near.degrees)
-    if n <= protocol.properties.partners(peers, **protocol.options):
-        remedy = 'Add workers.' if n == peers else 'Use a denser `overlay`.'
-        return f'a peer may receive models from only {plural(n - 1, "neighbor")}', remedy
-    cause = f'{protocol.name} may deliver only {plural(n - 1, "model")} to a peer'
-    if protocol.properties.too_few:
-        return cause, protocol.properties.too_few
-    if n == 2:
-        cause = f'{protocol.name} merges one model at a time'
-    return cause, 'Use another protocol.'
-
-
-def _fewest_models(near: Neighborhood, protocol: Choice) -> int | None:
-    """Return the minimum number of models that a peer mixes at once, including its own."""
-    partners = protocol.properties.partners
-    if partners is None:
-        return None
-    return 1 + int(min(partners(len(near.degrees), **protocol.options), *near.in_degrees))
-
-
-def _compressor(info: RunInfo, compression: Sequence[Choice], **context: Any) -> Compressor:
-    """Build the compressor for the models that peers exchange.
-
-    Error feedback is omitted, because peers send differences.
-    """
-    stages = [stage for stage in compression if not stage.properties.keeps_residual]
-    return compose_stages(stages, workers=info.workers, **context)
-
-
-def predict(
-    info: RunInfo, *, protocol: Choice, compression: Sequence[Choice], overlay: Any, **options: Any
-) -> dict[str, float]:
-    """Predict the traffic and the spectral gap of a gossip run.
-
-    Traffic is predicted only if the number of rounds and the messages per round are fixed. Bytes
-    are not predicted for compressed models with changing receivers, which also get the packets that
-    they missed. The spectral gap measures how fast disagreement contracts per round without
-    gradients, when every peer mixes with all its neighbors.
-    """
-    if info.rounds is None or info.parameters is None:
-        return {}
-    near = first_round(info, overlay)
-    model = _packed_bytes(info, compression)
-    metrics = near.gap(protocol.options.get('weights', 'metropolis'))
-    properties = protocol.properties
-    if (
-        properties.extra_bytes is None
-        or model is None
-        or (overlay and not overlay.properties.counted)
-    ):
-        return metrics
-    max_partners = properties.partners(len(near.degrees), **protocol.options)
-    messages = info.rounds * sum(min(max_partners, degree) for degree in near.degrees)
-    vectors = properties.vectors(**protocol.options)
-    changes_receivers = options.get('redraw_every') or max_partners < max(near.degrees)
-    if vectors is None or (compression and changes_receivers):
-        return metrics | {'messages': float(messages)}
-    return metrics | {
-        'bytes': messages * (vectors * model + properties.extra_bytes),
-        'messages': float(messages),
-    }
-
-
-def _packed_bytes(info: RunInfo, compression: Sequence[Choice]) -> float | None:
-    """Return the size in bytes of a model after compression.
-
-    The result is None if the size depends on the model's values or layer shapes.
-    """
-    length = info.parameters or 0
-    if not compression:
-        return length * ELEMENT * info.scale.bytes
-    try:
-        compressor = _compressor(info, compression)
-    except CompressionError:
-        return None
-    size, kept = compressor.size(length), compressor.kept(length, 0)
-    return None if size is None else info.scale.packet(compressor, length, size, kept)
-
-
-def promises(
-    info: RunInfo, *, protocol: Choice, aggregation: Choice, overlay: Choice | None, **options: Any
-) -> dict[str, Any]:
-    """Return the robustness guarantees that the aggregation rule provides to honest peers.
-
-    The result is empty if the rule has no `f`. `n` is the number of models that a peer aggregates,
-    including its own, and `liars` is the number of Byzantine models among them. Both refer to the
-    honest peer with the smallest margin in the first round. If receivers are random or the overlay
-    is resampled, all Byzantine peers may reach the same peer.
-    """
-    rule, f = aggregation.properties.rule(**aggregation.options), aggregation.options.get('f')
-    near = first_round(info, overlay)
-    byzantine = set(info.byzantine_at)
-    n = _fewest_models(near, protocol)
-    if n is None or (rule is None and f is None):
-        return {}
-    counts = [(n, min(info.byzantine, n - 1))]
-    if protocol.properties.mixes_all_neighbors and options['redraw_every'] is None:
-        honest = (near.sources(peer) for peer in range(info.workers) if peer not in byzantine)
-        counts = [
-            (1 + len(peers), len(byzantine.intersection(peers))) for peers in honest
-        ] or counts
-
-    def margin(count: tuple[int, int]) -> int:
-        n, byzantine = count
-        tolerated = tolerance(rule, n) if rule else None
-        return (tolerated or 0) - byzantine
-
-    n, present = min(counts, key=margin)
-    guarantees = {'n': n, 'f': f} if rule is None else describe_guarantees(rule, n, present)
-    return guarantees | {'rule': aggregation.plain(), 'liars': present}
-
-
-def default_f(
-    info: RunInfo, *, protocol: Choice, aggregation: Choice | None, **options: Any
-) -> tuple[int, str] | None:
-    """Return the maximum number of Byzantine neighbors of any honest peer."""
-    if not info.byzantine or aggregation is None:
-        return None
-    neighborhood = first_round(info, options['overlay'])
-    attackers = set(info.byzantine_at)
-    honest = [peer for peer in range(info.workers) if peer not in attackers]
-    sources = [neighborhood.sources(peer) for peer in honest]
-    if options['redraw_every']:  # any peers may become neighbors
-        counts = [min(info.byzantine, len(neighbors)) for neighbors in sources]
-    else:
-        counts = [len(attackers.intersection(neighbors)) for neighbors in sources]
-    f = max(counts, default=0)
-    received = min(neighborhood.in_degrees)
-    if (partners := protocol.properties.partners) is not None:
-        max_partners = partners(info.workers, **protocol.options)
-        f, received = int(min(f, max_partners)), int(min(received, max_partners))
-    rule = aggregation.properties.rule(**aggregation.options)
-    limit = f if rule is None else largest_f(rule, 1 + received)
-    if f <= limit:
-        return f, 'the largest number of Byzantine neighbors of an honest peer'
-    warn(
-        f'aggregation: `f` defaults to {limit}, the maximum that the rule allows for '
-        f'{1 + received} models, but a peer can have {f} Byzantine neighbors. Use a denser '
-        'graph, or set `f`.',
-        kind='tolerance_exceeded',
-    )
-    return limit, 'the maximum that the rule allows in the smallest neighborhood'
-
-
-def roles(*, protocol: Choice, **options: Any) -> dict[str, Role]:
-    """Return the attack surface of Byzantine peers under the given gossip protocol.
-
-    Only protocols that call `collect` have a deadline.
-    """
-    uses = protocol.properties.uses
-    calls = {call for call in USES if call != 'collect' or uses is None or call in uses}
-    declared = TrainingProperties(vector_names={} if protocol.is_custom else {'worker': VECTORS})
-    return attack_roles({'worker': calls}, declared, {'protocol': protocol, **options})
-
-
-def tolerates_withheld(
-    _: RunInfo, *, protocol: Choice, timeout: float | None = None, **__: Any
-) -> int | None:
-    """Return 0 if the protocol waits for other peers without a timeout, and otherwise None."""
-    waits = not {'collect', 'ask'}.isdisjoint(protocol.properties.uses or ())
-    return 0 if waits and not (timeout or protocol.options.get('timeout')) else None
 
 
 @choose_programs(
-    uses=USES,
-    roles=roles,
-    check=check,
-    predict=predict,
-    promises=promises,
+    uses=checks.USES,
+    roles=checks.roles,
+    check=checks.check,
+    predict=checks.predict,
+    promises=checks.promises,
     bytes_formulas=lambda **_: [Formula('M N', lambda M, N: M * N)],
-    default_f=default_f,
-    tolerates_withheld=tolerates_withheld,
+    default_f=checks.default_f,
+    tolerates_withheld=checks.tolerates_withheld,
     if_withheld=lambda **_: 'Set `timeout`.',
     objective='uniform',
 )

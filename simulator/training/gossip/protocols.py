@@ -76,21 +76,20 @@ def dpsgd(
        Study for Decentralized Parallel Stochastic Gradient Descent", NeurIPS 2017,
        arXiv:1705.09056.
     """
-    early = overlap
-    if early is None:
-        early = node.steps == 1 and not steps_first(node.mixing_rule)
+    if overlap is None:
+        overlap = node.steps == 1 and not steps_first(node.mixing_rule)
     for _ in node.rounds():
         start = node.model
-        if early:
+        if overlap:
             node.send(node.neighbors, model=start)
         trained = yield node.train(start)
         change = trained - start
-        if not early:
+        if not overlap:
             node.apply(change)
             node.send(node.neighbors, model=node.model)
         models = yield node.collect('model', senders=node.in_neighbors)
         node.model = yield node.mix(models)
-        if early:
+        if overlap:
             node.apply(change)
 
 

@@ -20,35 +20,35 @@ class Diagnostics:
     ----------
     warnings : list of str
         From `collect_warnings`.
-    doubts : dict
+    suspicious : dict
         From `collect_result_warnings`.
     overflows : Counter
         From `counted_overflows`.
     """
 
     warnings: list[str] = field(default_factory=list)
-    doubts: dict[str, str] = field(default_factory=dict)
+    suspicious: dict[str, str] = field(default_factory=dict)
     overflows: Counter[str] = field(default_factory=Counter)
 
     def state(self) -> State:
         """Return the argument for a later call of `added_since`."""
-        return len(self.warnings), len(self.doubts), tuple(self.overflows.items())
+        return len(self.warnings), len(self.suspicious), tuple(self.overflows.items())
 
     def added_since(self, state: State) -> Any:
         """Return the diagnostics added since *state* as plain data, or None if there are none."""
         if self.state() == state:
             return None
-        warnings, doubts, overflows = state
+        warnings, suspicious, overflows = state
         return (
             [(str(message), kind_of(message)) for message in self.warnings[warnings:]],
-            [*self.doubts.items()][doubts:],
+            [*self.suspicious.items()][suspicious:],
             [*(self.overflows - Counter(dict(overflows))).items()],
         )
 
     def repeat(self, added: Any) -> None:
         """Collect a result of `added_since` again."""
-        warnings, doubts, overflows = added
+        warnings, suspicious, overflows = added
         for message, kind in warnings:
             warn(message, kind)
-        self.doubts.update(doubts)
+        self.suspicious.update(suspicious)
         self.overflows.update(dict(overflows))

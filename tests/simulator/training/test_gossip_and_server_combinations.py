@@ -5,8 +5,8 @@ import pytest
 
 from simulator.registry import RULES
 from simulator.scenario.schema import Scenario
-from simulator.training.algorithms.parameter_server import min_vectors
 from simulator.training.gossip.mixing import by_rule, median, trimmed_mean
+from simulator.training.server.bookkeeping import min_vectors
 from tests.simulator.training.conftest import model, run, table
 
 TOP_K = [{'top_k': {'fraction': 0.05}}]

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from operator import itemgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -45,6 +45,16 @@ from simulator.training.runtime.messaging.messages import Message, first_vector
 from simulator.training.runtime.scoring.aggregate_error import Quality, record_detection
 from simulator.training.runtime.scoring.summary import Summary
 from simulator.training.usage import Usage
+
+
+class Operands(NamedTuple):
+    """The inputs of one aggregation. The last three fields include the node's own vector."""
+
+    messages: Sequence[Message]
+    label: tuple[str, str]  # the kind of the messages and the name of their vector
+    senders: Sequence[int]
+    contributions: Sequence[Any]
+    vectors: Sequence[Vector]
 
 
 class Aggregation:
@@ -233,62 +243,69 @@ class Aggregation:
                 'wait for at least one message before it calls `node.aggregate`.'
             )
         name = name or (first_vector(messages[0]) if messages else '')
-        busy = self._costs.vector_operations
         if rule is None and weights is None:
             self._usage.applied.add('aggregation')
             self._usage.bypassed.add('mixing')
-            if len(messages) == 1 and self.quality is None and own is None:  # asynchronous SGD
-                vector = getattr(messages[0], name)
-                record_use(node, (vector.contributions or messages[0].contributions,))
-                return busy(node, self._flops_of_one(vector.length), 'mean', 'aggregate', vector)
+            if len(messages) == 1 and self.quality is None and own is None:
+                return self._mean_of_one(node, messages[0], name)
         else:
             self._usage.bypassed.add('aggregation')
 
-        rows = [(sent.source, sent.contributions, getattr(sent, name)) for sent in messages]
-        record_use(node, [vector.contributions or used for _, used, vector in rows])
-        # inserted in sorted order, so that all nodes aggregate in the same order
-        if own is not None:
-            insort(rows, (node.id, node.contributions, own), key=itemgetter(0))
-        senders, contributions, vectors = zip(*rows, strict=True)
+        operands = _gather_operands(node, messages, name, own)
+        count = len(operands.vectors)
+        own_rule = None if rule is None else RULES.read(rule)
+        choice = own_rule or self.choice
+        if node.byzantine and (count == 1 or self._problem(choice, count)):  # attacker did not wait
+            return self._charge(node, 0.0, 'mean', operands.vectors[0])
+        if weights is not None and self._takes_weighted_mean(own_rule, weights, operands.vectors):
+            return self._weighted_mean(node, operands, weights)
+        factors = self._factors(weights, own_rule, operands.contributions)
+        return self._run_rule(node, operands, factors, own_rule)
+
+    def _charge(self, node: NodeState, cost: float, label: str, result: Vector) -> Work:
+        """Keep *node* busy for *cost* FLOPs, and then return *result* to its program."""
+        return self._costs.vector_operations(node, cost, label, 'aggregate', result)
+
+    def _mean_of_one(self, node: NodeState, message: Message, name: str) -> Work:
+        """Return the vector of a single message: the fast path of asynchronous SGD."""
+        vector = getattr(message, name)
+        record_use(node, (vector.contributions or message.contributions,))
+        return self._charge(node, self._flops_of_one(vector.length), 'mean', vector)
+
+    def _weighted_mean(self, node: NodeState, operands: Operands, weights: Sequence[float]) -> Work:
+        vectors = operands.vectors
+        self._begin_intake(node, operands, np.array(weights, float), MEAN)
+        self.last_count = len(vectors)
+        mean = weighted_mean(vectors, weights)
+        return self._charge(node, 2.0 * len(vectors) * len(mean), 'mean', mean)
+
+    def _run_rule(
+        self, node: NodeState, operands: Operands, weights: Floats | None, own_rule: Choice | None
+    ) -> Work:
+        """Apply *own_rule* or the scenario's rule, and charge its compute time."""
+        choice = own_rule or self.choice
+        vectors = operands.vectors
         first = vectors[0]
         count = len(vectors)
-        choice = self.choice if rule is None else RULES.read(rule)
-        if node.byzantine and (count == 1 or self._problem(choice, count)):  # attacker did not wait
-            return busy(node, 0.0, 'mean', 'aggregate', first)
-        averages_over_senders = self._averages_over_senders(choice, rule, first)
-        is_weighted_mean = (
-            weights is not None
-            and self._takes_weighted_mean(choice, rule, weights, vectors)
-            and not averages_over_senders
-        )
-        factors = self._factors(weights, rule, contributions)
-        applied = MEAN if is_weighted_mean else None if rule is None else choice
-        self._begin_intake(node, messages, vectors, factors, applied)
-        if weights is not None and is_weighted_mean:
-            self.last_count = count
-            mean = weighted_mean(vectors, weights)
-            return busy(node, 2.0 * count * len(first), 'mean', 'aggregate', mean)
-
+        self._begin_intake(node, operands, weights, own_rule)
         self.require(node, choice, count)
         cost = self.flops(choice, count, len(first))
-        is_model = first.kind == 'model'
         is_trivial = count == 1 and choice.properties.is_mean and self.quality is None
-        if is_trivial or (is_model and all(vector is first for vector in vectors)):
-            return busy(node, cost, choice.name, 'aggregate', first)
+        if is_trivial or (first.kind == 'model' and all(vector is first for vector in vectors)):
+            return self._charge(node, cost, choice.name, first)
+
         self.last_count = count
-        label = (messages[0].kind if messages else '', name)
         server_update, training_cost = self.inputs.server_update(
-            node, choice, vectors, contributions
+            node, choice, vectors, operands.contributions
         )
-        own_rule = None if rule is None else choice
-        result = self._apply(node, own_rule, label, senders, factors, vectors, server_update)
+        result = self._derive(node, operands, weights, own_rule, server_update)
         if carried := statistics_of(vectors):
-            result.statistics = aggregate_statistics(choice, carried, factors)
+            result.statistics = aggregate_statistics(choice, carried, weights)
         record_use(node, (), result)
-        return busy(node, cost + training_cost, choice.name, 'aggregate', result)
+        return self._charge(node, cost + training_cost, choice.name, result)
 
     def _factors(
-        self, weights: Sequence[float] | None, rule: Any, contributions: Sequence[Any]
+        self, weights: Sequence[float] | None, rule: Choice | None, contributions: Sequence[Any]
     ) -> Floats | None:
         """Return the program's weights, or else the sample counts if the scenario uses them."""
         if weights is not None:
@@ -300,46 +317,33 @@ class Aggregation:
         return factors
 
     def _begin_intake(
-        self,
-        node: NodeState,
-        messages: Sequence[Message],
-        vectors: Sequence[Vector],
-        factors: Floats | None,
-        rule: Choice | None,
+        self, node: NodeState, operands: Operands, factors: Floats | None, rule: Choice | None
     ) -> None:
         """Show the inputs of an aggregation to the attacks whose vectors are among them."""
+        messages = operands.messages
         if not (self.is_attacked and messages):
             return
+        vectors = operands.vectors
         sources = [Source(message.source, message.round) for message in messages]
         if len(vectors) > len(messages):  # the node's own vector
             insort(sources, Source(node.id, node.round), key=itemgetter(0))
         weights = factors.tolist() if factors is not None and factors.sum() else None
         self.intakes.begin(Intake(node, messages[0].kind, sources, weights, rule), vectors)
 
-    def _averages_over_senders(self, choice: Choice, rule: Any, vector: Vector) -> bool:
-        """Return whether each coordinate is averaged only over the workers that sent it.
-
-        This applies to sparse gradients and model updates if the scenario sets
-        ``sparse_average: senders``.
-        """
-        is_scenarios_mean = rule is None and choice.properties.is_mean
-        return self.sparse_form is not None and is_scenarios_mean and not vector.is_model()
-
-    def _apply(
+    def _derive(
         self,
         node: NodeState,
-        own_rule: Choice | None,
-        label: tuple[str, str],
-        senders: Sequence[int],
+        operands: Operands,
         weights: Floats | None,
-        vectors: Sequence[Vector],
+        own_rule: Choice | None,
         server_update: Vector | None,
     ) -> Vector:
-        """Aggregate with *own_rule* if given, otherwise with the scenario's rule.
+        """Add the aggregate to the lazy graph.
 
         If a rule that keeps no state is applied to models or specified by the program, nodes with
         equal inputs share the result.
         """
+        vectors = operands.vectors
         first = vectors[0]
         choice = own_rule or self.choice
         self._graph.check_arguments(own_rule, weights)
@@ -350,23 +354,26 @@ class Aggregation:
                 weighted = marked(partial(apply_stateless, choice, weights), stateless_mark(choice))
                 return self._graph.derive(weighted, *vectors, like=first, pure=False)
         rule = self.rule_at(node) if own_rule is None else self._program_rule(node, own_rule)
-        function, operands = self.lazy_call(
-            rule, node, label, senders, weights, vectors, server_update
+        function, arguments = self.lazy_call(
+            rule, node, operands.label, operands.senders, weights, vectors, server_update
         )
-        return self._graph.derive(function, *operands, like=first, pure=False)
+        return self._graph.derive(function, *arguments, like=first, pure=False)
 
     def _takes_weighted_mean(
-        self, choice: Choice, rule: Any, weights: Sequence[float], vectors: Sequence[Vector]
+        self, rule: Choice | None, weights: Sequence[float], vectors: Sequence[Vector]
     ) -> bool:
         """Validate *weights*, and return whether the aggregation reduces to a weighted mean.
 
         That is the case for the mean itself, and if the scenario's rule does not support weights.
+        The exception is ``sparse_average: senders``, under which the scenario's mean averages each
+        coordinate of an update only over the workers that sent it.
         """
+        choice = rule or self.choice
         check_weights('aggregate', weights, vectors)
         if not float(sum(weights)):
             raise AlgorithmError('node.aggregate: The weights must not sum to 0.')
         if choice.properties.is_mean:
-            return True
+            return self.sparse_form is None or rule is not None or vectors[0].is_model()
         if choice.properties.promises.weighted_by_samples:
             if min(weights) < 0:
                 raise AlgorithmError(
@@ -383,3 +390,15 @@ class Aggregation:
             )
         self._summary.counters.ignored_rule = True
         return True
+
+
+def _gather_operands(
+    node: NodeState, messages: Sequence[Message], name: str, own: Vector | None
+) -> Operands:
+    """Return the vectors *name* of the messages and *own*, and record that the node uses them."""
+    rows = [(sent.source, sent.contributions, getattr(sent, name)) for sent in messages]
+    record_use(node, [vector.contributions or used for _, used, vector in rows])
+    if own is not None:  # inserted in sorted order, so that all nodes aggregate in the same order
+        insort(rows, (node.id, node.contributions, own), key=itemgetter(0))
+    kind = messages[0].kind if messages else ''
+    return Operands(messages, (kind, name), *zip(*rows, strict=True))

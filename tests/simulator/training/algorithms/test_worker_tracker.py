@@ -1,6 +1,7 @@
 """A server's record of waiting workers and received gradients."""
 
-from simulator.training.algorithms.parameter_server import ClockRule, WorkerTracker, asp, bsp, ssp
+from simulator.training.server.bookkeeping import WorkerTracker
+from simulator.training.server.policies import ClockRule, asp, bsp, ssp
 
 
 class Push:

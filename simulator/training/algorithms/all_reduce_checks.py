@@ -1,0 +1,93 @@
+"""Validate the options of algorithms that all-reduce, and predict their traffic."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from simulator.collectives import chunk_sizes, traffic
+from simulator.collectives.auto import AutoSchedule
+from simulator.signatures import Choice
+from simulator.training.algorithm_checks import uses_low_rank
+from simulator.training.exchange_rules import fits_exchange, gathering
+from simulator.training.prediction.buckets import sums_tensors, timed_buckets
+from simulator.training.prediction.collective_plan import Collective
+from simulator.training.run_info import ELEMENT, RunInfo
+
+
+def validate_options(
+    *, wait_for: int | None, late: str, buckets: int | str, **options: Any
+) -> None:
+    """Raise a `ValueError` if the all-reduce options conflict."""
+    if late == 'apply' and wait_for is None:
+        raise ValueError('`late: apply` requires `wait_for`. Set `wait_for` or remove `late`.')
+    if options.get('divide_by') and late != 'apply':
+        raise ValueError('`divide_by` requires `late: apply`. Set `late` or remove `divide_by`.')
+    fits_exchange(**options)
+    one_step = (options['local_steps'], options['local_growth']) == (1, 1.0)
+    low_rank = uses_low_rank(options)
+    conflicts = {
+        f'`{low_rank}` requires the whole gradient unless its factors are summed in transit': (
+            bool(low_rank) and not sums_tensors(**options)
+        ),
+        '`wait_for` selects workers by when their gradient is complete': wait_for is not None,
+        (
+            'this requires a single backward pass per round (`local_steps: 1` and no '
+            '`local_growth`)'
+        ): not one_step,
+    }
+    setting, remedy = f'`buckets: {buckets}`', 'Set `buckets: 1`.'
+    if options.get('bucket_cap_mb') is not None:
+        setting, remedy = '`bucket_cap_mb`', 'Remove `bucket_cap_mb`.'
+    elif buckets in (1, 'auto'):
+        return
+    for reason, applies in conflicts.items():
+        if applies:
+            raise ValueError(
+                f'{setting} sends parts of the gradient before it is complete, but {reason}. '
+                f'{remedy}'
+            )
+
+
+def check_worker_counts(info: RunInfo, **options: Any) -> Iterator[str]:
+    """Yield an error if `wait_for`, `group` or `quorum` exceeds the number of workers."""
+    for name in ('wait_for', 'group', 'quorum'):
+        count = options.get(name) or 0
+        if count > info.workers:
+            yield (
+                f'`{name}` must be at most the number of workers ({info.workers}), found {count}.'
+            )
+
+
+def predict_traffic(
+    info: RunInfo, *, algorithm: Choice, aggregation: Choice, **options: Any
+) -> dict[str, float]:
+    """Predict the total bytes and messages of an all-reduce run.
+
+    The result is empty unless the number of rounds is known and every round waits for all workers.
+    """
+    if options.get('wait_for') not in {None, info.workers} or options['compression']:
+        return {}
+    buckets = options.get('fragments') or options.get('buckets', 1)
+    if info.rounds is None or info.parameters is None or buckets == 'layers':
+        return {}
+    timed = []
+    if info.model is not None and options.get('wait_for') is None:
+        timed = timed_buckets(info.model, info.scale.large, aggregation=aggregation, **options)
+    if options.get('bucket_cap_mb') is not None and not timed:
+        return {}
+    parts = chunk_sizes(info.parameters, 1 if buckets == 'auto' else buckets, whole=True).tolist()
+    size = info.parameters / len(parts) * ELEMENT * info.scale.bytes
+    group = Collective(info, algorithm, size=size)
+    schedule = group.schedule
+    chunks_are_vectors = False
+    if not aggregation.properties.is_mean:
+        schedule, from_owners = gathering(schedule, group.ranks)
+        chunks_are_vectors = not from_owners
+    if not chunks_are_vectors:
+        parts = [chunk_sizes(part, schedule.chunks, whole=True) for part in parts]
+    elements = sum(traffic(schedule, sizes).total for sizes in parts)
+    predicted = {'bytes': info.rounds * elements * ELEMENT * info.scale.bytes}
+    if not isinstance(schedule, AutoSchedule):  # `auto` is simulated as flows, not messages
+        predicted['messages'] = float(info.rounds * len(schedule) * len(timed or parts))
+    return predicted

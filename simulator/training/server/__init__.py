@@ -1,0 +1,1 @@
+"""Parts of the parameter server: synchronization policies, bookkeeping and checks."""

@@ -1,0 +1,197 @@
+"""Synchronization policies of a parameter server: BSP, backup workers, SSP and ASP."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Annotated, Literal, NamedTuple
+
+from annotated_types import Ge, Gt
+
+from simulator.diagnostics.errors import ScenarioError
+from simulator.registry.training import ClockProperties
+from simulator.signatures import Choice
+from simulator.units import Seconds
+
+
+class Standing(NamedTuple):
+    """The progress of a worker relative to the slowest worker.
+
+    *finished* and *slowest* are the numbers of rounds completed by this worker and by the slowest
+    worker. *lag* is the number of server updates since this worker last fetched the model.
+    """
+
+    finished: int
+    slowest: int
+    lag: int
+
+
+@dataclass(frozen=True, slots=True)
+class ClockRule:
+    """A synchronization policy that decides when workers wait and which gradients are used.
+
+    Attributes
+    ----------
+    collects : int
+        Number of gradients per update.
+    may_proceed : callable, optional
+        ``Standing -> bool``: whether a worker that has sent its gradient may start another round.
+        By default it always may.
+    counts : callable, optional
+        ``staleness -> bool``: whether a gradient with this staleness is used. By default all are.
+    factor : callable
+        ``staleness -> float``: the factor on the learning rate for such a gradient.
+    synchronous : bool
+        Whether each update is a round. Otherwise, a round is one update per worker.
+    timeout : float, optional
+        Seconds after which a round proceeds with the gradients received so far.
+    lockstep : bool
+        Whether no worker starts a round before all have finished the previous one. Without a
+        `buffer`, the server then takes one optimizer step per round, as in `bsp`.
+    """
+
+    collects: int
+    may_proceed: Callable[[Standing], bool] | None = None
+    counts: Callable[[int], bool] | None = None
+    factor: Callable[[int], float] = lambda _: 1.0
+    synchronous: bool = True
+    timeout: float | None = None
+    lockstep: bool = False
+
+
+@ClockProperties(synchronous=True)
+def bsp(workers: int, *, timeout: Annotated[Seconds, Gt(0)] | None = None) -> ClockRule:
+    """Bulk synchronous parallel (BSP): all workers synchronize at a barrier after every round.
+
+    Parameters
+    ----------
+    timeout : time, optional
+        Time that a server waits for all gradients after sending the model. It then proceeds with
+        the gradients received so far, provided they are enough for the aggregation rule. Late
+        gradients are dropped, and their workers continue from the current model. By default there
+        is no timeout.
+
+    References
+    ----------
+    .. [1] Valiant, "A bridging model for parallel computation", CACM 33(8), 1990.
+
+    Examples
+    --------
+    >>> rule = bsp(4)
+    >>> rule.collects, rule.may_proceed(Standing(3, 2, 0)), rule.may_proceed(Standing(3, 3, 1))
+    (4, False, True)
+    """
+    return ClockRule(
+        workers,
+        lambda standing: standing.lag > 0,
+        lambda staleness: staleness == 0,
+        timeout=timeout,
+    )
+
+
+def backup(
+    workers: int, *, wait_for: Annotated[int, Ge(1)], late: Literal['drop', 'apply'] = 'drop'
+) -> ClockRule:
+    """Backup workers: each update uses the first k gradients of the round.
+
+    A late worker continues from the newer model.
+
+    Parameters
+    ----------
+    wait_for : int
+        Number of gradients per update, k.
+    late : {'drop', 'apply'}
+        Whether a gradient from an earlier round is dropped, or counts toward the current one.
+
+    References
+    ----------
+    .. [1] Chen et al., "Revisiting Distributed Synchronous SGD", ICLR workshop, 2016.
+
+    Examples
+    --------
+    >>> rule = backup(5, wait_for=4)
+    >>> rule.collects, rule.counts(0), rule.counts(1)
+    (4, True, False)
+    """
+    if wait_for > workers:
+        raise ScenarioError(
+            f'backup: `wait_for` must be at most the number of workers ({workers}), found '
+            f'{wait_for}.'
+        )
+    rule = replace(bsp(workers), collects=wait_for)
+    return rule if late == 'drop' else replace(rule, counts=None)
+
+
+@ClockProperties(
+    departures={
+        'weights': "The paper adds each worker's update in full. Here it has the factor 1/n.",
+        'traffic': 'A worker fetches the model in every round, instead of reading a cached copy.',
+    }
+)
+def ssp(workers: int, *, staleness: Annotated[int, Ge(0)]) -> ClockRule:
+    """Stale synchronous parallel (SSP): no worker runs more than s rounds ahead of the slowest.
+
+    Each gradient is one optimizer step, taken on arrival with the factor 1/n. The optimizer's
+    state, such as momentum, therefore advances n times per round.
+
+    Parameters
+    ----------
+    staleness : int
+        The bound s. With 0 and no `buffer`, training is BSP: one step per round on all n gradients.
+
+    References
+    ----------
+    .. [1] Ho et al., "More Effective Distributed ML via a Stale Synchronous Parallel Parameter
+       Server", NeurIPS 2013.
+
+    Examples
+    --------
+    >>> rule = ssp(4, staleness=2)
+    >>> rule.factor(1), rule.may_proceed(Standing(3, 1, 0)), rule.may_proceed(Standing(4, 1, 0))
+    (0.25, True, False)
+    """
+    return ClockRule(
+        1,
+        lambda standing: standing.finished - standing.slowest <= staleness,
+        factor=lambda _: 1.0 / workers,
+        synchronous=False,
+        lockstep=staleness == 0,
+    )
+
+
+@ClockProperties(
+    departures={
+        'weights': (
+            '`damped` divides by 1 + the staleness. Zhang et al. divide by the staleness, if it is '
+            'not 0.'
+        )
+    }
+)
+def asp(workers: int, *, damped: bool = False) -> ClockRule:
+    """Asynchronous parallel (ASP): each gradient is applied on arrival, and workers never wait.
+
+    Parameters
+    ----------
+    damped : bool
+        Divide the learning rate by 1 + the gradient's staleness. Otherwise n workers take n full
+        steps where BSP takes one, so tune the learning rate separately when comparing them.
+
+    References
+    ----------
+    .. [1] Dean et al., "Large Scale Distributed Deep Networks", NeurIPS 2012.
+    .. [2] Zhang et al., "Staleness-aware Async-SGD for Distributed Deep Learning", IJCAI 2016.
+
+    Examples
+    --------
+    >>> asp(4, damped=True).factor(3)
+    0.25
+    """
+    return ClockRule(
+        1, factor=lambda staleness: 1.0 / (1 + staleness) if damped else 1.0, synchronous=False
+    )
+
+
+def clock_rule(sync: Choice, workers: int, buffer: int | None) -> ClockRule:
+    """Return the synchronization policy that the servers follow."""
+    rule: ClockRule = sync(workers)
+    return bsp(workers) if rule.lockstep and buffer is None else rule
