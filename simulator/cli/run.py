@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -21,8 +22,9 @@ if TYPE_CHECKING:
     from simulator.scenario import RunSpec
     from simulator.signatures import Plugin
     from simulator.sweep import Job, Outcome
+    from simulator.sweep.observers import Observers
     from simulator.sweep.plan import Planner
-    from simulator.sweep.sharding import Part, Shard
+    from simulator.sweep.sharding import Shard
 
 
 FILE = click.Path(path_type=Path)
@@ -139,101 +141,167 @@ def run(
     writes_report = not (no_report or dry_run or shard)
     writer = _start_report_writer(jobs) if writes_report else None  # before the slow imports
 
-    from functools import partial
-
-    from simulator.cli.dry_run import show_plan, trials_of
-    from simulator.host.memory import total_memory
-    from simulator.recording.files import make_folder
-    from simulator.recording.lock import lock_folders
     from simulator.registry.plugins import use_plugins
     from simulator.scenario.tools.folders import sections
-    from simulator.sweep.dependencies import in_order
-    from simulator.sweep.launch import planner_for, print_warnings, run_jobs, warn_about_reuse
     from simulator.sweep.observers import Observers
-    from simulator.sweep.plan import plan
-    from simulator.sweep.sharding import split
     from simulator.sweep.signals import stoppable
-    from simulator.sweep.tune import tune
 
     click.get_current_context().with_resource(stoppable())  # also before and between the sweeps
     _check_jobs(jobs, address)
     observers = Observers.of((), track, out)
     contents = [section for path in scenarios for section in sections(path)]
     files = list(dict.fromkeys(file for section in contents for file in section.files))
+
     with use_plugins(plugins) as installed:
-        # the memory of remote workers is unknown
-        memory = total_memory() / (jobs or 1) if address is None else float('inf')
-        loaded, finished = _load_if_finished(files, sets, seed, out, installed)
-        if not finished:
-            loaded = _load_and_check(files, sets, seed, out, memory)
-        for specs in loaded:
-            print_warnings(specs)
-        warn_about_reuse([spec for specs in loaded for spec in specs], installed)
-        planner = plan if dry_run else planner_for(address, plugins)
-        execute = partial(
-            run_jobs, processes=jobs, address=address, plugins=plugins, as_json=as_json
-        )
-        observe = partial(execute, observers=observers)  # search trials are not tracked
-        if shard is not None:
-            parts = split(loaded, shard, out, installed, planner)
-            if not dry_run:
-                outcomes = _run_shard(parts, installed, execute, observe, planner, as_json=as_json)
-                _exit_if_failed(outcomes)
-                return
-            loaded = [[job.spec for job in part.jobs] for part in parts]
-            planned = [job for part in parts for job in part.jobs]
-        else:
-            planned = finished or _plan_all(plan, loaded, out, installed)
+        launcher = _Launcher(out, jobs, address, plugins, installed, observers, as_json)
+        loaded, finished = launcher.load(files, sets, seed)
         if dry_run:
-            show_plan(planned, jobs, as_json=as_json, trials=trials_of(loaded))
+            launcher.show_plan(loaded, finished, shard)
             return
-        for home in dict.fromkeys(map(_scenario_folder, planned)):
-            make_folder(home)
-        outcomes = observe(finished) if finished else []
-        for group in in_order([] if finished else loaded, out):
-            tuned = [tune(specs, out, installed, execute, planner=planner) for specs in group]
-            outcomes += observe(_plan_all(planner, tuned, out, installed))
-    by_scenario = _by_scenario(outcomes)
+        if shard is not None:
+            _exit_if_failed(launcher.run_shard(loaded, shard))
+            return
+        outcomes = launcher.run_all(loaded, finished)
+
     homes = {file: out / specs[0].scenario.name for file, specs in zip(files, loaded, strict=True)}
     listed = [(title, [homes[file] for file in members]) for title, members in contents if title]
-    measured = any(outcome.status != 'failed' for outcome in outcomes)
-    wants_report = measured and not no_report
+    _write_results(outcomes, out, homes, listed, writer, no_report=no_report, as_json=as_json)
+    _exit_if_failed(outcomes)
+
+
+@dataclass(frozen=True)
+class _Launcher:
+    """Loads, plans and executes the runs of one command, with its options.
+
+    In the methods, *loaded* has one list of runs per scenario. *finished* has their jobs if all of
+    them are finished, and is otherwise empty.
+    """
+
+    out: Path
+    processes: int | None
+    address: str | None
+    plugins: tuple[Path, ...]
+    installed: Sequence[Plugin]
+    observers: Observers | None
+    as_json: bool
+
+    def load(
+        self, files: Sequence[Path], sets: Sequence[str], seed: int | None
+    ) -> tuple[list[list[RunSpec]], list[Job]]:
+        """Load the scenarios, print their warnings, and return *loaded* and *finished*."""
+        from simulator.host.memory import total_memory
+        from simulator.sweep.launch import print_warnings, warn_about_reuse
+
+        # The memory of remote workers is unknown.
+        memory = total_memory() / (self.processes or 1) if self.address is None else float('inf')
+        loaded, finished = _load_if_finished(files, sets, seed, self.out, self.installed)
+        if not finished:
+            loaded = _load_and_check(files, sets, seed, self.out, memory)
+        for specs in loaded:
+            print_warnings(specs)
+        warn_about_reuse([spec for specs in loaded for spec in specs], self.installed)
+        return loaded, finished
+
+    def show_plan(
+        self, loaded: list[list[RunSpec]], finished: list[Job], shard: Shard | None
+    ) -> None:
+        """List the runs that the command would execute."""
+        from simulator.cli.dry_run import show_plan, trials_of
+        from simulator.sweep.plan import plan
+        from simulator.sweep.sharding import split
+
+        if shard is None:
+            jobs = finished or _plan_all(plan, loaded, self.out, self.installed)
+        else:
+            parts = split(loaded, shard, self.out, self.installed, plan)
+            loaded = [[job.spec for job in part.jobs] for part in parts]
+            jobs = [job for part in parts for job in part.jobs]
+        show_plan(jobs, self.processes, as_json=self.as_json, trials=trials_of(loaded))
+
+    def run_all(self, loaded: list[list[RunSpec]], finished: list[Job]) -> list[Outcome]:
+        """Tune and execute each scenario after those whose models it needs."""
+        from simulator.recording.files import make_folder
+        from simulator.sweep.dependencies import in_order
+        from simulator.sweep.launch import planner_for
+        from simulator.sweep.plan import plan
+        from simulator.sweep.tune import tune
+
+        out, installed = self.out, self.installed
+        planner = planner_for(self.address, self.plugins)
+        jobs = finished or _plan_all(plan, loaded, out, installed)
+        for home in dict.fromkeys(map(_scenario_folder, jobs)):
+            make_folder(home)
+        if finished:
+            return self._execute(finished, self.observers)
+        outcomes = []
+        for group in in_order(loaded, out):
+            tuned = [tune(specs, out, installed, self._execute, planner=planner) for specs in group]
+            jobs = _plan_all(planner, tuned, out, installed)
+            outcomes += self._execute(jobs, self.observers)
+        return outcomes
+
+    def run_shard(self, loaded: list[list[RunSpec]], shard: Shard) -> list[Outcome]:
+        """Execute one shard. It writes neither tables nor reports, which all shards would share."""
+        from simulator.sweep.launch import planner_for
+        from simulator.sweep.sharding import split
+
+        planner = planner_for(self.address, self.plugins)
+        parts = split(loaded, shard, self.out, self.installed, planner)
+        for part in parts:
+            part.record_plan()
+        own = sum(len(part.jobs) for part in parts)
+        total = sum(len(part.plan.runs) for part in parts)
+        number, shards = shard
+        click.echo(f'shard {number} of {shards}: {own} of {total} runs', err=True)
+        jobs = []
+        for part in parts:
+            jobs += part.final_jobs(self.installed, self._execute, planner)
+        outcomes = self._execute(jobs, self.observers) if jobs else []
+        if self.as_json:
+            _print_json(None, outcomes)
+        else:
+            home = parts[0].plan.home
+            click.echo(home if len(parts) == 1 else home.parent)
+        return outcomes
+
+    def _execute(self, jobs: list[Job], observers: Observers | None = None) -> list[Outcome]:
+        """Execute *jobs*. Search trials pass no *observers*, so they are not tracked."""
+        from simulator.sweep.launch import run_jobs
+
+        return run_jobs(
+            jobs,
+            processes=self.processes,
+            address=self.address,
+            plugins=self.plugins,
+            as_json=self.as_json,
+            observers=observers,
+        )
+
+
+def _write_results(
+    outcomes: Sequence[Outcome],
+    out: Path,
+    homes: Mapping[Path, Path],
+    listed: list[tuple[str, list[Path]]],
+    writer: Popen[bytes] | None,
+    *,
+    no_report: bool,
+    as_json: bool,
+) -> None:
+    """Write the tables and reports, and print where they are."""
+    from simulator.recording.lock import lock_folders
+
+    by_scenario = _by_scenario(outcomes)
+    wants_report = not no_report and any(outcome.status != 'failed' for outcome in outcomes)
     with lock_folders(by_scenario):  # another command may be writing the same files
         _write_tables(by_scenario)
         report = _write_reports(by_scenario, out, listed, writer) if wants_report else None
         if report and not as_json:
             _print_answers(list(by_scenario), homes)
     if as_json:
-        click.echo(json.dumps(_json_output(report, outcomes), ensure_ascii=False, allow_nan=False))
+        _print_json(report, outcomes)
     else:
         click.echo(report or (out if len(by_scenario) > 1 else next(iter(by_scenario))))
-    _exit_if_failed(outcomes)
-
-
-def _run_shard(
-    parts: Sequence[Part],
-    installed: Sequence[Plugin],
-    execute: Callable[[list[Job]], list[Outcome]],
-    observe: Callable[[list[Job]], list[Outcome]],
-    planner: Planner,
-    *,
-    as_json: bool,
-) -> list[Outcome]:
-    """Execute one shard. It writes neither tables nor reports, which all shards would share."""
-    for part in parts:
-        part.record_plan()
-    own = sum(len(part.jobs) for part in parts)
-    total = sum(len(part.plan.runs) for part in parts)
-    number, shards = parts[0].shard
-    click.echo(f'shard {number} of {shards}: {own} of {total} runs', err=True)
-    jobs = [job for part in parts for job in part.final_jobs(installed, execute, planner)]
-    outcomes = observe(jobs) if jobs else []
-    if as_json:
-        click.echo(json.dumps(_json_output(None, outcomes), ensure_ascii=False, allow_nan=False))
-    else:
-        home = parts[0].plan.home
-        click.echo(home if len(parts) == 1 else home.parent)
-    return outcomes
 
 
 def _exit_if_failed(outcomes: Sequence[Outcome]) -> None:
@@ -422,9 +490,10 @@ def _repeated_command(files: Sequence[Path], settings: Sequence[str]) -> str:
     return shlex.join([*words, *(word for setting in settings for word in ('--set', setting))])
 
 
-def _json_output(report: Path | None, outcomes: Sequence[Outcome]) -> dict[str, Any]:
-    """Build the JSON-serializable output for `--json`."""
-    return {
+def _print_json(report: Path | None, outcomes: Sequence[Outcome]) -> None:
+    """Print the output of `--json`."""
+    output = {
         'report': None if report is None else str(report),
         'runs': [{**outcome.job.described, 'summary': outcome.summary} for outcome in outcomes],
     }
+    click.echo(json.dumps(output, ensure_ascii=False, allow_nan=False))
