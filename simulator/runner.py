@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Collection
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -46,6 +47,8 @@ from simulator.training.prediction.approximate import approximate_names
 from simulator.training.usage import Findings, ReplayNeededError
 
 if TYPE_CHECKING:
+    from numpy.random import Generator
+
     from simulator.scenario import RunSpec
 
 
@@ -108,7 +111,7 @@ def _attempt(
     evaluated: Callable[[CurvePoint], None] | None,
     findings: Findings,
 ) -> dict[str, Any]:
-    """Make one attempt at simulating a scenario, and return the run summary.
+    """Build, simulate, diagnose and record a run, and return its summary.
 
     *findings* holds what earlier attempts detected about the training algorithm.
     """
@@ -121,64 +124,85 @@ def _attempt(
     ):
         setup = build_setup(scenario, seeds)
         experiment = build_experiment(setup, recorder, resumption.round_done)
-        learning = experiment.scoreboard.learning
         experiment.findings = findings
-        if learning is not None and not scenario.timing_only:
-            note_initial_checkpoint(folder, scenario, learning)
-            data = {learning.data.name: learning.data.sha256}
-            model, commonest = account(learning.model), learning.data.commonest
-            test_data = learning.data.test_digests
-            note(folder, data=data, test_data=test_data, commonest=commonest, model=model)
-            if learning.data.task.steps and (vocabulary := learning.data.vocabulary_digest):
-                note(folder, vocabulary=vocabulary)
-        note_profile(folder, scenario, experiment.scale.large)
-        note_adversary(folder, scenario, experiment)
-        if scenario.training.is_plugin and (metric := scenario.training.properties.compared_by):
-            note(folder, compared_by={scenario.training.key: metric})  # reports know the built-ins
+        _note_setup(folder, scenario, experiment)
         warn_of_ineffective_settings(scenario, experiment.info)
         warn_of_limitations(setup, experiment.info)
-        stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
-        with (
-            collect_result_warnings(
-                lambda: f'in round {experiment.scoreboard.rounds + 1}'
-            ) as result_warnings,
-            reusing_large_blocks(stack_bytes),
-            resumption.attempt(
-                experiment, Diagnostics(warnings, result_warnings, overflows), streams
-            ),
-        ):
-            algorithm_metrics = dict(scenario.training(experiment) or {})
+
+        metrics = _simulate(scenario, experiment, resumption, warnings, overflows, streams)
         randomness = randomness_notes(scenario, experiment, seeds)
         note(folder, **randomness, **lineage_notes(experiment.privacy))
         experiment.finish()
         summary = experiment.scoreboard.summary()
-        returned = algorithm_metrics.pop('doubts', None) or ()
-        for message in [returned] if isinstance(returned, str) else returned:
-            warn(message)
-        trains = not scenario.timing_only and not scenario.training.properties.timeless
-        warn_about_training(experiment.scoreboard, trains=trains)
-        warn_about_schedule(experiment)
-        experiment.scoreboard.overbooking.warn()
-        warn_of_nominal_rates(scenario, experiment)
-        _report_attack_defaults(folder, experiment)
-        if 'detection_recall' in algorithm_metrics:
-            warn_of_diluted_detection(scenario)
-        summary |= transport_summary(scenario, experiment)
-    if experiment.scoreboard.parameters is not None and not scenario.timing_only:
-        save_model(folder, **experiment.scoreboard.model())
-    rounds = experiment.scoreboard.rounds
-    summary |= _byzantine_summary(experiment) | algorithm_metrics
-    if experiment.deployment is not None:
-        summary = _with_parallelism_metrics(scenario, experiment, summary)
-    # These belong in the manifest. The run may have revised the guarantees recorded at its start.
-    if notes := {
-        key: summary.pop(key) for key in ('promises', 'default_aggregation') if key in summary
-    }:
-        note(folder, **notes)
+
+        _diagnose(scenario, experiment, metrics)
+        summary |= transport_summary(scenario, experiment)  # may warn
+
+    summary = _record(folder, scenario, experiment, summary, metrics)
     if overflows:
         summary['overflows'] = dict(overflows)
-    summary = summarize_warnings(warnings) | summary  # a plug-in's own `warnings` metric wins
-    return {**summary, **predict(scenario, experiment, rounds)}
+    # A plug-in's own `warnings` metric wins.
+    return summarize_warnings(warnings) | summary | _predictions(scenario, experiment)
+
+
+def _simulate(
+    scenario: Scenario,
+    experiment: Experiment,
+    resumption: Resumption,
+    warnings: list[str],
+    overflows: Counter[str],
+    streams: Collection[Generator],
+) -> dict[str, Any]:
+    """Run the training algorithm, and return its metrics."""
+    board = experiment.scoreboard
+    learning = board.learning
+    stack_bytes = 0 if learning is None else learning.initial.nbytes * len(learning.shards)
+    with (
+        collect_result_warnings(lambda: f'in round {board.rounds + 1}') as result_warnings,
+        reusing_large_blocks(stack_bytes),
+        resumption.attempt(experiment, Diagnostics(warnings, result_warnings, overflows), streams),
+    ):
+        return dict(scenario.training(experiment) or {})
+
+
+def _diagnose(scenario: Scenario, experiment: Experiment, metrics: dict[str, Any]) -> None:
+    """Issue the warnings about a finished run, and remove the algorithm's own from *metrics*."""
+    messages = metrics.pop('doubts', None) or ()  # the released key of an algorithm's warnings
+    for message in [messages] if isinstance(messages, str) else messages:
+        warn(message)
+    trains = not scenario.timing_only and not scenario.training.properties.timeless
+    warn_about_training(experiment.scoreboard, trains=trains)
+    warn_about_schedule(experiment)
+    experiment.overbooking.warn()
+    warn_of_nominal_rates(scenario, experiment)
+    experiment.adversary.warn_of_harmless_defaults()
+    if 'detection_recall' in metrics:
+        warn_of_diluted_detection(scenario)
+
+
+def _record(
+    folder: Path,
+    scenario: Scenario,
+    experiment: Experiment,
+    summary: dict[str, Any],
+    metrics: dict[str, Any],
+) -> dict[str, Any]:
+    """Save the model, complete the manifest, and return *summary* with the run's *metrics*."""
+    board, adversary = experiment.scoreboard, experiment.adversary
+    if board.parameters is not None and not scenario.timing_only:
+        save_model(folder, **board.model())
+    if byzantine := {role: list(party.devices) for role, party in adversary.by_role.items()}:
+        summary['byzantine'] = byzantine
+    summary |= metrics
+    if experiment.deployment is not None:
+        summary = _with_parallelism_metrics(scenario, experiment, summary)
+    if defaults := adversary.computed_defaults():
+        note(folder, attack_defaults=defaults)
+    # These belong in the manifest. The run may have revised the guarantees recorded at its start.
+    keys = [key for key in ('promises', 'default_aggregation') if key in summary]
+    if keys:
+        note(folder, **{key: summary.pop(key) for key in keys})
+    return summary
 
 
 def _with_parallelism_metrics(
@@ -195,7 +219,46 @@ def _with_parallelism_metrics(
     return plan_summary(experiment, memory_requirements(scenario, experiment.info)[0]) | summary
 
 
-def note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> None:
+def _predictions(scenario: Scenario, experiment: Experiment) -> dict[str, Any]:
+    """Return the closed-form predictions of a run's time and traffic, with their formulas."""
+    info = replace(experiment.info, rounds=experiment.scoreboard.rounds)
+    predictions = predict_metrics(scenario, info)
+    if not predictions and scenario.training.properties.predict is None:
+        return {'predicted': None}
+    return {
+        'predicted': {name: float(value) for name, value in predictions.items()},
+        'approximate': approximate_names(predictions),
+        'formulas': formulas(scenario.training, info, predictions),
+    }
+
+
+def _note_setup(folder: Path, scenario: Scenario, experiment: Experiment) -> None:
+    """Record in the manifest what is known before the simulation starts."""
+    learning, training = experiment.scoreboard.learning, scenario.training
+    if learning is not None and not scenario.timing_only:
+        _note_initial_checkpoint(folder, scenario, learning)
+        _note_data_and_model(folder, learning)
+    _note_profile(folder, scenario, experiment.scale.large)
+    _note_adversary(folder, scenario, experiment)
+    if training.is_plugin and (metric := training.properties.compared_by):
+        note(folder, compared_by={training.key: metric})  # reports know the built-ins
+
+
+def _note_data_and_model(folder: Path, learning: Learning) -> None:
+    """Record the digests of the dataset and a description of the model in the manifest."""
+    data = learning.data
+    note(
+        folder,
+        data={data.name: data.sha256},
+        test_data=data.test_digests,
+        commonest=data.commonest,
+        model=account(learning.model),
+    )
+    if data.task.steps and (vocabulary := data.vocabulary_digest):
+        note(folder, vocabulary=vocabulary)
+
+
+def _note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> None:
     """Record the Byzantine nodes and the aggregation rule's guarantees in the manifest."""
     notes = {}
     if byzantine := experiment.adversary.plain():
@@ -206,20 +269,7 @@ def note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> 
         note(folder, **notes)
 
 
-def _report_attack_defaults(folder: Path, experiment: Experiment) -> None:
-    """Record the strengths that attacks have computed, and warn if they were harmless."""
-    if defaults := experiment.adversary.computed_defaults():
-        note(folder, attack_defaults=defaults)
-    experiment.adversary.warn_of_harmless_defaults()
-
-
-def _byzantine_summary(experiment: Experiment) -> dict[str, Any]:
-    """Return the `byzantine` entry of the run summary, or an empty dict if all nodes are honest."""
-    nodes = {role: list(party.devices) for role, party in experiment.adversary.by_role.items()}
-    return {'byzantine': nodes} if nodes else {}
-
-
-def note_initial_checkpoint(folder: Path, scenario: Scenario, learning: Learning) -> None:
+def _note_initial_checkpoint(folder: Path, scenario: Scenario, learning: Learning) -> None:
     """Record in the manifest which checkpoint, and which of its layers, initialized the model."""
     section = scenario.learning
     if section is not None and section.start is not None:
@@ -228,7 +278,7 @@ def note_initial_checkpoint(folder: Path, scenario: Scenario, learning: Learning
         note(folder, start={'file': file.name, 'sha256': digest, 'layers': learning.taken})
 
 
-def note_profile(folder: Path, scenario: Scenario, large: Profile | None) -> None:
+def _note_profile(folder: Path, scenario: Scenario, large: Profile | None) -> None:
     """Record the model selected by `learning.simulate_as` in the manifest."""
     section = scenario.learning
     if large is None or not large.layers or section is None or section.simulate_as is None:
@@ -243,19 +293,3 @@ def note_profile(folder: Path, scenario: Scenario, large: Profile | None) -> Non
         'sources': list(entry.doc.references),
     }
     note(folder, stands_for=description)
-
-
-def predict(scenario: Scenario, experiment: Experiment, rounds: int) -> dict[str, Any]:
-    """Return the closed-form predictions of a run's time and traffic, with their formulas.
-
-    *rounds* is the number of rounds that the run completed.
-    """
-    info = replace(experiment.info, rounds=rounds)
-    predictions = predict_metrics(scenario, info)
-    if not predictions and scenario.training.properties.predict is None:
-        return {'predicted': None}
-    return {
-        'predicted': {name: float(value) for name, value in predictions.items()},
-        'approximate': approximate_names(predictions),
-        'formulas': formulas(scenario.training, info, predictions),
-    }

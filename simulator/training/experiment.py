@@ -14,6 +14,7 @@ from simulator.learning import Learning, Schedule
 from simulator.learning.arrays import Floats
 from simulator.signatures import Choice
 from simulator.training.adversary import Adversary
+from simulator.training.diagnosis.overbooking import Overbooking
 from simulator.training.ledger import PrivacyLedger
 from simulator.training.memory import moments_of
 from simulator.training.plans.deployment import Deployment
@@ -74,6 +75,8 @@ class Experiment:
         self.cluster = cluster = self.scoreboard.cluster
         self.clock, self.recorder = cluster.clock, cluster.recorder
         self.transport = Transport(cluster)
+        self.overbooking = Overbooking(cluster)
+        self.scoreboard.on_round.append(self.overbooking.round_done)
         self.workers, self.servers = cluster.workers, cluster.servers
         self.participants: set[int] = set()
         self.groups: list[GpuGroup] = []

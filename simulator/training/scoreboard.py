@@ -1,4 +1,8 @@
-"""Count rounds, evaluate the model and build the summary of a run."""
+"""Count the rounds of a run, and evaluate its model.
+
+The stopping conditions are in `stopping`. The summary, the checkpoint and the progress reports are
+built in `outputs`.
+"""
 
 from __future__ import annotations
 
@@ -12,21 +16,17 @@ import simpy
 from numpy.typing import NDArray
 
 from simulator.cluster.cluster import Cluster
-from simulator.diagnostics.notices import warn
 from simulator.learning import Evaluation, Learning, Samples
 from simulator.learning.arrays import DIVERGENCE, Floats
-from simulator.learning.layout import checkpoint
-from simulator.learning.probe import sample_training_set
 from simulator.recording import Progress
 from simulator.results.measures import Direction, Kind, Target, target_of
 from simulator.training.diagnosis.convergence import DivergedUpdates
-from simulator.training.diagnosis.overbooking import Overbooking
 from simulator.training.journal.journal import Journal, observe
-from simulator.training.stopping import Every, Stop
+from simulator.training.outputs import checkpoint_arrays, progress_report, summarize_run
+from simulator.training.stopping import ROUNDING, Every, Stop, should_stop
 from simulator.training.target import Cost, TargetChecks, TargetSearch
 
 GLOBAL = -1  # the device number of a metric that describes the whole run
-ROUNDING = 1e-6  # tolerance for the sum of fractional steps
 TEST_SCORES = ('test_loss', 'test_accuracy', 'test_perplexity')
 
 
@@ -108,6 +108,12 @@ class Scoreboard:
         Records the run, so that it can be resumed.
     on_stop : callable
         Called whenever *stop* is about to affect the run. Until then, a longer run is identical.
+    on_round : list of callable
+        Called at the end of each round.
+    batch_loss : float, optional
+        The mean loss of the last round's batches.
+    search : TargetSearch, optional
+        Tracks when the run reaches *target*.
     metrics : dict
         Metrics for the summary that do not describe a model.
     scopes : dict of str to dict
@@ -145,11 +151,12 @@ class Scoreboard:
         self.held: Held | None = None if self.learning is None else _Array(self.learning.initial)
         self.journal: Journal | None = None
         self.on_stop: Callable[[], None] = lambda: None
+        self.on_round: list[Callable[[], None]] = []
         self.evaluator: Callable[[], Evaluation] | None = None
         self.observers: list[Callable[[], None]] = []
         self.latest = Snapshot(model=self.held)
         self.best: Snapshot | None = None
-        self._evaluations_since_best = 0
+        self.evaluations_since_best = 0
         self._evaluated = -1.0  # simulated time of the last evaluation
         self._next_evaluation = self.every.count
         self._checked = -1.0  # simulated time of the last target check
@@ -160,13 +167,12 @@ class Scoreboard:
         if checks and self.learning is not None and not self.timing_only:
             self._target_checks = TargetChecks(self.learning)
         self.test_passes = 1
-        self._diverged_updates = DivergedUpdates()
-        self.overbooking = Overbooking(self.cluster)
-        self._batch_loss: float | None = None
+        self.diverged_updates = DivergedUpdates()
+        self.batch_loss: float | None = None
         self.scopes: dict[str, dict[str, str]] = {}
         self.metrics: dict[str, Any] = {'target': None}
         self.target = self.target or target_of({'stop': self.stop.model_dump()})
-        self._search = TargetSearch(self.target) if self.target else None
+        self.search = TargetSearch(self.target) if self.target else None
         if self.stop.time is not None:
             self.cluster.clock.nap(self.stop.time).callbacks.append(self.end)
 
@@ -267,38 +273,48 @@ class Scoreboard:
         """
         if parameters is not None:
             self.held = _Array(parameters) if isinstance(parameters, np.ndarray) else parameters
+        self._count_round(losses, samples, steps)
+        self._evaluate_if_due()
+        if should_stop(self):
+            self.end()
+        if not self.ended:  # otherwise the final evaluation may add metrics
+            self.cluster.recorder.end_evaluation()
+        self.cluster.recorder.tick()
+        if self.progress is not None:
+            self.progress(progress_report(self))
+
+    def _count_round(self, losses: Sequence[float], samples: int, steps: float) -> None:
         self.samples += samples
         self.steps += steps
         if self.learning is not None and not self.timing_only:
             self.epochs = self.samples / self.learning.samples_per_epoch
         self.rounds += 1
         self.last_round_at = self.now
-        self.overbooking.round_done()
+        for callback in self.on_round:
+            callback()
         if losses and not self.timing_only:
-            self._batch_loss = loss = sum(losses) / len(losses)
+            self.batch_loss = loss = sum(losses) / len(losses)
             self.metric('train_loss', loss)
-            self._diverged_updates.record(self.rounds, losses)
+            self.diverged_updates.record(self.rounds, losses)
         self.cluster.clock.progress()
-        if self._search and not self._search.reached:
-            self._search.round_done(self._spent())
+        if self.search and not self.search.reached:
+            self.search.round_done(self.spent())
+
+    def _evaluate_if_due(self) -> None:
+        """Evaluate the model on schedule, and in between test it for the target."""
         is_check_due = self._is_check_due()
-        now = {
+        position = {
             'rounds': self.rounds,
             'steps': self.steps + ROUNDING,
             'epochs': self.epochs,
             'seconds': self.now,
         }[self.every.unit]
-        if now >= self._next_evaluation:
+        if position >= self._next_evaluation:
             self.evaluate()
         elif is_check_due:
             self._check_target()
-        while self._next_evaluation <= now:
+        while self._next_evaluation <= position:
             self._next_evaluation += self.every.count
-        if self._should_stop():
-            self.end()
-        if not self.ended:  # otherwise the final evaluation may add metrics
-            self.cluster.recorder.end_evaluation()
-        self._report_progress()
 
     def skip_rounds(self, count: int) -> None:
         """Advance the round and step counters by *count* without simulating those rounds."""
@@ -334,7 +350,7 @@ class Scoreboard:
     def _is_check_due(self) -> bool:
         """Return whether to test the model for the target now."""
         stops_at_target = self.stop.accuracy is not None or self.stop.loss is not None
-        is_pending = self._search is not None and not self._search.reached
+        is_pending = self.search is not None and not self.search.reached
         if self._target_checks is None or not (is_pending or stops_at_target):
             return False
         return self._target_checks.is_due(self.rounds, self.epochs, self.samples, self.test_passes)
@@ -345,13 +361,13 @@ class Scoreboard:
 
         Unless *every* is `auto`, the curves get only the check that reaches the target.
         """
-        if self.held is None or self._search is None:
+        if self.held is None or self.search is None:
             return
-        reached = self._search.reached
+        reached = self.search.reached
         self._checked, self._check_rows, self._is_checking = self.now, [], True
         self._test(self.held)
         self._is_checking = False
-        if self.every.checks_target or self._search.reached is not reached:
+        if self.every.checks_target or self.search.reached is not reached:
             self._list_check()
 
     def _list_check(self) -> None:
@@ -359,14 +375,15 @@ class Scoreboard:
             self.cluster.recorder.metric(*row)
         self._check_rows = []
 
-    def _spent(self) -> Cost:
+    def spent(self) -> Cost:
+        """Return the time, rounds, traffic and samples of the run so far."""
         return Cost(self.now, self.rounds, self.cluster.fabric.totals['bytes'], self.samples)
 
     def _test(self, model: Held) -> None:
         self.latest = latest = Snapshot(self.rounds, model)
         self.describe_test('global', 'test_set')
-        if self._batch_loss is not None:
-            latest.values['train_loss'] = self._batch_loss
+        if self.batch_loss is not None:
+            latest.values['train_loss'] = self.batch_loss
         evaluation = (self.evaluator or self.score)()
         self.figure('test_loss', float(evaluation.loss))
         if math.isnan(evaluation.loss) or not self.observe(lambda: np.isfinite(model.value).all()):
@@ -377,10 +394,10 @@ class Scoreboard:
         for name in ('perplexity', 'accuracy'):  # defined only for tokens and classes, respectively
             if not math.isnan(value := float(getattr(evaluation, name))):
                 self.figure(f'test_{name}', value)
-        if (search := self._search) and not search.reached:
+        if (search := self.search) and not search.reached:
             # The global model changes only when a round ends, but those of nodes at any time.
             is_global = latest.scopes['test_loss']['model'] == 'global'
-            cost = search.last_round if is_global else self._spent()
+            cost = search.last_round if is_global else self.spent()
             search.tested(latest.values.get(search.target.figure, math.nan), cost)
 
     def _validate(self, learning: Learning, samples: Samples) -> None:
@@ -388,7 +405,7 @@ class Scoreboard:
         if not math.isnan(accuracy := float(evaluation.accuracy)):
             self.figure('val_accuracy', accuracy)
         self.figure('val_loss', loss := float(evaluation.loss))
-        self._evaluations_since_best += 1
+        self.evaluations_since_best += 1
         if self.best is None:
             is_best = True
         elif self.select_by == 'accuracy':
@@ -398,7 +415,7 @@ class Scoreboard:
         if is_best:  # the observers add their metrics to the same snapshot
             latest.statistics = learning.statistics()
             self.best = latest
-            self._evaluations_since_best = 0
+            self.evaluations_since_best = 0
 
     def kept(self) -> Snapshot:
         """Run a final evaluation, and return the snapshot that the run ends with.
@@ -412,106 +429,16 @@ class Scoreboard:
 
     def summary(self) -> dict[str, Any]:
         """Return the run's summary: the scores of the `kept` model, and the run's total costs."""
-        kept = self.kept()
-        self.cluster.recorder.end_evaluation()
-        self._diverged_updates.warn_if_hidden(self.tested.get('test_loss', math.nan))
-        summary = self.metrics | kept.values | self._loss_on_training_set(kept)
-        if self._search is not None:
-            summary |= self._search.summary(self._spent())
-        if self.best is not None:
-            summary['best_round'] = self.best.round
-        if kept is self.best:
-            self.held = kept.model
-            if not kept.round and self.rounds:
-                warn(_initial_model_kept(self.select_by), kind='initial_model_kept')
-        totals = self.cluster.fabric.totals
-        learns = self.learning is not None and not self.timing_only
-        scopes = {name: scope for name, scope in kept.scopes.items() if name in kept.values}
-        return {
-            **summary,
-            'rounds': self.rounds,
-            'epochs': self.epochs if learns else None,
-            'samples': self.samples if learns else None,
-            'simulated_seconds': self.now,
-            'messages': int(totals['messages']),
-            'bytes': totals['bytes'],
-            'busiest_link': float(self.cluster.fabric.links['bytes'].max(initial=0.0)),
-            'scopes': scopes | self.scopes,
-        }
-
-    @DIVERGENCE
-    def _loss_on_training_set(self, kept: Snapshot) -> dict[str, float]:
-        """Return `train_set_loss`, unless the run delivers personal models instead of *kept*."""
-        scope = kept.scopes.get('test_loss')
-        if self.learning is None or kept.model is None or not scope or scope['model'] == 'personal':
-            return {}
-        samples = sample_training_set(self.learning)
-        evaluation = self.learning.evaluate_on(samples, kept.model.value, kept.statistics)
-        return {'train_set_loss': float(evaluation.loss)}
+        return summarize_run(self)
 
     def model(self) -> dict[str, NDArray[Any]]:
         """Return the trained model as a dictionary of arrays for saving in a checkpoint.
 
         With ``keep='best'``, this is the model with the best validation score.
         """
-        return self._checkpoint(self.best.statistics if self.best and self.keep == 'best' else None)
+        best = self.best if self.keep == 'best' else None
+        return checkpoint_arrays(self, best.statistics if best else None)
 
     def latest_model(self) -> dict[str, NDArray[Any]]:
         """Return the model after the latest round of an unfinished run, as `model` does."""
-        return self._checkpoint(None)
-
-    def _checkpoint(self, statistics: Floats | None) -> dict[str, NDArray[Any]]:
-        learning = self.learning
-        if self.held is None or learning is None:
-            return {}
-        if not learning.model.statistics.size:
-            statistics = None
-        elif statistics is None:
-            statistics = learning.statistics()
-        arrays = checkpoint(learning.model, self.held.value, statistics)
-        if learning.data.vocabulary:
-            arrays['vocabulary'] = np.array(learning.data.vocabulary)
-        return arrays
-
-    def _should_stop(self) -> bool:
-        stop, tested = self.stop, self.tested
-        return (
-            (stop.rounds is not None and self.rounds >= stop.rounds)
-            or (stop.steps is not None and self.steps + ROUNDING >= stop.steps)
-            or (stop.epochs is not None and self.epochs >= stop.epochs)
-            or (stop.accuracy is not None and tested.get('test_accuracy', 0) >= stop.accuracy)
-            or (stop.loss is not None and tested.get('test_loss', math.inf) <= stop.loss)
-            or (self.patience is not None and self._evaluations_since_best >= self.patience)
-        )
-
-    def _report_progress(self) -> None:
-        self.cluster.recorder.tick()
-        if self.progress is None:
-            return
-        stop = self.stop
-        limits = [
-            (self.rounds, stop.rounds),
-            (self.steps, stop.steps),
-            (self.epochs, stop.epochs),
-            (self.now, stop.time),
-        ]
-        share = max((so_far / limit for so_far, limit in limits if limit), default=None)
-        self.progress(
-            Progress(
-                rounds=self.rounds,
-                simulated_seconds=self.now,
-                messages=int(self.cluster.fabric.totals['messages']),
-                loss=self._batch_loss,
-                accuracy=self.tested.get('test_accuracy'),
-                accuracy_round=self.latest.round,
-                share=share and min(1.0, share),
-            )
-        )
-
-
-def _initial_model_kept(score: str) -> str:
-    other = 'Set `learning.validation.by: accuracy`' if score == 'loss' else 'Evaluate more often'
-    return (
-        f'The results are those of the initial model, because no later evaluation had a better '
-        f'validation {score}. {other}, or set `learning.validation.keep: last`.'
-    )
+        return checkpoint_arrays(self)

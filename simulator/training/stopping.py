@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 from annotated_types import Gt, Le
 
 from simulator.signatures.options import Options
 from simulator.units import Seconds
+
+if TYPE_CHECKING:
+    from simulator.training.scoreboard import Scoreboard
+
+ROUNDING = 1e-6  # tolerance for the sum of fractional steps
 
 
 class Stop(Options):
@@ -38,3 +44,28 @@ class Every:
     count: float = 1.0
     unit: Literal['rounds', 'steps', 'epochs', 'seconds'] = 'epochs'
     checks_target: bool = field(default=False, repr=False)
+
+
+def should_stop(board: Scoreboard) -> bool:
+    """Return whether a stopping condition is met after a round. The time limit is a timer."""
+    stop, tested = board.stop, board.tested
+    return (
+        (stop.rounds is not None and board.rounds >= stop.rounds)
+        or (stop.steps is not None and board.steps + ROUNDING >= stop.steps)
+        or (stop.epochs is not None and board.epochs >= stop.epochs)
+        or (stop.accuracy is not None and tested.get('test_accuracy', 0) >= stop.accuracy)
+        or (stop.loss is not None and tested.get('test_loss', math.inf) <= stop.loss)
+        or (board.patience is not None and board.evaluations_since_best >= board.patience)
+    )
+
+
+def completed_fraction(board: Scoreboard) -> float | None:
+    """Return the fraction of the run that is done, by the nearest limit, or None without one."""
+    stop = board.stop
+    limits = [
+        (board.rounds, stop.rounds),
+        (board.steps, stop.steps),
+        (board.epochs, stop.epochs),
+        (board.now, stop.time),
+    ]
+    return max((min(1.0, done / limit) for done, limit in limits if limit), default=None)

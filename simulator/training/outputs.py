@@ -1,0 +1,99 @@
+"""Build a run's summary, checkpoint and progress reports from its scoreboard."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from simulator.diagnostics.notices import warn
+from simulator.learning.arrays import DIVERGENCE, Floats
+from simulator.learning.layout import checkpoint
+from simulator.learning.probe import sample_training_set
+from simulator.recording import Progress
+from simulator.training.stopping import completed_fraction
+
+if TYPE_CHECKING:
+    from simulator.training.scoreboard import Scoreboard, Snapshot
+
+
+def summarize_run(board: Scoreboard) -> dict[str, Any]:
+    """Return the scores of the kept model, which becomes the current one, and the total costs."""
+    kept = board.kept()
+    board.cluster.recorder.end_evaluation()
+    board.diverged_updates.warn_if_hidden(board.tested.get('test_loss', math.nan))
+    summary = board.metrics | kept.values | _loss_on_training_set(board, kept)
+    if board.search is not None:
+        summary |= board.search.summary(board.spent())
+    if board.best is not None:
+        summary['best_round'] = board.best.round
+    if kept is board.best:
+        board.held = kept.model
+        if not kept.round and board.rounds:
+            _warn_of_initial_model(board.select_by)
+    fabric = board.cluster.fabric
+    learns = board.learning is not None and not board.timing_only
+    scopes = {name: scope for name, scope in kept.scopes.items() if name in kept.values}
+    return {
+        **summary,
+        'rounds': board.rounds,
+        'epochs': board.epochs if learns else None,
+        'samples': board.samples if learns else None,
+        'simulated_seconds': board.now,
+        'messages': int(fabric.totals['messages']),
+        'bytes': fabric.totals['bytes'],
+        'busiest_link': float(fabric.links['bytes'].max(initial=0.0)),
+        'scopes': scopes | board.scopes,
+    }
+
+
+@DIVERGENCE
+def _loss_on_training_set(board: Scoreboard, kept: Snapshot) -> dict[str, float]:
+    """Return `train_set_loss`, unless the run delivers personal models instead of *kept*."""
+    scope = kept.scopes.get('test_loss')
+    if board.learning is None or kept.model is None or not scope or scope['model'] == 'personal':
+        return {}
+    samples = sample_training_set(board.learning)
+    evaluation = board.learning.evaluate_on(samples, kept.model.value, kept.statistics)
+    return {'train_set_loss': float(evaluation.loss)}
+
+
+def _warn_of_initial_model(score: str) -> None:
+    remedy = 'Set `learning.validation.by: accuracy`' if score == 'loss' else 'Evaluate more often'
+    warn(
+        f'The results are those of the initial model, because no later evaluation had a better '
+        f'validation {score}. {remedy}, or set `learning.validation.keep: last`.',
+        kind='initial_model_kept',
+    )
+
+
+def checkpoint_arrays(
+    board: Scoreboard, statistics: Floats | None = None
+) -> dict[str, NDArray[Any]]:
+    """Return the current model as named arrays, by default with the latest running statistics."""
+    learning = board.learning
+    if board.held is None or learning is None:
+        return {}
+    if not learning.model.statistics.size:
+        statistics = None
+    elif statistics is None:
+        statistics = learning.statistics()
+    arrays = checkpoint(learning.model, board.held.value, statistics)
+    if learning.data.vocabulary:
+        arrays['vocabulary'] = np.array(learning.data.vocabulary)
+    return arrays
+
+
+def progress_report(board: Scoreboard) -> Progress:
+    """Return the run's progress after a round."""
+    return Progress(
+        rounds=board.rounds,
+        simulated_seconds=board.now,
+        messages=int(board.cluster.fabric.totals['messages']),
+        loss=board.batch_loss,
+        accuracy=board.tested.get('test_accuracy'),
+        accuracy_round=board.latest.round,
+        share=completed_fraction(board),
+    )
