@@ -1,5 +1,7 @@
 """What runs will take, against what they do take."""
 
+from functools import partial
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -41,23 +43,32 @@ def test_a_run_without_progress_has_no_estimate():
     assert gauge.whole() is None
 
 
+@pytest.fixture
+def ticking_clock(monkeypatch):
+    """Replace the clock by one that starts with each trial and gains a second per reading."""
+    seconds = count(1.0)
+    monkeypatch.setattr('simulator.sweep.estimate.monotonic', lambda: next(seconds))
+    monkeypatch.setattr('simulator.sweep.estimate.Gauge', partial(Gauge, started=0.0))
+
+
 def long_run(spec, folder, *, progress=None):
-    for step in range(10_000_000):
+    for step in range(1000):
         (folder / 'metrics.txt').write_text('x' * step)
         progress(Progress(rounds=step, share=step / 1000))
+    pytest.fail('the trial was not stopped')
 
 
-def test_a_trial_stops_early_and_leaves_no_files(tmp_path, monkeypatch):
+def test_a_trial_stops_early_and_leaves_no_files(tmp_path, monkeypatch, ticking_clock):
     monkeypatch.setattr('tempfile.tempdir', str(tmp_path))
-    found = trial(job(0), long_run, patience=0.05)
-    assert found.seconds > 0.05
+    found = trial(job(0), long_run, patience=5)
+    assert found.seconds == pytest.approx(1 + 1000)
     assert found.bytes > 900  # one byte per step, plus the manifest
     assert not list(tmp_path.iterdir())
 
 
-def test_a_short_run_is_measured_whole(tmp_path):
+def test_a_short_run_is_measured_whole(ticking_clock):
     found = trial(job(0), lambda spec, folder, *, progress: {'rounds': 1})
-    assert 0 < found.seconds < 60
+    assert found.seconds == 1
     assert found.bytes > 0
 
 

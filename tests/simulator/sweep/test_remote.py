@@ -3,7 +3,6 @@
 import os
 import signal
 import socket
-import time
 from functools import partial
 
 import distributed
@@ -111,8 +110,9 @@ def test_remote_runs_match_local_ones_despite_a_killed_worker(place, cluster, la
 
 
 @pytest.mark.parametrize('address', ['tcp://127.0.0.1:{}', 'scheduler', 'http://127.0.0.1:{}'])
-def test_an_unreachable_scheduler_is_reported(address):
-    began = time.monotonic()
+def test_an_unreachable_scheduler_is_reported(address, monkeypatch):
+    """The address is rejected before Dask's client starts, which would retry until its timeout."""
+    monkeypatch.setattr(distributed, 'Client', lambda *_, **__: pytest.fail('Dask was started'))
     with socket.socket() as unused:
         unused.bind(('127.0.0.1', 0))  # reserved, but not listening
         address = address.format(unused.getsockname()[1])
@@ -120,7 +120,6 @@ def test_an_unreachable_scheduler_is_reported(address):
             BosphorusError, match=f'--on {address}: Cannot connect to a Dask scheduler'
         ):
             next(distribute([], Watcher(), address=address))
-    assert time.monotonic() - began < 15  # where the cluster's library alone waits for 20
 
 
 def test_jobs_and_on_cannot_be_combined(place):
