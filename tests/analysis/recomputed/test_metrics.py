@@ -11,7 +11,6 @@ import numpy as np
 import pytest
 from scipy.spatial.distance import pdist
 from scipy.special import softmax
-from sklearn.metrics import recall_score
 
 from analysis.metrics.activity import activity_seconds
 from simulator.results.measures import METRICS, is_measure
@@ -196,6 +195,8 @@ def check_scores(stored):
             val_loss=loss(model, data.validation), val_accuracy=accuracy(model, data.validation)
         )
     if stored.summary.get('client_accuracy_source') == 'label_mix':
+        from sklearn.metrics import recall_score  # takes two seconds
+
         predictions = logits(model, data.test.inputs).argmax(axis=1)
         recalls = recall_score(data.test.targets, predictions, average=None)
         attackers = stored.summary.get('byzantine', {}).get('workers', ())

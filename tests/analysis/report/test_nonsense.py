@@ -34,14 +34,15 @@ KEYS = {
 SCENARIOS = Path(__file__).parents[3] / 'scenarios'
 
 
-def text_of(study: Study, out: Path) -> str:
-    """Return all that a report says, without its pictures."""
-    return render(content(study), 'md', out, picture=None, state='')
-
-
-def sayings(text: str) -> str:
-    """Return the text without what people named: scenarios and folders."""
-    return '\n'.join(line for line in text.splitlines() if '`' not in line and '](' not in line)
+def check_report(folder: Path) -> list:
+    """Check the text of the report on a folder of runs, and return its headline."""
+    page = content(Study.of(load(folder)))
+    lines = render(page, 'md', folder.with_name('report.md'), picture=None, state='').splitlines()
+    # Code spans and links hold the names of scenarios and folders, which may contain anything.
+    text = '\n'.join(line for line in lines if '`' not in line and '](' not in line)
+    match = NONSENSE.search(text)
+    assert not match, text[max(0, match.start() - 150) : match.end() + 60]
+    return page.headline
 
 
 def random_study(rng, make, folder: Path) -> Path:
@@ -100,13 +101,7 @@ def random_study(rng, make, folder: Path) -> Path:
 )
 def test_random_studies_give_consistent_reports(make, tmp_path, number):
     folder = random_study(np.random.default_rng(number), make, tmp_path / 'runs')
-    study = Study.of(load(folder))
-    text = text_of(study, tmp_path / 'report.md')
-
-    said = sayings(text)
-    found = NONSENSE.search(said)
-    assert not found, said[max(0, found.start() - 150) : found.end() + 60]
-    assert len(content(study).headline) <= 2
+    assert len(check_report(folder)) <= 2
 
 
 # those that do not begin with the model of another, nor need torch
@@ -119,16 +114,9 @@ ALONE = [
 
 @pytest.mark.slow
 @pytest.mark.parametrize('file', ALONE, ids=lambda file: str(file.relative_to(SCENARIOS)))
-def test_each_shipped_scenario_has_a_headline(file, tmp_path, capsys):
-    """Its runs are cut short: what it says may not be the answer, but it is a sentence."""
-    study = Study.of(load(short_runs(file, tmp_path)))
-    told = content(study)
-    with capsys.disabled():
-        print(f'\n{told.title}\n  {" ".join(sentence.striptags() for sentence in told.headline)}')  # noqa: T201
-
-    said = sayings(text_of(study, tmp_path / 'report.md'))
-    found = NONSENSE.search(said)
-    assert not found, said[max(0, found.start() - 150) : found.end() + 60]
+def test_each_shipped_scenario_has_a_headline(file, tmp_path):
+    """The runs are cut short, so the headline need not give the right answer."""
+    assert check_report(short_runs(file, tmp_path))
 
 
 def short_runs(file: Path, folder: Path) -> Path:

@@ -10,10 +10,14 @@ RNG = np.random.default_rng(0)
 INPUTS = RNG.random((4, 8, 6), dtype=np.float32)
 LABELS = RNG.integers(0, 3, (4, 8))
 POINTS = RNG.standard_normal((4, MODEL.dimension))
-PLAIN = MODEL.losses_and_gradients(POINTS, INPUTS, LABELS)
 BIASES = [
     place for layer in MODEL.layers for place, shape in layer.arrays.values() if len(shape) == 1
 ]
+
+
+@pytest.fixture(scope='module')
+def unregularized():
+    return MODEL.losses_and_gradients(POINTS, INPUTS, LABELS)
 
 
 class Given:
@@ -60,12 +64,12 @@ def test_penalties_have_the_expected_gradient(rules):
     assert (ahead - behind) / 2e-6 == pytest.approx((gradients * way).sum(axis=1), rel=1e-6)
 
 
-def test_penalties_apply_only_to_weights():
+def test_penalties_apply_only_to_weights(unregularized):
     found = regularization(l1=0.1, l2=0.1).model(MODEL).losses_and_gradients(POINTS, INPUTS, LABELS)
-    extra = found.gradients - PLAIN.gradients
+    extra = found.gradients - unregularized.gradients
     assert all((extra[:, place] == 0).all() for place in BIASES)
     assert (extra != 0).sum() == 4 * (6 * 5 + 5 * 3)
-    assert model_loss(found) > model_loss(PLAIN)
+    assert model_loss(found) > model_loss(unregularized)
 
 
 def model_loss(found):
@@ -97,10 +101,10 @@ def test_default_regularization_changes_nothing():
 
 
 @pytest.mark.parametrize('name', OPTIMIZERS)
-def test_max_norm_bounds_the_weights_into_each_unit(name):
+def test_max_norm_bounds_the_weights_into_each_unit(name, unregularized):
     optimizer = regularization(max_norm=0.5).optimizer(OPTIMIZERS[name](), MODEL)
-    moved, _ = optimizer.update(PLAIN.gradients, optimizer.init(POINTS), POINTS)
-    plain, _ = OPTIMIZERS[name]().update(PLAIN.gradients, optimizer.init(POINTS), POINTS)
+    moved, _ = optimizer.update(unregularized.gradients, optimizer.init(POINTS), POINTS)
+    plain, _ = OPTIMIZERS[name]().update(unregularized.gradients, optimizer.init(POINTS), POINTS)
     for layer in MODEL.layers:
         for place, shape in layer.arrays.values():
             ours, theirs = (p[:, place].reshape(4, *shape) for p in (moved, plain))
@@ -109,5 +113,5 @@ def test_max_norm_bounds_the_weights_into_each_unit(name):
             else:
                 lengths = np.linalg.norm(theirs, axis=1, keepdims=True)
                 assert ours == pytest.approx(theirs * np.minimum(1, 0.5 / lengths))
-    lone, _ = optimizer.update(PLAIN.gradients[2], optimizer.init(POINTS[2]), POINTS[2])
+    lone, _ = optimizer.update(unregularized.gradients[2], optimizer.init(POINTS[2]), POINTS[2])
     assert lone == pytest.approx(moved[2], rel=1e-12)
