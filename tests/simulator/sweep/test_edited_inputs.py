@@ -10,6 +10,7 @@ import json
 import os
 import subprocess
 import sys
+import traceback
 import zlib
 from pathlib import Path
 
@@ -264,13 +265,34 @@ def in_this_process(folder):
                 del sys.modules[name]
 
 
-def in_a_new_process(folder):
-    script = f'import json, runpy; print(json.dumps(runpy.run_path({__file__!r})["run_project"]()))'
-    environment = {**os.environ, 'PYTHONHASHSEED': str(SEED)}
-    output = subprocess.check_output(
-        [sys.executable, '-B', '-c', script], cwd=folder, env=environment
-    )
-    return tuple(json.loads(output))
+def serve():
+    """Run the project in each folder that is named on stdin, and print its outcome."""
+    for line in sys.stdin:
+        try:
+            answer = {'outcome': in_this_process(json.loads(line))}
+        except Exception:  # noqa: BLE001 - it fails the case that asked, and not the later ones
+            answer = {'error': traceback.format_exc()}
+        print(json.dumps(answer), flush=True)  # noqa: T201
+
+
+@pytest.fixture(scope='module')
+def in_another_process():
+    """Return a function that runs a project in a process that has not seen it before."""
+    with subprocess.Popen(
+        [sys.executable, '-B', '-c', f'import runpy; runpy.run_path({__file__!r})["serve"]()'],
+        env={**os.environ, 'PYTHONHASHSEED': str(SEED)},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as process:
+
+        def run(folder):
+            print(json.dumps(str(folder)), file=process.stdin, flush=True)
+            answer = json.loads(process.stdout.readline())
+            assert 'error' not in answer, answer['error']
+            return tuple(answer['outcome'])
+
+        yield run
 
 
 def check_edit(folder, case, run_edited):
@@ -306,5 +328,5 @@ def test_an_edited_input_is_detected_in_one_process(tmp_path, case):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('case', CASES)
-def test_an_edited_input_is_detected_between_two_processes(tmp_path, case):
-    check_edit(tmp_path, case, in_a_new_process)
+def test_an_edited_input_is_detected_between_two_processes(tmp_path, case, in_another_process):
+    check_edit(tmp_path, case, in_another_process)
