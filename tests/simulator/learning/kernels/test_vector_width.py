@@ -69,13 +69,13 @@ def test_partial_loads_and_stores_touch_only_the_first_lanes():
 
 @pytest.mark.slow
 @needs_avx512
-@pytest.mark.parametrize('file', KERNEL_TESTS, ids=lambda file: file.stem)
-def test_the_kernels_pass_their_tests_with_256_bit_vectors(file, tmp_path):
+def test_the_kernels_pass_their_tests_with_256_bit_vectors(tmp_path):
     """The cache folder is the usual one, which also holds the 512-bit kernels."""
     environment = os.environ | AVX2
     lanes = 'from simulator.learning.kernels.simd import LANES; print(LANES)'
     assert subprocess.check_output([sys.executable, '-c', lanes], env=environment).strip() == b'8'
-    options = '-m', 'not slow', '-p', 'no:cacheprovider', f'--basetemp={tmp_path}'
-    command = [sys.executable, '-m', 'pytest', file, *options]
+    selection = '-m', 'not torch', '-k', 'not freshly_compiled and not loads_no_kernel'
+    options = *selection, '-p', 'no:cacheprovider', f'--basetemp={tmp_path}'
+    command = [sys.executable, '-m', 'pytest', *KERNEL_TESTS, *options]
     result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout
