@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, get_args
 
@@ -25,7 +25,11 @@ MAX_SIZE = 10_000_000
 _REMEDY = 'Describe a similar model with the `transformer` profile.'
 _GATED_ACTIVATIONS = ('silu', 'swish', 'swiglu')
 _OTHER_LAYERS = re.compile('mamba|ssm_|hybrid|recurrent|block_types|lora_rank|per_layer|^linear_')
-_EXPERT_LAYERS = re.compile('expert|moe')
+_EXPERT_LAYERS = re.compile('expert|moe|route[rd]', re.IGNORECASE)
+_OTHER_SECTIONS = re.compile(
+    'vis(ion|ual)|image|video|audio|quant|compression|label|auto_map|task_specific|text_config'
+)
+_MAX_NESTING = 4
 _SIZE_KEY = re.compile(r'(^|_)(n|num|size|dim|heads|layers|channels)($|_)')
 
 
@@ -104,17 +108,20 @@ class _Config:
     def _assumed_family(self) -> Family:
         """Describe an unknown `model_type` as a dense transformer, unless a key contradicts it."""
         values = self._values
-        used = [key for key, value in values.items() if value and value != 1]
-        has_expert_count = any(values.get(key) is not None for key in KEYS['experts'])
-        for key in used:
-            if _OTHER_LAYERS.search(key) or (_EXPERT_LAYERS.search(key) and not has_expert_count):
-                raise DataError(
-                    f'{self.path}: The `model_type` {self._name!r:.40} is not supported, and its '
-                    f'key {key!r:.40} describes layers that are not modeled. {_REMEDY}'
-                )
+        sections = dict(_sections(values))
+        if key := next(_unmodeled_keys(sections), None):
+            raise DataError(
+                f'{self.path}: The `model_type` {self._name!r:.40} is not supported, and its '
+                f'key {key!r:.60} describes layers that are not modeled. {_REMEDY}'
+            )
         gated = values.get('hidden_act') in _GATED_ACTIVATIONS
         known = {'head_dim', 'layer_types', *(key for keys in KEYS.values() for key in keys)}
-        ignored = [key for key in used if key not in known and _SIZE_KEY.search(key)]
+        ignored = [
+            prefix + key
+            for prefix, section in sections.items()
+            for key in _used_keys(section)
+            if prefix + key not in known and _SIZE_KEY.search(key)
+        ]
         warn(
             f'{Path(self.path).name}: Unknown `model_type` {self._name!r:.40}. It is counted as a '
             f'decoder-only transformer with {"a gated" if gated else "an ungated"} feed-forward '
@@ -172,6 +179,40 @@ class _Config:
     def unsupported(self, feature: str) -> DataError:
         """Return the error for a feature that is not modeled."""
         return DataError(f'{self.path}: {self._name} with {feature} is not supported. {_REMEDY}')
+
+
+def _sections(value: Any, prefix: str = '') -> Iterator[tuple[str, Mapping[str, Any]]]:
+    """Yield the settings and their nested sections, such as `ffn_config`, with their key prefix."""
+    if not isinstance(value, Mapping | list) or prefix.count('.') > _MAX_NESTING:
+        return
+    if isinstance(value, Mapping):
+        yield prefix, value
+    for key, item in value.items() if isinstance(value, Mapping) else enumerate(value):
+        if not _OTHER_SECTIONS.search(str(key)):
+            yield from _sections(item, f'{prefix}{key}.')
+
+
+def _used_keys(section: Mapping[str, Any]) -> list[str]:
+    return [key for key, value in section.items() if value and value != 1]
+
+
+def _unmodeled_keys(sections: Mapping[str, Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the keys that show that a model of an unknown type is not a dense transformer."""
+    counts = {
+        prefix + key: section[key]
+        for prefix, section in sections.items()
+        for key in KEYS['experts']
+        if section.get(key) is not None
+    }
+    yield from (key for key, count in counts.items() if count not in (0, 1))
+    for prefix, section in sections.items():
+        yield from (prefix + key for key in _used_keys(section) if _OTHER_LAYERS.search(key))
+        if not counts:  # with at most one expert, the other expert settings have no effect
+            switches = [key for key, value in section.items() if value is True]
+            keys = filter(_EXPERT_LAYERS.search, _used_keys(section) + switches)
+            yield from (prefix + key for key in keys)
+    if not counts and 'moe' in str(sections[''].get('model_type')).lower():
+        yield 'model_type'
 
 
 def _heads(config: _Config) -> dict[str, Any]:

@@ -85,7 +85,7 @@ def test_options_take_precedence_over_the_file(read):
         ({'model_type': 'nemotron_h', 'mamba_num_heads': 128}, "'mamba_num_heads' describes"),
         ({'model_type': 'new', 'kv_lora_rank': 512}, "'kv_lora_rank' describes layers"),
         ({'model_type': 'new', 'expert_count': 8}, "'expert_count' describes layers"),
-        ({'model_type': 'new', 'num_experts': 8}, 'new with 8 experts is not supported'),
+        ({'model_type': 'new', 'num_experts': 8}, "'new' is not supported, and its key 'num_exp"),
         ({'model_type': 'mixtral'}, "'num_local_experts' is missing"),
         ({'model_type': 'qwen3_moe', 'decoder_sparse_step': 2}, '`decoder_sparse_step` = 2'),
         ({'layer_types': ['linear_attention'] * 32}, "layers of the type 'linear_attention'"),
@@ -109,3 +109,32 @@ def test_an_unknown_type_is_counted_with_a_warning(read):
     [message] = messages
     assert "Unknown `model_type` 'new'" in message
     assert 'adapter_dim' in message
+
+
+@pytest.mark.parametrize(
+    ('change', 'key'),
+    [
+        ({'ffn_config': {'ffn_hidden_size': 10752, 'moe_num_experts': 16}}, 'ffn_config.moe_num'),
+        ({'ffn_config': {'n_experts': 16}}, 'ffn_config.n_experts'),
+        ({'blocks': [{'ffn': {'num_local_experts': 8}}]}, 'blocks.0.ffn.num_local_experts'),
+        ({'attn_config': {'kv_lora_rank': 512}}, 'attn_config.kv_lora_rank'),
+        ({'num_local_experts': 1, 'n_routed_experts': 8}, 'n_routed_experts'),
+        ({'use_moe': True}, 'use_moe'),
+        ({'model_type': 'new_moe'}, 'model_type'),
+    ],
+)
+def test_an_unknown_type_with_unreadable_layers_is_rejected(read, change, key):
+    with pytest.raises(DataError, match=f"its key '{key}"):
+        read(LLAMA3_8B | {'model_type': 'new'} | change, seq_length=512)
+
+
+def test_nested_sections_without_experts_leave_an_unknown_type_dense(read):
+    config = LLAMA3_8B | {'model_type': 'new', 'hidden_act': 'silu', 'tie_word_embeddings': False}
+    nested = {
+        'label2id': {'expert': 2},
+        'vision_config': {'num_experts': 4},
+        'ffn_config': {'moe_num_experts': 1, 'moe_loss_weight': 0.05, 'inner_size': 64},
+    }
+    with collect_warnings() as messages:
+        assert read(config | nested, seq_length=512).parameters == 8_030_261_248
+    assert 'ffn_config.inner_size' in messages[0]
