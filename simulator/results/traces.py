@@ -320,7 +320,7 @@ OPTIONAL_SUMMARY: Final[dict[str, str]] = {
     'compression_down_ratio': 'compression ratio of the vectors that servers send',
     'overflows': 'finite values that overflowed when sent in half precision, by format',
     'tcp_limits': "fraction of the busiest TCP connections' time at each limit, such as window",
-    'tcp_slowdown': 'how many times slower TCP would be on long routes, if that drew a warning',
+    'tcp_slowdown': 'how many times slower TCP would be on long routes, if it is much slower',
     'diverged': 'round of the first evaluation at which the model was not finite',
     'warnings': 'warnings about the run, such as a plug-in that returned NaN',
     'warning_kinds': 'the kind of each warning, such as no_effect',

@@ -29,9 +29,7 @@ def transport_notes(study: Study, names: Callable[[Sequence[Group]], Markup]) ->
         return Markup('') if is_everywhere else say(' (applies to {})', names(groups))
 
     slowdowns = {
-        group: fmean(factors)
-        for group in study.groups
-        if (factors := _values(group, 'tcp_slowdown'))
+        group: fmean(factors) for group in study.groups if (factors := _warned_slowdowns(group))
     }
     if slowdowns:
         shown = [f'{f:,.0f}' if f >= 10 else f'{f:.1f}' for f in sorted(slowdowns.values())]
@@ -67,8 +65,14 @@ def _main_limits(study: Study) -> dict[str, dict[Group, float]]:
     return by_limit
 
 
-def _values(group: Group, key: str) -> list[float]:
-    return [value for run in group.runs if (value := run.summary.get(key))]
+def _warned_slowdowns(group: Group) -> list[float]:
+    """Return the TCP slowdown of the runs whose scenario did not choose the ideal transport."""
+    return [
+        run.summary['tcp_slowdown']
+        for run in group.runs
+        if 'tcp_slowdown' in run.summary
+        and 'ideal_transport' in run.summary.get('warning_kinds', ())
+    ]
 
 
 def _span(ascending: Sequence[str]) -> str:

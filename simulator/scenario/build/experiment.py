@@ -86,7 +86,7 @@ def build_cluster(setup: RunSetup, recorder: Recorder) -> Cluster:
         straggler=build_straggler(section, graph, seeds),
         seeds=seeds,
     )
-    if section.transport is None:
+    if section.tcp is None:
         cluster.fabric.compare_with_tcp(default_tcp(network, setup.cluster.deployment))
     if section.sharing == 'fair' and _has_unequal_routes(network):
         cluster.fabric.watch_overbooking()

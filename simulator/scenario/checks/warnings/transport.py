@@ -145,10 +145,10 @@ def _warn_of_high_rate(info: RunInfo, network: Network, tcp: TcpModel) -> None:
         )
 
 
-def warn_of_ideal_transport(factor: float) -> bool:
-    """Warn if TCP would be *factor* times slower and that is too much. Return whether it is."""
+def warn_of_ideal_transport(factor: float) -> None:
+    """Warn if TCP would be *factor* times slower, and that is a large factor."""
     if factor <= MAX_SLOWDOWN:
-        return False
+        return
     shown = f'{factor:,.0f}' if factor >= 10 else f'{factor:.1f}'
     warn(
         f'With one TCP stream per pair of hosts, the traffic on routes of {1e3 * FAR_LATENCY:g} ms '
@@ -156,7 +156,6 @@ def warn_of_ideal_transport(factor: float) -> bool:
         'simulate that, or `cluster.transport: ideal` to keep the full link rate.',
         kind='ideal_transport',
     )
-    return True
 
 
 def has_long_routes(info: RunInfo) -> bool:
@@ -192,12 +191,14 @@ def plan_slowdown(info: RunInfo) -> float:
 
 
 def transport_summary(scenario: Scenario, experiment: Experiment) -> dict[str, Any]:
-    """Return the TCP entries of the summary, and warn if `ideal` transport is much too fast."""
+    """Return the TCP entries of the summary, and warn if the default transport is much too fast."""
     fabric = experiment.cluster.fabric
     warn_of_transport_limitations(experiment.info)
-    if scenario.cluster.transport is None:
+    if scenario.cluster.tcp is None:
         factor = max(measured_slowdown(fabric), plan_slowdown(experiment.info))
-        return {'tcp_slowdown': factor} if warn_of_ideal_transport(factor) else {}
+        if scenario.cluster.transport is None:
+            warn_of_ideal_transport(factor)
+        return {'tcp_slowdown': factor} if factor > MAX_SLOWDOWN else {}
     limits, deployment = tcp_limits(fabric), experiment.info.deployment
     if not limits and deployment is not None and deployment.network.tcp is not None:
         limits = deployment.simulate(0).tcp_limits
