@@ -176,7 +176,7 @@ def _quantity(reading: Mapping[str, Any] | None, kind: Any) -> str:
     if reading is None:
         return ''
     ends = dict.fromkeys(format_quantity(reading[end], kind, digits=6) for end in ('least', 'most'))
-    sources = reading['from']
+    sources = reading['sources']
     labels = [f'{name} {count}' if len(sources) > 1 else name for name, count in sources.items()]
     return f'{" to ".join(ends)} ({", ".join(labels)})'
 

@@ -46,22 +46,25 @@ def cluster_reading(
     -------
     dict
         `nodes` (count by role or kind), `links`, `notes`, and a range each for `bandwidth`,
-        `latency`, `speed` and, if it is set, `upload`. A range has the keys `least`, `most` and
-        `from` (the number of links or devices per source), and is None if there are no links or
-        devices.
+        `latency`, `speed` and, if it is set, `upload`. A range has the keys `least`, `most`,
+        `sources` (the number of links or devices per source) and `from` (the same counts, and
+        those under the broader names of version 0.3.0). It is None without links or devices.
     """
     graph, network = world.graph, world.network
-    sources = _Sources(cluster, world, written or {})
+    sources = [kind(cluster, world, written or {}) for kind in (_Sources, _BroadSources)]
     uplinks = uplinks_of(network) if cluster.link.upload is not None else np.zeros(0, np.int64)
     ranges = {
         'bandwidth': _range(
-            np.delete(network.bandwidth, uplinks), sources.of_links('bandwidth', uplinks)
+            np.delete(network.bandwidth, uplinks),
+            [s.of_links('bandwidth', uplinks) for s in sources],
         ),
-        'latency': _range(network.latency, sources.of_links('latency')),
+        'latency': _range(network.latency, [s.of_links('latency') for s in sources]),
     }
     if len(uplinks):
-        ranges['upload'] = _range(network.bandwidth[uplinks], sources.of_uplinks(uplinks))
-    speed = _range(world.devices.speed, sources.of_speeds())
+        ranges['upload'] = _range(
+            network.bandwidth[uplinks], [s.of_uplinks(uplinks) for s in sources]
+        )
+    speed = _range(world.devices.speed, [s.of_speeds() for s in sources])
     notes = [graph.graph['merged']] if 'merged' in graph.graph else []
     notes += _ignored_trace_devices(cluster, world.workers)
     notes += cluster.device.notes(has_plan=world.deployment is not None)
@@ -251,9 +254,21 @@ class _Sources:
         return 'overrides' if origin == 'scenario' else f'overrides: {origin}'
 
 
-def _range(values: NDArray[np.float64], sources: Sequence[str]) -> dict[str, Any] | None:
-    """Return the minimum and maximum of *values* and the count per source, or None if empty."""
+class _BroadSources(_Sources):
+    """The labels of version 0.3.0, which do not say how the scenario or an override set a value."""
+
+    def _general(self, key: Key, supplier: str) -> str:
+        is_set = supplier or ('cluster', *key) in self._written
+        return 'scenario' if is_set else super()._general(key, supplier)
+
+    def _override(self, key: Key, preset: str | None = None) -> str:
+        return 'overrides'
+
+
+def _range(values: NDArray[np.float64], labels: Sequence[Sequence[str]]) -> dict[str, Any] | None:
+    """Return the range of *values* and the counts of their exact and broad *labels*, or None."""
     if not len(values):
         return None
     least, most = float(values.min()), float(values.max())
-    return {'least': least, 'most': most, 'from': dict(Counter(sources))}
+    exact, broad = (dict(Counter(sources)) for sources in labels)
+    return {'least': least, 'most': most, 'sources': exact, 'from': broad | exact}

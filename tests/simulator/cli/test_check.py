@@ -302,4 +302,4 @@ def test_a_value_is_credited_to_its_source(study, text, sets, quantity, sources)
     sets = ['cluster.topology={star: {workers: 2}}', *sets]
     result = run('--json', study, *(f'--set={override}' for override in sets))
     [file] = json.loads(result.stdout)['scenarios']
-    assert list(file['runs'][0]['cluster'][quantity]['from']) == sources
+    assert list(file['runs'][0]['cluster'][quantity]['sources']) == sources
