@@ -33,6 +33,7 @@ from analysis.statistics import (
 )
 from analysis.text import number
 from analysis.verdict import evaluate
+from simulator.compatibility.variant_names import released_labels
 from simulator.diagnostics.errors import BosphorusError
 from simulator.diagnostics.notices import BosphorusWarning
 from simulator.results.measures import COSTS_TO_TARGET
@@ -279,6 +280,9 @@ class Comparing:
     def __getitem__(self, label: str) -> Group:
         for g in self.groups:
             if g.label == label:
+                return g
+        for g in self.groups:
+            if label in released_labels(g.label, g.first.name, g.first.variant, g.first.vary):
                 return g
         raise KeyError(
             f'Unknown variant {label!r}. Valid variants: {", ".join(g.label for g in self.groups)}.'
