@@ -2,10 +2,12 @@
 
 import sys
 import tarfile
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 
 import pytest
+from ruamel.yaml import YAML
 
 from simulator.compatibility.added_options import TABLES
 from simulator.results.traces import FORMAT
@@ -20,6 +22,16 @@ ARCHIVES = Path(__file__).with_name('releases')
 TORCH_RUNS = ('torch_buffers', 'own_step', 'torch_optimizer')
 """The stored runs that need PyTorch to be repeated."""
 TORCH_INPUTS = ('module', 'torch_optimizer')
+
+
+def no_checks(spec):
+    return ()
+
+
+@cache
+def parsed(text):
+    """Return the contents of a YAML text. Tests must not modify them."""
+    return YAML(typ='safe').load(text)
 
 
 def input_plugins(release):

@@ -73,7 +73,7 @@ def test_a_component_is_found_wherever_it_is_selected(monkeypatch, training, pat
     assert at(filled, f'training.{path}.lasa.added') == 'old'
 
 
-def test_a_plugin_does_not_get_the_options_of_its_namesake(monkeypatch):
+def test_a_plugin_does_not_get_the_options_of_a_builtin_with_its_name(monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'aggregation:lasa.added', 'old')
     stored = {'training': {'mine': {'aggregation': 'lasa'}}}
     assert current_scenario(stored, {'format': 3, 'plugins': {'a.py': ['mine', 'lasa']}}) == stored
@@ -86,7 +86,7 @@ def test_a_plugin_algorithm_gets_a_new_shared_option(releases, monkeypatch):
 
 
 @pytest.mark.parametrize('to_run', [False, True])
-def test_the_table_also_applies_to_format_1(monkeypatch, to_run):
+def test_added_options_are_also_filled_into_format_1(monkeypatch, to_run):
     monkeypatch.setitem(OLD_BEHAVIOR, 'attacks:alie.added', 'old')
     stored = {'adversary': {'workers': {'attack': ['little_is_enough']}}}
     migrated = current_scenario(stored, {'format': 1, 'chosen': {}}, to_run=to_run)

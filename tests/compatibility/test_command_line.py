@@ -19,7 +19,6 @@ def command_named(path):
     return command
 
 
-@pytest.mark.slow
 def test_commands_keep_their_flags_and_arguments(release):
     for path, old in json.loads((release / 'api.json').read_text('utf-8'))['cli'].items():
         parameters = command_named(path).params
@@ -35,8 +34,6 @@ def test_commands_keep_their_flags_and_arguments(release):
 
 
 def missing_keys(old, new, path):
-    if path.endswith('.from') and isinstance(new, dict):
-        return  # counts by the source of a value, whose keys are data
     if isinstance(old, dict) and isinstance(new, dict):
         for key, value in old.items():
             current = standard_path(key) if '.differences.' in path else key  # a scenario key
@@ -60,3 +57,31 @@ def test_json_output_keeps_its_keys(release, tmp_path, monkeypatch):
         assert result.exit_code == 0, result.output
         missing += missing_keys(call['output'], json.loads(result.stdout), name)
     assert not missing
+
+
+@pytest.mark.parametrize(
+    ('settings', 'sets', 'sources', 'names_of_0_3_0'),
+    [
+        ({'device': {'preset': 'H100'}}, [], {'preset h100_80gb': 2}, {'scenario': 2}),
+        ({}, ['--set', 'cluster.device.speed=1 TFLOPS'], {'--set': 2}, {'scenario': 2}),
+        (
+            {'overrides': {'devices': {0: {'preset': 'H100'}}}},
+            [],
+            {'overrides: preset h100_80gb': 1, 'default': 1},
+            {'overrides': 1},
+        ),
+    ],
+)
+def test_check_keeps_the_source_names_of_every_release(
+    tmp_path, settings, sets, sources, names_of_0_3_0
+):
+    scenario = {
+        'cluster': {'topology': {'star': {'workers': 2, 'servers': 0}}, **settings},
+        'training': {'collective': {'algorithm': 'ring', 'bytes': '1 kB'}},
+    }
+    file = tmp_path / 'scenario.json'
+    file.write_text(json.dumps(scenario))
+    result = CliRunner().invoke(main, ['check', str(file), '--json', *sets])
+    speed = json.loads(result.stdout)['scenarios'][0]['runs'][0]['cluster']['speed']
+    assert speed['sources'] == sources
+    assert speed['from'] == sources | names_of_0_3_0

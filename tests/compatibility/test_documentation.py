@@ -32,8 +32,7 @@ def is_whole_scenario(block):
     )
 
 
-@pytest.mark.slow
-def test_imports_work(release):
+def test_documented_imports_work(release):
     imports = {
         ast.unparse(statement)
         for block in code_blocks(release, 'python')
@@ -46,7 +45,7 @@ def test_imports_work(release):
 
 
 @pytest.mark.slow
-def test_whole_scenarios_load(release):
+def test_documented_scenarios_load(release):
     blocks = [block for block in code_blocks(release, 'yaml') if is_whole_scenario(block)]
     blocks = [block for block in blocks if not re.search(GUIDE_PLUGINS, block)]
     assert blocks

@@ -16,6 +16,7 @@ from simulator.compatibility.old_keys import with_old_keys
 from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.scenario import load as load_scenario
 from simulator.scenario import load_text
+from tests.compatibility.conftest import no_checks
 
 BASE = {
     'name': 'old',
@@ -24,10 +25,6 @@ BASE = {
     'cluster': {'topology': {'star': {'workers': 2, 'servers': 0}}},
     'training': 'all_reduce',
 }
-
-
-def no_checks(spec):
-    return ()
 
 
 def stored_scenario(run):
@@ -68,7 +65,6 @@ def test_overriding_an_old_key_with_its_stored_value_changes_nothing(format1_rel
     assert 'learning.optimizer.momentum.rate' in tried
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ('stored', 'override', 'expected'),
     [
@@ -129,33 +125,32 @@ def test_a_shorthand_still_replaces_sgd_in_a_file_written_by_hand():
     assert spec.resolved['learning']['optimizer'] == sgd(0.01, 0.9)
 
 
-def assert_answers(current, stored, path=''):
+def assert_has_keys(current, stored, path=''):
     """Assert that every key of *stored* can be looked up in *current* in all three ways."""
     if isinstance(stored, list):
         for current_item, item in zip(current, stored, strict=True):
-            assert_answers(current_item, item, path)
+            assert_has_keys(current_item, item, path)
     elif isinstance(stored, dict):
         for key, value in stored.items():
             assert key in current, f'{path}.{key}'
             assert current.get(key) == current[key]
-            assert_answers(current[key], value, f'{path}.{key}')
+            assert_has_keys(current[key], value, f'{path}.{key}')
     elif not isinstance(stored, str):  # a name can be respelled, or gain options
         assert current == stored, path
 
 
-@pytest.mark.slow
-def test_every_stored_key_answers(release):
+def test_every_stored_key_can_be_looked_up(release):
     for run in load([release / 'runs', release / 'outputs' / 'runs']).runs:
-        assert_answers(run.scenario, stored_scenario(run))
+        assert_has_keys(run.scenario, stored_scenario(run))
 
 
 @pytest.mark.slow
-def test_every_key_of_871748b_answers_in_a_scenario_resolved_today(releases):
+def test_every_key_of_871748b_can_be_looked_up_in_a_migrated_scenario(releases):
     shipped = json.loads((releases / '871748b' / 'outputs' / 'resolved.json').read_text('utf-8'))
     manifest = {'format': 1, 'chosen': {}}
     for scenarios in shipped.values():
         for stored in scenarios:
-            assert_answers(with_old_keys(current_scenario(stored, manifest), {}), stored)
+            assert_has_keys(with_old_keys(current_scenario(stored, manifest), {}), stored)
 
 
 def test_keys_that_a_scenario_never_had_are_missing(releases):

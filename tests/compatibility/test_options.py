@@ -143,7 +143,7 @@ def test_added_options_and_changed_defaults_have_their_old_behavior(last, curren
     assert not lines, advice + '\n'.join(lines)
 
 
-def test_the_line_to_add_is_printed():
+def test_an_unlisted_option_yields_the_table_line_to_add():
     released = {'kept': {'default': 1}, 'changed': {'default': False}}
     now = {**released, 'changed': {'default': True}, 'added': {'default': 2}}
     lines = list(missing_lines('aggregation:lasa', released, now, {}))
@@ -254,7 +254,7 @@ def test_every_component_and_option_of_the_api_is_accepted(release):
     assert not rejected, f'Declare the old names as aliases: {rejected}'
 
 
-def test_the_options_of_a_choice_answer_to_their_old_names():
+def test_component_options_can_be_read_by_their_old_names():
     options = OPTIMIZERS.read({'adam': {'rate': 0.5, 'beta2': 0.9}}).options
     assert (options['rate'], options['beta2']) == (0.5, 0.9)
     assert 'rate' not in options

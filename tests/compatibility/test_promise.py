@@ -34,7 +34,7 @@ def test_internal_packages_gain_no_exports(releases):
     )
 
 
-def test_nothing_more_is_listed_as_removed():
+def test_the_list_of_removed_names_is_unchanged():
     listed = sorted(
         f'{release} {module}:{name}'
         for release, modules in REMOVED.items()

@@ -192,7 +192,7 @@ def test_no_documented_member_of_the_released_node_is_listed_as_removed():
     assert removed.isdisjoint(['Node', *(f'Node.{name}' for name in documented.split())])
 
 
-def test_every_moved_name_leads_somewhere():
+def test_every_moved_name_imports():
     broken = []
     for old in MOVED:
         module, _, name = old.partition(':')

@@ -46,7 +46,7 @@ def test_compare_chooses_a_target_if_the_scenario_has_none(releases):
     assert rows['mean'].notna().any()
 
 
-def test_a_name_that_is_also_a_submodule_works_as_both():
+def test_krum_works_as_both_a_function_and_a_submodule():
     import simulator.robust.aggregation.krum as module
     from simulator.robust.aggregation import krum
 
@@ -55,7 +55,7 @@ def test_a_name_that_is_also_a_submodule_works_as_both():
     assert krum.tolerance(7) == 2
 
 
-def test_traffic_per_pair_and_link():
+def test_restored_traffic_functions_count_bytes_per_pair_and_link():
     from simulator.collectives import POSTCONDITIONS, Ranks, link_traffic, pair_traffic, ring
 
     schedule = ring(Ranks(4))
@@ -64,7 +64,7 @@ def test_traffic_per_pair_and_link():
     assert POSTCONDITIONS['broadcast'] == 'broadcast'
 
 
-def test_helpers_for_rules_and_attacks():
+def test_restored_helpers_of_rules_and_attacks_return_their_released_values():
     from simulator.robust.aggregation import Needs, mixed
     from simulator.robust.attacks import acts_on, attack_success_rate, knows, label_flip
 
@@ -76,7 +76,7 @@ def test_helpers_for_rules_and_attacks():
     assert attack_success_rate(np.array([0, 0, 1]), np.array([0, 1, 1]), 0) == 0.5
 
 
-def test_figures(runs):
+def test_restored_figures_plot_stored_runs(runs):
     from analysis.series import Series, arrange
 
     from analysis import figures
@@ -100,7 +100,7 @@ def test_figures(runs):
 
 
 @pytest.mark.torch
-def test_from_torch(tmp_path):
+def test_from_torch_registers_a_module_as_a_model(tmp_path):
     from simulator.registry import MODELS
 
     file = tmp_path / 'net.py'

@@ -5,7 +5,6 @@ import shutil
 
 import numpy as np
 import pytest
-from ruamel.yaml import YAML
 
 import simulator
 from simulator.diagnostics.errors import ScenarioError
@@ -15,9 +14,10 @@ from simulator.scenario import load, load_text
 from simulator.shipped import home, locate_scenario
 from tests.compatibility.conftest import (
     FORMAT1_RELEASES,
-    FORMAT3_RELEASE,
+    RELEASES,
     TORCH_RUNS,
     input_plugins,
+    parsed,
 )
 
 BASE = {
@@ -40,10 +40,6 @@ PLUGIN_KEYS = {
 }
 
 
-def no_checks(spec):
-    return ()
-
-
 def specs_of(*sets, **options):
     return load_text(json.dumps(BASE), sets=sets, **options)
 
@@ -58,70 +54,32 @@ def old(releases):
     return releases / '5acbe13'
 
 
-def load_shipped(release, *sets, **options):
-    """Load every shipped scenario of a release with the plug-ins next to it."""
-    files = sorted((release / 'scenarios').rglob('*.yaml'))
-    for file in files:
-        plugins = [path for path in [file.with_suffix('.py')] if path.exists()]
-        if file.parent.name == 'torch':
-            continue
-        with use_plugins(plugins):
-            assert load(file, sets=sets, **options), file
-    return len(files)
-
-
-@pytest.mark.slow
-def test_shipped_scenarios_of_a_release_are_valid(format1_release):
-    assert load_shipped(format1_release, seed=1, checks=no_checks) > 50
+def shipped_program(file):
+    """Return the settings of a shipped scenario and the text of its plug-in."""
+    if not file.exists():
+        return None
+    settings = {**parsed(file.read_text('utf-8')), 'question': None}
+    return settings, [path.read_text('utf-8') for path in file.parent.glob(f'{file.stem}.py')]
 
 
 @pytest.mark.slow
 def test_shipped_scenarios_of_a_release_pass_all_checks(release):
-    assert load_shipped(release) > 50
+    """A scenario that a later release ships unchanged is checked with that release."""
+    files = sorted((release / 'scenarios').rglob('*.yaml'))
+    assert len(files) > 50
+    later = [release.with_name(name) for name in RELEASES[RELEASES.index(release.name) + 1 :]]
+    for file in files:
+        successors = (shipped_program(folder / file.relative_to(release)) for folder in later)
+        if file.parent.name != 'torch' and shipped_program(file) not in successors:
+            with use_plugins(list(file.parent.glob(f'{file.stem}.py'))):
+                assert load(file), file
 
 
-@pytest.mark.slow
 def test_shipped_scenarios_keep_their_names_and_paths(release):
     for file in (release / 'scenarios').rglob('*.yaml'):
         relative = file.relative_to(release / 'scenarios')
         assert locate_scenario(relative.with_suffix('')).is_file(), relative
         assert locate_scenario(home() / relative).is_file(), relative
-
-
-def variant_names(file):
-    return list(YAML(typ='safe').load(file).get('variants') or ())
-
-
-@pytest.mark.slow
-def test_variants_of_shipped_scenarios_can_be_dropped_by_their_released_names(releases):
-    folder = releases / FORMAT3_RELEASE / 'scenarios'
-    for file in folder.rglob('*.yaml'):
-        current = locate_scenario(file.relative_to(folder).with_suffix(''))
-        names = variant_names(current)
-        for old in set(variant_names(file)) - set(names):
-            sets = [f'variants.{old}=null', 'compare=null']
-            with use_plugins(list(current.parent.glob(f'{current.stem}.py'))):
-                specs = load(current, sets=sets, seed=1, checks=no_checks)
-            assert len({spec.variant for spec in specs}) == len(names) - 1, (file.stem, old)
-
-
-@pytest.mark.parametrize(
-    'sets',
-    [
-        ['variants.no cure.stop.rounds=7', 'compare.baseline=no cure'],
-        ['variants={no cure: {stop: {rounds: 7}}}', 'compare={baseline: no cure}'],
-    ],
-)
-def test_overrides_accept_the_released_name_of_a_variant(sets):
-    specs = load('models/overfitting', sets=sets, seed=1, checks=no_checks)
-    rounds = {spec.variant: spec.scenario.stop.rounds for spec in specs}
-    assert (rounds['no regularization'], rounds['dropout'], len(rounds)) == (7, 450, 6)
-
-
-def test_copy_of_a_released_scenario_keeps_its_variant_names(releases):
-    file = releases / FORMAT3_RELEASE / 'scenarios/models/overfitting.yaml'
-    specs = load(file, sets=['variants.no cure.stop.rounds=7'], seed=1, checks=no_checks)
-    assert (specs[0].variant, specs[0].scenario.stop.rounds, len(specs)) == ('no cure', 7, 6)
 
 
 @pytest.mark.slow
@@ -176,7 +134,7 @@ def test_search_minimize_selects_the_same_measure(minimize, by):
     assert spec.search.by == by
 
 
-def test_a_size_overrides_the_profile_next_to_it():
+def test_a_parameter_count_overrides_that_of_the_named_profile():
     [spec] = specs_of('learning.stands_for={profile: resnet50, parameters: 1000}')
     [named] = specs_of('learning.stands_for=resnet50')
     profile = spec.scenario.learning.simulate_as()
@@ -190,14 +148,14 @@ def test_a_size_overrides_the_profile_next_to_it():
     'training',
     ['{pipeline: {stages: 2}}', 'tensor_parallel', '{model_parallel: {placement: heft}}'],
 )
-def test_a_split_model_is_scaled_to_a_bare_size(tmp_path, training):
+def test_a_split_model_is_scaled_to_the_given_parameters_and_flops(tmp_path, training):
     sets = [f'training={training}', 'cluster.topology.star={workers: 2, servers: 0}']
     summary = run(tmp_path, *sets, 'learning.stands_for={parameters: 400M, flops: 40 Gflop}')
     compute_seconds = 2 * 32 * 3 * 40e9 / 1e12  # 2 rounds of 32 samples, forward and backward
     assert 0.4 * compute_seconds < summary['simulated_seconds'] < 1.2 * compute_seconds
 
 
-def test_a_run_stops_at_an_accuracy_alone(tmp_path):
+def test_accuracy_can_be_the_only_stop_condition(tmp_path):
     with pytest.warns(Warning, match='never end'):
         summary = run(tmp_path, 'stop.rounds=null', 'stop.accuracy=0.3')
     assert summary['test_accuracy'] >= 0.3

@@ -20,6 +20,7 @@ from analysis.report import write
 from simulator.cli import main
 from simulator.compatibility import format4_options
 from simulator.compatibility.effects import effective_settings
+from simulator.compatibility.stored_scenarios import current_scenario
 from simulator.diagnostics.errors import RunFolderError, ScenarioError
 from simulator.host.processor import describe_processor
 from simulator.plugin import algorithm
@@ -137,7 +138,6 @@ def test_a_newer_format_is_reported_but_not_called_damaged(release, tmp_path):
     assert '0 damaged' in result.output
 
 
-@pytest.mark.slow
 def test_every_table_keeps_its_columns(release):
     results = simulator.load(release / 'runs')
     assert len(results.totals()) == count_runs(release)
@@ -176,7 +176,7 @@ def test_summaries_of_5acbe13_gain_what_871748b_recorded(releases):
     assert bus_bandwidth(old) == pytest.approx(bus_bandwidth(new))
 
 
-def test_a_scenario_run_by_both_releases_counts_once(releases):
+def test_a_run_of_871748b_supersedes_the_same_run_of_5acbe13(releases):
     for folder in (releases / '5acbe13' / 'runs').iterdir():
         later = releases / '871748b' / 'runs' / folder.name
         kept, older = split_superseded(load([folder, later]).runs)
@@ -219,7 +219,6 @@ def assert_rerun_matches(run, out):
     return again
 
 
-@pytest.mark.slow
 def test_a_resolved_scenario_reruns_with_the_same_result(release, tmp_path):
     for name in ('all_reduce', 'gossip', 'parameter_server', 'stands_for'):
         run = first_run(release, name)
@@ -304,7 +303,7 @@ def test_a_rerun_of_0_3_0_does_not_warn_about_the_stored_name_of_message_loss(re
 
 
 @pytest.mark.parametrize(('name', 'rounds'), [('interrupted', 12), ('extended', 8)])
-def test_a_run_beside_snapshots_of_0_3_0_starts_again(releases, tmp_path, name, rounds):
+def test_a_rerun_ignores_the_snapshots_of_0_3_0(releases, tmp_path, name, rounds):
     """A snapshot belongs to the code that wrote it, so it is neither used nor modified."""
     stored = shutil.copytree(releases / FORMAT3_RELEASE / 'runs' / name, tmp_path / name)
     before = {run.folder: digests(run.folder) for run in load(stored).runs}
@@ -387,7 +386,7 @@ def test_the_csv_files_of_a_sweep_keep_their_columns(release, tmp_path):
 
 
 @pytest.mark.slow
-def test_a_stored_model_starts_and_teaches_a_new_run(release, tmp_path):
+def test_a_stored_model_serves_as_initial_model_and_as_teacher(release, tmp_path):
     run = first_run(release, 'all_reduce')
     scenario = run.folder / 'scenario.yaml'
     options = {'out': tmp_path, 'progress': False}
@@ -405,7 +404,7 @@ def test_start_takes_the_newer_of_a_run_and_its_rerun(release, tmp_path):
     assert find_model_file(tmp_path / 'gossip', 0).parent == again.folder
 
 
-def test_export(release, tmp_path):
+def test_export_writes_the_metrics_and_timeline_of_a_stored_run(release, tmp_path):
     run = first_run(release, 'gossip')
     result = cli('export', run.folder, '--csv', tmp_path, '--timeline', tmp_path / 't.json')
     assert result.exit_code == 0, result.output
@@ -414,22 +413,49 @@ def test_export(release, tmp_path):
 
 
 @pytest.mark.slow
-def test_report_of_old_and_new_runs(releases, tmp_path):
+def test_a_report_combines_runs_of_two_releases(releases, tmp_path):
     folders = [releases / '5acbe13' / 'runs' / 'gossip', releases / '871748b' / 'runs' / 'diloco']
     text = write(folders, tmp_path / 'report.md', form='md').read_text('utf-8')
     assert 'gossip' in text
     assert 'averaged model' in text
 
 
+def all_studies(release):
+    return [*stored_studies(release), *sorted((release / 'outputs' / 'runs').iterdir())]
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize('form', ['html', 'md'])
-def test_report_and_export_of_every_stored_run(release, tmp_path, form):
-    for folder in [*stored_studies(release), *(release / 'outputs' / 'runs').iterdir()]:
+def test_every_stored_study_gives_a_report(release, tmp_path):
+    """The formats alternate, since both render the same content, and drawing it is slow."""
+    for number, folder in enumerate(all_studies(release), RELEASES.index(release.name)):
+        form = ('html', 'md')[number % 2]
         report = write([folder], tmp_path / f'{folder.name}.{form}', form=form)
         assert report.stat().st_size > 500
-        for run in load(folder).runs if form == 'md' else ():
-            result = cli('export', run.folder, '--csv', tmp_path / run.id)
-            assert result.exit_code == 0, result.output
+
+
+@pytest.mark.slow
+def test_every_stored_run_exports_to_csv(release, tmp_path):
+    for run in load(all_studies(release)).runs:
+        result = cli('export', run.folder, '--csv', tmp_path / run.id)
+        assert result.exit_code == 0, result.output
+
+
+def test_a_rerun_of_a_multi_site_run_of_0_3_0_keeps_its_tcp_slowdown(tmp_path):
+    """Such a run has no `transport`, and its migration selects the ideal one."""
+    scenario = {
+        'cluster': {
+            'topology': {'multi_site': {'sites': 2, 'gpus_per_site': 1, 'gpus_per_node': 1}}
+        },
+        'training': {'collective': {'algorithm': 'ring', 'bytes': '100 MB'}},
+    }
+    migrated = current_scenario(scenario, {'format': 3}, to_run=True)
+    ideal, tcp = (
+        simulator.run(settings, out=tmp_path, progress=False).runs[0].summary
+        for settings in (migrated, scenario)
+    )
+    slowdown = tcp['simulated_seconds'] / ideal['simulated_seconds']
+    assert ideal['tcp_slowdown'] == pytest.approx(slowdown, rel=0.25)
+    assert not ideal.get('warnings')
 
 
 @algorithm
@@ -452,9 +478,7 @@ def mixing(node):
 @pytest.mark.parametrize(
     ('program', 'default', 'other'), [(reducing, 'mean', 'median'), (mixing, 'weighted', 'mean')]
 )
-def test_a_custom_algorithm_with_its_default_aggregation_counts_once(
-    tmp_path, program, default, other
-):
+def test_an_explicit_default_aggregation_gives_the_same_variant(tmp_path, program, default, other):
     """871748b wrote the default into the resolved scenario; now only the run determines it."""
     runs = []
     for options in ({}, {'aggregation': default}, {'aggregation': other}):
