@@ -1,7 +1,7 @@
 """List the cells of the test. A cell is named ``check/subject/features``."""
 
-from functools import partial
-from hashlib import sha256
+from collections import Counter
+from functools import cache, partial
 from itertools import combinations
 
 from simulator.contracts.optimum.features import FEATURES
@@ -12,15 +12,16 @@ from tests.combinations.exact import SAME, check_same, check_unchanged
 from tests.combinations.exemptions import exemption_for, expected_warnings
 from tests.combinations.refusals import failing_if_refused
 from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
+from tests.combinations.timing import TIMING_ATTACKS
 
-# These checks run without features, and with a sample of this many single features.
+# These checks run without features, and with this many single features per subject.
 UNCHANGED_PER_SUBJECT = 2
 STATISTICS_PER_SUBJECT = 1
 
 
-def feature_sets(size, *subjects):
+def feature_sets(size, *subjects, among=FEATURES):
     """Yield the sets of *size* features that apply to all *subjects* and do not conflict."""
-    usable = [item for item in FEATURES.values() if all(map(item.applies, subjects))]
+    usable = [item for item in among.values() if all(map(item.applies, subjects))]
     for features in combinations(usable, size):
         if len({feature.group for feature in features}) == size:
             yield features
@@ -58,7 +59,7 @@ def list_cells(size, names=SUBJECTS):
     """
     cells = {}
     for name in names:
-        for features in feature_sets(size, SUBJECTS[name]):
+        for features in feature_sets(size, SUBJECTS[name], among=FEATURES | TIMING_ATTACKS):
             cells[f'optimum/{name}/{label(features)}'] = optimum_cell(name, features)
         if size < 2:
             cells |= unchanged_cells(name, size) | same_cells(name, size)
@@ -68,30 +69,50 @@ def list_cells(size, names=SUBJECTS):
     return cells
 
 
-def seeded_sample(names, count):
-    """Return a sample of *names* that changes little when names are added."""
-    return sorted(names, key=lambda name: sha256(name.encode()).digest())[:count]
+def find_cell(name):
+    """Return the cell called *name*, which must be an `optimum` cell."""
+    _, subject, features = name.split('/')
+    return list_cells(len(features.split('+')), [subject])[name]
+
+
+@cache
+def spread_features(count, names=tuple(FEATURES)):
+    """Give each subject *count* of the features *names*, so that all are used about equally often.
+
+    This is for checks that are too expensive to run with every feature. The features of a subject
+    do not conflict.
+    """
+    users = {name: sum(map(FEATURES[name].applies, SUBJECTS.values())) for name in names}
+    uses = Counter()
+    spread = {}
+    for subject in SUBJECTS:
+        by_group = {}
+        for name in sorted(names, key=lambda name: (uses[name], users[name])):
+            if FEATURES[name].applies(SUBJECTS[subject]):
+                by_group.setdefault(FEATURES[name].group, FEATURES[name])
+        spread[subject] = list(by_group.values())[:count]
+        uses.update(names_of(spread[subject]))
+    return spread
 
 
 def unchanged_cells(name, size):
-    cells = {
+    singles = spread_features(UNCHANGED_PER_SUBJECT)[name]
+    return {
         f'unchanged/{name}/{label(features)}': make_cell(
             check_unchanged, [name], features, name=name, subject=SUBJECTS[name]
         )
-        for features in feature_sets(size, SUBJECTS[name])
+        for features in combinations(singles, size)
     }
-    return {cell: cells[cell] for cell in seeded_sample(cells, UNCHANGED_PER_SUBJECT)}
 
 
 def statistics_cells(name, size):
-    cells = {
+    singles = spread_features(STATISTICS_PER_SUBJECT, FEATURES_TESTED)[name]
+    return {
         f'statistics/{name}/{label(features)}': make_cell(
             check_statistics, [name], features, name=name, subject=SUBJECTS[name]
         )
-        for features in feature_sets(size, SUBJECTS[name])
-        if all(feature.name in FEATURES_TESTED for feature in features)
+        for features in combinations(singles, size)
     }
-    return {cell: cells[cell] for cell in seeded_sample(cells, STATISTICS_PER_SUBJECT)}
 
 
 def same_cells(name, size):

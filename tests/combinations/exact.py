@@ -114,6 +114,7 @@ def harmless_changes(name, subject, features):
         changes.append('identity_compression')
     # Where peers hold their own models, only the honest ones are averaged.
     keeps_own_models = subject.algorithm in ('gossip', 'noloco')
+    keeps_own_models |= name == 'moshpit' and bool(enabled & CRASHES)  # its grid has a hole
     is_attacked = not {'attacker', 'attacker_training'}.isdisjoint(enabled)
     if not is_attacked and not keeps_own_models and not subject.properties.splits_model:
         changes.append('attack_after_the_end')

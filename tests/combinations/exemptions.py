@@ -35,6 +35,10 @@ def biased(reason, remains):
 # The first match applies, so the weakest requirements come first.
 EXEMPTIONS = [
     (
+        Cells({'push_sum', 'gradient_tracking', 'scaffold'}, {'rush'}),
+        Exemption('The substitutes of a rushing node break the sum that must be kept.', 'finishes'),
+    ),
+    (
         Cells({'demo'}, {'weight_decay'}),
         biased('Weight decay acts after the sign, so it does not add an L2 term.', 'finishes'),
     ),
@@ -57,6 +61,10 @@ EXEMPTIONS = [
     (
         Cells({'hierarchy'}, {'attacker', 'attacker_training'}),
         biased('An edge server without an attacker drops an honest client.', 'shared'),
+    ),
+    (
+        Cells(RACES, {'delay'}),
+        Exemption('In a race, an attacker that delays its updates counts for less.', 'mixture'),
     ),
     (
         Cells(RACES, {'slow_worker', 'batch_sizes', 'epochs', 'by_size'}),

@@ -7,12 +7,21 @@ import pytest
 from simulator.contracts.optimum.features import FEATURES, NOISY, QUICK, set_up
 from simulator.contracts.optimum.lab import open_lab
 from simulator.contracts.optimum.verdict import check_optimum
-from tests.combinations.cells import list_cells, seeded_sample
+from tests.combinations.cells import UNCHANGED_PER_SUBJECT, find_cell, list_cells, spread_features
 from tests.combinations.subjects import SUBJECTS
 
-PLAIN, SINGLES, PAIRS = map(list_cells, range(3))
-EXACT = [name for name in PLAIN if name.startswith(('same/', 'unchanged/'))]
-SAMPLE = seeded_sample(SINGLES, 8) + seeded_sample(PAIRS, 6)
+SAMPLE = [
+    'optimum/all_reduce/powersgd',
+    'optimum/choco/stragglers',
+    'optimum/diloco/momentum',
+    'optimum/fednova/epochs',
+    'optimum/replicas/server_crash',
+    'optimum/bsp/crash+flood',
+    'optimum/all_reduce/attacker+rush',
+    'optimum/dpsgd/top_k+delay',
+    'optimum/guanyu/local_steps+flood',
+    'optimum/scaffold/qsgd+crash',
+]
 FORMER_FAULTS = [
     'optimum/scatter/top_k+weight_decay',  # the sum was compressed without error feedback
     'optimum/dpsgd/top_k+churn',  # a returning peer's public copy was the initial model
@@ -26,21 +35,26 @@ def lab():
         yield lab
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize('name', EXACT)
-def test_exact_checks_hold_without_features(lab, name):
-    assert PLAIN[name](lab) == ('right', '')
+@pytest.mark.parametrize('subject', ['bsp', 'dpsgd', 'fedavg'])
+def test_every_check_holds_without_features(lab, subject):
+    verdicts = {name: check(lab) for name, check in list_cells(0, [subject]).items()}
+    assert {verdict.outcome for verdict in verdicts.values()} == {'right'}, verdicts
+
+
+def test_spread_features_use_every_feature():
+    spread = spread_features(UNCHANGED_PER_SUBJECT)
+    assert {feature for features in spread.values() for feature in features} == {*FEATURES.values()}
 
 
 @pytest.mark.parametrize('name', SAMPLE)
 def test_sampled_cell_is_right_or_says_why_not(lab, name):
-    verdict = (SINGLES | PAIRS)[name](lab)
+    verdict = find_cell(name)(lab)
     assert verdict.outcome != 'wrong', verdict.detail
 
 
 @pytest.mark.parametrize('name', FORMER_FAULTS)
 def test_pair_that_was_wrong_is_right(lab, name):
-    assert PAIRS[name](lab).outcome == 'right'
+    assert find_cell(name)(lab).outcome == 'right'
 
 
 @pytest.mark.slow
@@ -58,7 +72,7 @@ def test_pair_that_was_wrong_is_right(lab, name):
     ],
 )
 def test_a_predicted_bias_is_reported(lab, name, phrase):
-    outcome, detail = (SINGLES | PAIRS)[name](lab)
+    outcome, detail = find_cell(name)(lab)
     assert outcome == 'warned'
     assert phrase in detail
 

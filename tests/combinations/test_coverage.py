@@ -12,6 +12,7 @@ from tests.combinations.cells import feature_sets
 from tests.combinations.exemptions import EXEMPTIONS, WARNINGS
 from tests.combinations.refusals import REFUSALS, failing_if_refused
 from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
+from tests.combinations.timing import TIMING_ATTACKS
 
 LEARNERS = [
     name
@@ -71,6 +72,7 @@ def test_every_option_is_set_in_some_cell_or_has_a_reason(tmp_path: Path):
 
 def test_exemptions_name_existing_subjects_and_features():
     labels = {f'{kind}.{name}' for kind in components.TESTED_IN for name in CATALOGUES[kind]}
+    labels |= TIMING_ATTACKS.keys()
     for cells, _ in EXEMPTIONS + WARNINGS + REFUSALS:
         assert cells.subjects <= SUBJECTS.keys() | SPECIAL_CASES.keys()
         assert cells.features | (cells.together_with or set()) <= FEATURES.keys() | labels

@@ -1,6 +1,4 @@
-"""Everything combines: each algorithm with each feature, and with pairs of them."""
-
-from itertools import combinations
+"""Each algorithm with each feature. Pairs of features are in `tests/combinations`."""
 
 import pytest
 
@@ -207,17 +205,3 @@ def test_peers_and_ranks_are_synonyms_of_workers(name):
         try_scenario(scenario | {'adversary': {role: attackers}}) for role in (name, 'workers')
     )
     assert one == other
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize('pair', list(combinations(FEATURES, 2)), ids=' and '.join)
-@pytest.mark.parametrize('algorithm', ALGORITHMS)
-def test_features_combine(algorithm, pair):
-    reasons = [REFUSED[algorithm, feature] for feature in pair if (algorithm, feature) in REFUSED]
-    if reasons:
-        with pytest.raises(BosphorusError, match='|'.join(reasons)):
-            figures(algorithm, *pair)
-    else:
-        seconds, sent, *_ = figures(algorithm, *pair)  # it also checks that all rounds ran
-        assert seconds > 0
-        assert sent > 0

@@ -78,7 +78,7 @@ def test_a_validator_withstands_a_majority_unless_its_score_is_exploited(tmp_pat
     assert loss['validator, score exploited', 4] > 3
 
 
-def test_mimic_halves_the_accuracy_of_the_geometric_median_on_non_iid_data(tmp_path):
+def test_mimic_harms_the_geometric_median_on_non_iid_data(tmp_path):
     """Karimireddy, He & Jaggi 2022: 5 of 25 Byzantine; averaging in buckets first helps."""
     found = summaries('byzantine/heterogeneous.yaml', tmp_path)
     accuracy = [summary['test_accuracy'] for *_, summary in found]
