@@ -46,7 +46,7 @@ def reduce_(make_experiment, train):
 
         def note(device, message, **more):
             if message.kind == 'go':  # the coordinator calls itself, too
-                calls.append((experiment.clock.now, message.heard))
+                calls.append((experiment.clock.now, message.selected))
             return hand_over(device, message, **more)
 
         experiment.recorder.metric = lambda *row: (rows.append(row), metric(*row))
