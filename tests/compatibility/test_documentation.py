@@ -10,6 +10,7 @@ from click.testing import CliRunner
 
 import simulator
 from simulator.cli import main
+from simulator.diagnostics.errors import ScenarioError
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
 from tests.compatibility.test_command_line import command_named
@@ -24,6 +25,20 @@ def code_blocks(release, language, pages='**/*.md'):
             r'^```(\w*)\n(.*?)^```', page.read_text('utf-8'), re.DOTALL | re.MULTILINE
         )
         yield from (text for name, text in blocks if name == language)
+
+
+def scenarios_of_pages_with(release, text):
+    """Yield the scenarios of the pages that contain *text*, to which their commands refer."""
+    for page in release.glob('**/*.md'):
+        if text in page.read_text('utf-8'):
+            yield from code_blocks(release, 'yaml', str(page.relative_to(release)))
+
+
+def accepts(scenario, override):
+    try:
+        return bool(load_text(scenario, sets=[override], seed=1))
+    except ScenarioError:
+        return False
 
 
 def is_whole_scenario(block):
@@ -60,7 +75,6 @@ def test_commands_accept_their_arguments_and_settings(release):
     commands = [shlex.split(line, comments=True) for line in lines if line.startswith('bosphorus ')]
     assert len(commands) > 10
     quickstart = release / 'scenarios' / 'quickstart.yaml'
-    benchmark = release / 'scenarios' / 'byzantine' / 'benchmark.yaml'
     for _, name, *arguments in commands:
         command = command_named(f'bosphorus {name}')
         parts = [command, *getattr(command, 'commands', {}).values()]
@@ -69,8 +83,10 @@ def test_commands_accept_their_arguments_and_settings(release):
         assert {word for word in arguments if word.startswith('--')} <= flags
         if '--set' in arguments and name != 'plan' and '--plugin' not in arguments:
             override = arguments[arguments.index('--set') + 1]
-            file = benchmark if 'byzantine/benchmark' in arguments else quickstart
-            assert load(file, sets=[override], seed=1)
+            shipped = release / 'scenarios' / f'{arguments[0]}.yaml'
+            file = shipped if shipped.is_file() else quickstart
+            texts = [file.read_text('utf-8'), *scenarios_of_pages_with(release, override)]
+            assert any(accepts(text, override) for text in texts), override
 
 
 @pytest.mark.slow
