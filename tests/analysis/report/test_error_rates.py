@@ -28,9 +28,10 @@ def test_equal_variants_are_rarely_ranked(variants):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('variants', [2, 5, 10])
+@pytest.mark.parametrize('variants', [2, 10])
 @pytest.mark.parametrize('trial', simulation['FALSE_CLAIMS'], ids=lambda trial: trial.__name__)
 def test_each_kind_of_sentence_is_false_in_at_most_one_study_of_twenty(trial, variants):
+    """Two variants check a single test, and ten the correction for multiple comparisons."""
     assert rate(trial, variants, 1000) <= upper_bound(1000)
 
 
